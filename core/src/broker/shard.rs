@@ -18,7 +18,7 @@ use self::moving::Moves;
 use self::replicas::Replicas;
 use super::acknowledgements::Acknowledgements;
 use super::cleaner::Cleaner;
-use super::coordinators::GroupCoordinators;
+use super::coordinators::{Coordinators, GroupCoordinators};
 use super::due::Due;
 use super::openings::Openings;
 use super::watches::Watches;
@@ -74,7 +74,7 @@ pub struct Shard<S: LogStore> {
     rests: usize,
     /// The partitions that something has happened to since the checkpoints heard of them.
     touched: BTreeSet<TopicIdPartition>,
-    coordinators: GroupCoordinators,
+    coordinators: Coordinators,
     cleaner: Cleaner<S>,
     moves: Moves<S>,
     watches: Watches,
@@ -136,14 +136,15 @@ impl<S: LogStore> Shard<S> {
             checkpoint: now.plus_ms(config.replica_high_watermark_checkpoint_interval_ms),
         };
         let replicas = Replicas::new(config.node_id, id.0);
+        let published = Published::first(MetadataImage::default(), -1, -1, 0);
         Self {
             id,
             shards,
-            coordinators: GroupCoordinators::new(&config),
+            coordinators: Coordinators::new(&config, &published),
             in_force: config.clone(),
             cleaner: Cleaner::new(&config, shards, rng.fork()),
             config,
-            published: Published::first(MetadataImage::default(), -1, -1, 0),
+            published,
             is_waiting: checkpoints.is_none(),
             checkpoints: checkpoints.unwrap_or_default(),
             partitions: BTreeMap::new(),
@@ -175,9 +176,9 @@ impl<S: LogStore> Shard<S> {
         self.partitions.values().map(|partition| &**partition)
     }
 
-    /// The coordinators of this shard, for views and checkers.
+    /// The group coordinators of this shard, for views and checkers.
     pub fn coordinators(&self) -> &GroupCoordinators {
-        &self.coordinators
+        &self.coordinators.groups
     }
 
     /// The cleaner of this shard, for views and metrics.
@@ -199,7 +200,7 @@ impl<S: LogStore> Shard<S> {
     /// For those who begin to watch; bounded, as what they draw is.
     fn survey(&self, cx: &mut Cx<'_, S>) {
         self.partitions.values().take(SURVEY_MAX).for_each(|partition| partition.trace(cx));
-        self.coordinators.trace(cx, SURVEY_MAX);
+        self.coordinators.groups.trace(cx, SURVEY_MAX);
     }
 
     fn measure(&self, cx: &mut Cx<'_, S>) {
@@ -214,7 +215,7 @@ impl<S: LogStore> Shard<S> {
             total,
             replicas: self.partitions.values().map(|partition| partition.measure()).collect(),
             waiting: self.openings.ids().count(),
-            groups: self.coordinators.groups(),
+            groups: self.coordinators.groups.groups(),
             delayed_fetches: self.watches.len(),
             delayed_produces: self.acknowledgements.len(),
             offline_log_dirs: self.offline_log_dirs().count(),
@@ -276,16 +277,15 @@ impl<S: LogStore> Shard<S> {
             }
         }
         self.coordinators.tick(cx, &mut self.partitions);
-        self.send_group_replies(cx);
+        self.send_answers(cx);
     }
 
-    /// Sends what coordinators have ready, and tells those who watch the offsets topic.
-    fn send_group_replies(&mut self, cx: &mut Cx<'_, S>) {
-        for (token, response) in self.coordinators.take_ready() {
-            let event = ConnectionEvent::Group { request: token.request, response };
-            cx.effects.tell(Message::Connection(token.connection, event));
+    /// Sends what coordinators have ready, and tells those who watch their topics.
+    fn send_answers(&mut self, cx: &mut Cx<'_, S>) {
+        for (connection, event) in self.coordinators.take_answers() {
+            cx.effects.tell(Message::Connection(connection, event));
         }
-        for id in self.coordinators.take_grown() {
+        for id in self.coordinators.take_grown::<S>() {
             self.grew(cx, id);
         }
     }
@@ -325,11 +325,11 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                 self.data(cx, token, request);
             }
             ShardEvent::Group { token, partition, request } => {
-                if let Some(id) = self.coordinators.waits_for(partition) {
+                if let Some(id) = self.coordinators.groups.waits_for(partition) {
                     self.open_first(cx, &[id]);
                 }
-                self.coordinators.submit(cx, &mut self.partitions, token, partition, request);
-                self.send_group_replies(cx);
+                self.coordinators.groups.submit(cx, &mut self.partitions, token, partition, request);
+                self.send_answers(cx);
             }
             ShardEvent::ConnectionClosed(connection) => self.watches.remove_connection(connection),
             ShardEvent::Found(checkpoints) => {
@@ -369,7 +369,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             self.replicas.deadline(),
             self.cleaner.deadline(),
             self.moves.deadline(),
-            self.coordinators.deadline(),
+            self.coordinators.deadline::<S>(),
         ]
         .into_iter()
         .flatten()

@@ -18,6 +18,15 @@ use crate::time::{Instant, Now};
 pub use replicated::Replicated;
 pub use runtime::{Append, Appended, Runtime};
 
+/// A producer of one epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Producer {
+    /// Its id.
+    pub id: i64,
+    /// Its epoch.
+    pub epoch: i16,
+}
+
 /// Names a parked request to whoever will answer it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token {
@@ -49,6 +58,8 @@ pub struct Decision<C: Coordinator> {
     pub records: Vec<C::Record>,
     /// All of the records or none. Where any number of the first makes sense without the others, they may become several writes.
     pub is_atomic: bool,
+    /// The records are part of this producer's open transaction.
+    pub producer: Option<Producer>,
     /// To be sent once the records (or, without any, the last write before) are committed.
     pub replies: Vec<(Token, C::Response)>,
     /// The replies speak of nothing that is not committed: they wait for no write.
@@ -111,7 +122,7 @@ pub trait Coordinator: Clone + Debug + Sized {
 impl<C: Coordinator> Decision<C> {
     /// Nothing to write, nothing to say: the request is parked, or the event changed nothing.
     pub fn none() -> Self {
-        Self { records: Vec::new(), is_atomic: true, replies: Vec::new(), is_read: false }
+        Self { records: Vec::new(), is_atomic: true, producer: None, replies: Vec::new(), is_read: false }
     }
 
     /// An answer that needs no record.
@@ -132,6 +143,12 @@ impl<C: Coordinator> Decision<C> {
     /// Records that nobody waits for.
     pub fn records(records: Vec<C::Record>) -> Self {
         Self { records, ..Self::none() }
+    }
+
+    /// The same, as part of a producer's open transaction.
+    #[must_use]
+    pub fn within(self, producer: Producer) -> Self {
+        Self { producer: Some(producer), ..self }
     }
 
     /// The same, of which the first records make sense without the last.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ottla_protocol::ErrorCode;
 
-use super::{Coordinator, DecideCx, Decision, ReplayAt, Replicated, Token};
+use super::{Coordinator, DecideCx, Decision, Producer, ReplayAt, Replicated, Token};
 use crate::rng::Rng;
 use crate::time::{Instant, Now};
 
@@ -18,6 +18,16 @@ pub trait Append<Record> {
 
     /// Appends the records as one write, or nothing.
     fn append(&mut self, now: Now, records: &[Record]) -> Result<Appended, ErrorCode>;
+
+    /// The same, as part of a producer's open transaction. Of the logs of coordinators only that of groups has such records.
+    fn append_within(
+        &mut self,
+        _now: Now,
+        _producer: Producer,
+        _records: &[Record],
+    ) -> Result<Appended, ErrorCode> {
+        Err(ErrorCode::InvalidTxnState)
+    }
 }
 
 /// Where a write went.
@@ -173,8 +183,15 @@ impl<C: Coordinator> Runtime<C> {
         let mut written = None;
         let mut replies = decision.replies;
         for records in decision.records.chunks(at_most) {
-            match log.append(now, records) {
-                Ok(appended) => written = Some((self.replay(now, appended.base_offset, records), appended)),
+            let appended = match decision.producer {
+                None => log.append(now, records),
+                Some(producer) => log.append_within(now, producer, records),
+            };
+            match appended {
+                Ok(appended) => {
+                    let last_offset = self.replay(now, decision.producer, appended.base_offset, records);
+                    written = Some((last_offset, appended));
+                }
                 Err(error) => {
                     let refusals = self.coordinator.append_failed(now, error, std::mem::take(&mut replies));
                     self.ready.extend(refusals);
@@ -189,10 +206,18 @@ impl<C: Coordinator> Runtime<C> {
     }
 
     /// Replays a write onto the tip: the offset of its last record.
-    fn replay(&mut self, now: Now, base_offset: i64, records: &[C::Record]) -> i64 {
+    fn replay(
+        &mut self,
+        now: Now,
+        producer: Option<Producer>,
+        base_offset: i64,
+        records: &[C::Record],
+    ) -> i64 {
+        let Producer { id: producer_id, epoch: producer_epoch } =
+            producer.unwrap_or(Producer { id: -1, epoch: -1 });
         let mut offset = base_offset;
         for record in records {
-            let at = ReplayAt { offset, timestamp: now.wall, producer_id: -1, producer_epoch: -1 };
+            let at = ReplayAt { offset, timestamp: now.wall, producer_id, producer_epoch };
             C::replay(self.state.tip_mut(), at, record);
             offset = offset.saturating_add(1);
         }

@@ -1,7 +1,6 @@
 //! Opening the partitions of a shard that were there before it.
 
 use super::{Shard, topic_config};
-use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::openings::{OpenWith, Opened, STEP_BYTES, STEP_PARTITIONS, name_of};
 use crate::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use crate::log::LogStore;
@@ -58,8 +57,8 @@ impl<S: LogStore> Shard<S> {
             Opened::More => {}
             Opened::Failed(reason) => {
                 self.report_directory_of(cx, id);
-                if *name.topic == *OFFSETS_TOPIC {
-                    self.coordinators.unload(cx.now, name.partition);
+                if let Some(coordinators) = self.coordinators.beside::<S>(&name.topic) {
+                    coordinators.unload(cx.now, name.partition);
                 }
                 let path = name.to_string();
                 cx.traces.fault(TraceEvent::StorageFailed { path, reason });

@@ -6,7 +6,6 @@ use ottla_protocol::ErrorCode;
 
 use super::{BROKER_CONFIG, Shard, topic_config};
 use crate::broker::Message;
-use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::data::DataResponse;
 use crate::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use crate::log::LogStore;
@@ -31,7 +30,7 @@ impl<S: LogStore> Shard<S> {
                 self.remove(cx, id, ErrorCode::UnknownTopicOrPartition);
             }
         }
-        self.coordinators.topics_deleted(cx.now.monotonic, delta.topics_deleted.values());
+        self.coordinators.metadata_changed::<S>(cx.now.monotonic, &published);
         let brokers_reconfigured =
             delta.configs_changed.iter().any(|resource| resource.kind == BROKER_CONFIG);
         if brokers_reconfigured {
@@ -69,7 +68,7 @@ impl<S: LogStore> Shard<S> {
             }
         }
         self.published = published;
-        self.send_group_replies(cx);
+        self.send_answers(cx);
     }
 
     /// Creates a partition that is new here, or takes over its new leader epoch. One that was found on the disk is opened when its turn comes.
@@ -92,8 +91,10 @@ impl<S: LogStore> Shard<S> {
         if !self.partitions.contains_key(&id) {
             if self.checkpoints.has(&name, id.topic_id) {
                 self.openings.add(id);
-                if *name.topic == *OFFSETS_TOPIC && registration.leader == self.config.node_id {
-                    self.coordinators.expect(name.partition, id);
+                if registration.leader == self.config.node_id
+                    && let Some(coordinators) = self.coordinators.beside::<S>(&name.topic)
+                {
+                    coordinators.expect(name.partition, id);
                     self.openings.urge(id);
                 }
                 return;
@@ -153,8 +154,8 @@ impl<S: LogStore> Shard<S> {
         for (token, part, _) in self.watches.of(id) {
             self.reply(cx, token, DataResponse::Watched(vec![(part.index, Err(error))]));
         }
-        if *name.topic == *OFFSETS_TOPIC {
-            self.coordinators.unload(cx.now, name.partition);
+        if let Some(coordinators) = self.coordinators.beside::<S>(&name.topic) {
+            coordinators.unload(cx.now, name.partition);
         }
         cx.traces.emit(|| TraceEvent::PartitionRemoved { partition: name.clone() });
         cx.effects.tell(Message::LogDirs(LogDirsEvent::Removed(name.clone())));

@@ -10,7 +10,6 @@ use ottla_protocol::{ErrorCode, Records};
 use super::Shard;
 use super::passing_on::PassedOn;
 use crate::broker::acknowledgements::Until;
-use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::data::{Reader, Replica, WatchPart};
 use crate::broker::{LifecycleEvent, Message};
 use crate::controller::ControllerEvent;
@@ -205,17 +204,16 @@ impl<S: LogStore> Shard<S> {
     ) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         let was_leader = partition.is_leader();
-        let is_offsets_topic = *partition.name().topic == *OFFSETS_TOPIC;
-        let index = partition.name().partition;
         if registration.leader == self.config.node_id {
             let has_committed = partition.become_leader(cx, &self.config, image, registration);
             if partition.leadership().is_some() && self.replicas.shrink_at.is_none() {
                 let half = self.config.replica_lag_time_max_ms / 2;
                 self.replicas.shrink_at = Some(cx.now.monotonic.plus_ms(half));
             }
-            if is_offsets_topic && partition.is_leader() {
-                let rng = self.rng.fork();
-                self.coordinators.load(cx, index, partition, rng);
+            if partition.is_leader()
+                && let Some(coordinators) = self.coordinators.beside(&partition.name().topic)
+            {
+                coordinators.load(cx, partition.name().partition, partition, self.rng.fork());
             }
             self.replicas.copy(id, None);
             if has_committed {
@@ -234,14 +232,14 @@ impl<S: LogStore> Shard<S> {
     /// Another broker leads, or nobody does: what waited for this one is told, and its records are copied.
     fn step_down(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage, id: TopicIdPartition, leader: i32) {
         if let Some(partition) = self.partitions.get(&id)
-            && *partition.name().topic == *OFFSETS_TOPIC
+            && let Some(coordinators) = self.coordinators.beside::<S>(&partition.name().topic)
         {
-            self.coordinators.unload(cx.now, partition.name().partition);
+            coordinators.unload(cx.now, partition.name().partition);
         }
         self.hand_over(cx, image, id);
         self.tell_watchers(cx, id, |_| true);
         self.replicas.copy(id, Some(leader).filter(|leader| *leader >= 0));
-        self.send_group_replies(cx);
+        self.send_answers(cx);
     }
 
     /// This broker has no replica of a partition any more.

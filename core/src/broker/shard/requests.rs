@@ -4,7 +4,6 @@ use ottla_protocol::ErrorCode;
 
 use super::{Purpose, Shard};
 use crate::broker::acknowledgements::{Awaited, Until};
-use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::data::{
     DataRequest, DataResponse, DescribedLog, DescribedLogs, EpochPart, Fetched, Isolation, ListOffsetsPart,
     MarkerPart, MovePart, Part, ProduceError, Readable, Reader, WatchPart,
@@ -198,8 +197,8 @@ impl<S: LogStore> Shard<S> {
         let partition = self.partitions.get_mut(&part.partition).ok_or(absent)?;
         let offset = partition.write_txn_marker(cx, part.end)?;
         let name = partition.name();
-        if *name.topic == *OFFSETS_TOPIC {
-            self.coordinators.transaction_ended(name.partition, partition, offset, part.end);
+        if let Some(coordinators) = self.coordinators.beside(&name.topic) {
+            coordinators.transaction_ended(name.partition, partition, offset, part.end);
         }
         self.grew(cx, part.partition);
         Ok(())
@@ -334,12 +333,12 @@ impl<S: LogStore> Shard<S> {
     /// More is committed than before: whoever waits hears of it.
     pub(super) fn committed(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if let Some(partition) = self.partitions.get(&id)
-            && *partition.name().topic == *OFFSETS_TOPIC
+            && let Some(coordinators) = self.coordinators.beside(&partition.name().topic)
         {
-            self.coordinators.committed(partition.name().partition, partition);
+            coordinators.committed(partition.name().partition, partition);
         }
         self.tell(cx, id, true);
-        self.send_group_replies(cx);
+        self.send_answers(cx);
     }
 
     pub(super) fn refuse_unsynced(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, error: ErrorCode) {

@@ -1,5 +1,6 @@
 //! What the broker's configuration says about groups.
 
+use crate::config::BrokerConfig;
 use crate::sim::mutation::Planted;
 use crate::time::Timestamp;
 
@@ -26,6 +27,23 @@ pub struct GroupConfig {
     pub new_member_join_timeout_ms: i32,
     /// The bug that is planted in this coordinator: none, outside of simulations that look for it.
     pub planted: Planted,
+}
+
+impl GroupConfig {
+    /// What groups obey of a broker's configuration.
+    pub fn of(config: &BrokerConfig) -> Self {
+        Self {
+            min_session_timeout_ms: config.group_min_session_timeout_ms,
+            max_session_timeout_ms: config.group_max_session_timeout_ms,
+            initial_rebalance_delay_ms: config.group_initial_rebalance_delay_ms,
+            max_size: config.group_max_size,
+            member_metadata_max_bytes: config.message_max_bytes,
+            offset_metadata_max_bytes: config.offset_metadata_max_bytes,
+            offsets_retention_ms: i64::from(config.offsets_retention_minutes) * 60_000,
+            offsets_retention_check_interval_ms: config.offsets_retention_check_interval_ms,
+            ..Self::default()
+        }
+    }
 }
 
 impl Default for GroupConfig {

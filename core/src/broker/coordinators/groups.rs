@@ -1,0 +1,103 @@
+//! Group coordinators beside the partitions of `__consumer_offsets`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_protocol::{DecodeError, EncodeError, ErrorCode, Str};
+
+use super::partition::{PartitionCoordinator, PartitionCoordinators};
+use crate::broker::ConnectionEvent;
+use crate::config::BrokerConfig;
+use crate::coordinator::Token;
+use crate::coordinator::group::offsets::partitions;
+use crate::coordinator::group::{
+    GroupConfig, GroupCoordinator, GroupRecord, GroupRequest, GroupResponse, GroupState,
+};
+use crate::ids::TopicPartition;
+use crate::log::LogStore;
+use crate::machine::Cx;
+use crate::metadata::Published;
+use crate::sim::mutation::{Mutation, Planted};
+use crate::time::Instant;
+use crate::trace::TraceEvent;
+
+impl PartitionCoordinator for GroupCoordinator {
+    fn configured(config: &BrokerConfig, _published: &Arc<Published>, planted: Planted) -> Self {
+        Self::new(GroupConfig { planted, ..GroupConfig::of(config) })
+    }
+
+    fn encode(record: &GroupRecord) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+        record.encode()
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<GroupRecord, DecodeError> {
+        GroupRecord::decode(key, value)
+    }
+
+    fn replay_end_marker(state: &mut GroupState, producer_id: i64, is_commit: bool) {
+        state.replay_end_marker(producer_id, is_commit);
+    }
+
+    fn refusal(request: &GroupRequest, error: ErrorCode) -> GroupResponse {
+        request.refusal(error)
+    }
+
+    fn failed(response: GroupResponse, error: ErrorCode) -> GroupResponse {
+        response.failed(error)
+    }
+
+    fn event<S: LogStore>(request: u64, response: GroupResponse) -> ConnectionEvent<S> {
+        ConnectionEvent::Group { request, response }
+    }
+
+    fn unloaded(&mut self) -> Vec<(Token, GroupResponse)> {
+        self.unloaded()
+    }
+
+    fn take_traces(&mut self) -> Vec<TraceEvent> {
+        self.take_traces()
+    }
+
+    fn metadata_changed(&mut self, now: Instant, published: &Arc<Published>) {
+        self.topics_deleted(now, published.delta.topics_deleted.values().cloned());
+    }
+
+    fn is_lost(planted: Planted, record: &GroupRecord) -> bool {
+        planted.is(Mutation::CommitNotAppended) && matches!(record, GroupRecord::OffsetCommit { .. })
+    }
+
+    fn is_overlooked(planted: Planted, record: &GroupRecord) -> bool {
+        planted.is(Mutation::OffsetsLostOnLoad) && matches!(record, GroupRecord::OffsetCommit { .. })
+    }
+}
+
+impl PartitionCoordinators<GroupCoordinator> {
+    /// How many groups are coordinated here.
+    pub fn groups(&self) -> usize {
+        self.active().map(|(_, runtime)| runtime.committed().groups().count()).sum()
+    }
+
+    /// Tells those who begin to watch where the first `max` groups stand.
+    pub fn trace<S: LogStore>(&self, cx: &mut Cx<'_, S>, max: usize) {
+        let groups = self.active().flat_map(|(_, runtime)| {
+            let state = runtime.committed();
+            state.groups().map(move |(id, value)| (runtime.coordinator(), state, id, value))
+        });
+        for (coordinator, state, group, value) in groups.take(max) {
+            cx.traces.emit(|| TraceEvent::GroupChanged {
+                group: group.clone(),
+                state: Str::from_static(coordinator.state_of(group).unwrap_or("Empty")),
+                generation_id: value.map_or(0, |value| value.generation),
+                members: value.map_or(0, |value| value.members.len()),
+            });
+            for (topic, partition, offset) in state.offsets().of_group(group).into_iter().flat_map(partitions)
+            {
+                cx.traces.emit(|| TraceEvent::OffsetCommitted {
+                    group: group.clone(),
+                    partition: TopicPartition { topic: topic.clone(), partition },
+                    offset: offset.committed_offset,
+                });
+            }
+        }
+    }
+}
