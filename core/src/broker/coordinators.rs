@@ -57,6 +57,11 @@ impl Coordinators {
         }
     }
 
+    /// Whether a log is still to be replayed.
+    pub(super) fn are_loading<S: LogStore>(&self) -> bool {
+        self.all::<S>().into_iter().any(|coordinators| coordinators.are_loading())
+    }
+
     /// There is new metadata.
     pub(super) fn metadata_changed<S: LogStore>(&mut self, now: Instant, published: &Arc<Published>) {
         for coordinators in self.all_mut::<S>() {

@@ -72,6 +72,8 @@ pub trait TopicCoordinators<S: LogStore> {
     fn transaction_ended(&mut self, index: i32, partition: &Partition<S>, offset: i64, end: TxnEnd);
     /// More of partition `index` is committed: answers that waited for it may go.
     fn committed(&mut self, index: i32, partition: &Partition<S>);
+    /// Whether a log is still to be replayed.
+    fn are_loading(&self) -> bool;
     /// Goes on loading, and lets passed deadlines decide.
     fn tick(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>);
     /// There is new metadata.
@@ -333,6 +335,10 @@ impl<S: LogStore, C: PartitionCoordinator> TopicCoordinators<S> for PartitionCoo
                 self.ready.extend(runtime.take_ready());
             }
         }
+    }
+
+    fn are_loading(&self) -> bool {
+        self.by_partition.values().any(|(_, phase)| !matches!(phase, Phase::Active(_)))
     }
 
     fn committed(&mut self, index: i32, partition: &Partition<S>) {

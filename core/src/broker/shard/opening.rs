@@ -98,7 +98,7 @@ impl<S: LogStore> Shard<S> {
                 self.opened(cx, id);
             }
         }
-        while self.coordinators.are_loading() {
+        while self.coordinators.are_loading::<S>() {
             self.coordinators.tick(cx, &mut self.partitions);
         }
     }
