@@ -22,7 +22,7 @@ use super::coordinators::{Coordinators, GroupCoordinators};
 use super::due::Due;
 use super::openings::Openings;
 use super::watches::Watches;
-use super::{ConnectionEvent, Message, ShardEvent};
+use super::{Message, ShardEvent};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::ids::{LogDirId, ShardId, TopicIdPartition};
 use crate::log::LogStore;

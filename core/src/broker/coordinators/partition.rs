@@ -338,7 +338,7 @@ impl<S: LogStore, C: PartitionCoordinator> TopicCoordinators<S> for PartitionCoo
     }
 
     fn are_loading(&self) -> bool {
-        self.by_partition.values().any(|(_, phase)| !matches!(phase, Phase::Active(_)))
+        self.by_partition.values().any(|(_, phase)| matches!(phase, Phase::Loading { .. }))
     }
 
     fn committed(&mut self, index: i32, partition: &Partition<S>) {
