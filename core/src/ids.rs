@@ -16,6 +16,18 @@ impl ConnectionId {
     pub const BROKER: Self = Self(u64::MAX);
     /// The same for what serves the clients of ZooKeeper.
     pub const ZOOKEEPER: Self = Self(u64::MAX - 1);
+    /// The first of the ids under which shards ask.
+    const SHARDS: u64 = 1 << 63;
+
+    /// The id under which a shard asks other machines.
+    pub fn of_shard(shard: ShardId) -> Self {
+        Self(Self::SHARDS | u64::from(shard.0))
+    }
+
+    /// The shard that asks under this id, if it is a shard's.
+    pub fn shard(self) -> Option<ShardId> {
+        u16::try_from(self.0.checked_sub(Self::SHARDS)?).ok().map(ShardId)
+    }
 }
 
 /// One of a node's shards: the owner of a part of its partitions.
@@ -53,6 +65,28 @@ impl TopicIdPartition {
         });
         ShardId(u16::try_from(hash % u64::from(shards.max(1))).unwrap_or(0))
     }
+}
+
+impl TopicPartition {
+    /// Some partitions of a topic. They share a copy of the name, and keep no frame alive.
+    pub fn each<'a>(topic: &Str, partitions: &'a [i32]) -> impl Iterator<Item = Self> + use<'a> {
+        let topic = topic.detached();
+        partitions.iter().map(move |&partition| Self { topic: topic.clone(), partition })
+    }
+}
+
+/// Partitions as messages list them: each topic once, with its indexes.
+pub fn by_topic<'a>(
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> impl Iterator<Item = (Str, Vec<i32>)> {
+    grouped(partitions.into_iter().map(|it| (it.topic.clone(), it.partition)))
+}
+
+/// Each key once, in order, with its values.
+pub fn grouped<K: Ord, V>(pairs: impl IntoIterator<Item = (K, V)>) -> impl Iterator<Item = (K, Vec<V>)> {
+    let mut groups = std::collections::BTreeMap::<K, Vec<V>>::new();
+    pairs.into_iter().for_each(|(key, value)| groups.entry(key).or_default().push(value));
+    groups.into_iter()
 }
 
 impl std::fmt::Display for TopicPartition {

@@ -52,6 +52,10 @@ pub enum Lane {
     Coordination,
     /// What a leader that leaves passes on to the next.
     PassedOn,
+    /// Requests to a transaction coordinator.
+    Transactions,
+    /// A coordinator's markers, which requests on [`Lane::Transactions`] may be waiting for.
+    Markers,
 }
 
 /// What the shell does.

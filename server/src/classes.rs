@@ -10,11 +10,12 @@ use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 /// Classes without their packages, which were others in older releases, and the scripts that run them.
-const CLASSES: [(&str, &str); 29] = [
+const CLASSES: [(&str, &str); 30] = [
     ("AclCommand", "kafka-acls"),
     ("BrokerApiVersionsCommand", "kafka-broker-api-versions"),
     ("ClientMetricsCommand", "kafka-client-metrics"),
     ("ClusterTool", "kafka-cluster"),
+    ("TransactionsCommand", "kafka-transactions"),
     ("ConfigCommand", "kafka-configs"),
     ("ConsoleConsumer", "kafka-console-consumer"),
     ("ConsoleProducer", "kafka-console-producer"),

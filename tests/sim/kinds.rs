@@ -2,7 +2,7 @@
 
 use ottla_core::sim::mutation::Mutation;
 use ottla_core::sim::playground::visitor::{self, Acks};
-use ottla_core::sim::{Tally, checkers, cluster, ensemble, one_log, quorum, scenario};
+use ottla_core::sim::{Tally, checkers, cluster, delivery, ensemble, one_log, quorum, scenario};
 
 use super::runner::{Kind, Shown, named};
 
@@ -191,6 +191,32 @@ pub fn zookeeper() -> Kind {
                 recording: None,
             }
         },
+    }
+}
+
+/// Workers that copy a topic in transactions.
+pub fn transactions() -> Kind {
+    Kind {
+        name: "pipelines",
+        option: "--transactions ",
+        faults: names(delivery::Fault::ALL),
+        checkers: names(delivery::transactions::Promise::ALL),
+        mutations: &Mutation::TRANSACTIONS,
+        seeds_per_mutation: 300,
+        is_trimmed: false,
+        run: |seed, mutation, _| delivered(delivery::transactions::run(seed, mutation)),
+    }
+}
+
+fn delivered<P: std::fmt::Debug>(report: delivery::Report<P>) -> Shown {
+    Shown {
+        hash: report.hash,
+        faults: named(&report.faults),
+        exercised: named(&report.checks.exercised),
+        counts: vec![("events", report.tally.events), ("frames sent", report.tally.frames)],
+        violations: told(report.checks.violations),
+        journal: report.journal,
+        recording: None,
     }
 }
 

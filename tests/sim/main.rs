@@ -18,7 +18,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --zookeeper | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--log | --quorum | --cluster | --zookeeper | --transactions | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed]
     [--steps N] [--without BITS]";
 
@@ -68,6 +68,7 @@ fn options() -> Result<Options, String> {
             "--quorum" => options.kind = kinds::quorum(),
             "--cluster" => options.kind = kinds::cluster(),
             "--zookeeper" => options.kind = kinds::zookeeper(),
+            "--transactions" => options.kind = kinds::transactions(),
             "--playground" => options.kind = kinds::playground(),
             "--careless" => options.kind = kinds::careless(),
             "--steps" => options.trim.steps = u32::try_from(number()?).unwrap_or(u32::MAX),
@@ -85,7 +86,14 @@ fn options() -> Result<Options, String> {
 }
 
 fn main() -> ExitCode {
-    let with_bugs = [kinds::broker(), kinds::log(), kinds::quorum(), kinds::cluster(), kinds::zookeeper()];
+    let with_bugs = [
+        kinds::broker(),
+        kinds::log(),
+        kinds::quorum(),
+        kinds::cluster(),
+        kinds::zookeeper(),
+        kinds::transactions(),
+    ];
     let passed = match options() {
         Ok(options) if options.mutations => planted::hunt(&with_bugs, options.from),
         Ok(options) if options.fixed => fixed::play() & planted::check(&with_bugs),

@@ -44,7 +44,11 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::DeleteRecords, 0, 2),
     api(ApiKey::InitProducerId, 0, 5),
     api(ApiKey::OffsetForLeaderEpoch, 2, 4),
+    api(ApiKey::AddPartitionsToTxn, 0, 5),
+    api(ApiKey::AddOffsetsToTxn, 0, 4),
+    api(ApiKey::EndTxn, 0, 5),
     api(ApiKey::WriteTxnMarkers, 1, 2),
+    api(ApiKey::TxnOffsetCommit, 0, 5),
     api(ApiKey::DescribeAcls, 1, 3),
     api(ApiKey::CreateAcls, 1, 3),
     api(ApiKey::DeleteAcls, 1, 3),
@@ -73,6 +77,8 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::DescribeCluster, 0, 2),
     api(ApiKey::DescribeProducers, 0, 0),
     api(ApiKey::UnregisterBroker, 0, 0),
+    api(ApiKey::DescribeTransactions, 0, 0),
+    api(ApiKey::ListTransactions, 0, 2),
     // These two are offered only where somebody reads what clients push: see `is_offered`.
     api(ApiKey::GetTelemetrySubscriptions, 0, 0),
     api(ApiKey::PushTelemetry, 0, 0),
@@ -138,11 +144,26 @@ pub static ZOOKEEPER: &[Supported] = &{
     all
 };
 
+/// [`SUPPORTED`] with `unstable.api.versions.enable`: InitProducerId has two-phase commit (KIP-939).
+static UNSTABLE: &[Supported] = &{
+    let mut all = [api(ApiKey::Produce, 0, 0); SUPPORTED.len()];
+    all.copy_from_slice(SUPPORTED);
+    let mut rest = all.as_mut_slice();
+    while let [first, others @ ..] = rest {
+        if matches!(first.key, ApiKey::InitProducerId) {
+            first.max = 6;
+        }
+        rest = others;
+    }
+    all
+};
+
 /// What is answered on a listener.
 pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported] {
     match config.is_controller_listener(listener) {
         true if listener == ZOOKEEPER_LISTENER => ZOOKEEPER,
         true => CONTROLLER,
+        false if config.unstable_api_versions_enable => UNSTABLE,
         false => SUPPORTED,
     }
 }

@@ -2,6 +2,7 @@
 
 use ottla_protocol::Str;
 
+use super::internal_topics::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use crate::metadata::topics::DIRECTORY_LOST;
 use crate::metadata::{Endpoint, MetadataImage, PartitionRegistration};
 use crate::network::Target;
@@ -10,7 +11,7 @@ use crate::rng::Rng;
 /// Groups and their offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Topics that clients do not write to.
-const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, "__transaction_state", "__share_group_state"];
+const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC];
 
 /// Whether a topic belongs to the brokers.
 pub fn is_internal(topic: &str) -> bool {

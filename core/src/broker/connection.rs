@@ -334,6 +334,9 @@ impl<S: LogStore> Machine<S> for Connection<S> {
             ConnectionEvent::Group { request, response } => {
                 self.resume(cx, request, handlers::Resume::Group(response));
             }
+            ConnectionEvent::Answered { request, answer } => {
+                self.resume(cx, request, handlers::Resume::Answer(answer));
+            }
             ConnectionEvent::Controller { request, response } => {
                 handlers::metadata::created(cx.traces, request, &response);
                 self.resume(cx, request, handlers::Resume::Controller(response));

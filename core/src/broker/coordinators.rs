@@ -2,15 +2,20 @@
 
 mod groups;
 mod partition;
+mod transactions;
 
 use std::sync::Arc;
 
-use self::partition::{PartitionCoordinators, TopicCoordinators};
-use super::ConnectionEvent;
+use self::partition::TopicCoordinators;
+pub use self::partition::{PartitionCoordinator, PartitionCoordinators};
+use super::Message;
 use super::cluster_view::OFFSETS_TOPIC;
+use super::internal_topics::TRANSACTION_TOPIC;
 use crate::config::BrokerConfig;
+use crate::coordinator::Action;
 use crate::coordinator::group::GroupCoordinator;
-use crate::ids::{ConnectionId, TopicIdPartition};
+use crate::coordinator::transaction::TransactionCoordinator;
+use crate::ids::TopicIdPartition;
 use crate::log::LogStore;
 use crate::machine::Cx;
 use crate::metadata::Published;
@@ -26,28 +31,34 @@ pub type GroupCoordinators = PartitionCoordinators<GroupCoordinator>;
 pub struct Coordinators {
     /// Of groups, beside `__consumer_offsets`.
     pub groups: GroupCoordinators,
+    /// Of transactions, beside `__transaction_state`.
+    pub transactions: PartitionCoordinators<TransactionCoordinator>,
 }
 
 impl Coordinators {
     /// None yet.
     pub fn new(config: &Arc<BrokerConfig>, published: &Arc<Published>) -> Self {
-        Self { groups: PartitionCoordinators::new(config.clone(), published.clone()) }
+        Self {
+            groups: PartitionCoordinators::new(config.clone(), published.clone()),
+            transactions: PartitionCoordinators::new(config.clone(), published.clone()),
+        }
     }
 
     /// The coordinators whose state is in `topic`, if it is such a topic.
     pub(super) fn beside<S: LogStore>(&mut self, topic: &str) -> Option<&mut dyn TopicCoordinators<S>> {
         match topic {
             OFFSETS_TOPIC => Some(&mut self.groups),
+            TRANSACTION_TOPIC => Some(&mut self.transactions),
             _ => None,
         }
     }
 
-    fn all<S: LogStore>(&self) -> [&dyn TopicCoordinators<S>; 1] {
-        [&self.groups]
+    fn all<S: LogStore>(&self) -> [&dyn TopicCoordinators<S>; 2] {
+        [&self.groups, &self.transactions]
     }
 
-    fn all_mut<S: LogStore>(&mut self) -> [&mut dyn TopicCoordinators<S>; 1] {
-        [&mut self.groups]
+    fn all_mut<S: LogStore>(&mut self) -> [&mut dyn TopicCoordinators<S>; 2] {
+        [&mut self.groups, &mut self.transactions]
     }
 
     /// Goes on loading, and lets passed deadlines decide.
@@ -75,8 +86,13 @@ impl Coordinators {
     }
 
     /// The answers that may be sent.
-    pub(super) fn take_answers<S: LogStore>(&mut self) -> Vec<(ConnectionId, ConnectionEvent<S>)> {
+    pub(super) fn take_answers<S: LogStore>(&mut self) -> Vec<Message<S>> {
         self.all_mut().into_iter().flat_map(|coordinators| coordinators.take_answers()).collect()
+    }
+
+    /// The actions that are due, each with the partition of its coordinator.
+    pub(super) fn take_actions<S: LogStore>(&mut self) -> Vec<(TopicIdPartition, Action)> {
+        self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_actions()).collect()
     }
 
     /// The partitions that records were appended to.

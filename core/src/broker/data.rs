@@ -130,6 +130,17 @@ pub struct Part {
     pub partition: TopicIdPartition,
 }
 
+/// When a Produce request is answered.
+#[derive(Clone, Copy, Debug)]
+pub struct Acks {
+    /// `acks`: −1 waits for the in-sync replicas.
+    pub required: i16,
+    /// The longest wait for them.
+    pub timeout_ms: i32,
+    /// A broker that shuts down may forward batches to their next leader.
+    pub may_pass_on: bool,
+}
+
 /// One partition of a Produce request.
 #[derive(Clone, Debug)]
 pub struct ProducePart {

@@ -41,6 +41,12 @@ impl<P> FanOut<P> {
     }
 }
 
+/// The partition of this name and its leader, −1 without one.
+pub fn leader_of(image: &MetadataImage, topic: &str, partition: i32) -> Option<(TopicIdPartition, i32)> {
+    let topic = image.topic(topic)?;
+    Some((TopicIdPartition { topic_id: topic.id, partition }, topic.partitions.get(&partition)?.leader))
+}
+
 /// The partition of this name, when this node leads it.
 pub fn led_here(
     image: &MetadataImage,
@@ -48,12 +54,8 @@ pub fn led_here(
     topic: &str,
     partition: i32,
 ) -> Result<TopicIdPartition, ErrorCode> {
-    let topic = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let registration = topic.partitions.get(&partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if registration.leader != config.node_id {
-        return Err(ErrorCode::NotLeaderOrFollower);
-    }
-    Ok(TopicIdPartition { topic_id: topic.id, partition })
+    let (id, leader) = leader_of(image, topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if leader == config.node_id { Ok(id) } else { Err(ErrorCode::NotLeaderOrFollower) }
 }
 
 /// The partition of this name, when this node has a replica of it.

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_protocol::ErrorCode;
 
 use super::data::{DataRequest, DataResponse};
 use super::loggers::Levels;
+use super::shard::TransactionalWrite;
 use super::{LifecycleEvent, QuotasEvent};
 use crate::controller::{ControllerEvent, ControllerResponse};
 use crate::coordinator::Token;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
+use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
 use crate::ids::{ConnectionId, LogDirId, ShardId};
 use crate::log::LogStore;
 use crate::log::log_dirs::{Checkpoints, LogDirState, LogDirsEvent};
@@ -40,6 +43,30 @@ pub enum Message<S: LogStore> {
     ZooKeeper(ZooKeeperEvent),
 }
 
+/// An answer that a shard may wait for as well as a connection.
+#[derive(Clone, Debug)]
+pub enum Answer {
+    /// Of a transaction coordinator.
+    Transaction(TransactionResponse),
+    /// Of a leader that was sent markers, in the order of the partitions.
+    Marked(Vec<ErrorCode>),
+    /// Of the controller; `None` if it has no id to give now.
+    ProducerId(Option<i64>),
+}
+
+impl<S: LogStore> Message<S> {
+    /// An answer on its way to the connection or shard that asked under `token`.
+    pub fn answer(token: Token, answer: Answer) -> Self {
+        match token.connection.shard() {
+            Some(shard) => Self::Shard(shard, ShardEvent::Answered { errand: token.request, answer }),
+            None => Self::Connection(
+                token.connection,
+                ConnectionEvent::Answered { request: token.request, answer },
+            ),
+        }
+    }
+}
+
 /// What can happen to a connection.
 #[derive(Clone, Debug)]
 pub enum ConnectionEvent<S: LogStore> {
@@ -49,6 +76,8 @@ pub enum ConnectionEvent<S: LogStore> {
     Shard { request: u64, shard: ShardId, response: DataResponse<S> },
     /// A group coordinator answered.
     Group { request: u64, response: GroupResponse },
+    /// Another coordinator answered.
+    Answered { request: u64, answer: Answer },
     /// The controller answered.
     Controller { request: u64, response: ControllerResponse },
     /// A server of ZooKeeper's ensemble has answered another one; nothing, if that looks for somebody else. Or it knows consumers that keep their group
@@ -72,6 +101,12 @@ pub enum ShardEvent {
     Data { token: Token, request: DataRequest },
     /// A request for the coordinator on this partition of `__consumer_offsets`.
     Group { token: Token, partition: i32, request: GroupRequest },
+    /// A request for the coordinator on this partition of `__transaction_state`.
+    Transaction { token: Token, partition: i32, request: TransactionRequest },
+    /// Records or offsets of a transaction.
+    Transactional(Box<TransactionalWrite>),
+    /// The answer to an errand of this shard.
+    Answered { errand: u64, answer: Answer },
     /// The connection is gone: nothing of it needs an answer.
     ConnectionClosed(ConnectionId),
     /// What the log directories hold: partitions can be placed.

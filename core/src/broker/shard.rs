@@ -1,6 +1,7 @@
-//! A shard: owner of a part of the node's partitions, and of the group coordinators on them.
+//! A shard: owner of a part of the node's partitions, and of the coordinators on them.
 
 mod directories;
+mod errands;
 mod moving;
 mod opening;
 mod passing_on;
@@ -8,22 +9,27 @@ mod placing;
 mod replicas;
 mod requests;
 mod syncing;
+mod verification;
 
 use crate::tree::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::Str;
 
+use self::errands::Errands;
 use self::moving::Moves;
 use self::replicas::Replicas;
+use self::verification::Verifications;
+pub use self::verification::{Content, Dialect, TransactionalWrite};
 use super::acknowledgements::Acknowledgements;
 use super::cleaner::Cleaner;
-use super::coordinators::{Coordinators, GroupCoordinators};
+use super::coordinators::{Coordinators, GroupCoordinators, PartitionCoordinator, PartitionCoordinators};
 use super::due::Due;
 use super::openings::Openings;
 use super::watches::Watches;
 use super::{Message, ShardEvent};
 use crate::config::{BrokerConfig, TopicConfig};
+use crate::coordinator::Token;
 use crate::ids::{LogDirId, ShardId, TopicIdPartition};
 use crate::log::LogStore;
 use crate::log::log_dirs::{self, Checkpoints, LogDirState, LogDirsEvent, PartitionOffsets};
@@ -75,6 +81,8 @@ pub struct Shard<S: LogStore> {
     /// The partitions that something has happened to since the checkpoints heard of them.
     touched: BTreeSet<TopicIdPartition>,
     coordinators: Coordinators,
+    errands: Errands,
+    verifications: Verifications,
     cleaner: Cleaner<S>,
     moves: Moves<S>,
     watches: Watches,
@@ -141,6 +149,8 @@ impl<S: LogStore> Shard<S> {
             id,
             shards,
             coordinators: Coordinators::new(&config, &published),
+            errands: Errands::default(),
+            verifications: Verifications::default(),
             in_force: config.clone(),
             cleaner: Cleaner::new(&config, shards, rng.fork()),
             config,
@@ -280,10 +290,29 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
+    /// Hands a request to the coordinator of one kind beside `partition` of its topic.
+    fn coordinate<C: PartitionCoordinator>(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        kind: fn(&mut Coordinators) -> &mut PartitionCoordinators<C>,
+        token: Token,
+        partition: i32,
+        request: C::Request,
+    ) {
+        if let Some(id) = kind(&mut self.coordinators).waits_for(partition) {
+            self.open_first(cx, &[id]);
+        }
+        kind(&mut self.coordinators).submit(cx, &mut self.partitions, token, partition, request);
+        self.send_answers(cx);
+    }
+
     /// Sends what coordinators have ready, and tells those who watch their topics.
     fn send_answers(&mut self, cx: &mut Cx<'_, S>) {
-        for (connection, event) in self.coordinators.take_answers() {
-            cx.effects.tell(Message::Connection(connection, event));
+        for (from, action) in self.coordinators.take_actions::<S>() {
+            self.act(cx, from, action);
+        }
+        for answer in self.coordinators.take_answers() {
+            cx.effects.tell(answer);
         }
         for id in self.coordinators.take_grown::<S>() {
             self.grew(cx, id);
@@ -325,13 +354,17 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                 self.data(cx, token, request);
             }
             ShardEvent::Group { token, partition, request } => {
-                if let Some(id) = self.coordinators.groups.waits_for(partition) {
-                    self.open_first(cx, &[id]);
-                }
-                self.coordinators.groups.submit(cx, &mut self.partitions, token, partition, request);
-                self.send_answers(cx);
+                self.coordinate(cx, |it| &mut it.groups, token, partition, request);
             }
-            ShardEvent::ConnectionClosed(connection) => self.watches.remove_connection(connection),
+            ShardEvent::Transaction { token, partition, request } => {
+                self.coordinate(cx, |it| &mut it.transactions, token, partition, request);
+            }
+            ShardEvent::Transactional(write) => self.write_transactional(cx, *write),
+            ShardEvent::Answered { errand, answer } => self.answered(cx, errand, answer),
+            ShardEvent::ConnectionClosed(connection) => {
+                self.watches.remove_connection(connection);
+                self.verifications.connection_closed(connection);
+            }
             ShardEvent::Found(checkpoints) => {
                 (self.checkpoints, self.is_waiting) = (checkpoints, false);
                 let published = (*self.published).clone();

@@ -13,13 +13,13 @@ use ottla_protocol::messages::list_offsets_request::{
 };
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_protocol::messages::{FetchResponse, ListOffsetsResponse, OffsetFetchResponse};
-use ottla_protocol::{ErrorCode, Records, Str};
+use ottla_protocol::{ApiKey, Encoder, ErrorCode, Message as _, Records, Str};
 
 use self::commits::LastCommit;
 use super::assignor::TopicPartition;
 use super::membership::{Membership, MembershipConfig, MembershipEvent};
 use super::session::{Destination, Session, SessionConfig, Topics};
-use crate::network::{Failure, LinkEvent, Reply, RequestId};
+use crate::network::{Failure, Lane, LinkEvent, Reply, RequestId};
 use crate::record::{Compressors, batches};
 use crate::small_map::{SmallMap, SmallSet};
 use crate::time::{Instant, Now};
@@ -561,9 +561,17 @@ impl Consumer {
             topics: Some(topics),
             ..OffsetFetchRequest::default()
         };
-        if let Some(id) = self.session.send(now, &Destination::Coordinator(target), (1, 7), request) {
-            self.asked.insert(id, Asked::Committed(unknown));
-        }
+        // Offsets of an open transaction are waited for, where the broker can say so (KIP-447).
+        let encode = move |version| {
+            let mut encoder = Encoder::new();
+            OffsetFetchRequest { require_stable: version >= 7, ..request.clone() }
+                .encode(&mut encoder, version)?;
+            encoder.into_bytes()
+        };
+        let (link, timeout_ms) = ((&target, Lane::Coordination), self.session.config().request_timeout_ms);
+        let id =
+            self.session.network().send_encoded(now, link, (ApiKey::OffsetFetch, 1, 7), encode, timeout_ms);
+        self.asked.insert(id, Asked::Committed(unknown));
     }
 
     /// Looks up the offsets to begin at.

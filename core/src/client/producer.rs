@@ -4,6 +4,7 @@
 //! appended twice.
 
 mod split;
+mod transactions;
 
 use crate::tree::BTreeMap;
 use std::collections::VecDeque;
@@ -13,6 +14,8 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
 use ottla_protocol::{ErrorCode, Records, Str};
 
+use self::transactions::Transactions;
+pub use self::transactions::{GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus};
 use super::partitioner::{Sticky, partition_for_key};
 use super::session::{Destination, Session, SessionConfig, Topics};
 use crate::network::{Failure, Lane, LinkEvent, Reply, RequestId, Target};
@@ -25,6 +28,8 @@ use crate::time::{Instant, Now};
 
 /// The Produce versions that this client fills in; from 13 on topics go by id.
 const PRODUCE_VERSIONS: (i16, i16) = (3, 12);
+/// The same for a producer that adds partitions to its transactions itself (KIP-890).
+const EXPLICIT_PRODUCE_VERSIONS: (i16, i16) = (3, 11);
 
 /// Settings of a producer, by Kafka's names.
 #[derive(Clone, Debug)]
@@ -162,6 +167,7 @@ pub struct Producer {
     next_record: u64,
     deliveries: Vec<Delivery>,
     flushing: bool,
+    transactions: Option<Box<Transactions>>,
 }
 
 /// Who this producer is to the brokers.
@@ -201,6 +207,7 @@ impl Producer {
             next_record: 0,
             deliveries: Vec::new(),
             flushing: false,
+            transactions: None,
         }
     }
 
@@ -218,6 +225,11 @@ impl Producer {
     pub fn send(&mut self, now: Now, record: ProducerRecord) -> RecordId {
         let id = RecordId(self.next_record);
         self.next_record += 1;
+        if self.transaction_status().is_some_and(|status| status != TransactionStatus::Open) {
+            let outcome = Err(DeliveryError::Refused(ErrorCode::InvalidTxnState));
+            self.deliveries.push(Delivery { id, topic: record.topic, outcome });
+            return id;
+        }
         if !self.topics.contains(&record.topic) {
             self.topics.push(record.topic.clone());
             self.session.want_topics(now.monotonic, Topics::Named(self.topics.clone()), true);
@@ -274,6 +286,7 @@ impl Producer {
             self.assign(now);
             self.expire(now.monotonic);
             self.ask_identity(now.monotonic);
+            self.drive_transaction(now.monotonic);
             self.drain(now.monotonic, compressors);
             if self.config.acks != 0 {
                 break;
@@ -292,7 +305,10 @@ impl Producer {
     /// When [`Producer::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let ready = self.queues.iter().filter(|(_, queue)| !queue.in_flight).filter_map(|(place, queue)| {
-            let first = queue.batches.front()?;
+            let first = queue
+                .batches
+                .front()
+                .filter(|_| self.transactions.as_ref().is_none_or(|it| it.admits(place)))?;
             let leader = self.session.cluster().leader(&place.0, place.1);
             if leader.is_some_and(|(leader, _)| self.connecting.contains(&leader)) {
                 return None;
@@ -311,7 +327,7 @@ impl Producer {
         let blocked = self.unassigned.front().map(|(_, _, give_up)| *give_up);
         let identity = match self.identity {
             Identity::Unknown { not_before } if self.session.is_ready() => Some(not_before),
-            _ => None,
+            _ => self.transactions.as_ref().and_then(|transactions| transactions.retry_at),
         };
         ready.chain(expiry).chain(blocked).chain(identity).chain(self.session.deadline()).min()
     }
@@ -341,6 +357,9 @@ impl Producer {
     }
 
     fn fail(&mut self, id: RecordId, topic: Str, error: DeliveryError) {
+        if let Some(open) = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut()) {
+            open.fail(&error);
+        }
         self.deliveries.push(Delivery { id, topic, outcome: Err(error) });
     }
 
@@ -414,6 +433,10 @@ impl Producer {
 
     /// The sequence is broken: what follows begins a new one under a new id.
     fn renew_identity(&mut self, now: Instant) {
+        // A transaction is aborted instead, which brings a new epoch.
+        if self.transactions.is_some() {
+            return;
+        }
         self.identity = Identity::Unknown { not_before: now };
         for queue in self.queues.values_mut() {
             queue.next_sequence = 0;
@@ -443,7 +466,10 @@ impl Producer {
         let mut by_leader: SmallMap<i32, Vec<(Str, i32, Bytes)>> = SmallMap::new();
         let mut leaderless = false;
         let mut reached: SmallMap<i32, Reach> = SmallMap::new();
-        for ((topic, partition), queue) in &mut self.queues {
+        for (place @ (topic, partition), queue) in &mut self.queues {
+            if self.transactions.as_ref().is_some_and(|transactions| !transactions.admits(place)) {
+                continue;
+            }
             let more = queue.batches.len() > 1;
             let Some(batch) = queue.batches.front_mut() else { continue };
             let lingered = self.flushing
@@ -474,7 +500,7 @@ impl Producer {
                 // A batch that may have arrived keeps the id it had then, or it could arrive twice.
                 let (own_id, own_epoch, sequence) =
                     *batch.sequence.get_or_insert((producer_id, epoch, queue.next_sequence));
-                batch.builder.set_producer(own_id, own_epoch, sequence, false);
+                batch.builder.set_producer(own_id, own_epoch, sequence, self.transactions.is_some());
                 if (own_id, own_epoch) == (producer_id, epoch) {
                     let count = i32::try_from(batch.ids.len()).unwrap_or(i32::MAX);
                     queue.next_sequence = increment_sequence(sequence, count);
@@ -513,13 +539,14 @@ impl Producer {
             acks: self.config.acks,
             timeout_ms,
             topic_data: topics,
-            ..ProduceRequest::default()
+            transactional_id: self.transactions.as_ref().map(|it| it.config.transactional_id.clone()),
         };
+        let is_explicit = self.transactions.as_ref().is_some_and(|it| it.is_implicit != Some(true));
         let Some(target) = self.session.resolve(&Destination::Node(leader)) else { return };
         let id = self.session.network().send_on(
             now,
             (&target, Lane::Data),
-            PRODUCE_VERSIONS,
+            if is_explicit { EXPLICIT_PRODUCE_VERSIONS } else { PRODUCE_VERSIONS },
             request,
             self.config.session.request_timeout_ms,
             self.config.acks != 0,
@@ -530,6 +557,9 @@ impl Producer {
     fn take_reply(&mut self, now: Now, compressors: &Compressors, reply: &Reply) {
         if matches!(self.identity, Identity::Asked(id) if id == reply.id) {
             return self.take_identity(now.monotonic, reply);
+        }
+        if self.take_transaction_reply(now.monotonic, reply) {
+            return;
         }
         let Some(places) = self.in_flight.remove(&reply.id) else { return };
         if self.config.acks == 0 && reply.body.is_ok() {
@@ -596,14 +626,15 @@ impl Producer {
     ) {
         let Some(queue) = self.queues.get_mut(place) else { return };
         queue.in_flight = false;
-        let broken = matches!(
-            &outcome,
-            Err(DeliveryError::Refused(
-                ErrorCode::OutOfOrderSequenceNumber
-                    | ErrorCode::UnknownProducerId
-                    | ErrorCode::InvalidProducerEpoch
-            ))
-        );
+        let broken = self.transactions.is_none()
+            && matches!(
+                &outcome,
+                Err(DeliveryError::Refused(
+                    ErrorCode::OutOfOrderSequenceNumber
+                        | ErrorCode::UnknownProducerId
+                        | ErrorCode::InvalidProducerEpoch
+                ))
+            );
         let sequence = queue.batches.front_mut().and_then(|batch| match broken {
             true => batch.sequence.take(),
             false => batch.sequence,
@@ -642,8 +673,15 @@ impl Producer {
         }
         for (delta, id) in (0_i64..).zip(batch.ids) {
             let offset = if base_offset < 0 { -1 } else { base_offset + delta };
-            let outcome = outcome.clone().map(|()| RecordMetadata { partition: place.1, offset });
-            self.deliveries.push(Delivery { id, topic: place.0.clone(), outcome });
+            let (topic, partition) = place.clone();
+            match &outcome {
+                Ok(()) => self.deliveries.push(Delivery {
+                    id,
+                    topic,
+                    outcome: Ok(RecordMetadata { partition, offset }),
+                }),
+                Err(error) => self.fail(id, topic, error.clone()),
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::small_map::SmallMap;
 config_struct! {
     /// What a broker obeys. Times are milliseconds and sizes bytes unless the name says otherwise.
     BrokerConfig: Settings as settings {
+        add_partitions_to_txn_retry_backoff_max_ms: i32 = "add.partitions.to.txn.retry.backoff.max.ms",
         auto_create_topics_enable: bool = "auto.create.topics.enable",
         auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable",
         broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
@@ -110,8 +111,17 @@ config_struct! {
         socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
         socket_request_max_bytes: i32 = "socket.request.max.bytes",
         socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes",
+        transaction_max_timeout_ms: i32 = "transaction.max.timeout.ms",
+        transaction_partition_verification_enable: bool = "transaction.partition.verification.enable",
+        transaction_state_log_min_isr: i32 = "transaction.state.log.min.isr",
+        transaction_state_log_num_partitions: i32 = "transaction.state.log.num.partitions",
+        transaction_state_log_replication_factor: i16 = "transaction.state.log.replication.factor",
+        transaction_state_log_segment_bytes: i32 = "transaction.state.log.segment.bytes",
+        transaction_two_phase_commit_enable: bool = "transaction.two.phase.commit.enable",
+        transactional_id_expiration_ms: i32 = "transactional.id.expiration.ms",
         unclean_leader_election_enable: bool = "unclean.leader.election.enable",
         unclean_leader_election_interval_ms: i64 = "unclean.leader.election.interval.ms",
+        unstable_api_versions_enable: bool = "unstable.api.versions.enable",
     }
     derived {
         /// `node.id`, or its old name `broker.id`.

@@ -827,6 +827,10 @@ impl<S: LogStore> Controller<S> {
 }
 
 fn reply<S: LogStore>(cx: &mut Cx<'_, S>, token: Token, response: ControllerResponse) {
+    if token.connection.shard().is_some() {
+        let id = if let ControllerResponse::NextProducerId(id) = response { Some(id) } else { None };
+        return cx.effects.tell(Message::answer(token, crate::broker::Answer::ProducerId(id)));
+    }
     if token.connection == ConnectionId::BROKER {
         let request = token.request;
         return cx.effects.tell(Message::Lifecycle(LifecycleEvent::Answered { request, response }));

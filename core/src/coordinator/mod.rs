@@ -7,10 +7,12 @@
 pub mod group;
 pub mod replicated;
 pub mod runtime;
+pub(crate) mod timers;
+pub mod transaction;
 
 use std::fmt::Debug;
 
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, Str};
 
 use crate::rng::Rng;
 use crate::time::{Instant, Now};
@@ -25,6 +27,26 @@ pub struct Producer {
     pub id: i64,
     /// Its epoch.
     pub epoch: i16,
+}
+
+impl Producer {
+    /// Stands in records and answers that have no producer.
+    pub const NONE: Self = Self { id: -1, epoch: -1 };
+
+    /// The same id with the next epoch.
+    #[must_use]
+    pub fn bumped(self) -> Self {
+        Self { epoch: self.epoch.saturating_add(1), ..self }
+    }
+}
+
+/// Work for the coordinator's shard. Its outcome comes back to the coordinator as a request.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// End a transaction in its partitions.
+    WriteMarkers(transaction::Markers),
+    /// Get a new producer id for this transactional id.
+    AllocateProducerId(Str),
 }
 
 /// Names a parked request to whoever will answer it.
@@ -62,6 +84,8 @@ pub struct Decision<C: Coordinator> {
     pub producer: Option<Producer>,
     /// To be sent once the records (or, without any, the last write before) are committed.
     pub replies: Vec<(Token, C::Response)>,
+    /// To be carried out at the same point, however long that takes.
+    pub actions: Vec<Action>,
     /// The replies speak of nothing that is not committed: they wait for no write.
     pub is_read: bool,
 }
@@ -122,7 +146,14 @@ pub trait Coordinator: Clone + Debug + Sized {
 impl<C: Coordinator> Decision<C> {
     /// Nothing to write, nothing to say: the request is parked, or the event changed nothing.
     pub fn none() -> Self {
-        Self { records: Vec::new(), is_atomic: true, producer: None, replies: Vec::new(), is_read: false }
+        Self {
+            records: Vec::new(),
+            is_atomic: true,
+            producer: None,
+            replies: Vec::new(),
+            actions: Vec::new(),
+            is_read: false,
+        }
     }
 
     /// An answer that needs no record.
@@ -145,6 +176,11 @@ impl<C: Coordinator> Decision<C> {
         Self { records, ..Self::none() }
     }
 
+    /// An action that waits until everything written so far is committed.
+    pub fn action(action: Action) -> Self {
+        Self { actions: vec![action], ..Self::none() }
+    }
+
     /// The same, as part of a producer's open transaction.
     #[must_use]
     pub fn within(self, producer: Producer) -> Self {
@@ -163,6 +199,20 @@ impl<C: Coordinator> Decision<C> {
         self.is_read &= other.is_read;
         self.records.append(&mut other.records);
         self.replies.append(&mut other.replies);
+        self.actions.append(&mut other.actions);
         self
+    }
+}
+
+/// The error for a client when the partition of its coordinator refused a write with `error`.
+pub(crate) fn write_error(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend
+        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => ErrorCode::UnknownServerError,
+        error => error,
     }
 }

@@ -51,6 +51,11 @@ impl<S: Clone> Replicated<S> {
         self.pending.back().map(|(offset, _)| *offset)
     }
 
+    /// Whether the write that ended at `last_offset` is committed.
+    pub fn is_committed(&self, last_offset: i64) -> bool {
+        self.pending.front().is_none_or(|(offset, _)| *offset > last_offset)
+    }
+
     /// Forgets every write at or past `offset`.
     pub fn revert_to(&mut self, offset: i64) {
         self.pending.retain(|(last, _)| *last < offset);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ottla_protocol::ErrorCode;
 
-use super::{Coordinator, DecideCx, Decision, Producer, ReplayAt, Replicated, Token};
+use super::{Action, Coordinator, DecideCx, Decision, Producer, ReplayAt, Replicated, Token};
 use crate::rng::Rng;
 use crate::time::{Instant, Now};
 
@@ -47,6 +47,8 @@ pub struct Runtime<C: Coordinator> {
     rng: Rng,
     parked: VecDeque<Parked<C>>,
     ready: Vec<(Token, C::Response)>,
+    /// Each with the offset of the last record that it waits for.
+    actions: VecDeque<(i64, Action)>,
 }
 
 /// Answers that wait for the high watermark.
@@ -67,7 +69,7 @@ impl<C: Coordinator> Runtime<C> {
     /// The same for a log of which the end is not committed yet: a predecessor's last writes.
     pub fn resumed(mut coordinator: C, state: Replicated<C::State>, now: Now, rng: Rng) -> Self {
         coordinator.loaded(now, state.tip());
-        Self { coordinator, state, rng, parked: VecDeque::new(), ready: Vec::new() }
+        Self { coordinator, state, rng, parked: VecDeque::new(), ready: Vec::new(), actions: VecDeque::new() }
     }
 
     /// The log went elsewhere: what waited for it to be committed is refused, as if it had not been appended. Nothing is submitted any more.
@@ -148,6 +150,17 @@ impl<C: Coordinator> Runtime<C> {
         std::mem::take(&mut self.ready)
     }
 
+    /// The next action whose records are committed.
+    pub fn take_action(&mut self) -> Option<Action> {
+        let state = &self.state;
+        self.actions.pop_front_if(|(offset, _)| state.is_committed(*offset)).map(|(_, action)| action)
+    }
+
+    fn plan(&mut self, actions: Vec<Action>) {
+        let offset = self.state.last_pending().unwrap_or(-1);
+        self.actions.extend(actions.into_iter().map(|action| (offset, action)));
+    }
+
     /// The state up to the high watermark.
     pub fn committed(&self) -> &C::State {
         self.state.committed()
@@ -177,11 +190,11 @@ impl<C: Coordinator> Runtime<C> {
                 }
                 _ => self.ready.extend(decision.replies),
             }
-            return;
+            return self.plan(decision.actions);
         }
         let at_most = if decision.is_atomic { decision.records.len() } else { RECORDS_PER_WRITE_MAX };
         let mut written = None;
-        let mut replies = decision.replies;
+        let (mut replies, mut actions) = (decision.replies, decision.actions);
         for records in decision.records.chunks(at_most) {
             let appended = match decision.producer {
                 None => log.append(now, records),
@@ -195,11 +208,13 @@ impl<C: Coordinator> Runtime<C> {
                 Err(error) => {
                     let refusals = self.coordinator.append_failed(now, error, std::mem::take(&mut replies));
                     self.ready.extend(refusals);
+                    actions.clear();
                     break;
                 }
             }
         }
         if let Some((last_offset, appended)) = written {
+            self.plan(actions);
             self.park(now, last_offset, replies);
             self.high_watermark_advanced(appended.high_watermark);
         }
@@ -213,8 +228,7 @@ impl<C: Coordinator> Runtime<C> {
         base_offset: i64,
         records: &[C::Record],
     ) -> i64 {
-        let Producer { id: producer_id, epoch: producer_epoch } =
-            producer.unwrap_or(Producer { id: -1, epoch: -1 });
+        let Producer { id: producer_id, epoch: producer_epoch } = producer.unwrap_or(Producer::NONE);
         let mut offset = base_offset;
         for record in records {
             let at = ReplayAt { offset, timestamp: now.wall, producer_id, producer_epoch };

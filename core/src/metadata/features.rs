@@ -9,6 +9,8 @@ use super::MetadataVersion;
 pub const METADATA_VERSION: &str = "metadata.version";
 /// `kraft.version`, finalized by control records of the quorum and not by metadata records (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
+/// 1 has tagged fields in `__transaction_state`, 2 an epoch for each transaction (KIP-890).
+pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 
@@ -17,8 +19,8 @@ pub const OTTLA_VERSION: &str = "ottla.version";
 
 /// The features this build supports besides `metadata.version`: (name, lowest, highest), as registrations and ApiVersions state
 /// them. What Kafka 4.3 supports and this build has not built is not in here: a finalized level of it stops the node.
-pub const SUPPORTED: [(&str, i16, i16); 2] =
-    [(ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1), (KRAFT_VERSION, 0, 1)];
+pub const SUPPORTED: [(&str, i16, i16); 3] =
+    [(ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1), (KRAFT_VERSION, 0, 1), (TRANSACTION_VERSION, 0, 2)];
 
 /// The features that Kafka 4.3 knows, by name, with its highest level.
 pub const KNOWN: [(&str, i16); 7] = [
@@ -28,7 +30,7 @@ pub const KNOWN: [(&str, i16); 7] = [
     (METADATA_VERSION, 30),
     ("share.version", 1),
     ("streams.version", 1),
-    ("transaction.version", 2),
+    (TRANSACTION_VERSION, 2),
 ];
 
 /// The finalized levels. A feature that is not there has level 0.

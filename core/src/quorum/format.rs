@@ -224,6 +224,9 @@ fn bootstrap_records(
     if version >= MetadataVersion::ELR {
         levels.push((ELIGIBLE_LEADER_REPLICAS_VERSION.to_owned(), 1));
     }
+    if version.level() >= 24 {
+        levels.push(("transaction.version".to_owned(), 2));
+    }
     let mut kraft_version = default_kraft_version;
     for (name, level) in &options.features {
         let unsupported = || match KNOWN.iter().find(|(known, _)| known == name) {

@@ -6,7 +6,9 @@
 
 mod admin;
 pub mod checkers;
+pub mod checks;
 pub mod cluster;
+pub mod delivery;
 mod device;
 pub mod disk;
 #[cfg(feature = "zookeeper")]

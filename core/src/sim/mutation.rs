@@ -140,6 +140,14 @@ pub enum Mutation {
     ClientNotHeardOf,
     /// It answers a write before it can show what was written.
     AnsweredBeforeSeen,
+    /// An EndTxn from a connection that its producer has left ends the next transaction.
+    LateEndTxnAccepted,
+    /// A transaction is complete although a marker has failed.
+    MarkerNotRepeated,
+    /// A leader appends a transaction's records without asking the coordinator.
+    WriteNotVerified,
+    /// A transaction whose producer is gone stays open.
+    TransactionNeverTimesOut,
 }
 
 impl Mutation {
@@ -222,6 +230,14 @@ impl Mutation {
         Self::CommitAcknowledgedAlone,
         Self::LeadsAgainBesideOthers,
         Self::FailureTakenForRefusal,
+    ];
+
+    /// Those that transactions show.
+    pub const TRANSACTIONS: [Self; 4] = [
+        Self::LateEndTxnAccepted,
+        Self::MarkerNotRepeated,
+        Self::WriteNotVerified,
+        Self::TransactionNeverTimesOut,
     ];
 
     /// Those that ensembles show.

@@ -37,6 +37,7 @@ pub mod storage;
 mod subcommands;
 mod table;
 mod topics;
+mod transactions;
 #[cfg(feature = "zookeeper")]
 mod zookeeper_shell;
 
@@ -58,7 +59,7 @@ pub use metadata_quorum::{meta_properties, metadata_directory};
 pub use storage::STORAGE;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin` directory (without `.sh`).
-pub const TOOLS: [&str; 23] = [
+pub const TOOLS: [&str; 24] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -76,6 +77,7 @@ pub const TOOLS: [&str; 23] = [
     "kafka-groups",
     "kafka-broker-api-versions",
     "kafka-cluster",
+    "kafka-transactions",
     "kafka-features",
     "kafka-client-metrics",
     "kafka-consumer-perf-test",
@@ -233,6 +235,7 @@ pub fn start(
         "kafka-log-dirs" => log_dirs::start(arguments, environment),
         "kafka-groups" => groups::start(arguments, environment),
         "kafka-broker-api-versions" => api_versions::start(arguments, environment),
+        "kafka-transactions" => transactions::start(arguments, environment),
         "kafka-cluster" => cluster::start(arguments, environment),
         "kafka-metadata-quorum" => metadata_quorum::start(arguments, environment),
         "kafka-features" => features::start(arguments, environment),

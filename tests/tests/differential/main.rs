@@ -25,6 +25,7 @@ mod quotas;
 mod security;
 mod telemetry;
 mod topics;
+mod transaction_histories;
 mod transactions;
 
 use ottla_protocol::ApiKey;
@@ -55,6 +56,12 @@ const COMPARED: &[ApiKey] = &[
     ApiKey::DeleteRecords,
     ApiKey::InitProducerId,
     ApiKey::OffsetForLeaderEpoch,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::EndTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::DescribeTransactions,
+    ApiKey::ListTransactions,
     ApiKey::WriteTxnMarkers,
     ApiKey::DescribeProducers,
     ApiKey::DescribeConfigs,

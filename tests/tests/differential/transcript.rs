@@ -210,7 +210,7 @@ impl Walk<'_> {
             _ => mask.to_owned(),
         };
         match node.name.as_str() {
-            "ErrorCode" | "TopicConfigErrorCode" => {
+            "ErrorCode" | "TopicConfigErrorCode" | "PartitionErrorCode" | "AcknowledgeErrorCode" => {
                 let code = value.parse().ok().and_then(ErrorCode::from_code);
                 code.map_or_else(|| value.clone(), |code| code.name().to_owned())
             }
@@ -220,7 +220,7 @@ impl Walk<'_> {
                 without_ids(&without_times(&value.replace(self.prefix, "")))
             }
             "LogDir" => text("<path>"),
-            "LastTimestamp" if value != "-1" => "<time>".to_owned(),
+            "LastTimestamp" | "TransactionStartTimeMs" if value != "-1" => "<time>".to_owned(),
             "UsableBytes" | "TotalBytes" if value != "-1" => "<number>".to_owned(),
             // Any broker may be named as the controller.
             "ControllerId" if value != "-1" => "<node>".to_owned(),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode, Str};
 
 use super::partition::{PartitionCoordinator, PartitionCoordinators};
-use crate::broker::ConnectionEvent;
+use crate::broker::{ConnectionEvent, Message};
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::coordinator::group::offsets::partitions;
@@ -46,8 +46,8 @@ impl PartitionCoordinator for GroupCoordinator {
         response.failed(error)
     }
 
-    fn event<S: LogStore>(request: u64, response: GroupResponse) -> ConnectionEvent<S> {
-        ConnectionEvent::Group { request, response }
+    fn message<S: LogStore>(token: Token, response: GroupResponse) -> Message<S> {
+        Message::Connection(token.connection, ConnectionEvent::Group { request: token.request, response })
     }
 
     fn unloaded(&mut self) -> Vec<(Token, GroupResponse)> {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_protocol::{DecodeError, EncodeError, ErrorCode};
 
-use crate::broker::ConnectionEvent;
+use crate::broker::Message;
 use crate::broker::data::TxnEnd;
 use crate::broker::shard::Partitions;
 use crate::config::BrokerConfig;
-use crate::coordinator::{Append, Appended, Coordinator, Producer, Replicated, Runtime, Token};
-use crate::ids::{ConnectionId, TopicIdPartition};
+use crate::coordinator::{Action, Append, Appended, Coordinator, Producer, Replicated, Runtime, Token};
+use crate::ids::TopicIdPartition;
 use crate::log::LogStore;
 use crate::machine::Cx;
 use crate::metadata::Published;
@@ -40,8 +40,8 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     fn refusal(request: &Self::Request, error: ErrorCode) -> Self::Response;
     /// The answer when what it speaks of was not written, or not in time.
     fn failed(response: Self::Response, error: ErrorCode) -> Self::Response;
-    /// An answer on its way to the connection that asked.
-    fn event<S: LogStore>(request: u64, response: Self::Response) -> ConnectionEvent<S>;
+    /// An answer on its way to the machine that asked.
+    fn message<S: LogStore>(token: Token, response: Self::Response) -> Message<S>;
     /// The partition is led elsewhere now: the refusals of all parked requests.
     fn unloaded(&mut self) -> Vec<(Token, Self::Response)>;
     /// What happened since the last call.
@@ -81,7 +81,9 @@ pub trait TopicCoordinators<S: LogStore> {
     /// When [`TopicCoordinators::tick`] is due.
     fn deadline(&self) -> Option<Instant>;
     /// The answers that may be sent.
-    fn take_answers(&mut self) -> Vec<(ConnectionId, ConnectionEvent<S>)>;
+    fn take_answers(&mut self) -> Vec<Message<S>>;
+    /// The actions that are due, each with the partition of its coordinator.
+    fn take_actions(&mut self) -> Vec<(TopicIdPartition, Action)>;
     /// The partitions that records were appended to.
     fn take_grown(&mut self) -> Vec<TopicIdPartition>;
 }
@@ -212,6 +214,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         let now = cx.now;
         let mut log = CoordinatorLog { partition, cx, grown: &mut self.grown, of: PhantomData::<C> };
         runtime.submit(now, &mut log, token, request);
+        // A decision that follows at once does not wait for a timer.
+        runtime.tick(now, &mut log);
         self.ready.extend(runtime.take_ready());
         hand_on_traces(cx, runtime);
     }
@@ -387,9 +391,19 @@ impl<S: LogStore, C: PartitionCoordinator> TopicCoordinators<S> for PartitionCoo
             .min()
     }
 
-    fn take_answers(&mut self) -> Vec<(ConnectionId, ConnectionEvent<S>)> {
+    fn take_answers(&mut self) -> Vec<Message<S>> {
         let ready = std::mem::take(&mut self.ready).into_iter();
-        ready.map(|(token, response)| (token.connection, C::event(token.request, response))).collect()
+        ready.map(|(token, response)| C::message(token, response)).collect()
+    }
+
+    fn take_actions(&mut self) -> Vec<(TopicIdPartition, Action)> {
+        let mut actions = Vec::new();
+        for (id, phase) in self.by_partition.values_mut() {
+            if let Phase::Active(runtime) = phase {
+                actions.extend(std::iter::from_fn(|| runtime.take_action()).map(|action| (*id, action)));
+            }
+        }
+        actions
     }
 
     fn take_grown(&mut self) -> Vec<TopicIdPartition> {

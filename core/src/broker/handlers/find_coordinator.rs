@@ -1,4 +1,4 @@
-//! FindCoordinator: the broker that leads a group's part of `__consumer_offsets`.
+//! FindCoordinator: the broker that leads a key's partition of an internal topic.
 
 use bytes::Bytes;
 use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
@@ -8,8 +8,8 @@ use ottla_protocol::{ErrorCode, Str};
 use super::{Env, Handled, Outcome, metadata};
 use crate::broker::RequestContext;
 use crate::broker::cluster_view::{self, OFFSETS_TOPIC};
+use crate::broker::internal_topics::{self, TRANSACTION_TOPIC};
 use crate::broker::request::Request;
-use crate::coordinator::group::partition_for;
 use crate::log::LogStore;
 
 const GROUP: i8 = 0;
@@ -47,25 +47,20 @@ fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, 
         error_code: error.code(),
         error_message: message.or_else(|| Some(error.message().into())),
     };
-    match key_type {
-        GROUP => {}
-        // Neither transactions nor share groups are built, and neither feature is finalized.
-        TRANSACTION => return refuse(ErrorCode::TransactionalIdAuthorizationFailed, None),
+    let topic = match key_type {
+        GROUP => OFFSETS_TOPIC,
+        TRANSACTION => TRANSACTION_TOPIC,
         SHARE if request.version >= 4 => return refuse(ErrorCode::InvalidRequest, Some(Str::default())),
         _ => return refuse(ErrorCode::InvalidRequest, None),
-    }
-    let Some(topic) = env.image().topic(OFFSETS_TOPIC) else {
+    };
+    let Some((_, leader)) = internal_topics::coordinator(env.image(), topic, key) else {
         // It is the broker's own: no client's limit on new partitions counts it.
         let RequestContext { listener, host, .. } = request.context.clone();
-        metadata::auto_create(env, RequestContext::anonymous(listener, host), &[OFFSETS_TOPIC.into()]);
+        metadata::auto_create(env, RequestContext::anonymous(listener, host), &[topic.into()]);
         return refuse(ErrorCode::CoordinatorNotAvailable, None);
     };
-    let count = i32::try_from(topic.partitions.size()).unwrap_or(i32::MAX);
-    let leader = topic.partitions.get(&partition_for(key, count)).map(|partition| partition.leader);
-    let endpoint =
-        leader.and_then(|leader| cluster_view::endpoint(env.image(), leader, &request.context.listener));
-    match (leader, endpoint) {
-        (Some(leader), Some((host, port))) => Coordinator {
+    match cluster_view::endpoint(env.image(), leader, &request.context.listener) {
+        Some((host, port)) => Coordinator {
             key: key.clone(),
             node_id: leader,
             host,

@@ -1,9 +1,7 @@
 //! What the controller decides: sent there, answered from there.
 
 use bytes::Bytes;
-use ottla_protocol::messages::{
-    ElectLeadersResponse, InitProducerIdRequest, InitProducerIdResponse, UpdateFeaturesResponse,
-};
+use ottla_protocol::messages::{ElectLeadersResponse, InitProducerIdResponse, UpdateFeaturesResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::{Env, Handled, Outcome, Pending, delegation_tokens};
@@ -37,13 +35,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         ApiKey::AlterUserScramCredentials => {
             ControllerRequest::AlterUserScramCredentials(request.decode(body)?)
         }
-        ApiKey::InitProducerId => {
-            let asked: InitProducerIdRequest = request.decode(body)?;
-            match init_producer_id(&asked) {
-                Ok(()) => ControllerRequest::NextProducerId,
-                Err(error) => return Ok(Outcome::Reply(request.respond(&producer_id(Err(error)), []))),
-            }
-        }
+        ApiKey::InitProducerId => ControllerRequest::NextProducerId,
         other => return Err(format!("{} is advertised and has no handler", other.name())),
     };
     if asked.is_late() {
@@ -61,18 +53,6 @@ pub fn ask<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, asked: Cont
         version: Some(request.version),
     }));
     Outcome::Wait(Box::new(Pending::Controller))
-}
-
-/// What an idempotent producer may ask; transactions are not built.
-fn init_producer_id(asked: &InitProducerIdRequest) -> Result<(), ErrorCode> {
-    let has_id = asked.producer_id != -1;
-    let has_epoch = asked.producer_epoch != -1;
-    match &asked.transactional_id {
-        _ if has_id != has_epoch => Err(ErrorCode::InvalidRequest),
-        Some(id) if id.is_empty() => Err(ErrorCode::InvalidRequest),
-        Some(_) => Err(ErrorCode::TransactionalIdAuthorizationFailed),
-        None => Ok(()),
-    }
 }
 
 fn producer_id(given: Result<i64, ErrorCode>) -> InitProducerIdResponse {

@@ -32,29 +32,8 @@ pub struct CommitJoin {
 
 pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: OffsetCommitRequest = request.decode(body)?;
-    let mut join = CommitJoin { refused: Vec::new() };
-    let topics = std::mem::take(&mut asked.topics);
-    let nothing_asked = topics.is_empty();
-    for mut topic in topics {
-        let by_id = request.version >= TOPIC_ID_VERSION;
-        let found =
-            if by_id { env.image().topic_by_id(topic.topic_id) } else { env.image().topic(&topic.name) };
-        let Some(image) = found else {
-            let error = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-            join.refuse(&topic, &|_| Some(error));
-            continue;
-        };
-        topic.name = image.name.clone();
-        topic.topic_id = image.id;
-        let unknown = |index: i32| {
-            (!image.partitions.contains_key(&index)).then_some(ErrorCode::UnknownTopicOrPartition)
-        };
-        join.refuse(&topic, &unknown);
-        topic.partitions.retain(|partition| unknown(partition.partition_index).is_none());
-        if !topic.partitions.is_empty() {
-            asked.topics.push(topic);
-        }
-    }
+    let nothing_asked = asked.topics.is_empty();
+    let join = CommitJoin::without_unknown(env, request.version >= TOPIC_ID_VERSION, &mut asked);
     if asked.topics.is_empty() && !nothing_asked {
         return Ok(join.finish(request, GroupResponse::OffsetCommit(OffsetCommitResponse::default())));
     }
@@ -67,6 +46,37 @@ pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
 }
 
 impl CommitJoin {
+    /// Takes the partitions that do not exist out of a commit, and completes names and ids.
+    pub fn without_unknown<S: LogStore>(
+        env: &Env<'_, '_, S>,
+        by_id: bool,
+        asked: &mut OffsetCommitRequest,
+    ) -> Self {
+        let mut join = Self { refused: Vec::new() };
+        let topics = std::mem::take(&mut asked.topics);
+        for mut topic in topics {
+            let found =
+                if by_id { env.image().topic_by_id(topic.topic_id) } else { env.image().topic(&topic.name) };
+            let Some(image) = found else {
+                let error =
+                    if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
+                join.refuse(&topic, &|_| Some(error));
+                continue;
+            };
+            topic.name = image.name.clone();
+            topic.topic_id = image.id;
+            let unknown = |index: i32| {
+                (!image.partitions.contains_key(&index)).then_some(ErrorCode::UnknownTopicOrPartition)
+            };
+            join.refuse(&topic, &unknown);
+            topic.partitions.retain(|partition| unknown(partition.partition_index).is_none());
+            if !topic.partitions.is_empty() {
+                asked.topics.push(topic);
+            }
+        }
+        join
+    }
+
     fn refuse(&mut self, topic: &OffsetCommitRequestTopic, error: &dyn Fn(i32) -> Option<ErrorCode>) {
         let partitions: Vec<_> = topic
             .partitions
@@ -83,12 +93,17 @@ impl CommitJoin {
         }
     }
 
-    /// The coordinator's answer behind the broker's own refusals, as Apache Kafka orders them.
     pub fn finish<S: LogStore>(self, request: &Request, response: GroupResponse) -> Outcome<S> {
+        let response = OffsetCommitResponse { topics: self.merged(response), ..Default::default() };
+        Outcome::Reply(request.respond(&response, []))
+    }
+
+    /// The coordinator's answer behind the broker's own refusals, as Apache Kafka orders them.
+    pub fn merged(self, response: GroupResponse) -> Vec<OffsetCommitResponseTopic> {
         let mut topics = self.refused;
         if let GroupResponse::OffsetCommit(answer) = response {
             if topics.is_empty() {
-                return Outcome::Reply(request.respond(&answer, []));
+                return answer.topics;
             }
             for topic in answer.topics {
                 match topics
@@ -100,7 +115,7 @@ impl CommitJoin {
                 }
             }
         }
-        Outcome::Reply(request.respond(&OffsetCommitResponse { topics, ..Default::default() }, []))
+        topics
     }
 }
 

@@ -3,9 +3,7 @@
 use crate::tree::BTreeSet;
 
 use bytes::Bytes;
-use ottla_protocol::messages::create_topics_request::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -14,10 +12,10 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{Env, Handled, Outcome, Pending};
 use crate::broker::authorizer::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-use crate::broker::cluster_view::{self, OFFSETS_TOPIC, is_internal};
+use crate::broker::cluster_view::{self, is_internal};
+use crate::broker::internal_topics;
 use crate::broker::request::Request;
 use crate::broker::{Message, RequestContext};
-use crate::config::BrokerConfig;
 use crate::controller::names;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
@@ -213,17 +211,6 @@ fn absent(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> MetadataRespon
     MetadataResponseTopic { error_code: error.code(), name, topic_id, is_internal, ..Default::default() }
 }
 
-/// What the offsets topic is created with.
-fn offsets_topic_configs(broker: &BrokerConfig) -> Vec<CreatableTopicConfig> {
-    let config =
-        |name: &str, value: String| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
-    vec![
-        config("cleanup.policy", "compact".into()),
-        config("compression.type", "producer".into()),
-        config("segment.bytes", broker.offsets_topic_segment_bytes.to_string()),
-    ]
-}
-
 /// Asks the controller, in somebody's name, for topics that are needed; the client asks again.
 pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContext, names: &[Str]) {
     let config = env.config;
@@ -235,17 +222,12 @@ pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContex
         false => -1,
     };
     let topics = names.iter().map(|name| {
-        let offsets = **name == *OFFSETS_TOPIC;
-        CreatableTopic {
+        internal_topics::creatable(config, name).unwrap_or_else(|| CreatableTopic {
             name: name.clone(),
-            num_partitions: if offsets { config.offsets_topic_num_partitions } else { num_partitions },
-            replication_factor: match offsets {
-                true => config.offsets_topic_replication_factor,
-                false => replication_factor,
-            },
-            configs: if offsets { offsets_topic_configs(config) } else { Vec::new() },
+            num_partitions,
+            replication_factor,
             ..CreatableTopic::default()
-        }
+        })
     });
     let create = CreateTopicsRequest { topics: topics.collect(), timeout_ms: 30_000, ..Default::default() };
     env.cx.effects.tell(Message::Controller(ControllerEvent::Request {

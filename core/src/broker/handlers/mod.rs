@@ -31,6 +31,8 @@ mod produce;
 mod quorum;
 mod sasl;
 mod telemetry;
+mod transaction;
+mod txn_offset_commit;
 mod write_txn_markers;
 
 use std::sync::Arc;
@@ -39,6 +41,7 @@ use bytes::Bytes;
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::DescribeConfigsRequest;
 
+use super::Answer;
 #[cfg(feature = "zookeeper")]
 use super::api;
 use super::api::Supported;
@@ -126,6 +129,10 @@ pub enum Pending<S: LogStore> {
     DescribeConfigs(DescribeConfigsRequest),
     /// For group coordinators.
     Group(group::Join),
+    /// For transaction coordinators.
+    Transaction(transaction::Gathered),
+    /// For the group coordinator, after the transaction coordinator.
+    TxnOffsetCommit(group_offsets::CommitJoin),
     /// For news of brokers that were lost sight of.
     Metadata(metadata::Join),
     /// To hear whether there are consumers that ask like this; the request's body.
@@ -140,6 +147,8 @@ pub enum Resume<S: LogStore> {
     Shard(ShardId, DataResponse<S>),
     /// A coordinator's answer.
     Group(GroupResponse),
+    /// Another coordinator's answer.
+    Answer(Answer),
     /// The controller's answer.
     Controller(ControllerResponse),
     /// The answer of a server of ZooKeeper's ensemble.
@@ -212,6 +221,13 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         ApiKey::DeleteRecords => delete_records::handle(env, request, body),
         ApiKey::OffsetForLeaderEpoch => offset_for_leader_epoch::handle(env, request, body),
         ApiKey::WriteTxnMarkers => write_txn_markers::handle(env, request, body),
+        ApiKey::InitProducerId
+        | ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::EndTxn
+        | ApiKey::DescribeTransactions
+        | ApiKey::ListTransactions => transaction::handle(env, request, body),
+        ApiKey::TxnOffsetCommit => txn_offset_commit::handle(env, request, body),
         ApiKey::DescribeProducers => describe_producers::handle(env, request, body),
         ApiKey::AlterReplicaLogDirs => alter_replica_log_dirs::handle(env, request, body),
         ApiKey::DescribeLogDirs => describe_log_dirs::handle(env, request, body),
@@ -268,6 +284,12 @@ pub fn resume<S: LogStore>(
         }
         (Pending::WriteTxnMarkers(join), Resume::Shard(_, DataResponse::Marked(parts))) => {
             Ok(write_txn_markers::resume(request, join, parts))
+        }
+        (Pending::Transaction(gathered), Resume::Answer(Answer::Transaction(answer))) => {
+            transaction::resume(env, request, gathered, answer)
+        }
+        (Pending::TxnOffsetCommit(join), Resume::Group(response)) => {
+            Ok(txn_offset_commit::finish(request, join, response))
         }
         (Pending::DescribeProducers(join), Resume::Shard(_, DataResponse::Producers(parts))) => {
             Ok(describe_producers::resume(request, join, parts))

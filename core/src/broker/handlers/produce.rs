@@ -13,20 +13,24 @@ use ottla_protocol::{ErrorCode, Records, Str, Uuid};
 use super::{Env, Handled, Outcome, Pending};
 use crate::broker::cluster_view::is_internal;
 use crate::broker::current_leaders::CurrentLeaders;
-use crate::broker::data::{DataRequest, ProduceError, ProducePart, Produced};
+use crate::broker::data::{Acks, DataRequest, ProduceError, ProducePart, Produced};
 use crate::broker::fan_out::{FanOut, held_here, held_here_by_id, led_here, led_here_by_id};
 use crate::broker::request::Request;
+use crate::broker::shard::{Content, Dialect, TransactionalWrite};
 use crate::broker::{Message, ShardEvent};
 use crate::controller::ApiError;
+use crate::coordinator::Producer;
 use crate::ids::TopicIdPartition;
 use crate::log::LogStore;
-use crate::record::{CompressionType, MAGIC_V2, entries};
+use crate::record::{BatchHeader, CompressionType, MAGIC_V2, entries};
 use crate::replication::fetcher;
 
 /// From here on topics are named by id (KIP-516).
 const TOPIC_ID_VERSION: i16 = 13;
 /// From here on clients are told who leads instead (KIP-951).
 const CURRENT_LEADER_VERSION: i16 = 10;
+/// From here on clients know TRANSACTION_ABORTABLE (KIP-890).
+const ABORTABLE_VERSION: i16 = 11;
 /// The first version that may carry zstd (KIP-110).
 const PRODUCE_VERSION_ZSTD: i16 = 7;
 /// A batch that is shorter has no producer id.
@@ -63,8 +67,12 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
     let asked: ProduceRequest = request.decode(body)?;
     let (acks, timeout_ms) = (asked.acks, asked.timeout_ms);
-    let refused = refuse_whole(&asked, request.version).err();
-    let may_pass_on = may_pass_on(env, request);
+    let (producer, refused) = match check_whole(&asked, request.version) {
+        Ok(producer) => (producer, None),
+        Err(refused) => (None, Some(refused)),
+    };
+    let transaction = asked.transactional_id.zip(producer);
+    let may_pass_on = transaction.is_none() && may_pass_on(env, request);
     let mut slots = Slots::default();
     let mut response = ProduceResponse::default();
     let mut decided: Vec<Vec<Decided>> = Vec::with_capacity(asked.topic_data.len());
@@ -114,8 +122,24 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let token = env.token(request);
     let version = request.version;
     for (shard, parts) in fan_out.into_parts() {
-        let request = DataRequest::Produce { version, acks, timeout_ms, may_pass_on, parts };
-        env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
+        let event = match transaction.clone() {
+            None => ShardEvent::Data {
+                token,
+                request: DataRequest::Produce { version, acks, timeout_ms, may_pass_on, parts },
+            },
+            Some((transactional_id, producer)) => ShardEvent::Transactional(Box::new(TransactionalWrite {
+                token,
+                transactional_id,
+                producer,
+                dialect: Dialect::of(version, ABORTABLE_VERSION),
+                content: Content::Records {
+                    version,
+                    acks: Acks { required: acks, timeout_ms, may_pass_on },
+                    parts,
+                },
+            })),
+        };
+        env.cx.effects.tell(Message::Shard(shard, event));
     }
     Ok(Outcome::Wait(Box::new(Pending::Produce(join))))
 }
@@ -137,24 +161,32 @@ impl Slots {
     }
 }
 
-/// What is wrong with a request as a whole: of the first entry of each partition, that it is none, a transaction's, or
-/// that Kafka falls over it.
-fn refuse_whole(asked: &ProduceRequest, version: i16) -> Result<(), ApiError> {
-    let mut is_fatal = false;
+/// Looks at the first batch of each partition for errors that fail the whole request. Gives the
+/// producer of the transactional batches, if there are any.
+fn check_whole(asked: &ProduceRequest, version: i16) -> Result<Option<Producer>, ApiError> {
+    let (mut is_fatal, mut transactional) = (false, None);
     for partition in asked.topic_data.iter().flat_map(|topic| &topic.partition_data) {
         let Records::Bytes(records) = &partition.records else { continue };
         let Some(first) = entries(records).next() else { continue };
         let first = first.map_err(|error| ApiError::new(ErrorCode::CorruptMessage, error.to_string()))?;
         if first.attributes.is_transactional() {
-            // Also with a transactional id: transactions are not built, no producer can have been given one.
-            return Err(ApiError::bare(ErrorCode::TransactionalIdAuthorizationFailed));
+            if asked.transactional_id.is_none() {
+                return Err(ApiError::bare(ErrorCode::TransactionalIdAuthorizationFailed));
+            }
+            if let Some(header) = BatchHeader::read(records).ok().filter(BatchHeader::has_producer_id) {
+                let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
+                if *transactional.get_or_insert(producer) != producer {
+                    let sentence = "Transactional records contained more than one producer ID";
+                    return Err(ApiError::new(ErrorCode::InvalidProducerIdMapping, sentence));
+                }
+            }
         }
         // A codec is looked at early where zstd may not be sent; a producer id, wherever there is room for one.
         is_fatal |= first.magic == MAGIC_V2
             && (first.size < PRODUCER_ID_END
                 || version < PRODUCE_VERSION_ZSTD && first.attributes.compression().is_none());
     }
-    if is_fatal { Err(ApiError::bare(ErrorCode::UnknownServerError)) } else { Ok(()) }
+    if is_fatal { Err(ApiError::bare(ErrorCode::UnknownServerError)) } else { Ok(transactional) }
 }
 
 /// Whether this broker leaves, and may pass on what it has handed over: not what another broker has passed on to it, and not for a client that

@@ -10,6 +10,7 @@ use ottla_protocol::{ErrorCode, Records};
 use super::Shard;
 use super::passing_on::PassedOn;
 use crate::broker::acknowledgements::Until;
+use crate::broker::courier::Courier;
 use crate::broker::data::{Reader, Replica, WatchPart};
 use crate::broker::{LifecycleEvent, Message};
 use crate::controller::ControllerEvent;
@@ -30,6 +31,7 @@ pub(super) struct Replicas {
     /// By the broker that they copy from.
     fetchers: SmallMap<i32, Fetcher>,
     pub(super) passed_on: PassedOn,
+    pub(super) courier: Courier,
     /// Where each replica that follows copies from.
     sources: BTreeMap<TopicIdPartition, i32>,
     pub(super) network: Network,
@@ -46,6 +48,7 @@ impl Replicas {
         Self {
             fetchers: SmallMap::new(),
             passed_on: PassedOn::default(),
+            courier: Courier::default(),
             sources: BTreeMap::new(),
             network: Network::new(client_id(node_id, shard)),
             links: Vec::new(),
@@ -277,7 +280,8 @@ impl<S: LogStore> Shard<S> {
     pub(super) fn replicate(&mut self, cx: &mut Cx<'_, S>) {
         let is_idle = self.replicas.fetchers.is_empty()
             && self.replicas.network.deadline().is_none()
-            && self.replicas.passed_on.is_empty();
+            && self.replicas.passed_on.is_empty()
+            && self.replicas.courier.is_idle();
         if is_idle || self.stopping {
             return;
         }
@@ -285,6 +289,8 @@ impl<S: LogStore> Shard<S> {
         loop {
             self.send_fetches(cx);
             self.send_passed_on(cx);
+            let timeout_ms = self.config.request_timeout_ms.into();
+            self.replicas.courier.send(cx.now.monotonic, &mut self.replicas.network, timeout_ms);
             let replies = self.replicas.network.take_replies();
             if replies.is_empty() {
                 break;
@@ -344,6 +350,11 @@ impl<S: LogStore> Shard<S> {
     }
 
     fn replied(&mut self, cx: &mut Cx<'_, S>, reply: &Reply) {
+        if let Some(answers) = self.replicas.courier.replied(reply) {
+            return answers
+                .into_iter()
+                .for_each(|(token, answer)| cx.effects.tell(Message::answer(token, answer)));
+        }
         if self.was_passed_on(cx, reply) {
             return;
         }

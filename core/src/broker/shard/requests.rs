@@ -5,11 +5,12 @@ use ottla_protocol::ErrorCode;
 use super::{Purpose, Shard};
 use crate::broker::acknowledgements::{Awaited, Until};
 use crate::broker::data::{
-    DataRequest, DataResponse, DescribedLog, DescribedLogs, EpochPart, Fetched, Isolation, ListOffsetsPart,
-    MarkerPart, MovePart, Part, ProduceError, Readable, Reader, WatchPart,
+    Acks, DataRequest, DataResponse, DescribedLog, DescribedLogs, EpochPart, Fetched, Isolation,
+    ListOffsetsPart, MarkerPart, MovePart, Part, ProduceError, ProducePart, Produced, Readable, Reader,
+    WatchPart,
 };
 use crate::broker::watches::Watch;
-use crate::broker::{ConnectionEvent, Message};
+use crate::broker::{Answer, ConnectionEvent, Message};
 use crate::coordinator::Token;
 use crate::ids::{LogDirId, TopicIdPartition};
 use crate::log::LogStore;
@@ -25,41 +26,8 @@ impl<S: LogStore> Shard<S> {
         }
         let response = match request {
             DataRequest::Produce { version, acks, timeout_ms, may_pass_on, parts } => {
-                let mut grown = Vec::with_capacity(parts.len());
-                let mut answers = Vec::with_capacity(parts.len());
-                let mut awaited = Vec::new();
-                for part in parts {
-                    if may_pass_on && self.next_leader(part.partition).is_some() {
-                        answers.push((part.index, Err(ProduceError::of(ErrorCode::NotLeaderOrFollower))));
-                        awaited.push(self.pass_on(cx.now.monotonic, acks, timeout_ms, part));
-                        continue;
-                    }
-                    let mut answer = match self.partitions.get_mut(&part.partition) {
-                        Some(partition) => partition.produce(cx, version, acks, &part.records),
-                        None => Err(ProduceError::of(self.absent(part.partition))),
-                    };
-                    if let Ok(appended) = answer {
-                        grown.push(part.partition);
-                        match self.awaited(part.partition, acks, part.index) {
-                            Ok(part) => awaited.extend(part),
-                            Err(code) => {
-                                let log_start_offset = appended.log_start_offset;
-                                let appended = Some(appended);
-                                answer = Err(ProduceError {
-                                    appended,
-                                    log_start_offset,
-                                    ..ProduceError::of(code)
-                                });
-                            }
-                        }
-                    }
-                    answers.push((part.index, answer));
-                }
-                self.acknowledge(cx, token, DataResponse::Produced(answers), awaited, timeout_ms);
-                for partition in grown {
-                    self.grew(cx, partition);
-                }
-                return;
+                let acks = Acks { required: acks, timeout_ms, may_pass_on };
+                return self.produce(cx, token, (version, acks), parts, Vec::new());
             }
             DataRequest::Watch { parts, reader } => return self.watch(cx, token, parts, reader),
             DataRequest::Unwatch => return self.watches.remove(token),
@@ -157,6 +125,48 @@ impl<S: LogStore> Shard<S> {
         self.reply(cx, token, response);
     }
 
+    /// Appends a batch to each partition. `answers` are those of parts that were refused before.
+    pub(super) fn produce(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        token: Token,
+        (version, acks): (i16, Acks),
+        parts: Vec<ProducePart>,
+        mut answers: Vec<(usize, Result<Produced, ProduceError>)>,
+    ) {
+        let Acks { required: acks, timeout_ms, may_pass_on } = acks;
+        let mut grown = Vec::with_capacity(parts.len());
+        answers.reserve(parts.len());
+        let mut awaited = Vec::new();
+        for part in parts {
+            if may_pass_on && self.next_leader(part.partition).is_some() {
+                answers.push((part.index, Err(ProduceError::of(ErrorCode::NotLeaderOrFollower))));
+                awaited.push(self.pass_on(cx.now.monotonic, acks, timeout_ms, part));
+                continue;
+            }
+            let mut answer = match self.partitions.get_mut(&part.partition) {
+                Some(partition) => partition.produce(cx, version, acks, &part.records),
+                None => Err(ProduceError::of(self.absent(part.partition))),
+            };
+            if let Ok(appended) = answer {
+                grown.push(part.partition);
+                match self.awaited(part.partition, acks, part.index) {
+                    Ok(part) => awaited.extend(part),
+                    Err(code) => {
+                        let log_start_offset = appended.log_start_offset;
+                        let appended = Some(appended);
+                        answer = Err(ProduceError { appended, log_start_offset, ..ProduceError::of(code) });
+                    }
+                }
+            }
+            answers.push((part.index, answer));
+        }
+        self.acknowledge(cx, token, DataResponse::Produced(answers), awaited, timeout_ms);
+        for partition in grown {
+            self.grew(cx, partition);
+        }
+    }
+
     /// What is answered for a partition that is not among those that are served.
     pub(super) fn absent(&self, id: TopicIdPartition) -> ErrorCode {
         if self.openings.has_failed(id) || self.not_created.contains_key(&id) {
@@ -196,6 +206,7 @@ impl<S: LogStore> Shard<S> {
         let absent = self.absent(part.partition);
         let partition = self.partitions.get_mut(&part.partition).ok_or(absent)?;
         let offset = partition.write_txn_marker(cx, part.end)?;
+        self.verifications.ended(part.partition, part.end);
         let name = partition.name();
         if let Some(coordinators) = self.coordinators.beside(&name.topic) {
             coordinators.transaction_ended(name.partition, partition, offset, part.end);
@@ -267,6 +278,10 @@ impl<S: LogStore> Shard<S> {
     }
 
     pub(super) fn reply(&self, cx: &mut Cx<'_, S>, token: Token, response: DataResponse<S>) {
+        if let (Some(_), DataResponse::Marked(parts)) = (token.connection.shard(), &response) {
+            let errors = parts.iter().map(|(_, written)| written.err().unwrap_or_default());
+            return cx.effects.tell(Message::answer(token, Answer::Marked(errors.collect())));
+        }
         let event = ConnectionEvent::Shard { request: token.request, shard: self.id, response };
         cx.effects.tell(Message::Connection(token.connection, event));
     }

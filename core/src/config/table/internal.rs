@@ -40,7 +40,7 @@ keys! { KEYS: Broker, internal = true;
     /// How often partitions are looked over for an unclean election.
     "unclean.leader.election.interval.ms" Long = "300000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Whether versions of requests that are still in the making are offered.
-    "unstable.api.versions.enable" Boolean = "false", Any, High, ReadOnly, NotBuilt;
+    "unstable.api.versions.enable" Boolean = "false", Any, High, ReadOnly, Honoured;
     /// Whether feature levels that are still in the making are offered.
     "unstable.feature.versions.enable" Boolean = "false", Any, High, ReadOnly, NotBuilt;
 }

@@ -225,6 +225,9 @@ impl Coordinator for GroupCoordinator {
             GroupRequest::OffsetCommit { version, request } => {
                 self.offset_commit(cx, token, version, &request)
             }
+            GroupRequest::TxnOffsetCommit { producer, request } => {
+                self.offset_commit(cx, token, 0, &request).within(producer)
+            }
             GroupRequest::OffsetFetch { group, require_stable } => {
                 offset_fetch::offset_fetch(cx, token, &group, require_stable)
             }

@@ -59,6 +59,13 @@ pub enum GroupRequest {
         /// The message, names filled in.
         request: OffsetCommitRequest,
     },
+    /// Commit offsets as part of a transaction; answered as an OffsetCommit.
+    TxnOffsetCommit {
+        /// The transaction's producer.
+        producer: crate::coordinator::Producer,
+        /// The message, names filled in.
+        request: OffsetCommitRequest,
+    },
     /// Committed offsets of one group; see [`super::offset_fetch::groups_of`].
     OffsetFetch {
         /// The group and its partitions, names filled in; no topics: all of them, answered without topic ids.
@@ -146,7 +153,9 @@ impl GroupRequest {
             Self::LeaveGroup { .. } => {
                 GroupResponse::LeaveGroup(LeaveGroupResponse { error_code, ..LeaveGroupResponse::default() })
             }
-            Self::OffsetCommit { request, .. } => GroupResponse::OffsetCommit(refuse_commit(request, error)),
+            Self::OffsetCommit { request, .. } | Self::TxnOffsetCommit { request, .. } => {
+                GroupResponse::OffsetCommit(refuse_commit(request, error))
+            }
             Self::OffsetFetch { group, .. } => GroupResponse::OffsetFetch(OffsetFetchResponseGroup {
                 group_id: group.group_id.clone(),
                 error_code,

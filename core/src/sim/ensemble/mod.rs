@@ -76,20 +76,7 @@ impl Promise {
 }
 
 /// How often each promise was looked at, and what was broken.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Promises {
-    pub exercised: BTreeMap<Promise, u64>,
-    pub violations: Vec<(Promise, String)>,
-}
-
-impl Promises {
-    fn check(&mut self, promise: Promise, is_kept: bool, sentence: impl FnOnce() -> String) {
-        *self.exercised.entry(promise).or_default() += 1;
-        if !is_kept {
-            self.violations.push((promise, sentence()));
-        }
-    }
-}
+pub type Promises = super::checks::Checks<Promise>;
 
 /// What a run has shown.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Tools that load a cluster and measure it: performance and latency, and clients whose doings can be verified.
 
+mod committer;
 pub mod consumer_performance;
 mod date_format;
 pub mod end_to_end_latency;

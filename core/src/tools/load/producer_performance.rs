@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 
 use ottla_protocol::Str;
 
+use super::committer::Committer;
 use super::payload::Payload;
 use super::stats::Stats;
 use super::throttle::Throttle;
 use super::{bootstrap, metrics, missing_file, uncaught};
+use crate::client::producer::{TransactionConfig, TransactionStatus};
 use crate::client::{LinkEffect, Producer, ProducerRecord};
 use crate::rng::Rng;
 use crate::time::{Instant, Timestamp};
@@ -46,8 +48,8 @@ static OPTIONS: [OptionSpec; 17] = [
     value("producer.config", "file", "The old name of --command-config."),
     value("command-config", "file", "A properties file for the producer."),
     flag("print-metrics", "Prints what the producer counted at the end."),
-    value("transactional-id", "id", "Transactions are not built yet: refused."),
-    value("transaction-duration-ms", "ms", "Transactions are not built yet: refused."),
+    value("transactional-id", "id", "Writes in transactions, under this id."),
+    value("transaction-duration-ms", "ms", "Writes in transactions of this length (default 3000)."),
     value("warmup-records", "count", "So many records are left out of a second summary (default 0)."),
     value("reporting-interval", "ms", "How often progress is printed (default 5000)."),
     value("record-size", "bytes", "The size of each value: random letters."),
@@ -82,6 +84,7 @@ static GRAMMAR: Grammar = Grammar {
 #[derive(Clone, Debug)]
 pub struct ProducerPerformance {
     producer: Producer,
+    committer: Committer,
     rng: Rng,
     plan: Plan,
     /// What is said before anything else.
@@ -147,13 +150,14 @@ pub fn start(
     let config = |sentence: String| failed(Refusal::new("ConfigException", sentence));
     let files = ["producer.config", "command-config"];
     let mut properties = Properties::gather(&options, environment, &files, &pairs).map_err(config)?;
-    let is_transactional =
-        ["transactional-id", "transaction-duration-ms"].iter().any(|name| options.has(name))
-            || properties.get("transactional.id").is_some();
-    if is_transactional {
-        let sentence = "Transactions are not built yet: nothing was sent";
-        return Err(failed(Refusal::new("UnsupportedVersionException", sentence)));
-    }
+    let transactional_id =
+        options.value("transactional-id").or(properties.get("transactional.id")).map(Str::from).or_else(
+            || {
+                options
+                    .has("transaction-duration-ms")
+                    .then(|| format!("performance-producer-{}", rng.uuid()).into())
+            },
+        );
     properties.set("bootstrap.servers", options.value("bootstrap-server"));
     let mut producer = properties.producer(CLIENT_ID).map_err(config)?;
     producer.session.bootstrap =
@@ -170,14 +174,24 @@ pub fn start(
         waiting_max: environment.waiting_max.unwrap_or(usize::MAX),
         prints_metrics: options.has("print-metrics"),
     };
+    let timeout_ms = properties.number("transaction.timeout.ms", 60_000).map_err(config)?;
     if plan.warmup_records > 0 {
         said.push_str(&format!(
             "Warmup first {} records. Steady state results will print after the complete test summary.\n",
             plan.warmup_records
         ));
     }
+    let producer = match transactional_id {
+        None => Producer::new(producer, rng.fork()),
+        Some(transactional_id) => Producer::transactional(
+            producer,
+            TransactionConfig { transactional_id, timeout_ms, uses_kip_890: true },
+            rng.fork(),
+        ),
+    };
     Ok(ProducerPerformance {
-        producer: Producer::new(producer, rng.fork()),
+        producer,
+        committer: Committer::new(number("transaction-duration-ms").unwrap_or(3_000)),
         rng: rng.fork(),
         plan,
         greeting: said,
@@ -252,6 +266,9 @@ impl ProducerPerformance {
     /// Hands over as many records as there is room for, and as the rate allows.
     fn send(&mut self, cx: &ToolCx<'_>) {
         self.due = None;
+        if self.producer.transaction_status().is_some_and(|status| status != TransactionStatus::Open) {
+            return;
+        }
         let Some((throttle, stats)) = &mut self.started else { return };
         let plan = &self.plan;
         let is_known = self.producer.session().cluster().partition_count(&plan.topic) > 0;
@@ -345,19 +362,31 @@ impl Machine for ProducerPerformance {
             ToolEvent::Tick | ToolEvent::Line(_) | ToolEvent::EndOfInput => {}
         }
         self.settle(cx);
+        let has_more = self.sent < self.plan.records;
+        if let Err(error) = self.committer.drive(cx.now.monotonic, &mut self.producer, has_more) {
+            cx.output.stderr.push_str(&uncaught(String::new(), &undelivered(&error)).stderr);
+            return self.exit(1);
+        }
+        let is_committed =
+            matches!(self.producer.transaction_status(), None | Some(TransactionStatus::Ready(_)));
         self.send(cx);
         if self.sent == self.plan.records {
             self.producer.flush();
         }
         self.producer.tick(cx.now, cx.compressors);
         self.settle(cx);
-        if self.sent == self.plan.records && self.producer.is_idle() && self.exit_code.is_none() {
+        if self.sent == self.plan.records
+            && self.producer.is_idle()
+            && is_committed
+            && self.exit_code.is_none()
+        {
             self.end(cx);
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        [self.due, self.producer.deadline()].into_iter().flatten().min()
+        let commit = self.committer.deadline(&self.producer, self.sent < self.plan.records);
+        [self.due, commit, self.producer.deadline()].into_iter().flatten().min()
     }
 
     fn take_effects(&mut self) -> Vec<LinkEffect> {

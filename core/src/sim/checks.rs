@@ -1,0 +1,25 @@
+//! [`Checks`]: the outcome of holding a world against its promises.
+
+use std::collections::BTreeMap;
+
+/// How often each promise was looked at, and each time that one was broken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checks<P> {
+    pub exercised: BTreeMap<P, u64>,
+    pub violations: Vec<(P, String)>,
+}
+
+impl<P: Copy + Ord> Checks<P> {
+    pub(super) fn check(&mut self, promise: P, is_kept: bool, sentence: impl FnOnce() -> String) {
+        *self.exercised.entry(promise).or_default() += 1;
+        if !is_kept {
+            self.violations.push((promise, sentence()));
+        }
+    }
+}
+
+impl<P> Default for Checks<P> {
+    fn default() -> Self {
+        Self { exercised: BTreeMap::new(), violations: Vec::new() }
+    }
+}
