@@ -46,3 +46,41 @@ impl Sub for Instant {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
 }
+
+/// A duration such as `P1DT2H3M4.5S`, as Java reads it.
+pub(crate) fn iso_duration_ms(text: &str) -> Option<i64> {
+    let text = &*text.to_ascii_uppercase();
+    let (sign, text) = match text.strip_prefix('-') {
+        Some(rest) => (-1, rest),
+        None => (1, text.strip_prefix('+').unwrap_or(text)),
+    };
+    let text = text.strip_prefix('P')?;
+    let (days, time) = match text.split_once('T') {
+        Some((days, time)) => (days, Some(time).filter(|time| !time.is_empty())?),
+        None => (text, ""),
+    };
+    let mut ms = 0_i64;
+    let mut rest = days;
+    let mut parts = 0;
+    let mut take = |rest: &mut &str, unit: char, unit_ms: i64| -> Option<()> {
+        let Some((number, after)) = rest.split_once(unit) else { return Some(()) };
+        let (whole, fraction) = match number.split_once(['.', ',']) {
+            Some((whole, fraction)) if unit == 'S' && fraction.len() <= 9 => (whole, fraction),
+            Some(_) => return None,
+            None => (number, ""),
+        };
+        let of_fraction: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
+        let of_fraction = if whole.starts_with('-') { -of_fraction } else { of_fraction };
+        let whole: i64 = whole.parse().ok()?;
+        ms = ms.checked_add(whole.checked_mul(unit_ms)?)?.checked_add(of_fraction)?;
+        parts += 1;
+        *rest = after;
+        Some(())
+    };
+    take(&mut rest, 'D', 86_400_000)?;
+    let mut time = time;
+    take(&mut time, 'H', 3_600_000)?;
+    take(&mut time, 'M', 60_000)?;
+    take(&mut time, 'S', 1000)?;
+    (rest.is_empty() && time.is_empty() && parts > 0).then_some(sign * ms)
+}

@@ -73,13 +73,19 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::DescribeCluster, 0, 2),
     api(ApiKey::DescribeProducers, 0, 0),
     api(ApiKey::UnregisterBroker, 0, 0),
+    api(ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    api(ApiKey::ConsumerGroupDescribe, 0, 1),
     // These two are offered only where somebody reads what clients push: see `is_offered`.
     api(ApiKey::GetTelemetrySubscriptions, 0, 0),
     api(ApiKey::PushTelemetry, 0, 0),
     api(ApiKey::ListConfigResources, 0, 1),
     api(ApiKey::DescribeTopicPartitions, 0, 0),
+    api(ApiKey::ShareGroupHeartbeat, 1, 1),
+    api(ApiKey::ShareGroupDescribe, 1, 1),
     api(ApiKey::AddRaftVoter, 0, 1),
     api(ApiKey::RemoveRaftVoter, 0, 0),
+    api(ApiKey::StreamsGroupHeartbeat, 0, 0),
+    api(ApiKey::StreamsGroupDescribe, 0, 0),
 ];
 
 /// What consumers that keep their group in ZooKeeper say, as Kafka's had to until 1.1. It is answered while there are any, and never advertised.

@@ -9,6 +9,7 @@ pub mod client_metrics;
 mod describe;
 mod error;
 mod fields;
+mod group;
 mod key;
 mod listener;
 mod properties;
@@ -30,6 +31,7 @@ pub use describe::{
     describe_cluster_default, describe_group, describe_topic,
 };
 pub use error::ConfigError;
+pub use group::{GroupSettings, ShareGroupConfig, ShareOffsetReset};
 pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
 pub use listener::{Listener, SecurityProtocol};
 pub use properties::{PropertiesError, Property, file_settings, override_setting, parse_properties};

@@ -11,24 +11,45 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Eligible leader replicas (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
+/// Consumer groups (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+/// Share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
+/// Streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 
 /// What brokers of Ottla, and only these, name in their registrations: nothing in them pauses as a JVM may.
 pub const OTTLA_VERSION: &str = "ottla.version";
 
 /// The features this build supports besides `metadata.version`: (name, lowest, highest), as registrations and ApiVersions state
 /// them. What Kafka 4.3 supports and this build has not built is not in here: a finalized level of it stops the node.
-pub const SUPPORTED: [(&str, i16, i16); 2] =
-    [(ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1), (KRAFT_VERSION, 0, 1)];
+pub const SUPPORTED: [(&str, i16, i16); 4] = [
+    (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
+    (GROUP_VERSION, 0, 1),
+    (KRAFT_VERSION, 0, 1),
+    (STREAMS_VERSION, 0, 1),
+];
 
 /// The features that Kafka 4.3 knows, by name, with its highest level.
 pub const KNOWN: [(&str, i16); 7] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
-    ("group.version", 1),
+    (GROUP_VERSION, 1),
     (KRAFT_VERSION, 1),
     (METADATA_VERSION, 30),
-    ("share.version", 1),
-    ("streams.version", 1),
+    (SHARE_VERSION, 1),
+    (STREAMS_VERSION, 1),
     ("transaction.version", 2),
+];
+
+/// The levels of a new cluster, in the order of Kafka's tools: (name, lowest `metadata.version`
+/// that has it by default, level).
+pub const DEFAULTS: [(&str, i16, i16); 6] = [
+    (KRAFT_VERSION, 21, 1),
+    ("transaction.version", 24, 2),
+    (GROUP_VERSION, 22, 1),
+    (ELIGIBLE_LEADER_REPLICAS_VERSION, 26, 1),
+    (SHARE_VERSION, 28, 1),
+    (STREAMS_VERSION, 29, 1),
 ];
 
 /// The finalized levels. A feature that is not there has level 0.

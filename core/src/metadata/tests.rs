@@ -93,9 +93,9 @@ fn features() {
     let image = assert_kept(&with([level("eligible.leader.replicas.version", 1), level("group.version", 1)]));
     assert_eq!(image.features().level("group.version"), 1);
     assert_eq!(image.features().level(METADATA), 30);
-    assert!(image.features().unsupported().is_some(), "group.version is not built");
+    assert_eq!(image.features().unsupported(), None);
     let removed = replayed(&with([level("group.version", 1), level("group.version", 0)]));
-    assert_eq!(removed.features().unsupported(), None);
+    assert_eq!(removed.features().level("group.version"), 0);
     let mut image = MetadataImage::empty("");
     assert!(image.replay(&level(METADATA, 31)).is_err());
     assert!(image.replay(&level("nobody.knows", 1)).is_err());

@@ -12,9 +12,7 @@ use crate::config::BrokerConfig;
 use crate::log::meta_properties::{META_PROPERTIES, MetaProperties};
 use crate::log::{LogStore, StoreError};
 use crate::metadata::MetadataVersion;
-use crate::metadata::features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, KNOWN, KRAFT_VERSION, METADATA_VERSION, SUPPORTED,
-};
+use crate::metadata::features::{DEFAULTS, KNOWN, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::rng::Rng;
 use crate::time::Now;
 
@@ -221,9 +219,6 @@ fn bootstrap_records(
 ) -> Result<(i16, Vec<MetadataRecord>), FormatError> {
     let mut version = options.metadata_version;
     let mut levels: Vec<(String, i16)> = Vec::new();
-    if version >= MetadataVersion::ELR {
-        levels.push((ELIGIBLE_LEADER_REPLICAS_VERSION.to_owned(), 1));
-    }
     let mut kraft_version = default_kraft_version;
     for (name, level) in &options.features {
         let unsupported = || match KNOWN.iter().find(|(known, _)| known == name) {
@@ -249,6 +244,13 @@ fn bootstrap_records(
         }
         levels.retain(|(other, _)| other != name);
         levels.push((name.clone(), *level));
+    }
+    for (name, since, level) in DEFAULTS {
+        let is_built = SUPPORTED.iter().any(|(supported, ..)| *supported == name);
+        let is_settled = name == KRAFT_VERSION || levels.iter().any(|(given, _)| given == name);
+        if is_built && !is_settled && version.level() >= since {
+            levels.push((name.to_owned(), level));
+        }
     }
     levels.retain(|(_, level)| *level > 0);
     levels.sort_unstable();

@@ -140,6 +140,8 @@ pub enum Mutation {
     ClientNotHeardOf,
     /// It answers a write before it can show what was written.
     AnsweredBeforeSeen,
+    /// A member of a consumer group gets a partition that another has not given up yet.
+    AssignedBeforeRevoked,
 }
 
 impl Mutation {

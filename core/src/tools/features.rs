@@ -16,7 +16,7 @@ use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};
 use super::{Environment, Exit, Output, ToolCx};
 use crate::client::{Destination, Reply};
-use crate::metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, KNOWN, KRAFT_VERSION, METADATA_VERSION};
+use crate::metadata::features::{DEFAULTS, ELIGIBLE_LEADER_REPLICAS_VERSION, KNOWN, METADATA_VERSION};
 use crate::metadata::version::NAMES;
 use crate::time::Instant;
 
@@ -57,16 +57,6 @@ const fn command(name: &'static str, help: &'static str, options: &'static [Opti
 
 /// A level that Kafka 4.3 knows the name of, and does not finalize yet.
 const UNSTABLE: (i16, &str) = (31, "4.4-IV0");
-
-/// Features besides `metadata.version`, in the order of Kafka's tool: since which level of that they are at their own by default.
-const DEFAULTS: [(&str, i16, i16); 6] = [
-    (KRAFT_VERSION, 21, 1),
-    ("transaction.version", 24, 2),
-    ("group.version", 22, 1),
-    (ELIGIBLE_LEADER_REPLICAS_VERSION, 26, 1),
-    ("share.version", 28, 1),
-    ("streams.version", 29, 1),
-];
 
 /// UpdateFeatures' numbers.
 const UPGRADE: i8 = 1;

@@ -9,8 +9,7 @@ use crate::program;
 
 /// Features that this Ottla does not have yet are off in the peer too, so that both are asked the
 /// same and should answer the same.
-pub const FEATURES_OFF: &[&str] =
-    &["transaction.version=0", "group.version=0", "share.version=0", "streams.version=0"];
+pub const FEATURES_OFF: &[&str] = &["transaction.version=0", "share.version=0"];
 
 fn properties_path(peer: &Peer) -> PathBuf {
     peer.directory.join("server.properties")

@@ -22,8 +22,12 @@ use crate::time::Instant;
 use crate::trace::TraceEvent;
 
 impl PartitionCoordinator for GroupCoordinator {
-    fn configured(config: &BrokerConfig, _published: &Arc<Published>, planted: Planted) -> Self {
-        Self::new(GroupConfig { planted, ..GroupConfig::of(config) })
+    fn configured(config: &BrokerConfig, published: &Arc<Published>, planted: Planted) -> Self {
+        Self::in_cluster(
+            GroupConfig { planted, ..GroupConfig::of(config) },
+            config.clone(),
+            published.clone(),
+        )
     }
 
     fn encode(record: &GroupRecord) -> Result<(Bytes, Option<Bytes>), EncodeError> {
@@ -59,7 +63,7 @@ impl PartitionCoordinator for GroupCoordinator {
     }
 
     fn metadata_changed(&mut self, now: Instant, published: &Arc<Published>) {
-        self.topics_deleted(now, published.delta.topics_deleted.values().cloned());
+        self.set_metadata(now, published);
     }
 
     fn is_lost(planted: Planted, record: &GroupRecord) -> bool {
@@ -74,22 +78,29 @@ impl PartitionCoordinator for GroupCoordinator {
 impl PartitionCoordinators<GroupCoordinator> {
     /// How many groups are coordinated here.
     pub fn groups(&self) -> usize {
-        self.active().map(|(_, runtime)| runtime.committed().groups().count()).sum()
+        self.active()
+            .map(|(_, runtime)| runtime.committed())
+            .map(|state| state.groups().count() + state.modern_groups().count())
+            .sum()
     }
 
     /// Tells those who begin to watch where the first `max` groups stand.
     pub fn trace<S: LogStore>(&self, cx: &mut Cx<'_, S>, max: usize) {
         let groups = self.active().flat_map(|(_, runtime)| {
             let state = runtime.committed();
-            state.groups().map(move |(id, value)| (runtime.coordinator(), state, id, value))
-        });
-        for (coordinator, state, group, value) in groups.take(max) {
-            cx.traces.emit(|| TraceEvent::GroupChanged {
-                group: group.clone(),
-                state: Str::from_static(coordinator.state_of(group).unwrap_or("Empty")),
-                generation_id: value.map_or(0, |value| value.generation),
-                members: value.map_or(0, |value| value.members.len()),
+            let classic = state.groups().map(move |(group, value)| {
+                let event = TraceEvent::GroupChanged {
+                    group: group.clone(),
+                    state: Str::from_static(runtime.coordinator().state_of(group).unwrap_or("Empty")),
+                    generation_id: value.map_or(0, |value| value.generation),
+                    members: value.map_or(0, |value| value.members.len()),
+                };
+                (state, group, event)
             });
+            classic.chain(state.modern_groups().map(move |(id, group)| (state, id, group.trace(id))))
+        });
+        for (state, group, event) in groups.take(max) {
+            cx.traces.emit(|| event);
             for (topic, partition, offset) in state.offsets().of_group(group).into_iter().flat_map(partitions)
             {
                 cx.traces.emit(|| TraceEvent::OffsetCommitted {

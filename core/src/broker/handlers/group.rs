@@ -13,7 +13,7 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetF
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 
-use super::{Env, Handled, Outcome, Pending, group_offsets};
+use super::{Env, Handled, Outcome, Pending, group_heartbeat, group_offsets};
 use crate::broker::authorizer::GROUP_OPERATIONS;
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::request::Request;
@@ -85,7 +85,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         ApiKey::DescribeGroups => {
             let asked: DescribeGroupsRequest = request.decode(body)?;
             let operations = asked.include_authorized_operations;
-            let (parts, _) = by_coordinator(env, asked.groups.clone());
+            let parts = by_coordinator(env, asked.groups.clone());
             let waiting = parts.len();
             let join = Join::Describe { asked: asked.groups, answers: BTreeMap::new(), waiting, operations };
             Ok(ask_all(env, request, parts, |groups| GroupRequest::DescribeGroups { version, groups }, join))
@@ -94,7 +94,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             let mut asked: DeleteGroupsRequest = request.decode(body)?;
             let mut seen = BTreeSet::new();
             asked.groups_names.retain(|group| seen.insert(group.clone()));
-            let (parts, _) = by_coordinator(env, asked.groups_names);
+            let parts = by_coordinator(env, asked.groups_names);
             let join = Join::Delete { answers: Vec::new(), waiting: parts.len() };
             Ok(ask_all(env, request, parts, |groups| GroupRequest::DeleteGroups { groups }, join))
         }
@@ -114,13 +114,13 @@ fn coordinators<S: LogStore>(env: &Env<'_, '_, S>) -> i32 {
     topic.map_or(0, |topic| i32::try_from(topic.partitions.size()).unwrap_or(i32::MAX))
 }
 
-fn by_coordinator<S: LogStore>(env: &Env<'_, '_, S>, groups: Vec<Str>) -> (SmallMap<i32, Vec<Str>>, i32) {
+pub(super) fn by_coordinator<S: LogStore>(env: &Env<'_, '_, S>, groups: Vec<Str>) -> SmallMap<i32, Vec<Str>> {
     let count = coordinators(env);
     let mut parts: SmallMap<i32, Vec<Str>> = SmallMap::new();
     for group in groups {
         parts.or_default(partition_for(&group, count.max(1))).push(group);
     }
-    (parts, count)
+    parts
 }
 
 /// Sends a request to one coordinator; an answer at once when there is none.
@@ -151,7 +151,7 @@ pub(super) fn coordinator_of<S: LogStore>(env: &Env<'_, '_, S>, group: &str) -> 
     partition_for(group, coordinators(env).max(1))
 }
 
-fn whole<S: LogStore>(
+pub(super) fn whole<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
     group: &str,
@@ -226,6 +226,14 @@ pub fn resume<S: LogStore>(
         GroupResponse::SyncGroup(answer) => request.respond(&answer, []),
         GroupResponse::Heartbeat(answer) => request.respond(&answer, []),
         GroupResponse::LeaveGroup(answer) => request.respond(&answer, []),
+        GroupResponse::ConsumerGroupHeartbeat(answer) => request.respond(&answer, []),
+        GroupResponse::ShareGroupHeartbeat { response, .. } => request.respond(&response, []),
+        GroupResponse::StreamsGroupHeartbeat { response, create } if create.is_empty() => {
+            request.respond(&response, [])
+        }
+        GroupResponse::StreamsGroupHeartbeat { response, create } => {
+            return Ok(group_heartbeat::create_internal_topics(env, request, response, create));
+        }
         other => return Err(format!("{} was answered with {other:?}", request.api.name())),
     }))
 }

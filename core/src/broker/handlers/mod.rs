@@ -19,6 +19,8 @@ mod fetch;
 mod find_coordinator;
 mod forward;
 mod group;
+mod group_describe;
+mod group_heartbeat;
 mod group_offsets;
 mod join;
 mod list_config_resources;
@@ -50,7 +52,7 @@ use super::telemetry::Telemetry;
 use crate::config::BrokerConfig;
 use crate::controller::ControllerResponse;
 use crate::coordinator::Token;
-use crate::coordinator::group::GroupResponse;
+use crate::coordinator::group::{GroupKind, GroupResponse};
 use crate::ids::{ConnectionId, ShardId};
 use crate::log::LogStore;
 use crate::machine::{Cx, Frame};
@@ -126,6 +128,10 @@ pub enum Pending<S: LogStore> {
     DescribeConfigs(DescribeConfigsRequest),
     /// For group coordinators.
     Group(group::Join),
+    /// For the coordinators of consumer, share or streams groups that are to be described.
+    GroupDescribe(group_describe::Join),
+    /// For the controller to create the internal topics of a streams group.
+    InternalTopics(group_heartbeat::Join),
     /// For news of brokers that were lost sight of.
     Metadata(metadata::Join),
     /// To hear whether there are consumers that ask like this; the request's body.
@@ -164,6 +170,7 @@ impl<S: LogStore> Pending<S> {
         match self {
             Self::Fetch(join) => join.deadline(),
             Self::Metadata(join) => Some(join.until),
+            Self::InternalTopics(join) => Some(join.until),
             _ => None,
         }
     }
@@ -235,6 +242,12 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         | ApiKey::ListGroups
         | ApiKey::DeleteGroups
         | ApiKey::OffsetDelete => group::handle(env, request, body),
+        ApiKey::ConsumerGroupHeartbeat => group_heartbeat::handle(env, request, body, GroupKind::Consumer),
+        ApiKey::ShareGroupHeartbeat => group_heartbeat::handle(env, request, body, GroupKind::Share),
+        ApiKey::StreamsGroupHeartbeat => group_heartbeat::handle(env, request, body, GroupKind::Streams),
+        ApiKey::ConsumerGroupDescribe => group_describe::handle(env, request, body, GroupKind::Consumer),
+        ApiKey::ShareGroupDescribe => group_describe::handle(env, request, body, GroupKind::Share),
+        ApiKey::StreamsGroupDescribe => group_describe::handle(env, request, body, GroupKind::Streams),
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => sasl::handle(request, body),
         ApiKey::DescribeAcls | ApiKey::CreateAcls | ApiKey::DeleteAcls => acls::handle(request, body),
         ApiKey::CreateDelegationToken
@@ -299,6 +312,15 @@ pub fn resume<S: LogStore>(
         }
         (Pending::Metadata(join), Resume::Hurry) => metadata::answer(env, request, join.asked, false),
         (Pending::Group(join), Resume::Group(response)) => group::resume(env, request, join, response),
+        (Pending::GroupDescribe(join), Resume::Group(GroupResponse::DescribeModernGroups(found))) => {
+            Ok(group_describe::resume(env, request, join, found))
+        }
+        (Pending::InternalTopics(join), Resume::Controller(ControllerResponse::CreateTopics(created))) => {
+            Ok(group_heartbeat::resume(request, join, &created))
+        }
+        (Pending::InternalTopics(join), Resume::Controller(_) | Resume::Deadline) => {
+            Ok(group_heartbeat::resume(request, join, &Default::default()))
+        }
         // An answer that comes after its request went another way.
         (pending, _) => Ok(Outcome::Wait(Box::new(pending))),
     }

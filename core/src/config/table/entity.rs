@@ -13,19 +13,19 @@ keys! { CLIENT_METRICS_KEYS: ClientMetrics, internal = false;
 
 keys! { GROUP_KEYS: Group, internal = false;
     /// Least time between two new assignments of this consumer group.
-    "consumer.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, Entity, Ignored(CONSUMER);
+    "consumer.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, Entity, Honoured;
     /// Time between heartbeats that this group's members are told.
-    "consumer.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, Entity, Ignored(CONSUMER);
+    "consumer.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, Entity, Honoured;
     /// Time without heartbeats after which a member of this group is removed.
-    "consumer.session.timeout.ms" Int = "45000", AtLeast(1), Medium, Entity, Ignored(CONSUMER);
+    "consumer.session.timeout.ms" Int = "45000", AtLeast(1), Medium, Entity, Honoured;
     /// Least time between two new assignments of this share group.
-    "share.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, Entity, Ignored(SHARE);
+    "share.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, Entity, Honoured;
     /// Where a share group begins in a partition that is new to it.
     "share.auto.offset.reset" String = "latest", ShareOffsetReset, Medium, Entity, Ignored(SHARE);
     /// How often a record is delivered to this group before it is given up.
     "share.delivery.count.limit" Int = "5", AtLeast(2), Medium, Entity, Ignored(SHARE);
     /// Time between heartbeats that this share group's members are told.
-    "share.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, Entity, Ignored(SHARE);
+    "share.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, Entity, Honoured;
     /// Whether records of aborted or open transactions are delivered.
     "share.isolation.level" String = "read_uncommitted", OneOf(&["read_committed", "read_uncommitted"]), Medium, Entity, Ignored(SHARE);
     /// Most records of one partition that this group holds locked.
@@ -35,17 +35,17 @@ keys! { GROUP_KEYS: Group, internal = false;
     /// Whether consumers may prolong their locks.
     "share.renew.acknowledge.enable" Boolean = "true", Any, Medium, Entity, Ignored(SHARE);
     /// Time without heartbeats after which a member of this share group is removed.
-    "share.session.timeout.ms" Int = "45000", AtLeast(1), Medium, Entity, Ignored(SHARE);
+    "share.session.timeout.ms" Int = "45000", AtLeast(1), Medium, Entity, Honoured;
     /// Least time between two new assignments of this streams group.
-    "streams.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, Entity, Ignored(STREAMS);
+    "streams.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, Entity, Honoured;
     /// Time between heartbeats that this streams group's members are told.
-    "streams.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, Entity, Ignored(STREAMS);
+    "streams.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, Entity, Honoured;
     /// How long this group's first assignment waits for more members.
-    "streams.initial.rebalance.delay.ms" Int = "3000", AtLeast(0), Medium, Entity, Ignored(STREAMS);
+    "streams.initial.rebalance.delay.ms" Int = "3000", AtLeast(0), Medium, Entity, Honoured;
     /// Standby replicas of each task.
-    "streams.num.standby.replicas" Int = "0", AtLeast(0), Medium, Entity, Ignored(STREAMS);
+    "streams.num.standby.replicas" Int = "0", AtLeast(0), Medium, Entity, Honoured;
     /// Time without heartbeats after which a member of this streams group is removed.
-    "streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, Entity, Ignored(STREAMS);
+    "streams.session.timeout.ms" Int = "45000", AtLeast(1), Medium, Entity, Honoured;
 }
 
 keys! { TOPIC_KEYS: Topic, internal = false;

@@ -72,7 +72,6 @@ mod rows {
     pub(super) const REMOTE: &str = "tiered storage is not built yet";
     pub(super) const SHARDS: &str = "threads follow from `ottla.shards` and the machine's cores";
     pub(super) const SHARE: &str = "share groups are not built yet";
-    pub(super) const STREAMS: &str = "streams groups are not built yet";
     pub(super) const TRANSACTIONS: &str = "transactions are not built yet";
     pub(super) const WATCHDOG: &str = "it watches or delays a thread that does not exist here";
 }

@@ -4,47 +4,47 @@ use super::rows::*;
 
 keys! { KEYS: Broker, internal = false;
     /// Least time between two new assignments of a share group.
-    "group.share.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, ClusterWide, Ignored(SHARE);
+    "group.share.assignment.interval.ms" Int = "1000", AtLeast(0), Medium, ClusterWide, Honoured;
     /// Assignor of share groups.
-    "group.share.assignors" List = "simple", DistinctNonEmpty, Medium, ReadOnly, Ignored(SHARE);
+    "group.share.assignors" List = "simple", DistinctNonEmpty, Medium, ReadOnly, Honoured;
     /// How often a record is delivered to a share group before it is given up.
     "group.share.delivery.count.limit" Int = "5", Between(2, 10), Medium, ReadOnly, Ignored(SHARE);
     /// Time between heartbeats that members of share groups are told.
-    "group.share.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Greatest assignment interval that a share group may choose.
-    "group.share.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.max.assignment.interval.ms" Int = "15000", AtLeast(0), Medium, ReadOnly, Honoured;
     /// Greatest delivery count that a share group may choose.
     "group.share.max.delivery.count.limit" Int = "10", Between(5, 25), Medium, ReadOnly, Ignored(SHARE);
     /// Greatest heartbeat interval that a share group may choose.
-    "group.share.max.heartbeat.interval.ms" Int = "15000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.max.heartbeat.interval.ms" Int = "15000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Greatest number of record locks per partition that a share group may choose.
     "group.share.max.partition.max.record.locks" Int = "4000", Between(2000, 10_000), Medium, ReadOnly, Ignored(SHARE);
     /// Longest record lock that a share group may choose.
     "group.share.max.record.lock.duration.ms" Int = "60000", Between(30_000, 3_600_000), Medium, ReadOnly, Ignored(SHARE);
     /// Greatest session timeout that a share group may choose.
-    "group.share.max.session.timeout.ms" Int = "60000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.max.session.timeout.ms" Int = "60000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Most share sessions of one broker.
     "group.share.max.share.sessions" Int = "2000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
     /// Most members of one share group.
-    "group.share.max.size" Int = "200", Between(1, 1000), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.max.size" Int = "200", Between(1, 1000), Medium, ReadOnly, Honoured;
     /// Least assignment interval that a share group may choose.
-    "group.share.min.assignment.interval.ms" Int = "0", AtLeast(0), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.min.assignment.interval.ms" Int = "0", AtLeast(0), Medium, ReadOnly, Honoured;
     /// Least delivery count that a share group may choose.
     "group.share.min.delivery.count.limit" Int = "2", Between(2, 5), Medium, ReadOnly, Ignored(SHARE);
     /// Least heartbeat interval that a share group may choose.
-    "group.share.min.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.min.heartbeat.interval.ms" Int = "5000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Least number of record locks per partition that a share group may choose.
     "group.share.min.partition.max.record.locks" Int = "100", Between(100, 2000), Medium, ReadOnly, Ignored(SHARE);
     /// Shortest record lock that a share group may choose.
     "group.share.min.record.lock.duration.ms" Int = "15000", Between(1000, 30_000), Medium, ReadOnly, Ignored(SHARE);
     /// Least session timeout that a share group may choose.
-    "group.share.min.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.min.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Most records of one partition that a share group holds locked.
     "group.share.partition.max.record.locks" Int = "2000", Between(100, 10_000), Medium, ReadOnly, Ignored(SHARE);
     /// How long a record is locked for the consumer that got it from a share group.
     "group.share.record.lock.duration.ms" Int = "30000", Between(1000, 3_600_000), Medium, ReadOnly, Ignored(SHARE);
     /// Time without heartbeats after which a member of a share group is removed.
-    "group.share.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly, Ignored(SHARE);
+    "group.share.session.timeout.ms" Int = "45000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// How long the share coordinator collects records before it writes them; -1 lets it decide.
     "share.coordinator.append.linger.ms" Int = "-1", AtLeast(-1), Medium, ReadOnly, Ignored(SHARE);
     /// Largest write buffer that the share coordinator keeps for reuse.

@@ -14,7 +14,7 @@ use crate::time::Timestamp;
 use crate::tree::IntoTree as _;
 
 /// The protocol type of Kafka's consumers.
-const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+pub(super) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// Where a classic group is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

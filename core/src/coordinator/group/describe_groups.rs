@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Str};
 use super::classic_group::{ClassicGroup, ClassicGroupState};
 use super::request::GroupResponse;
 use super::state::GroupState;
-use super::{Cx, Decided, GroupCoordinator};
+use super::{Cx, Decided, GroupCoordinator, GroupKind};
 use crate::coordinator::Token;
 
 /// From here on a group that does not exist is an error and not merely dead (KIP-1043).
@@ -27,26 +27,37 @@ impl GroupCoordinator {
     }
 
     pub(super) fn list_groups(&self, cx: &Cx<'_>, token: Token, request: &ListGroupsRequest) -> Decided {
-        let states: Vec<String> =
-            request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect();
-        let types = &request.types_filter;
-        let of_type = types.is_empty() || types.iter().any(|kind| kind.eq_ignore_ascii_case(CLASSIC_TYPE));
+        let classic = cx.committed.groups().filter_map(|(id, _)| {
+            let group = self.view(cx.committed, id)?;
+            Some((id, CLASSIC_TYPE, group.protocol_type.clone().unwrap_or_default(), group.state().name()))
+        });
+        let modern = cx
+            .committed
+            .modern_groups()
+            .map(|(id, group)| (id, group.kind.name(), Str::from_static(group.kind.name()), group.state()));
+        let (states, types) = (&request.states_filter, &request.types_filter);
         let mut listed = Vec::new();
-        for (group_id, _) in cx.committed.groups().filter(|_| of_type) {
-            let Some(group) = self.view(cx.committed, group_id) else { continue };
-            let state = group.state().name();
-            if states.is_empty() || states.iter().any(|wanted| state.eq_ignore_ascii_case(wanted)) {
+        for (group_id, group_type, protocol_type, state) in classic.chain(modern) {
+            if (types.is_empty() || types.iter().any(|wanted| group_type.eq_ignore_ascii_case(wanted)))
+                && (states.is_empty()
+                    || states.iter().any(|wanted| state.eq_ignore_ascii_case(wanted.trim())))
+            {
                 listed.push(ListedGroup {
                     group_id: group_id.clone(),
-                    protocol_type: group.protocol_type.clone().unwrap_or_default(),
-                    group_state: Str::from(state),
-                    group_type: Str::from(CLASSIC_TYPE),
+                    protocol_type,
+                    group_state: Str::from_static(state),
+                    group_type: Str::from_static(group_type),
                 });
             }
         }
         let response = ListGroupsResponse { groups: listed, ..ListGroupsResponse::default() };
         Decided::read(token, GroupResponse::ListGroups(response))
     }
+}
+
+pub(super) fn describe_modern_groups(cx: &Cx<'_>, token: Token, kind: GroupKind, groups: &[Str]) -> Decided {
+    let found = groups.iter().map(|id| (id.clone(), cx.committed.group_of_kind(id, kind).cloned()));
+    Decided::read(token, GroupResponse::DescribeModernGroups(found.collect()))
 }
 
 /// The members' metadata is shown when the group has settled on a protocol.

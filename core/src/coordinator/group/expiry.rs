@@ -10,7 +10,7 @@ use super::offsets::{OffsetAndMetadata, partitions};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::timers::Timer;
-use super::{Cx, Decided, GroupCoordinator, Undo};
+use super::{Cx, Decided, GroupCoordinator, GroupKind, ModernGroup, Undo};
 use crate::time::{Instant, Timestamp};
 
 /// Tombstones in one write; a sweep that needs more goes on with another.
@@ -73,6 +73,11 @@ impl GroupCoordinator {
             if !delete_topics(cx.tip, &id, &self.topic_sweep.deleted_topics, &mut records) {
                 break;
             }
+            if let Some(group) = cx.tip.modern_group(&id).filter(|group| group.kind == GroupKind::Share) {
+                let mut draft = self.draft(cx.now, &id, group.clone());
+                draft.forget_share_topics(&self.topic_sweep.deleted_topics);
+                records.append(&mut draft.records);
+            }
             self.topic_sweep.after = Some(id);
         }
         self.timers.set(Timer::DeletedTopics, cx.now.monotonic);
@@ -99,24 +104,13 @@ impl GroupCoordinator {
 
     /// False when the write is full and the group is not finished.
     fn expire_group(&mut self, cx: &Cx<'_>, id: &Str, records: &mut Vec<GroupRecord>) -> bool {
-        let Some(group) = self.view(cx.tip, id) else { return true };
-        let mut all_expired = !cx.tip.has_open_transaction(id);
-        if let Some(topics) = cx.tip.offsets().of_group(id) {
-            let Some(base) = Base::of(&group) else { return true };
-            for (topic, partition, offset) in partitions(topics) {
-                let expired = !group.is_subscribed_to_topic(topic)
-                    && base.expired(offset, cx.now.wall, self.config.offsets_retention_ms)
-                    && !cx.tip.has_pending_transactional_offset(id, topic, partition);
-                if !expired {
-                    all_expired = false;
-                    continue;
-                }
-                if records.len() >= TOMBSTONES_MAX {
-                    return false;
-                }
-                records.push(GroupRecord::offset_tombstone(id, topic, partition));
-            }
+        if let Some(group) = cx.tip.modern_group(id) {
+            return self.expire_modern_group(cx, id, group, records);
         }
+        let Some(group) = self.view(cx.tip, id) else { return true };
+        let Some(base) = Base::of(&group) else { return true };
+        let is_read = |topic: &Str| group.is_subscribed_to_topic(topic);
+        let Some(all_expired) = self.expire_offsets(cx, id, &base, &is_read, records) else { return false };
         let idle = group.is(ClassicGroupState::Empty) && !group.has_pending();
         let written = cx
             .tip
@@ -130,6 +124,48 @@ impl GroupCoordinator {
             self.forget_group(id);
         }
         true
+    }
+
+    /// A share group stays until it is deleted: its progress is not in offsets.
+    fn expire_modern_group(
+        &self,
+        cx: &Cx<'_>,
+        id: &Str,
+        group: &ModernGroup,
+        records: &mut Vec<GroupRecord>,
+    ) -> bool {
+        let read = group.subscribed_topics();
+        let all_expired = self.expire_offsets(cx, id, &Base::Commit, &|topic| read.contains(topic), records);
+        if all_expired == Some(true) {
+            records.extend(cx.tip.end_of_empty(id).unwrap_or_default());
+        }
+        all_expired.is_some()
+    }
+
+    /// Whether the group is left without offsets; `None` when the write is full before the end.
+    fn expire_offsets(
+        &self,
+        cx: &Cx<'_>,
+        id: &Str,
+        base: &Base,
+        is_read: &dyn Fn(&Str) -> bool,
+        records: &mut Vec<GroupRecord>,
+    ) -> Option<bool> {
+        let mut all_expired = !cx.tip.has_open_transaction(id);
+        for (topic, partition, offset) in cx.tip.offsets().of_group(id).into_iter().flat_map(partitions) {
+            let expired = !is_read(topic)
+                && base.expired(offset, cx.now.wall, self.config.offsets_retention_ms)
+                && !cx.tip.has_pending_transactional_offset(id, topic, partition);
+            if !expired {
+                all_expired = false;
+                continue;
+            }
+            if records.len() >= TOMBSTONES_MAX {
+                return None;
+            }
+            records.push(GroupRecord::offset_tombstone(id, topic, partition));
+        }
+        Some(all_expired)
     }
 }
 

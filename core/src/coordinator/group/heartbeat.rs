@@ -12,6 +12,9 @@ use crate::coordinator::Token;
 
 impl GroupCoordinator {
     pub(super) fn heartbeat(&mut self, cx: &Cx<'_>, token: Token, request: &HeartbeatRequest) -> Decided {
+        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+            return self.beat_in_consumer_group(draft, token, request);
+        }
         let error = if request.group_id.is_empty() {
             ErrorCode::InvalidGroupId
         } else {

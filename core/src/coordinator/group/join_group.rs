@@ -14,17 +14,37 @@ use crate::coordinator::Token;
 use crate::rng::Rng;
 
 /// From here on a new dynamic member is sent back with an id before it may join (KIP-394).
-const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
+pub(super) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// From here on the protocol's name may be null.
 const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;
 /// From here on a returning static leader is told not to assign anew (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
 /// Who joins, beside what the message says.
-pub(super) struct Client {
+pub struct Client {
     pub version: i16,
     pub client_id: Str,
     pub client_host: Str,
+}
+
+impl Client {
+    /// The member that its request describes.
+    pub(super) fn member(&self, member_id: Str, request: &JoinGroupRequest) -> ClassicGroupMember {
+        ClassicGroupMember {
+            member_id,
+            group_instance_id: request.group_instance_id.as_ref().map(Str::detached),
+            client_id: self.client_id.detached(),
+            client_host: self.client_host.detached(),
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            session_timeout_ms: request.session_timeout_ms,
+            protocol_type: request.protocol_type.detached(),
+            protocols: own_protocols(&request.protocols),
+            assignment: Bytes::new(),
+            awaiting_sync: None,
+            is_new: true,
+            awaiting_join: None,
+        }
+    }
 }
 
 impl GroupCoordinator {
@@ -57,6 +77,9 @@ impl GroupCoordinator {
         if metadata.fold(0, usize::saturating_add) > metadata_max {
             // What Apache Kafka answers when it cannot store a group.
             return refuse(&request.member_id, ErrorCode::UnknownServerError);
+        }
+        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+            return self.join_consumer_group(draft, cx.rng, token, client, &request);
         }
         // An empty group of another type becomes a classic one.
         let ended = match cx.tip.end_of_empty(&request.group_id) {
@@ -182,20 +205,8 @@ impl Turn<'_> {
         if self.group.is_initial_rebalance() {
             self.group.new_member_added = true;
         }
-        self.group.insert(ClassicGroupMember {
-            member_id: member_id.clone(),
-            group_instance_id: request.group_instance_id.as_ref().map(Str::detached),
-            client_id: client.client_id.detached(),
-            client_host: client.client_host.detached(),
-            rebalance_timeout_ms: request.rebalance_timeout_ms,
-            session_timeout_ms: request.session_timeout_ms,
-            protocol_type: request.protocol_type.detached(),
-            protocols: own_protocols(&request.protocols),
-            assignment: Bytes::new(),
-            awaiting_sync: None,
-            is_new: true,
-            awaiting_join: Some(waiting),
-        });
+        let member = client.member(member_id.clone(), request);
+        self.group.insert(ClassicGroupMember { awaiting_join: Some(waiting), ..member });
         // A new member does not know its id and cannot send heartbeats; if its client is gone, nothing else would end its join.
         self.extend_session_by(&member_id, self.config.new_member_join_timeout_ms);
         self.rebalance_or_complete_join();

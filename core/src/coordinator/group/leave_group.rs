@@ -29,6 +29,9 @@ impl GroupCoordinator {
         }
         let alone = [MemberIdentity { member_id: request.member_id.clone(), ..MemberIdentity::default() }];
         let leaving = if version < BATCH_VERSION { &alone[..] } else { &request.members };
+        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+            return self.leave_consumer_group(draft, token, version, leaving);
+        }
         let Some(mut turn) = self.turn(cx.tip, cx.now, &request.group_id) else {
             let members = leaving.iter().map(|member| left(member, ErrorCode::UnknownMemberId)).collect();
             return Decided::reply(token, reply(respond(version, members)));
@@ -68,7 +71,7 @@ impl Turn<'_> {
     }
 }
 
-fn left(member: &MemberIdentity, error: ErrorCode) -> MemberResponse {
+pub(super) fn left(member: &MemberIdentity, error: ErrorCode) -> MemberResponse {
     MemberResponse {
         member_id: member.member_id.clone(),
         group_instance_id: member.group_instance_id.clone(),
@@ -77,7 +80,7 @@ fn left(member: &MemberIdentity, error: ErrorCode) -> MemberResponse {
 }
 
 /// Before batches, the only member's error is the answer's.
-fn respond(version: i16, members: Vec<MemberResponse>) -> LeaveGroupResponse {
+pub(super) fn respond(version: i16, members: Vec<MemberResponse>) -> LeaveGroupResponse {
     if version >= BATCH_VERSION {
         return LeaveGroupResponse { members, ..LeaveGroupResponse::default() };
     }

@@ -3,12 +3,14 @@
 //! One [`GroupCoordinator`] lives beside each partition of `__consumer_offsets` that the node leads, driven by the
 //! decide/replay [`Runtime`](crate::coordinator::Runtime). [`GroupState`] is what the partition says: groups at the end of their last
 //! rebalance, and committed offsets. The coordinator itself is soft: members' sessions, parked joins and syncs, a rebalance on its way.
-//! Groups are of the classic protocol; records of other types are kept and not acted upon.
+//! Consumer, share and streams groups are wholly in the log: see [`modern`].
 //!
 //! | file | what happens there |
 //! |---|---|
 //! | `join_group` `sync_group` `heartbeat` `leave_group` | one API each |
 //! | `rebalance` | join phase, sync phase, deadlines |
+//! | `modern/` | the membership of groups in which the coordinator assigns |
+//! | `consumer/` `share/` `streams/` | the heartbeat of each such kind, and its own parts |
 //! | `offset_commit` `offset_fetch` `offset_delete` | offsets, and deleting groups |
 //! | `describe_groups` | describing and listing |
 //! | `expiry` | retention of offsets and groups |
@@ -17,12 +19,14 @@
 
 mod classic_group;
 mod config;
+mod consumer;
 mod describe_groups;
 mod expiry;
 mod heartbeat;
 mod join_group;
 mod leave_group;
 mod member;
+pub mod modern;
 mod offset_commit;
 mod offset_delete;
 pub mod offset_fetch;
@@ -30,7 +34,9 @@ pub mod offsets;
 mod rebalance;
 mod record;
 mod request;
+mod share;
 mod state;
+mod streams;
 mod subscription;
 mod sync_group;
 #[cfg(test)]
@@ -40,6 +46,7 @@ mod turn;
 
 use crate::tree::BTreeMap;
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use ottla_protocol::records::group::GroupMetadataValue;
 use ottla_protocol::{ErrorCode, Str};
@@ -47,17 +54,25 @@ use ottla_protocol::{ErrorCode, Str};
 use self::classic_group::ClassicGroup;
 use self::expiry::Sweep;
 use self::member::ClassicGroupMember;
+use self::modern::{Cluster, Notes};
 use self::timers::{Timer, Timers};
 use self::turn::Turn;
+use crate::config::BrokerConfig;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
+use crate::metadata::{MetadataImage, Published};
 use crate::time::{Instant, Now, Timestamp};
 use crate::trace::TraceEvent;
 
 pub use classic_group::ClassicGroupState;
 pub use config::GroupConfig;
+pub use modern::{GroupKind, ModernGroup};
 pub use record::GroupRecord;
 pub use request::{GroupRequest, GroupResponse};
+pub use share::{
+    ShareGroupView, ShareInitialization, SharePartitions, ShareStateChange, ShareTopic, ShareTopics,
+};
 pub use state::GroupState;
+pub use streams::{Layout, StreamsStatus};
 
 /// The partition of `__consumer_offsets` whose leader coordinates `group`, of `partitions` in all: Kafka's rule, Java's string hash.
 pub fn partition_for(group: &str, partitions: i32) -> i32 {
@@ -71,6 +86,8 @@ type Decided = Decision<GroupCoordinator>;
 
 /// Traces that nobody fetched, kept at most.
 const TRACES_MAX: usize = 10_000;
+/// A deadline whose records could not be written comes again after this time.
+const DEADLINE_RETRY_MS: i64 = 500;
 
 /// The soft state of a group coordinator.
 #[derive(Clone, Debug)]
@@ -78,6 +95,9 @@ pub struct GroupCoordinator {
     config: GroupConfig,
     /// Groups with members, or of which more is known than the log says.
     groups: BTreeMap<Str, ClassicGroup>,
+    /// Of the consumer, share and streams groups that have members.
+    notes: BTreeMap<Str, Notes>,
+    cluster: Cluster,
     timers: Timers,
     expiry_sweep: Sweep,
     topic_sweep: Sweep,
@@ -97,13 +117,30 @@ enum Undo {
     StaticMember { group: Str, new_member_id: Str, old: Box<ClassicGroupMember> },
     /// Tombstones of a sweep.
     Sweep,
+    /// A classic group gave way to one of another kind.
+    Upgrade { group: Str, classic: Box<ClassicGroup> },
+    /// A consumer group became a classic one.
+    Downgrade { group: Str },
+    /// A timer of a consumer, share or streams group fired, and may have downgraded it.
+    Deadline { group: Str, timer: Timer },
 }
 
 impl GroupCoordinator {
     /// A coordinator that knows of no group yet; see [`Coordinator::loaded`].
     pub fn new(config: GroupConfig) -> Self {
+        Self::in_cluster(
+            config,
+            BrokerConfig::default(),
+            Published::first(MetadataImage::default(), -1, 0, 0),
+        )
+    }
+
+    /// The same, with the settings and topics that consumer, share and streams groups need.
+    pub fn in_cluster(config: GroupConfig, broker: BrokerConfig, published: Arc<Published>) -> Self {
         Self {
             config,
+            notes: BTreeMap::new(),
+            cluster: Cluster { broker: Arc::new(broker), names_offset: published.offset, published },
             groups: BTreeMap::new(),
             timers: Timers::default(),
             expiry_sweep: Sweep::default(),
@@ -123,6 +160,16 @@ impl GroupCoordinator {
         self.config = config;
     }
 
+    /// New metadata. Each group takes it in with its next heartbeat.
+    pub fn set_metadata(&mut self, now: Instant, published: &Arc<Published>) {
+        let delta = &published.delta;
+        if !delta.topics_created.is_empty() || !delta.topics_deleted.is_empty() || delta.acls_changed {
+            self.cluster.names_offset = published.offset;
+        }
+        self.cluster.published = published.clone();
+        self.topics_deleted(now, delta.topics_deleted.values().cloned());
+    }
+
     /// What happened to groups and offsets since the last call.
     pub fn take_traces(&mut self) -> Vec<TraceEvent> {
         std::mem::take(&mut self.traces)
@@ -134,7 +181,8 @@ impl GroupCoordinator {
         for (_, mut group) in std::mem::take(&mut self.groups) {
             refuse_parked(&mut group, ErrorCode::NotCoordinator, &mut replies);
         }
-        *self = Self::new(self.config.clone());
+        let Cluster { broker, published, .. } = &self.cluster;
+        *self = Self::in_cluster(self.config.clone(), (**broker).clone(), published.clone());
         replies
     }
 
@@ -234,6 +282,19 @@ impl Coordinator for GroupCoordinator {
             GroupRequest::ListGroups(request) => self.list_groups(cx, token, &request),
             GroupRequest::DeleteGroups { groups } => self.delete_groups(cx, token, &groups),
             GroupRequest::OffsetDelete(request) => self.offset_delete(cx, token, &request),
+            GroupRequest::ConsumerGroupHeartbeat(context, request) => {
+                self.consumer_group_heartbeat(cx, token, &context, &request)
+            }
+            GroupRequest::ShareGroupHeartbeat(context, request) => {
+                self.share_group_heartbeat(cx, token, &context, &request)
+            }
+            GroupRequest::StreamsGroupHeartbeat(context, request) => {
+                self.streams_group_heartbeat(cx, token, &context, &request)
+            }
+            GroupRequest::DescribeModernGroups { kind, groups } => {
+                describe_groups::describe_modern_groups(cx, token, kind, &groups)
+            }
+            GroupRequest::ShareState { group, change } => self.change_share_state(cx, token, &group, change),
         }
     }
 
@@ -243,8 +304,18 @@ impl Coordinator for GroupCoordinator {
         let id = match &timer {
             Timer::Expiry => return self.expire(cx),
             Timer::DeletedTopics => return self.expire_deleted_topics(cx),
-            Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group } => group,
+            Timer::Session { group, .. }
+            | Timer::Join { group }
+            | Timer::Sync { group }
+            | Timer::Revocation { group, .. }
+            | Timer::Rejoin { group, .. }
+            | Timer::FirstAssignment { group } => group,
         };
+        if let Some(group) = cx.tip.modern_group(id) {
+            return self.modern_deadline_passed(cx.now, id, group, &timer);
+        }
+        // A group whose first records were not written has left its notes.
+        self.notes.remove(id);
         if !self.groups.contains_key(id) {
             return Decision::none();
         }
@@ -253,7 +324,7 @@ impl Coordinator for GroupCoordinator {
             Timer::Session { member, .. } => turn.session_expired(member),
             Timer::Join { .. } => turn.join_deadline_passed(),
             Timer::Sync { .. } => turn.sync_deadline_passed(),
-            Timer::Expiry | Timer::DeletedTopics => {}
+            _ => {}
         }
         turn.decided
     }
@@ -269,6 +340,7 @@ impl Coordinator for GroupCoordinator {
     fn loaded(&mut self, now: Now, state: &GroupState) {
         self.begin();
         self.set_expiry(now.monotonic);
+        self.load_modern_groups(now, state);
         let with_members =
             state.groups().filter(|(_, value)| value.is_some_and(|value| !value.members.is_empty()));
         let ids: Vec<Str> = with_members.map(|(id, _)| id.clone()).collect();
@@ -296,6 +368,12 @@ impl Coordinator for GroupCoordinator {
         match self.undo.take() {
             None => {}
             Some(Undo::Sweep) => self.postpone_sweeps(now.monotonic),
+            Some(Undo::Upgrade { group, classic }) => _ = self.groups.insert(group, *classic),
+            Some(Undo::Downgrade { group }) => _ = self.groups.remove(&group),
+            Some(Undo::Deadline { group, timer }) => {
+                self.groups.remove(&group);
+                self.timers.set(timer, now.monotonic.plus_ms(DEADLINE_RETRY_MS));
+            }
             Some(Undo::NewGroup { group }) => {
                 if let Some(mut group) = self.forget_group(&group) {
                     refuse_parked(&mut group, error, &mut failed);

@@ -21,6 +21,24 @@ use crate::trace::TraceEvent;
 /// From here on a group that does not exist is said not to, whatever its protocol (KIP-848).
 const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
 
+/// The sender of an OffsetCommit or a TxnOffsetCommit.
+pub struct Committer<'a> {
+    pub group_id: &'a Str,
+    pub member_id: &'a Str,
+    pub instance_id: Option<&'a Str>,
+    /// Its generation or member epoch; negative for none.
+    pub epoch: i32,
+    /// Of the request.
+    pub version: i16,
+}
+
+impl Committer<'_> {
+    /// An administrator, a consumer without a group, or a producer from before KIP-447.
+    pub fn is_anonymous(&self) -> bool {
+        self.epoch < 0 && self.member_id.is_empty() && self.instance_id.is_none()
+    }
+}
+
 impl GroupCoordinator {
     pub(super) fn offset_commit(
         &mut self,
@@ -30,7 +48,18 @@ impl GroupCoordinator {
         request: &OffsetCommitRequest,
     ) -> Decided {
         let reply = |response| GroupResponse::OffsetCommit(response);
-        if let Err(error) = self.validate_commit(cx, version, request) {
+        let by = Committer {
+            group_id: &request.group_id,
+            member_id: &request.member_id,
+            instance_id: request.group_instance_id.as_ref(),
+            epoch: request.generation_id_or_member_epoch,
+            version,
+        };
+        let partitions = request
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it.partition_index)));
+        if let Err(error) = self.validate_commit(cx, &by, false, partitions) {
             return Decided::reply(token, reply(refuse_commit(request, error)));
         }
         let expire_timestamp = match request.retention_time_ms {
@@ -79,51 +108,47 @@ impl GroupCoordinator {
         Decided::write(records, token, reply(response))
     }
 
-    fn validate_commit(
+    /// Whether the sender may commit these (topic, partition), in a group of any kind. An error
+    /// is for the whole request.
+    pub(super) fn validate_commit<'a>(
         &mut self,
         cx: &Cx<'_>,
-        version: i16,
-        request: &OffsetCommitRequest,
+        by: &Committer<'_>,
+        is_transactional: bool,
+        partitions: impl Iterator<Item = (&'a Str, i32)>,
     ) -> Result<(), ErrorCode> {
-        if cx.tip.is_other_group(&request.group_id) {
-            return match cx.tip.end_of_empty(&request.group_id) {
-                Some(_) if request.generation_id_or_member_epoch < 0 => Ok(()),
-                Some(_) => Err(ErrorCode::UnknownMemberId),
-                // Members of those groups commit through protocols that are not built.
-                None => Err(ErrorCode::GroupIdNotFound),
-            };
+        if let Some(group) = cx.tip.modern_group(by.group_id) {
+            return group.validate_commit(&self.cluster.published.image, by, is_transactional, partitions);
         }
-        match self.turn(cx.tip, cx.now, &request.group_id) {
-            Some(mut turn) => turn.validate_commit(request),
+        match self.turn(cx.tip, cx.now, by.group_id) {
+            Some(mut turn) => turn.validate_commit(by, is_transactional),
             // A consumer without a group, or an administrator: the commit makes a simple group.
-            None if request.generation_id_or_member_epoch < 0 => Ok(()),
-            None if version >= GROUP_ID_NOT_FOUND_VERSION => Err(ErrorCode::GroupIdNotFound),
+            None if by.epoch < 0 => Ok(()),
+            None if !is_transactional && by.version >= GROUP_ID_NOT_FOUND_VERSION => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
             None => Err(ErrorCode::IllegalGeneration),
         }
     }
 }
 
 impl Turn<'_> {
-    /// Members commit in their generation, anybody into an empty group. A commit keeps the member's session alive.
-    fn validate_commit(&mut self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
-        let generation_id = request.generation_id_or_member_epoch;
-        let empty = self.group.is(ClassicGroupState::Empty);
-        if generation_id < 0 && empty {
+    /// Members commit in their generation, any client into an empty group. A commit outside a
+    /// transaction keeps the member's session alive.
+    fn validate_commit(&mut self, by: &Committer<'_>, is_transactional: bool) -> Result<(), ErrorCode> {
+        if by.epoch < 0 && self.group.is(ClassicGroupState::Empty) || is_transactional && by.is_anonymous() {
             return Ok(());
         }
-        if generation_id >= 0 || !request.member_id.is_empty() || request.group_instance_id.is_some() {
-            self.group.validate_member(&request.member_id, request.group_instance_id.as_ref())?;
-            if generation_id != self.group.generation_id {
-                return Err(ErrorCode::IllegalGeneration);
-            }
-        } else if !empty {
-            return Err(ErrorCode::UnknownMemberId);
+        self.group.validate_member(by.member_id, by.instance_id)?;
+        if by.epoch != self.group.generation_id {
+            return Err(ErrorCode::IllegalGeneration);
         }
         match self.group.state() {
+            _ if is_transactional => {}
             // The member knows the generation, but its partitions are being given away.
             ClassicGroupState::CompletingRebalance => return Err(ErrorCode::RebalanceInProgress),
             ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
-                self.extend_session(&request.member_id);
+                self.extend_session(by.member_id);
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {}
         }

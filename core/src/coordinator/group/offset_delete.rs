@@ -12,7 +12,7 @@ use super::offsets;
 use super::record::GroupRecord;
 use super::request::GroupResponse;
 use super::state::GroupState;
-use super::{Cx, Decided, GroupCoordinator};
+use super::{Cx, Decided, GroupCoordinator, GroupKind};
 use crate::coordinator::Token;
 
 impl GroupCoordinator {
@@ -25,17 +25,22 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return refuse(ErrorCode::InvalidGroupId);
         }
-        let Some(group) = self.view(cx.tip, &request.group_id) else {
-            return refuse(ErrorCode::GroupIdNotFound);
-        };
-        if !group.is(ClassicGroupState::Empty) && !group.uses_consumer_group_protocol() {
-            // What the members read cannot be known.
-            return refuse(ErrorCode::NonEmptyGroup);
+        let classic = self.view(cx.tip, &request.group_id);
+        let modern = cx.tip.modern_group(&request.group_id).filter(|group| group.kind != GroupKind::Share);
+        match &classic {
+            None if modern.is_none() => return refuse(ErrorCode::GroupIdNotFound),
+            // The topics that its members read cannot be known.
+            Some(group) if !group.is(ClassicGroupState::Empty) && !group.uses_consumer_group_protocol() => {
+                return refuse(ErrorCode::NonEmptyGroup);
+            }
+            _ => {}
         }
+        let read = modern.map(|group| group.subscribed_topics()).unwrap_or_default();
         let group_id = request.group_id.detached();
         let mut records = Vec::new();
         let topics = request.topics.iter().map(|topic| {
-            let subscribed = group.is_subscribed_to_topic(&topic.name);
+            let subscribed = read.contains(&topic.name)
+                || classic.as_ref().is_some_and(|group| group.is_subscribed_to_topic(&topic.name));
             if !subscribed {
                 delete_topic(cx.tip, &group_id, topic, &mut records);
             }
@@ -49,16 +54,23 @@ impl GroupCoordinator {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(groups.len());
         for group_id in groups {
-            let error = match self.view(cx.tip, group_id) {
+            let is_empty = match cx.tip.modern_group(group_id) {
+                Some(group) => Some(group.members.is_empty()),
+                None => self.view(cx.tip, group_id).map(|group| group.is(ClassicGroupState::Empty)),
+            };
+            let error = match is_empty {
                 None => ErrorCode::GroupIdNotFound,
-                Some(group) if !group.is(ClassicGroupState::Empty) => ErrorCode::NonEmptyGroup,
-                Some(_) => ErrorCode::None,
+                Some(false) => ErrorCode::NonEmptyGroup,
+                Some(true) => ErrorCode::None,
             };
             if error == ErrorCode::None {
                 let group_id = group_id.detached();
                 delete_all_offsets(cx.tip, &group_id, &mut records);
                 self.forget_group(&group_id);
-                records.push(GroupRecord::GroupMetadata { group: group_id, value: None });
+                match cx.tip.modern_group(&group_id) {
+                    Some(group) => records.extend(group.tombstones(&group_id)),
+                    None => records.push(GroupRecord::GroupMetadata { group: group_id, value: None }),
+                }
             }
             results.push(DeletableGroupResult { group_id: group_id.clone(), error_code: error.code() });
         }

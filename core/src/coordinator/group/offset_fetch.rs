@@ -82,7 +82,10 @@ pub(super) fn offset_fetch(
     require_stable: bool,
 ) -> Decided {
     let state = if require_stable { cx.tip } else { cx.committed };
+    let modern = state.modern_group(&group.group_id);
+    let error = modern.and_then(|it| it.validate_fetch(group.member_id.as_ref(), group.member_epoch).err());
     let topics = match &group.topics {
+        _ if error.is_some() => Vec::new(),
         Some(topics) => {
             topics.iter().map(|topic| fetch_topic(state, &group.group_id, topic, require_stable)).collect()
         }
@@ -91,7 +94,7 @@ pub(super) fn offset_fetch(
     let response = OffsetFetchResponseGroup {
         group_id: group.group_id.clone(),
         topics,
-        ..OffsetFetchResponseGroup::default()
+        error_code: error.map_or(0, ErrorCode::code),
     };
     Decided { is_read: !require_stable, ..Decided::reply(token, GroupResponse::OffsetFetch(response)) }
 }

@@ -8,6 +8,8 @@ use ottla_protocol::records::group::{
 };
 use ottla_protocol::{DecodeError, EncodeError, Str};
 
+use super::modern::{self, Change, GroupKind};
+
 /// The version of a group's value that Kafka 4.3 writes.
 const GROUP_METADATA_VALUE_VERSION: i16 = 3;
 /// The version of an offset's value that Kafka 4.3 writes.
@@ -32,7 +34,16 @@ pub enum GroupRecord {
         /// `None`: a tombstone.
         value: Option<Arc<GroupMetadataValue>>,
     },
-    /// A record of a group type that this coordinator does not act upon (consumer, share and streams groups): kept as it is.
+    /// A part of a consumer, share or streams group.
+    Modern {
+        /// The group's id.
+        group: Str,
+        /// Each kind has its own record types.
+        kind: GroupKind,
+        /// The part, and its new value.
+        change: Change,
+    },
+    /// A record of a retired or future type. Replay passes it over, as Apache Kafka's does.
     Other {
         /// Type and key.
         key: Bytes,
@@ -58,7 +69,7 @@ impl GroupRecord {
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, DecodeError> {
         let key_bytes = Bytes::copy_from_slice(key);
         let value = value.map(Bytes::copy_from_slice);
-        if !key.starts_with(&[0, 0]) && !key.starts_with(&[0, 1]) && !key.starts_with(&[0, 2]) {
+        if key.first_chunk().and_then(|kind| GroupKey::spec(i16::from_be_bytes(*kind))).is_none() {
             return Ok(Self::Other { key: key_bytes, value });
         }
         let key = GroupKey::decode(key_bytes.clone())?;
@@ -85,7 +96,7 @@ impl GroupRecord {
             (GroupKey::GroupMetadata(key), Some(GroupValue::GroupMetadata(value))) => {
                 Self::GroupMetadata { group: key.group, value: Some(Arc::new(value)) }
             }
-            _ => Self::Other { key: key_bytes, value },
+            (key, typed) => modern::decode(key, typed).unwrap_or(Self::Other { key: key_bytes, value }),
         })
     }
 
@@ -108,15 +119,11 @@ impl GroupRecord {
                 let value = value.map(|value| value.encode(GROUP_METADATA_VALUE_VERSION));
                 Ok((key.encode()?, value.transpose()?))
             }
+            Self::Modern { group, kind, change } => {
+                let (key, value) = modern::encode(group, *kind, change);
+                Ok((key.encode()?, value.map(|value| value.encode(0)).transpose()?))
+            }
             Self::Other { key, value } => Ok((key.clone(), value.clone())),
         }
     }
-}
-
-/// The group that a record of another group type belongs to: every such key begins with its type and the group's id.
-pub(super) fn group_of_other(key: &[u8]) -> Option<Str> {
-    let (head, rest) = key.split_first_chunk::<4>()?;
-    let [_, _, high, low] = *head;
-    let name = rest.get(..usize::from(u16::from_be_bytes([high, low])))?;
-    std::str::from_utf8(name).ok().map(Str::from)
 }

@@ -1,5 +1,6 @@
 //! What a group coordinator is asked and what it answers.
 
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
@@ -20,7 +21,15 @@ use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
 use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 use ottla_protocol::{ErrorCode, Str};
+
+use super::{GroupKind, ModernGroup, ShareGroupView, ShareInitialization, ShareStateChange};
+use crate::broker::RequestContext;
+use crate::controller::ApiError;
 
 /// A request to the coordinator of its group. Topics are known, names are resolved and access is granted: that is the broker's part.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,6 +91,26 @@ pub enum GroupRequest {
     },
     /// Delete committed offsets.
     OffsetDelete(OffsetDeleteRequest),
+    /// Join, stay in or leave a consumer group. The broker has checked its form.
+    ConsumerGroupHeartbeat(RequestContext, ConsumerGroupHeartbeatRequest),
+    /// Join, stay in or leave a share group. The broker has checked its form.
+    ShareGroupHeartbeat(RequestContext, ShareGroupHeartbeatRequest),
+    /// Join, stay in or leave a streams group. The broker has checked its form.
+    StreamsGroupHeartbeat(RequestContext, StreamsGroupHeartbeatRequest),
+    /// Hand over groups as they are committed.
+    DescribeModernGroups {
+        /// A group of another kind is not found.
+        kind: GroupKind,
+        /// Their names.
+        groups: Vec<Str>,
+    },
+    /// Read or change in which partitions a share group has state.
+    ShareState {
+        /// Its name.
+        group: Str,
+        /// The news.
+        change: ShareStateChange,
+    },
 }
 
 /// The answer to the request of the same name.
@@ -107,6 +136,31 @@ pub enum GroupResponse {
     DeleteGroups(Vec<DeletableGroupResult>),
     /// To OffsetDelete.
     OffsetDelete(OffsetDeleteResponse),
+    /// To ConsumerGroupHeartbeat.
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// To ShareGroupHeartbeat.
+    ShareGroupHeartbeat {
+        /// For the member.
+        response: ShareGroupHeartbeatResponse,
+        /// For the share coordinators.
+        initialize: Option<ShareInitialization>,
+    },
+    /// To StreamsGroupHeartbeat.
+    StreamsGroupHeartbeat {
+        /// For the member.
+        response: StreamsGroupHeartbeatResponse,
+        /// For the controller: the internal topics that are missing.
+        create: Vec<CreatableTopic>,
+    },
+    /// To DescribeModernGroups, by name.
+    DescribeModernGroups(Vec<(Str, Result<ModernGroup, ApiError>)>),
+    /// To ShareState.
+    ShareState {
+        /// The group's name.
+        group: Str,
+        /// The group after the change.
+        outcome: Result<ShareGroupView, ApiError>,
+    },
 }
 
 impl GroupRequest {
@@ -171,6 +225,15 @@ impl GroupRequest {
                     .map(|group| DeletableGroupResult { group_id: group.clone(), error_code })
                     .collect(),
             ),
+            Self::ConsumerGroupHeartbeat(..) => GroupKind::Consumer.refuse_heartbeat(ApiError::bare(error)),
+            Self::ShareGroupHeartbeat(..) => GroupKind::Share.refuse_heartbeat(ApiError::bare(error)),
+            Self::StreamsGroupHeartbeat(..) => GroupKind::Streams.refuse_heartbeat(ApiError::bare(error)),
+            Self::DescribeModernGroups { groups, .. } => GroupResponse::DescribeModernGroups(
+                groups.iter().map(|group| (group.clone(), Err(ApiError::bare(error)))).collect(),
+            ),
+            Self::ShareState { group, .. } => {
+                GroupResponse::ShareState { group: group.clone(), outcome: Err(ApiError::bare(error)) }
+            }
             Self::OffsetDelete(_) => GroupResponse::OffsetDelete(OffsetDeleteResponse {
                 error_code,
                 ..OffsetDeleteResponse::default()
@@ -223,9 +286,40 @@ impl GroupResponse {
             Self::DeleteGroups(groups) => Self::DeleteGroups(
                 groups.into_iter().map(|group| DeletableGroupResult { error_code, ..group }).collect(),
             ),
+            Self::ConsumerGroupHeartbeat(_) => GroupKind::Consumer.refuse_heartbeat(ApiError::bare(error)),
+            Self::ShareGroupHeartbeat { .. } => GroupKind::Share.refuse_heartbeat(ApiError::bare(error)),
+            Self::StreamsGroupHeartbeat { .. } => GroupKind::Streams.refuse_heartbeat(ApiError::bare(error)),
+            Self::DescribeModernGroups(groups) => Self::DescribeModernGroups(
+                groups.into_iter().map(|(group, _)| (group, Err(ApiError::bare(error)))).collect(),
+            ),
+            Self::ShareState { group, .. } => Self::ShareState { group, outcome: Err(ApiError::bare(error)) },
             Self::OffsetDelete(_) => {
                 Self::OffsetDelete(OffsetDeleteResponse { error_code, ..OffsetDeleteResponse::default() })
             }
+        }
+    }
+}
+
+impl GroupKind {
+    /// The answer to a refused heartbeat.
+    pub fn refuse_heartbeat(self, error: ApiError) -> GroupResponse {
+        // A sentence that quotes the request may be too long for a string of the protocol.
+        let error_message = error.message.filter(|sentence| i16::try_from(sentence.len()).is_ok());
+        let error_code = error.code.code();
+        match self {
+            Self::Consumer => GroupResponse::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            }),
+            Self::Share => GroupResponse::ShareGroupHeartbeat {
+                response: ShareGroupHeartbeatResponse { error_code, error_message, ..Default::default() },
+                initialize: None,
+            },
+            Self::Streams => GroupResponse::StreamsGroupHeartbeat {
+                response: StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() },
+                create: Vec::new(),
+            },
         }
     }
 }

@@ -3,19 +3,13 @@
 use std::sync::Arc;
 
 use crate::tree::RedBlackTreeMapSync;
-use bytes::Bytes;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
 
+use super::modern::{Change, GroupKind, ModernGroup};
 use super::offsets::{OffsetAndMetadata, Offsets};
-use super::record::{GroupRecord, group_of_other};
+use super::record::GroupRecord;
 use crate::coordinator::ReplayAt;
-
-/// The types of records that members of consumer groups (KIP-848) and streams groups (KIP-1071)
-/// have.
-const MEMBERS: [i16; 4] = [5, 8, 19, 22];
-/// Those of share groups (KIP-932).
-const SHARE_GROUPS: std::ops::RangeInclusive<i16> = 9..=15;
 
 /// The replicated state of a group coordinator: the groups that exist and their offsets. Cloning is O(1).
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -25,10 +19,8 @@ pub struct GroupState {
     offsets: Offsets,
     /// Offsets inside open transactions, by producer id.
     transactional: RedBlackTreeMapSync<i64, Offsets>,
-    /// Records of group types that are not acted upon, by key.
-    others: RedBlackTreeMapSync<Bytes, Bytes>,
-    /// How many of those records each group has.
-    other_groups: RedBlackTreeMapSync<Str, usize>,
+    /// Consumer, share and streams groups. No id is both here and in `groups`.
+    modern: RedBlackTreeMapSync<Str, ModernGroup>,
 }
 
 impl GroupState {
@@ -39,19 +31,24 @@ impl GroupState {
 
     /// Whether the name belongs to a group of another type (consumer, share, streams).
     pub fn is_other_group(&self, group: &str) -> bool {
-        self.other_groups.contains_key(group)
+        self.modern.contains_key(group)
+    }
+
+    /// A consumer, share or streams group.
+    pub fn modern_group(&self, group: &str) -> Option<&ModernGroup> {
+        self.modern.get(group)
+    }
+
+    /// All consumer, share and streams groups, in the order of their names.
+    pub fn modern_groups(&self) -> impl Iterator<Item = (&Str, &ModernGroup)> {
+        self.modern.iter()
     }
 
     /// The tombstones that end a group of another type, if it is one of consumers or of streams
     /// without members: it then becomes a classic one, and keeps its offsets.
     pub fn end_of_empty(&self, group: &str) -> Option<Vec<GroupRecord>> {
-        let keys: Vec<&Bytes> =
-            self.others.keys().filter(|key| group_of_other(key).is_some_and(|its| *its == *group)).collect();
-        let kinds = || keys.iter().filter_map(|key| key.first_chunk().copied().map(i16::from_be_bytes));
-        let is_empty = kinds().all(|kind| !MEMBERS.contains(&kind) && !SHARE_GROUPS.contains(&kind));
-        (!keys.is_empty() && is_empty).then(|| {
-            keys.into_iter().map(|key| GroupRecord::Other { key: key.clone(), value: None }).collect()
-        })
+        let (id, group) = self.modern.get_key_value(group)?;
+        (group.kind != GroupKind::Share && group.members.is_empty()).then(|| group.tombstones(id))
     }
 
     /// A classic group's last settled generation.
@@ -59,16 +56,18 @@ impl GroupState {
         self.groups.get(group)?.as_ref()
     }
 
-    /// All groups in the order of their names; `None` stands for a simple one.
+    /// All classic groups in the order of their names; `None` stands for a simple one.
     pub fn groups(&self) -> impl Iterator<Item = (&Str, Option<&Arc<GroupMetadataValue>>)> {
         self.groups.iter().map(|(group, value)| (group, value.as_ref()))
     }
 
-    /// The first group past `after`.
+    /// The first group of any kind past `after`.
     pub fn next_group(&self, after: Option<&Str>) -> Option<&Str> {
         use std::ops::Bound::{Excluded, Unbounded};
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
-        self.groups.range::<Str, _>(range).next().map(|(group, _)| group)
+        let classic = self.groups.range::<Str, _>(range).next().map(|(group, _)| group);
+        let modern = self.modern.range::<Str, _>(range).next().map(|(group, _)| group);
+        classic.into_iter().chain(modern).min()
     }
 
     /// Committed offsets.
@@ -96,12 +95,14 @@ impl GroupState {
         match record {
             GroupRecord::OffsetCommit { key, value } => self.replay_offset_commit(at, key, value.as_ref()),
             GroupRecord::GroupMetadata { group, value: Some(value) } => {
+                self.modern.remove_mut(group);
                 self.groups.insert_mut(group.clone(), Some(Arc::clone(value)));
             }
             GroupRecord::GroupMetadata { group, value: None } => {
                 self.groups.remove_mut(&**group);
             }
-            GroupRecord::Other { key, value } => self.replay_other(key, value.as_ref()),
+            GroupRecord::Modern { group, kind, change } => self.replay_modern(group, *kind, change),
+            GroupRecord::Other { .. } => {}
         }
     }
 
@@ -163,23 +164,18 @@ impl GroupState {
         }
     }
 
-    fn replay_other(&mut self, key: &Bytes, value: Option<&Bytes>) {
-        let had = self.others.contains_key(key);
-        match value {
-            Some(value) => self.others.insert_mut(key.clone(), value.clone()),
+    /// After compaction any record may be a group's first, and a tombstone may find no group.
+    fn replay_modern(&mut self, id: &Str, kind: GroupKind, change: &Change) {
+        match self.modern.get_mut(id).filter(|group| group.kind == kind) {
+            Some(_) if matches!(change, Change::Epoch(None)) => _ = self.modern.remove_mut(id),
+            Some(group) => group.apply(change.clone()),
+            None if change.is_tombstone() => {}
             None => {
-                self.others.remove_mut(key);
+                let mut group = ModernGroup::new(kind);
+                group.apply(change.clone());
+                self.groups.remove_mut(id);
+                self.modern.insert_mut(id.clone(), group);
             }
-        }
-        let Some(group) = group_of_other(key) else { return };
-        let count = self.other_groups.get(&*group).copied().unwrap_or(0);
-        match (had, value.is_some()) {
-            (false, true) => self.other_groups.insert_mut(group, count.saturating_add(1)),
-            (true, false) if count <= 1 => {
-                self.other_groups.remove_mut(&*group);
-            }
-            (true, false) => self.other_groups.insert_mut(group, count.saturating_sub(1)),
-            _ => {}
         }
     }
 }

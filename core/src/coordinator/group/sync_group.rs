@@ -39,6 +39,9 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return refuse(ErrorCode::InvalidGroupId);
         }
+        if let Some(draft) = self.living_consumer_group(cx, &request.group_id) {
+            return self.sync_consumer_group(draft, token, request);
+        }
         let Some(mut turn) = self.turn(cx.tip, cx.now, &request.group_id) else {
             return refuse(ErrorCode::UnknownMemberId);
         };

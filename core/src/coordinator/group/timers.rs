@@ -8,7 +8,7 @@ use crate::time::Instant;
 
 /// What a deadline is for; setting it again moves it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Timer {
+pub enum Timer {
     /// A member's session, or a pending member's time to come back with its id.
     Session { group: Str, member: Str },
     /// The end of a group's join phase.
@@ -19,6 +19,12 @@ pub(super) enum Timer {
     Expiry,
     /// Offsets of deleted topics are to go.
     DeletedTopics,
+    /// A member of a consumer or streams group has to have given up its units.
+    Revocation { group: Str, member: Str },
+    /// A classic member of a consumer group has to have joined again, or synced.
+    Rejoin { group: Str, member: Str },
+    /// A streams group stops waiting for its first members.
+    FirstAssignment { group: Str },
 }
 
 /// What the join phase does when its deadline passes.
@@ -52,6 +58,10 @@ impl Timers {
         if let Some(deadline) = self.deadlines.remove(timer) {
             self.queue.remove(&(deadline, timer.clone()));
         }
+    }
+
+    pub fn is_set(&self, timer: &Timer) -> bool {
+        self.deadlines.contains_key(timer)
     }
 
     /// The earliest deadline.

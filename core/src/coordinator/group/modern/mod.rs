@@ -1,0 +1,33 @@
+//! The membership that consumer (KIP-848), share (KIP-932) and streams (KIP-1071) groups share.
+//!
+//! A change of members or topics raises the *group epoch*. The coordinator then computes a *target*
+//! for every member, and each heartbeat moves one member a step towards its target: first it gives
+//! up units of work, then it gets those that the others have given up.
+//!
+//! All of this is in the log. A decision works on a [`Draft`], a copy of the group that every
+//! record changes as replay will, so a refusal or a failed append has nothing to take back.
+
+pub(super) mod assignors;
+mod codec;
+mod deadlines;
+mod draft;
+mod group;
+mod member;
+mod offsets;
+mod reconcile;
+
+pub(super) use codec::{decode, encode};
+pub(super) use draft::{Cluster, Downgrade, Draft, Notes};
+pub use group::{Change, GroupEpoch, GroupKind, ModernGroup, TargetEpoch};
+pub use member::{
+    CurrentAssignment, JOIN_EPOCH, LEAVE_EPOCH, Member, MemberMetadata, MemberState, Role,
+    STATIC_LEAVE_EPOCH, Source, Unit, Units, by_subtopology, by_topic,
+};
+
+/// A hash that is the same in every build and on every target, so that it may be stored.
+pub(super) fn digest(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> i64 {
+    use std::hash::Hasher as _;
+    let mut hasher = siphasher::sip::SipHasher13::new();
+    parts.into_iter().for_each(|part| hasher.write(part.as_ref()));
+    hasher.finish().cast_signed()
+}

@@ -1,0 +1,65 @@
+//! Member epochs fence the commits and fetches of offsets.
+
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{GroupKind, Member, ModernGroup, Role, Source};
+use crate::coordinator::group::offset_commit::Committer;
+use crate::coordinator::group::streams;
+use crate::metadata::MetadataImage;
+
+/// From here on the generation in an OffsetCommit may be a member epoch.
+const MEMBER_EPOCH_VERSION: i16 = 9;
+
+impl ModernGroup {
+    /// An older epoch may commit the partitions that the member has held ever since (KIP-1251).
+    pub(crate) fn validate_commit<'a>(
+        &self,
+        image: &MetadataImage,
+        by: &Committer<'_>,
+        is_transactional: bool,
+        mut partitions: impl Iterator<Item = (&'a Str, i32)>,
+    ) -> Result<(), ErrorCode> {
+        if self.kind == GroupKind::Share {
+            return Err(ErrorCode::GroupIdNotFound);
+        }
+        if by.epoch < 0 && self.members.is_empty() || is_transactional && by.is_anonymous() {
+            return Ok(());
+        }
+        let member = self.members.get(by.member_id).ok_or(ErrorCode::UnknownMemberId)?;
+        if !is_transactional && !member.is_classic() && by.version < MEMBER_EPOCH_VERSION {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let current = &member.current;
+        let was_held = |(topic, partition)| {
+            let unit = self.source_of(image, topic).map(|source| source.unit(partition));
+            let since = unit.and_then(|unit| current.assigned.get(&unit).or(current.revoking.get(&unit)));
+            since.is_some_and(|since| *since <= by.epoch)
+        };
+        if by.epoch == current.epoch || by.epoch < current.epoch && partitions.all(was_held) {
+            return Ok(());
+        }
+        Err(if is_transactional { ErrorCode::IllegalGeneration } else { stale(member) })
+    }
+
+    /// An administrator names no member, and may always read.
+    pub(crate) fn validate_fetch(&self, member_id: Option<&Str>, epoch: i32) -> Result<(), ErrorCode> {
+        if self.kind == GroupKind::Share || member_id.is_none() && epoch < 0 {
+            return Ok(());
+        }
+        let member = member_id.and_then(|id| self.members.get(id)).ok_or(ErrorCode::UnknownMemberId)?;
+        if epoch == member.current.epoch { Ok(()) } else { Err(stale(member)) }
+    }
+
+    fn source_of(&self, image: &MetadataImage, topic: &Str) -> Option<Source> {
+        if self.kind != GroupKind::Streams {
+            return image.topic(topic).map(|topic| Source::Topic(topic.id));
+        }
+        let reader =
+            self.topology.subtopologies.iter().find(|it| streams::inputs(it).any(|input| input == topic))?;
+        Some(Source::Subtopology(Role::Active, reader.subtopology_id.clone()))
+    }
+}
+
+fn stale(member: &Member) -> ErrorCode {
+    if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
+}

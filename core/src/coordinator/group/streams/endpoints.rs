@@ -1,0 +1,43 @@
+//! Interactive queries: every member learns at which endpoint the state of each partition is.
+
+use ottla_protocol::Str;
+use ottla_protocol::messages::streams_group_heartbeat_response::{
+    Endpoint, EndpointToPartitions, TopicPartition,
+};
+
+use super::topology::{by_id, inputs};
+use crate::coordinator::group::modern::{Member, ModernGroup, Role, Source, by_subtopology, digest};
+use crate::metadata::MetadataImage;
+
+/// One entry for each member that has an endpoint.
+pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
+    let subtopologies = by_id(&group.topology);
+    let read_by = |id: Str, tasks: Vec<i32>| -> Vec<TopicPartition> {
+        let names = subtopologies.get(&id).into_iter().flat_map(|subtopology| inputs(subtopology));
+        let topics = names.filter_map(|name| image.topic(name)).map(|topic| TopicPartition {
+            topic: topic.name.clone(),
+            partitions: tasks.iter().copied().filter(|task| topic.partitions.contains_key(task)).collect(),
+        });
+        topics.collect()
+    };
+    let entries = group.members.values().filter_map(|member| {
+        let (host, port) = member.metadata.endpoint.clone()?;
+        let of = |role| by_subtopology(member.current.assigned.keys(), role, read_by).concat();
+        Some(EndpointToPartitions {
+            user_endpoint: Endpoint { host, port },
+            active_partitions: of(Role::Active),
+            standby_partitions: of(Role::Standby),
+        })
+    });
+    entries.collect()
+}
+
+/// One member's part of [`ModernGroup::endpoints_digest`]; never negative.
+pub fn endpoint_digest(member_id: &Str, member: &Member) -> i32 {
+    let Some((host, port)) = &member.metadata.endpoint else { return 0 };
+    let tasks = member.current.assigned.keys().filter_map(|unit| match &unit.source {
+        Source::Subtopology(role, id) => Some(format!("{} {id} {};", *role as u8, unit.partition)),
+        Source::Topic(_) => None,
+    });
+    digest(tasks.chain([format!("{member_id} {host} {port}")])) as i32 & i32::MAX
+}
