@@ -56,6 +56,8 @@ pub enum Lane {
     Transactions,
     /// A coordinator's markers, which requests on [`Lane::Transactions`] may be waiting for.
     Markers,
+    /// Requests to a share coordinator.
+    ShareState,
 }
 
 /// What the shell does.

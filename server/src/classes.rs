@@ -10,7 +10,7 @@ use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 /// Classes without their packages, which were others in older releases, and the scripts that run them.
-const CLASSES: [(&str, &str); 30] = [
+const CLASSES: [(&str, &str); 31] = [
     ("AclCommand", "kafka-acls"),
     ("BrokerApiVersionsCommand", "kafka-broker-api-versions"),
     ("ClientMetricsCommand", "kafka-client-metrics"),
@@ -19,6 +19,7 @@ const CLASSES: [(&str, &str); 30] = [
     ("ConfigCommand", "kafka-configs"),
     ("ConsoleConsumer", "kafka-console-consumer"),
     ("ConsoleProducer", "kafka-console-producer"),
+    ("ConsoleShareConsumer", "kafka-console-share-consumer"),
     ("ConsumerGroupCommand", "kafka-consumer-groups"),
     ("ConsumerPerformance", "kafka-consumer-perf-test"),
     ("DeleteRecordsCommand", "kafka-delete-records"),

@@ -208,6 +208,18 @@ pub fn transactions() -> Kind {
     }
 }
 
+/// A share group that works off a topic.
+pub fn shares() -> Kind {
+    Kind {
+        name: "queues",
+        option: "--shares ",
+        checkers: names(delivery::shares::Promise::ALL),
+        mutations: &Mutation::SHARES,
+        run: |seed, mutation, _| delivered(delivery::shares::run(seed, mutation)),
+        ..transactions()
+    }
+}
+
 fn delivered<P: std::fmt::Debug>(report: delivery::Report<P>) -> Shown {
     Shown {
         hash: report.hash,

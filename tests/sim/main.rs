@@ -18,7 +18,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --zookeeper | --transactions | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--log | --quorum | --cluster | --zookeeper | --transactions | --shares | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed]
     [--steps N] [--without BITS]";
 
@@ -69,6 +69,7 @@ fn options() -> Result<Options, String> {
             "--cluster" => options.kind = kinds::cluster(),
             "--zookeeper" => options.kind = kinds::zookeeper(),
             "--transactions" => options.kind = kinds::transactions(),
+            "--shares" => options.kind = kinds::shares(),
             "--playground" => options.kind = kinds::playground(),
             "--careless" => options.kind = kinds::careless(),
             "--steps" => options.trim.steps = u32::try_from(number()?).unwrap_or(u32::MAX),
@@ -93,6 +94,7 @@ fn main() -> ExitCode {
         kinds::cluster(),
         kinds::zookeeper(),
         kinds::transactions(),
+        kinds::shares(),
     ];
     let passed = match options() {
         Ok(options) if options.mutations => planted::hunt(&with_bugs, options.from),

@@ -79,13 +79,29 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::UnregisterBroker, 0, 0),
     api(ApiKey::DescribeTransactions, 0, 0),
     api(ApiKey::ListTransactions, 0, 2),
+    api(ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    api(ApiKey::ConsumerGroupDescribe, 0, 1),
     // These two are offered only where somebody reads what clients push: see `is_offered`.
     api(ApiKey::GetTelemetrySubscriptions, 0, 0),
     api(ApiKey::PushTelemetry, 0, 0),
     api(ApiKey::ListConfigResources, 0, 1),
     api(ApiKey::DescribeTopicPartitions, 0, 0),
+    api(ApiKey::ShareGroupHeartbeat, 1, 1),
+    api(ApiKey::ShareGroupDescribe, 1, 1),
+    api(ApiKey::ShareFetch, 1, 2),
+    api(ApiKey::ShareAcknowledge, 1, 2),
     api(ApiKey::AddRaftVoter, 0, 1),
     api(ApiKey::RemoveRaftVoter, 0, 0),
+    api(ApiKey::InitializeShareGroupState, 0, 0),
+    api(ApiKey::ReadShareGroupState, 0, 0),
+    api(ApiKey::WriteShareGroupState, 0, 1),
+    api(ApiKey::DeleteShareGroupState, 0, 0),
+    api(ApiKey::ReadShareGroupStateSummary, 0, 1),
+    api(ApiKey::StreamsGroupHeartbeat, 0, 0),
+    api(ApiKey::StreamsGroupDescribe, 0, 0),
+    api(ApiKey::DescribeShareGroupOffsets, 0, 1),
+    api(ApiKey::AlterShareGroupOffsets, 0, 0),
+    api(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
 
 /// What consumers that keep their group in ZooKeeper say, as Kafka's had to until 1.1. It is answered while there are any, and never advertised.
@@ -166,6 +182,11 @@ pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported
         false if config.unstable_api_versions_enable => UNSTABLE,
         false => SUPPORTED,
     }
+}
+
+/// Whether these are the APIs of a listener for clients.
+pub fn is_of_brokers(apis: &[Supported]) -> bool {
+    apis.first().is_some_and(|api| api.key == ApiKey::Produce)
 }
 
 /// Whether only such a consumer asks like this.

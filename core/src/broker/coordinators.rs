@@ -2,6 +2,7 @@
 
 mod groups;
 mod partition;
+mod shares;
 mod transactions;
 
 use std::sync::Arc;
@@ -10,10 +11,11 @@ use self::partition::TopicCoordinators;
 pub use self::partition::{PartitionCoordinator, PartitionCoordinators};
 use super::Message;
 use super::cluster_view::OFFSETS_TOPIC;
-use super::internal_topics::TRANSACTION_TOPIC;
+use super::internal_topics::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use crate::config::BrokerConfig;
 use crate::coordinator::Action;
 use crate::coordinator::group::GroupCoordinator;
+use crate::coordinator::share::ShareCoordinator;
 use crate::coordinator::transaction::TransactionCoordinator;
 use crate::ids::TopicIdPartition;
 use crate::log::LogStore;
@@ -33,6 +35,8 @@ pub struct Coordinators {
     pub groups: GroupCoordinators,
     /// Of transactions, beside `__transaction_state`.
     pub transactions: PartitionCoordinators<TransactionCoordinator>,
+    /// Of share groups' records, beside `__share_group_state`.
+    pub shares: PartitionCoordinators<ShareCoordinator>,
 }
 
 impl Coordinators {
@@ -40,6 +44,7 @@ impl Coordinators {
     pub fn new(config: &Arc<BrokerConfig>, published: &Arc<Published>) -> Self {
         Self {
             groups: PartitionCoordinators::new(config.clone(), published.clone()),
+            shares: PartitionCoordinators::new(config.clone(), published.clone()),
             transactions: PartitionCoordinators::new(config.clone(), published.clone()),
         }
     }
@@ -49,16 +54,17 @@ impl Coordinators {
         match topic {
             OFFSETS_TOPIC => Some(&mut self.groups),
             TRANSACTION_TOPIC => Some(&mut self.transactions),
+            SHARE_STATE_TOPIC => Some(&mut self.shares),
             _ => None,
         }
     }
 
-    fn all<S: LogStore>(&self) -> [&dyn TopicCoordinators<S>; 2] {
-        [&self.groups, &self.transactions]
+    fn all<S: LogStore>(&self) -> [&dyn TopicCoordinators<S>; 3] {
+        [&self.groups, &self.transactions, &self.shares]
     }
 
-    fn all_mut<S: LogStore>(&mut self) -> [&mut dyn TopicCoordinators<S>; 2] {
-        [&mut self.groups, &mut self.transactions]
+    fn all_mut<S: LogStore>(&mut self) -> [&mut dyn TopicCoordinators<S>; 3] {
+        [&mut self.groups, &mut self.transactions, &mut self.shares]
     }
 
     /// Goes on loading, and lets passed deadlines decide.

@@ -1,14 +1,21 @@
 //! [`Courier`]: takes a shard's calls to other brokers, and their answers back.
 //!
-//! A broker serves one request of a connection at a time. So each kind of call has a link of its
-//! own with one request under way, and the calls that gather meanwhile share the next request.
+//! A broker serves one request of a connection at a time. So each kind of call has one request
+//! under way, and the calls that gather meanwhile share the next request.
 
+mod shares;
 mod transactions;
 
 use std::collections::VecDeque;
 
+use ottla_protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
 use ottla_protocol::{ErrorCode, Request, Response};
 
+pub(super) use self::shares::EndCall;
+use self::shares::StateCall;
 pub(super) use self::transactions::{AddCall, MarkerCall};
 use super::Answer;
 use crate::coordinator::Token;
@@ -55,11 +62,18 @@ trait Carried {
 pub(super) struct Courier {
     pub markers: Calls<MarkerCall>,
     pub additions: Calls<AddCall>,
+    pub initializations: Calls<StateCall<InitializeShareGroupStateRequest>>,
+    pub reads: Calls<StateCall<ReadShareGroupStateRequest>>,
+    pub writes: Calls<StateCall<WriteShareGroupStateRequest>>,
+    pub deletions: Calls<StateCall<DeleteShareGroupStateRequest>>,
+    pub summaries: Calls<StateCall<ReadShareGroupStateSummaryRequest>>,
+    pub ends: Calls<EndCall>,
 }
 
 impl Courier {
-    fn all(&mut self) -> [&mut dyn Carried; 2] {
-        [&mut self.markers, &mut self.additions]
+    fn all(&mut self) -> [&mut dyn Carried; 8] {
+        let Self { markers, additions, initializations, reads, writes, deletions, summaries, ends } = self;
+        [markers, additions, initializations, reads, writes, deletions, summaries, ends]
     }
 
     pub fn is_idle(&mut self) -> bool {

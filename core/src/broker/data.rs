@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use ottla_protocol::{ErrorCode, Str};
 
+use crate::controller::ApiError;
 use crate::ids::{LogDirId, TopicIdPartition};
 use crate::log::LogStore;
+use crate::partition::share::{Acquired, Appetite};
 use crate::record::EndTxnMarker;
 
 /// Partitions of one request that one shard owns.
@@ -63,6 +65,8 @@ pub enum DataResponse<S: LogStore> {
     Watched(Vec<(usize, Result<Readable, ErrorCode>)>),
     /// To `Read`.
     Read(Vec<(usize, Result<Fetched<S>, ErrorCode>)>),
+    /// To a share consumer: the partitions that have records or an error, and the room that is left.
+    Acquired(Vec<(TopicIdPartition, Result<Acquired<S>, ApiError>)>, Appetite),
     /// To `ListOffsets`.
     Offsets(Vec<(usize, Result<ListedOffset, ErrorCode>)>),
     /// To `OffsetForLeaderEpoch`: (epoch, its end offset).

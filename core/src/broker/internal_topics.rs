@@ -43,6 +43,17 @@ pub fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
                 config("unclean.leader.election.enable", false),
             ],
         ),
+        SHARE_STATE_TOPIC => (
+            broker.share_coordinator_state_topic_num_partitions,
+            broker.share_coordinator_state_topic_replication_factor,
+            vec![
+                config("cleanup.policy", "delete"),
+                config("compression.type", "producer"),
+                config("min.insync.replicas", broker.share_coordinator_state_topic_min_isr),
+                config("retention.ms", -1),
+                config("segment.bytes", broker.share_coordinator_state_topic_segment_bytes),
+            ],
+        ),
         _ => return None,
     };
     Some(CreatableTopic {

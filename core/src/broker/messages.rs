@@ -7,13 +7,14 @@ use ottla_protocol::ErrorCode;
 
 use super::data::{DataRequest, DataResponse};
 use super::loggers::Levels;
-use super::shard::TransactionalWrite;
+use super::shard::{ShareRequest, TransactionalWrite};
 use super::{LifecycleEvent, QuotasEvent};
-use crate::controller::{ControllerEvent, ControllerResponse};
+use crate::controller::{ApiError, ControllerEvent, ControllerResponse};
 use crate::coordinator::Token;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
+use crate::coordinator::share::StateResponse;
 use crate::coordinator::transaction::{TransactionRequest, TransactionResponse};
-use crate::ids::{ConnectionId, LogDirId, ShardId};
+use crate::ids::{ConnectionId, LogDirId, ShardId, TopicIdPartition};
 use crate::log::LogStore;
 use crate::log::log_dirs::{Checkpoints, LogDirState, LogDirsEvent};
 use crate::machine::SyncOutcome;
@@ -52,6 +53,16 @@ pub enum Answer {
     Marked(Vec<ErrorCode>),
     /// Of the controller; `None` if it has no id to give now.
     ProducerId(Option<i64>),
+    /// Of a share coordinator.
+    ShareState(StateResponse),
+    /// The partitions of a share session.
+    ShareSession(Result<Vec<TopicIdPartition>, ErrorCode>),
+    /// A share consumer's acknowledgements in one partition are saved, or refused.
+    Acknowledged(TopicIdPartition, Result<(), ApiError>),
+    /// A partition that had no records for a ShareFetch may have some now.
+    ShareNews,
+    /// Of a partition's leader.
+    HighWatermark(TopicIdPartition, Result<i64, ErrorCode>),
 }
 
 impl<S: LogStore> Message<S> {
@@ -105,6 +116,8 @@ pub enum ShardEvent {
     Transaction { token: Token, partition: i32, request: TransactionRequest },
     /// Records or offsets of a transaction.
     Transactional(Box<TransactionalWrite>),
+    /// A request of a share group.
+    Share { token: Token, request: Box<ShareRequest> },
     /// The answer to an errand of this shard.
     Answered { errand: u64, answer: Answer },
     /// The connection is gone: nothing of it needs an answer.

@@ -8,6 +8,7 @@ mod passing_on;
 mod placing;
 mod replicas;
 mod requests;
+mod shares;
 mod syncing;
 mod verification;
 
@@ -19,6 +20,8 @@ use ottla_protocol::Str;
 use self::errands::Errands;
 use self::moving::Moves;
 use self::replicas::Replicas;
+use self::shares::Shares;
+pub use self::shares::{SessionStep, ShareMember, ShareRequest};
 use self::verification::Verifications;
 pub use self::verification::{Content, Dialect, TransactionalWrite};
 use super::acknowledgements::Acknowledgements;
@@ -82,6 +85,7 @@ pub struct Shard<S: LogStore> {
     touched: BTreeSet<TopicIdPartition>,
     coordinators: Coordinators,
     errands: Errands,
+    shares: Shares,
     verifications: Verifications,
     cleaner: Cleaner<S>,
     moves: Moves<S>,
@@ -149,7 +153,8 @@ impl<S: LogStore> Shard<S> {
             id,
             shards,
             coordinators: Coordinators::new(&config, &published),
-            errands: Errands::default(),
+            errands: Errands::new(id),
+            shares: Shares::default(),
             verifications: Verifications::default(),
             in_force: config.clone(),
             cleaner: Cleaner::new(&config, shards, rng.fork()),
@@ -263,6 +268,7 @@ impl<S: LogStore> Shard<S> {
             self.touched(id);
         }
         self.expire_acknowledgements(cx);
+        self.tick_shares(cx);
         self.shrink_isrs(cx);
         self.sync_idle(cx);
         self.open_some(cx);
@@ -360,10 +366,12 @@ impl<S: LogStore> Machine<S> for Shard<S> {
                 self.coordinate(cx, |it| &mut it.transactions, token, partition, request);
             }
             ShardEvent::Transactional(write) => self.write_transactional(cx, *write),
+            ShardEvent::Share { token, request } => self.share(cx, token, *request),
             ShardEvent::Answered { errand, answer } => self.answered(cx, errand, answer),
             ShardEvent::ConnectionClosed(connection) => {
                 self.watches.remove_connection(connection);
                 self.verifications.connection_closed(connection);
+                self.close_share_sessions(cx, connection);
             }
             ShardEvent::Found(checkpoints) => {
                 (self.checkpoints, self.is_waiting) = (checkpoints, false);
@@ -400,6 +408,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             self.resting.first().filter(|_| self.rests < RESTING_MAX),
             self.acknowledgements.deadline(),
             self.replicas.deadline(),
+            self.shares.deadline(),
             self.cleaner.deadline(),
             self.moves.deadline(),
             self.coordinators.deadline::<S>(),

@@ -20,7 +20,7 @@ use super::assignor::TopicPartition;
 use super::membership::{Membership, MembershipConfig, MembershipEvent};
 use super::session::{Destination, Session, SessionConfig, Topics};
 use crate::network::{Failure, Lane, LinkEvent, Reply, RequestId};
-use crate::record::{Compressors, batches};
+use crate::record::{BatchHeader, Compressors, Record, batches};
 use crate::small_map::{SmallMap, SmallSet};
 use crate::time::{Instant, Now};
 use crate::tree::IntoTree as _;
@@ -106,6 +106,23 @@ pub struct ConsumerRecord {
     pub headers: Vec<(Bytes, Option<Bytes>)>,
     /// −1 from brokers that do not tell.
     pub leader_epoch: i32,
+}
+
+impl ConsumerRecord {
+    pub(super) fn read((topic, partition): (&Str, i32), header: &BatchHeader, record: Record) -> Self {
+        let headers = record.headers.into_iter().map(|header| (header.key, header.value));
+        Self {
+            topic: topic.clone(),
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            log_append_time: header.timestamp_type() == crate::record::TimestampType::LogAppendTime,
+            key: record.key,
+            value: record.value,
+            headers: headers.collect(),
+            leader_epoch: header.partition_leader_epoch,
+        }
+    }
 }
 
 /// What a caller may have to know besides records.
@@ -810,18 +827,7 @@ impl Consumer {
                 if record.offset < from {
                     continue;
                 }
-                let headers = record.headers.into_iter().map(|header| (header.key, header.value));
-                self.buffered.push_back(ConsumerRecord {
-                    topic: partition.0.clone(),
-                    partition: partition.1,
-                    offset: record.offset,
-                    timestamp: record.timestamp,
-                    log_append_time: header.timestamp_type() == crate::record::TimestampType::LogAppendTime,
-                    key: record.key,
-                    value: record.value,
-                    headers: headers.collect(),
-                    leader_epoch: header.partition_leader_epoch,
-                });
+                self.buffered.push_back(ConsumerRecord::read((&partition.0, partition.1), &header, record));
             }
         }
         (position.fetch, position.fetched_epoch) = (Some(next), epoch);

@@ -11,6 +11,7 @@ pub mod membership;
 pub mod partitioner;
 pub mod producer;
 pub mod session;
+pub mod share_consumer;
 #[cfg(test)]
 mod tests;
 

@@ -7,6 +7,7 @@
 pub mod group;
 pub mod replicated;
 pub mod runtime;
+pub mod share;
 pub(crate) mod timers;
 pub mod transaction;
 
@@ -47,6 +48,8 @@ pub enum Action {
     WriteMarkers(transaction::Markers),
     /// Get a new producer id for this transactional id.
     AllocateProducerId(Str),
+    /// Move the start of the coordinator's own log up. This has no outcome.
+    DeleteRecordsBelow(i64),
 }
 
 /// Names a parked request to whoever will answer it.
@@ -179,12 +182,6 @@ impl<C: Coordinator> Decision<C> {
     /// An action that waits until everything written so far is committed.
     pub fn action(action: Action) -> Self {
         Self { actions: vec![action], ..Self::none() }
-    }
-
-    /// The same, as part of a producer's open transaction.
-    #[must_use]
-    pub fn within(self, producer: Producer) -> Self {
-        Self { producer: Some(producer), ..self }
     }
 
     /// The same, of which the first records make sense without the last.

@@ -8,6 +8,7 @@ mod opening;
 mod produce;
 mod read;
 mod replication;
+pub mod share;
 
 pub use cleaning::NotCleaned;
 pub use follower::{Followed, LeaderData};

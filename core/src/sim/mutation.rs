@@ -148,6 +148,12 @@ pub enum Mutation {
     WriteNotVerified,
     /// A transaction whose producer is gone stays open.
     TransactionNeverTimesOut,
+    /// A share consumer hears that its acknowledgement counts before the coordinator has it.
+    AcknowledgedBeforeSaved,
+    /// A record stays locked for a member that never acknowledges it.
+    LockNeverEnds,
+    /// A member of a consumer group gets a partition that another has not given up yet.
+    AssignedBeforeRevoked,
 }
 
 impl Mutation {
@@ -231,6 +237,9 @@ impl Mutation {
         Self::LeadsAgainBesideOthers,
         Self::FailureTakenForRefusal,
     ];
+
+    /// Those that share groups show.
+    pub const SHARES: [Self; 2] = [Self::AcknowledgedBeforeSaved, Self::LockNeverEnds];
 
     /// Those that transactions show.
     pub const TRANSACTIONS: [Self; 4] = [

@@ -59,10 +59,11 @@ pub use metadata_quorum::{meta_properties, metadata_directory};
 pub use storage::STORAGE;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin` directory (without `.sh`).
-pub const TOOLS: [&str; 24] = [
+pub const TOOLS: [&str; 25] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
+    "kafka-console-share-consumer",
     "kafka-consumer-groups",
     "kafka-configs",
     "kafka-get-offsets",
@@ -211,6 +212,9 @@ pub fn start(
         "kafka-console-consumer" => {
             let started = console_consumer::ConsoleConsumer::start(arguments, environment, rng);
             return Some(started.map(Tool::ConsoleConsumer));
+        }
+        "kafka-console-share-consumer" => {
+            return Some(console_consumer::share::start(arguments, environment, rng).map(boxed));
         }
         "kafka-producer-perf-test" => {
             return Some(load::producer_performance::start(arguments, environment, rng).map(boxed));

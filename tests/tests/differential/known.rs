@@ -14,10 +14,4 @@ pub struct Known {
     pub why: &'static str,
 }
 
-pub const KNOWN: &[Known] = &[Known {
-    family: "find-coordinator",
-    scenario: "all",
-    labels: &["a share partition by its key"],
-    paths: &["ErrorCode"],
-    why: "share groups are not built: a retriable refusal would have clients ask for ever",
-}];
+pub const KNOWN: &[Known] = &[];

@@ -23,6 +23,7 @@ mod partitions;
 mod produce;
 mod quotas;
 mod security;
+mod share_delivery;
 mod telemetry;
 mod topics;
 mod transaction_histories;
@@ -62,6 +63,16 @@ const COMPARED: &[ApiKey] = &[
     ApiKey::TxnOffsetCommit,
     ApiKey::DescribeTransactions,
     ApiKey::ListTransactions,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
+    ApiKey::WriteShareGroupState,
+    ApiKey::DeleteShareGroupState,
+    ApiKey::ReadShareGroupStateSummary,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::DeleteShareGroupOffsets,
     ApiKey::WriteTxnMarkers,
     ApiKey::DescribeProducers,
     ApiKey::DescribeConfigs,

@@ -185,6 +185,10 @@ impl Walk<'_> {
             let keys = element.children.iter().filter(|child| KEYS.contains(&child.name.as_str()));
             keys.map(|child| child.value.trim_matches('"').to_owned()).collect()
         };
+        // Apache Kafka keeps a transaction's partitions in a hash set.
+        if self.api == ApiKey::DescribeTransactions && element.children.is_empty() {
+            return Some(element.value.clone());
+        }
         let mut keys = own(element);
         // Whom a quota is for is a list, in no order.
         let parts =

@@ -69,7 +69,8 @@ impl<S: LogStore> Connection<S> {
         let produced = (self.limits.produce && api == ApiKey::Produce).then_some(bytes);
         // Kafka counts the length of the frame, and not its header.
         let header_bytes = if api.response_header_version(version) >= 1 { 5 } else { 4 };
-        let fetched = answer.filter(|_| self.limits.fetch && api == ApiKey::Fetch);
+        let fetched =
+            answer.filter(|_| self.limits.fetch && matches!(api, ApiKey::Fetch | ApiKey::ShareFetch));
         let fetched = fetched.map(|frame| frame.len.saturating_sub(header_bytes));
         if !self.limits.request && produced.is_none() && fetched.is_none() {
             return false;
@@ -107,7 +108,7 @@ impl<S: LogStore> Connection<S> {
             | ApiKey::Fetch
             | ApiKey::DescribeQuorum
             | ApiKey::AddRaftVoter
-            | ApiKey::RemoveRaftVoter => !std::ptr::eq(self.apis, api::SUPPORTED),
+            | ApiKey::RemoveRaftVoter => !api::is_of_brokers(self.apis),
             _ => false,
         }
     }

@@ -44,6 +44,10 @@ pub trait PartitionCoordinator: Coordinator<State: Default> {
     fn message<S: LogStore>(token: Token, response: Self::Response) -> Message<S>;
     /// The partition is led elsewhere now: the refusals of all parked requests.
     fn unloaded(&mut self) -> Vec<(Token, Self::Response)>;
+    /// How long an answer waits for the replicas of the log.
+    fn write_timeout_ms(config: &BrokerConfig) -> i32 {
+        config.offsets_commit_timeout_ms
+    }
     /// What happened since the last call.
     fn take_traces(&mut self) -> Vec<TraceEvent> {
         Vec::new()
@@ -222,7 +226,7 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
 
     /// A deadline has passed: what follows from it is decided, and old waits are given up.
     fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
-        let (now, commit_timeout_ms) = (cx.now, i64::from(self.config.offsets_commit_timeout_ms));
+        let (now, commit_timeout_ms) = (cx.now, i64::from(C::write_timeout_ms(&self.config)));
         for (id, phase) in self.by_partition.values_mut() {
             let (Phase::Active(runtime), Some(partition)) = (phase, partitions.get_mut(id)) else { continue };
             if runtime.deadline().is_some_and(|deadline| deadline <= now.monotonic) {
@@ -377,7 +381,7 @@ impl<S: LogStore, C: PartitionCoordinator> TopicCoordinators<S> for PartitionCoo
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let commit_timeout_ms = i64::from(self.config.offsets_commit_timeout_ms);
+        let commit_timeout_ms = i64::from(C::write_timeout_ms(&self.config));
         self.by_partition
             .values()
             .filter_map(|(_, phase)| match phase {

@@ -6,10 +6,10 @@ use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoord
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, metadata};
-use crate::broker::RequestContext;
 use crate::broker::cluster_view::{self, OFFSETS_TOPIC};
-use crate::broker::internal_topics::{self, TRANSACTION_TOPIC};
+use crate::broker::internal_topics::{self, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use crate::broker::request::Request;
+use crate::coordinator::share::ShareKey;
 use crate::log::LogStore;
 
 const GROUP: i8 = 0;
@@ -50,13 +50,12 @@ fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, 
     let topic = match key_type {
         GROUP => OFFSETS_TOPIC,
         TRANSACTION => TRANSACTION_TOPIC,
+        SHARE if request.version >= 6 && ShareKey::parse(key).is_some() => SHARE_STATE_TOPIC,
         SHARE if request.version >= 4 => return refuse(ErrorCode::InvalidRequest, Some(Str::default())),
         _ => return refuse(ErrorCode::InvalidRequest, None),
     };
     let Some((_, leader)) = internal_topics::coordinator(env.image(), topic, key) else {
-        // It is the broker's own: no client's limit on new partitions counts it.
-        let RequestContext { listener, host, .. } = request.context.clone();
-        metadata::auto_create(env, RequestContext::anonymous(listener, host), &[topic.into()]);
+        metadata::create_internal(env, request, topic);
         return refuse(ErrorCode::CoordinatorNotAvailable, None);
     };
     match cluster_view::endpoint(env.image(), leader, &request.context.listener) {

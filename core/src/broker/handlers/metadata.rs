@@ -211,6 +211,12 @@ fn absent(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> MetadataRespon
     MetadataResponseTopic { error_code: error.code(), name, topic_id, is_internal, ..Default::default() }
 }
 
+/// Asks for a topic of the brokers' own: no client's limit on new partitions counts it.
+pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, topic: &str) {
+    let RequestContext { listener, host, .. } = request.context.clone();
+    auto_create(env, RequestContext::anonymous(listener, host), &[topic.into()]);
+}
+
 /// Asks the controller, in somebody's name, for topics that are needed; the client asks again.
 pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContext, names: &[Str]) {
     let config = env.config;

@@ -19,6 +19,8 @@ mod fetch;
 mod find_coordinator;
 mod forward;
 mod group;
+mod group_describe;
+mod group_heartbeat;
 mod group_offsets;
 mod join;
 mod list_config_resources;
@@ -30,6 +32,7 @@ mod old_consumers;
 mod produce;
 mod quorum;
 mod sasl;
+mod share;
 mod telemetry;
 mod transaction;
 mod txn_offset_commit;
@@ -53,7 +56,7 @@ use super::telemetry::Telemetry;
 use crate::config::BrokerConfig;
 use crate::controller::ControllerResponse;
 use crate::coordinator::Token;
-use crate::coordinator::group::GroupResponse;
+use crate::coordinator::group::{GroupKind, GroupResponse};
 use crate::ids::{ConnectionId, ShardId};
 use crate::log::LogStore;
 use crate::machine::{Cx, Frame};
@@ -129,10 +132,16 @@ pub enum Pending<S: LogStore> {
     DescribeConfigs(DescribeConfigsRequest),
     /// For group coordinators.
     Group(group::Join),
+    /// For the machines that serve a share group.
+    Share(Box<share::Waiting<S>>),
     /// For transaction coordinators.
     Transaction(transaction::Gathered),
     /// For the group coordinator, after the transaction coordinator.
     TxnOffsetCommit(group_offsets::CommitJoin),
+    /// For the coordinators of consumer, share or streams groups that are to be described.
+    GroupDescribe(group_describe::Join),
+    /// For the controller to create the internal topics of a streams group.
+    InternalTopics(group_heartbeat::Join),
     /// For news of brokers that were lost sight of.
     Metadata(metadata::Join),
     /// To hear whether there are consumers that ask like this; the request's body.
@@ -172,7 +181,9 @@ impl<S: LogStore> Pending<S> {
     pub fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Fetch(join) => join.deadline(),
+            Self::Share(waiting) => waiting.deadline(),
             Self::Metadata(join) => Some(join.until),
+            Self::InternalTopics(join) => Some(join.until),
             _ => None,
         }
     }
@@ -227,6 +238,17 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         | ApiKey::EndTxn
         | ApiKey::DescribeTransactions
         | ApiKey::ListTransactions => transaction::handle(env, request, body),
+        ApiKey::ShareFetch
+        | ApiKey::ShareAcknowledge
+        | ApiKey::InitializeShareGroupState
+        | ApiKey::ReadShareGroupState
+        | ApiKey::WriteShareGroupState
+        | ApiKey::DeleteShareGroupState
+        | ApiKey::ReadShareGroupStateSummary
+        | ApiKey::DescribeShareGroupOffsets
+        | ApiKey::AlterShareGroupOffsets
+        | ApiKey::DeleteShareGroupOffsets => share::handle(env, request, body),
+        ApiKey::DeleteGroups => share::delete_groups(env, request, body),
         ApiKey::TxnOffsetCommit => txn_offset_commit::handle(env, request, body),
         ApiKey::DescribeProducers => describe_producers::handle(env, request, body),
         ApiKey::AlterReplicaLogDirs => alter_replica_log_dirs::handle(env, request, body),
@@ -249,8 +271,13 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         | ApiKey::OffsetFetch
         | ApiKey::DescribeGroups
         | ApiKey::ListGroups
-        | ApiKey::DeleteGroups
         | ApiKey::OffsetDelete => group::handle(env, request, body),
+        ApiKey::ConsumerGroupHeartbeat => group_heartbeat::handle(env, request, body, GroupKind::Consumer),
+        ApiKey::ShareGroupHeartbeat => group_heartbeat::handle(env, request, body, GroupKind::Share),
+        ApiKey::StreamsGroupHeartbeat => group_heartbeat::handle(env, request, body, GroupKind::Streams),
+        ApiKey::ConsumerGroupDescribe => group_describe::handle(env, request, body, GroupKind::Consumer),
+        ApiKey::ShareGroupDescribe => group_describe::handle(env, request, body, GroupKind::Share),
+        ApiKey::StreamsGroupDescribe => group_describe::handle(env, request, body, GroupKind::Streams),
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => sasl::handle(request, body),
         ApiKey::DescribeAcls | ApiKey::CreateAcls | ApiKey::DeleteAcls => acls::handle(request, body),
         ApiKey::CreateDelegationToken
@@ -272,6 +299,7 @@ pub fn resume<S: LogStore>(
         (Pending::Produce(join), Resume::Shard(_, DataResponse::Produced(parts))) => {
             produce::resume(env, request, join, parts)
         }
+        (Pending::Share(waiting), event) => share::resume(env, request, *waiting, event),
         (Pending::Fetch(join), event) => fetch::resume(env, request, join, event),
         (Pending::ListOffsets(join), Resume::Shard(_, DataResponse::Offsets(parts))) => {
             Ok(list_offsets::resume(request, join, parts))
@@ -321,6 +349,15 @@ pub fn resume<S: LogStore>(
         }
         (Pending::Metadata(join), Resume::Hurry) => metadata::answer(env, request, join.asked, false),
         (Pending::Group(join), Resume::Group(response)) => group::resume(env, request, join, response),
+        (Pending::GroupDescribe(join), Resume::Group(GroupResponse::DescribeModernGroups(found))) => {
+            Ok(group_describe::resume(env, request, join, found))
+        }
+        (Pending::InternalTopics(join), Resume::Controller(ControllerResponse::CreateTopics(created))) => {
+            Ok(group_heartbeat::resume(request, join, &created))
+        }
+        (Pending::InternalTopics(join), Resume::Controller(_) | Resume::Deadline) => {
+            Ok(group_heartbeat::resume(request, join, &Default::default()))
+        }
         // An answer that comes after its request went another way.
         (pending, _) => Ok(Outcome::Wait(Box::new(pending))),
     }

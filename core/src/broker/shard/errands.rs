@@ -7,6 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::Shard;
 use super::replicas::address;
+use super::shares::Persisting;
 use crate::broker::courier::{Call, Calls, Courier, MarkerCall};
 use crate::broker::data::{DataRequest, MarkerPart, TxnEnd};
 use crate::broker::fan_out::leader_of;
@@ -24,8 +25,9 @@ use crate::tree::BTreeMap;
 const UNANSWERED: Token = Token { connection: ConnectionId::BROKER, request: 0 };
 
 /// The errands under way, by number.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Errands {
+    shard: ShardId,
     open: BTreeMap<u64, Errand>,
     next: u64,
 }
@@ -36,6 +38,8 @@ pub(super) enum Errand {
     Markers { coordinator: i32, transactional_id: Str, round: u64, partitions: Vec<TopicPartition> },
     ProducerId { coordinator: i32, transactional_id: Str },
     Verification { producer_id: i64 },
+    Persist(Persisting),
+    SharePartition,
 }
 
 /// The place where a partition is led.
@@ -46,14 +50,20 @@ enum Leader {
     Deleted,
 }
 
-impl<S: LogStore> Shard<S> {
-    /// The token under which the answer to an errand comes back.
-    pub(super) fn begin(&mut self, errand: Errand) -> Token {
-        self.errands.next += 1;
-        self.errands.open.insert(self.errands.next, errand);
-        Token { connection: ConnectionId::of_shard(self.id), request: self.errands.next }
+impl Errands {
+    pub fn new(shard: ShardId) -> Self {
+        Self { shard, open: BTreeMap::new(), next: 0 }
     }
 
+    /// The token under which the answer to an errand comes back.
+    pub fn begin(&mut self, errand: Errand) -> Token {
+        self.next += 1;
+        self.open.insert(self.next, errand);
+        Token { connection: ConnectionId::of_shard(self.shard), request: self.next }
+    }
+}
+
+impl<S: LogStore> Shard<S> {
     /// Hands a call for another broker to the courier, or fails it if there is no such broker.
     pub(super) fn call<C: Call>(
         &mut self,
@@ -74,9 +84,16 @@ impl<S: LogStore> Shard<S> {
     pub(super) fn act(&mut self, cx: &mut Cx<'_, S>, from: TopicIdPartition, action: Action) {
         match action {
             Action::WriteMarkers(markers) => self.send_markers(cx, from, &markers),
+            Action::DeleteRecordsBelow(offset) => {
+                // After a failure the log is only longer than it has to be, until the next time.
+                _ = self.partitions.get_mut(&from).map(|log| log.delete_records(cx, offset));
+                self.touched(from);
+            }
             Action::AllocateProducerId(transactional_id) => {
                 cx.effects.tell(Message::Controller(ControllerEvent::Request {
-                    token: self.begin(Errand::ProducerId { coordinator: from.partition, transactional_id }),
+                    token: self
+                        .errands
+                        .begin(Errand::ProducerId { coordinator: from.partition, transactional_id }),
                     context: RequestContext::anonymous(self.config.inter_broker_listener_name.as_str(), ""),
                     request: ControllerRequest::NextProducerId,
                     version: None,
@@ -106,7 +123,7 @@ impl<S: LogStore> Shard<S> {
             names.push(name.clone());
         }
         for (leader, (partitions, parts)) in by_leader {
-            let token = self.begin(Errand::Markers {
+            let token = self.errands.begin(Errand::Markers {
                 coordinator: from.partition,
                 transactional_id: markers.transactional_id.clone(),
                 round: markers.round,
@@ -130,8 +147,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    pub(super) fn answered(&mut self, cx: &mut Cx<'_, S>, errand: u64, answer: Answer) {
-        let Some(errand) = self.errands.open.remove(&errand) else { return };
+    pub(super) fn answered(&mut self, cx: &mut Cx<'_, S>, number: u64, answer: Answer) {
+        let Some(errand) = self.errands.open.remove(&number) else { return };
         match (errand, answer) {
             (
                 Errand::Markers { coordinator, transactional_id, round, partitions },
@@ -150,6 +167,12 @@ impl<S: LogStore> Shard<S> {
                 Answer::Transaction(TransactionResponse::Added(_, errors)),
             ) => {
                 self.verified(cx, producer_id, errors);
+            }
+            (Errand::Persist(persisting), Answer::ShareState(response)) => {
+                self.attempted(cx, persisting, response)
+            }
+            (Errand::SharePartition, Answer::ShareState(response)) => {
+                self.share_persisted(cx, number, response)
             }
             (errand, answer) => debug_assert!(false, "{errand:?} was answered with {answer:?}"),
         }

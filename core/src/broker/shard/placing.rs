@@ -151,6 +151,7 @@ impl<S: LogStore> Shard<S> {
         self.stop_copying(id);
         Arc::make_mut(&mut self.checkpoints).forget(&name);
         self.refuse_unsynced(cx, id, error);
+        self.shares.unload(cx, id);
         for (token, part, _) in self.watches.of(id) {
             self.reply(cx, token, DataResponse::Watched(vec![(part.index, Err(error))]));
         }

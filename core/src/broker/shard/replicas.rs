@@ -239,6 +239,7 @@ impl<S: LogStore> Shard<S> {
         {
             coordinators.unload(cx.now, partition.name().partition);
         }
+        self.shares.unload(cx, id);
         self.hand_over(cx, image, id);
         self.tell_watchers(cx, id, |_| true);
         self.replicas.copy(id, Some(leader).filter(|leader| *leader >= 0));

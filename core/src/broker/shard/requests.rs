@@ -331,6 +331,9 @@ impl<S: LogStore> Shard<S> {
             self.reply(cx, token, response);
         }
         self.tell_watchers(cx, id, |reader| has_committed || reader.isolation == Isolation::LogEnd);
+        if has_committed {
+            self.shares.wake(cx, id);
+        }
         self.flush(cx, id);
         self.touched(id);
     }

@@ -140,7 +140,7 @@ impl<S: LogStore> Shard<S> {
         };
         let (producer_id, transactional_id) = (write.producer.id, write.transactional_id.detached());
         self.verifications.queues.insert(producer_id, Queue { writes, asked });
-        let token = self.begin(Errand::Verification { producer_id });
+        let token = self.errands.begin(Errand::Verification { producer_id });
         match internal_topics::coordinator(&self.published.image, TRANSACTION_TOPIC, &transactional_id) {
             Some((id, leader)) if leader == self.config.node_id => {
                 let request = TransactionRequest::Step(transactional_id, Step::Add(add));
@@ -226,8 +226,9 @@ impl<S: LogStore> Shard<S> {
         let Ok(BatchHeader { base_sequence, .. }) = BatchHeader::read(&part.records) else { return refusal };
         let (firsts, key) = (&mut self.verifications.first_sequences, (producer, part.partition));
         let earlier = firsts.remove(&key);
-        if partition.log().producers().producer(producer.id).is_some() {
-            return refusal;
+        if let Some(known) = partition.log().producers().producer(producer.id) {
+            let is_fenced = known.producer_epoch > producer.epoch && partition.is_leader();
+            return refusal.or(is_fenced.then(|| ProduceError::of(ErrorCode::InvalidProducerEpoch)));
         }
         let first = match dialect {
             // Each transaction has an epoch of its own, and begins at 0.

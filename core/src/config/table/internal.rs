@@ -10,9 +10,9 @@ keys! { KEYS: Broker, internal = true;
     /// How often regular expressions of subscriptions are matched against the topics again.
     "group.consumer.regex.refresh.interval.ms" Int = "600000", AtLeast(10_000), Medium, ReadOnly, Ignored(CONSUMER);
     /// Pause before the state of a share partition is initialised again.
-    "group.share.initialize.retry.interval.ms" Int = "30000", AtLeast(1), Low, ReadOnly, Ignored(SHARE);
+    "group.share.initialize.retry.interval.ms" Int = "30000", AtLeast(1), Low, ReadOnly, Honoured;
     /// Plugin that keeps the state of share groups.
-    "group.share.persister.class.name" String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium, ReadOnly, Ignored(SHARE);
+    "group.share.persister.class.name" String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium, ReadOnly, Ignored(JVM);
     /// How long old segments of the metadata log stay after their deletion was decided.
     "internal.metadata.delete.delay.millis" Long = "60000", Any, Low, ReadOnly, Ignored(WATCHDOG);
     /// Segment size of the metadata log, for tests that want it small.
@@ -36,7 +36,7 @@ keys! { KEYS: Broker, internal = true;
     /// How often share partitions without news are written as a snapshot.
     "share.coordinator.cold.partition.snapshot.interval.ms" Int = "300000", AtLeast(1), Low, ReadOnly, Ignored(SHARE);
     /// How often the topic of share groups' state is freed of what is superseded.
-    "share.coordinator.state.topic.prune.interval.ms" Int = "300000", AtLeast(1), Low, ReadOnly, Ignored(SHARE);
+    "share.coordinator.state.topic.prune.interval.ms" Int = "300000", AtLeast(1), Low, ReadOnly, Honoured;
     /// How often partitions are looked over for an unclean election.
     "unclean.leader.election.interval.ms" Long = "300000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Whether versions of requests that are still in the making are offered.

@@ -61,7 +61,7 @@ mod rows {
         "the metadata log keeps two snapshots and what follows them, and writes nothing while idle";
     pub(super) const LINKS: &str =
         "a connection to another node has 10 s to open, and buffers as the system has them";
-    pub(super) const PLAIN_OFFSETS: &str = "committed offsets are written uncompressed, and read either way";
+    pub(super) const PLAIN_OFFSETS: &str = "coordinators write uncompressed, and read either way";
     pub(super) const PREALLOCATE: &str = "segments grow as they are written";
     pub(super) const PRODUCERS: &str =
         "forgotten producers are removed when their partition looks at its segments";
@@ -71,8 +71,7 @@ mod rows {
     pub(super) const REGISTRATION: &str = "a broker tries to register until it is stopped";
     pub(super) const REMOTE: &str = "tiered storage is not built yet";
     pub(super) const SHARDS: &str = "threads follow from `ottla.shards` and the machine's cores";
-    pub(super) const SHARE: &str = "share groups are not built yet";
-    pub(super) const STREAMS: &str = "streams groups are not built yet";
+    pub(super) const SHARE: &str = "an idle share-partition gets a new snapshot when its log is pruned";
     pub(super) const TRANSACTIONS: &str = "a transaction has its own timer, and is acted upon when it is due";
     pub(super) const WATCHDOG: &str = "it watches or delays a thread that does not exist here";
 }

@@ -1,6 +1,7 @@
 //! The clients of an application, each a process of the world.
 
 use super::Stage;
+use crate::client::share_consumer::ShareConsumer;
 use crate::client::{Consumer, LinkEffect, Producer};
 use crate::record::Compressors;
 use crate::sim::{ProcessId, Program, ProgramEvent};
@@ -10,6 +11,7 @@ use crate::time::{Instant, Now};
 pub(super) enum Client {
     Producer(Producer),
     Consumer(Consumer),
+    Share(ShareConsumer),
 }
 
 /// The clients share the names of their methods, and no trait.
@@ -18,6 +20,7 @@ macro_rules! with_any {
         match $client {
             Client::Producer($it) => $call,
             Client::Consumer($it) => $call,
+            Client::Share($it) => $call,
         }
     };
 }
@@ -43,6 +46,13 @@ impl Program for Client {
 }
 
 impl Stage {
+    pub(super) fn share_consumer(&mut self, process: ProcessId) -> &mut ShareConsumer {
+        match self.world.program_mut(process) {
+            Some(Client::Share(consumer)) => consumer,
+            _ => panic!("{process:?} is no share consumer"),
+        }
+    }
+
     pub(super) fn producer(&mut self, process: ProcessId) -> &mut Producer {
         match self.world.program_mut(process) {
             Some(Client::Producer(producer)) => producer,

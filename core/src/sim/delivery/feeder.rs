@@ -9,7 +9,7 @@ use crate::sim::ProcessId;
 pub const INPUT: &str = "input";
 
 pub struct Feeder {
-    process: ProcessId,
+    pub process: ProcessId,
     /// The records have the numbers below this.
     pub count: u64,
 }

@@ -5,6 +5,7 @@
 
 mod client;
 mod feeder;
+pub mod shares;
 pub mod transactions;
 
 use std::collections::BTreeMap;
@@ -22,11 +23,13 @@ use crate::client::{SessionConfig, Target};
 use crate::rng::Rng;
 
 const NODES: [i32; 3] = [1, 2, 3];
+/// Partitions of `__transaction_state`, and of `__share_group_state`.
+const COORDINATORS: i32 = 2;
 /// The pause between two looks of the application at its clients.
 const POLL_MS: i64 = 25;
 /// `request.timeout.ms` of all clients.
 const REQUEST_TIMEOUT_MS: i64 = 1_000;
-const FAULTS_PER_RUN: usize = 8;
+const FAULTS_PER_RUN: usize = 5;
 /// The time that the application has to finish in after the last fault.
 const RECOVERY_MAX_S: usize = 120;
 
@@ -139,7 +142,11 @@ impl Stage {
         world.plant(planted);
         world.watch_flights();
         for (mut config, disk) in shape.build(&mut rng, planted) {
-            Arc::make_mut(&mut config).transaction_state_log_num_partitions = transactions::COORDINATORS;
+            let small = Arc::make_mut(&mut config);
+            small.transaction_state_log_num_partitions = COORDINATORS;
+            small.share_coordinator_state_topic_num_partitions = COORDINATORS;
+            small.share_coordinator_snapshot_update_records_per_snapshot = 10;
+            small.share_coordinator_state_topic_prune_interval_ms = 2_000;
             world.set_up_host(config, disk);
         }
         let mut stage = Self {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_protocol::{ApiKey, Str};
 
 use super::feeder::{Feeder, INPUT, number, record};
-use super::{Application, Client, NODES, Report, Stage};
+use super::{Application, COORDINATORS, Client, NODES, Report, Stage};
 use crate::broker::internal_topics::TRANSACTION_TOPIC;
 use crate::client::assignor::Assignor;
 use crate::client::producer::{GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus};
@@ -22,8 +22,6 @@ use crate::sim::checks::Checks;
 use crate::sim::mutation::Mutation;
 use crate::time::Instant;
 
-/// Partitions of `__transaction_state`.
-pub(super) const COORDINATORS: i32 = 2;
 const OUTPUT: &str = "output";
 const GROUP: &str = "copiers";
 const SLOTS: [usize; 2] = [0, 1];

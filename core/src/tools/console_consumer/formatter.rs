@@ -106,6 +106,16 @@ impl Formatter {
     /// Appends a record: its parts between separators, then the end of the line. The error is
     /// Kafka's.
     pub fn write(&self, record: &ConsumerRecord, out: &mut String) -> Result<(), String> {
+        self.write_delivery(record, None, out)
+    }
+
+    /// The same, with the delivery count of a share group.
+    pub fn write_delivery(
+        &self,
+        record: &ConsumerRecord,
+        count: Option<i16>,
+        out: &mut String,
+    ) -> Result<(), String> {
         if self.silent {
             return Ok(());
         }
@@ -128,7 +138,7 @@ impl Formatter {
             parts.push(format!("Offset:{}", record.offset));
         }
         if self.delivery {
-            parts.push("Delivery:NOT_PRESENT".to_owned());
+            parts.push(count.map_or("Delivery:NOT_PRESENT".to_owned(), |count| format!("Delivery:{count}")));
         }
         if self.epoch {
             parts.push(match record.leader_epoch {

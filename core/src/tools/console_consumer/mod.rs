@@ -4,6 +4,7 @@ mod deserializer;
 mod formatter;
 mod options;
 mod records;
+pub mod share;
 mod work;
 
 use ottla_protocol::Str;

@@ -169,7 +169,7 @@ fn config(options: &Options, environment: &Environment, rng: &mut Rng) -> Result
     properties.consumer("console-consumer")
 }
 
-fn formatter(options: &Options, environment: &Environment) -> Result<Formatter, String> {
+pub(super) fn formatter(options: &Options, environment: &Environment) -> Result<Formatter, String> {
     let pairs = ["property", "formatter-property"];
     let mut properties = Properties::gather(options, environment, &["formatter-config"], &pairs)?;
     properties.set("key.deserializer", options.value("key-deserializer"));
