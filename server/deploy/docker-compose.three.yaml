@@ -30,6 +30,8 @@ services:
         --override listeners=INSIDE://:19092,OUTSIDE://:$$PORT
         --override advertised.listeners=INSIDE://kafka-$$ID:19092,OUTSIDE://localhost:$$PORT
         --override default.replication.factor=3 --override offsets.topic.replication.factor=3 --override min.insync.replicas=2
+        --override transaction.state.log.replication.factor=3 --override transaction.state.log.min.isr=2
+        --override share.coordinator.state.topic.replication.factor=3 --override share.coordinator.state.topic.min.isr=2
     environment: { ID: "1", PORT: "9092" }
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:8080:8080"]
     volumes: ["kafka-1:/var/lib/ottla"]

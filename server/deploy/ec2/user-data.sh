@@ -32,6 +32,10 @@ log.dirs=/var/lib/ottla/kafka
 listeners=PLAINTEXT://:9092
 advertised.listeners=PLAINTEXT://${address}:9092
 offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
 PROPERTIES
 
 for part in zookeeper kafka; do

@@ -33,10 +33,12 @@ const NO_SETTINGS: [&str; 16] = [
     "VOLUME",
 ];
 /// Replicas of internal topics, where an image begins with the file that Kafka comes with.
-const ONE_BROKER: [(&str, &str); 3] = [
+const ONE_BROKER: [(&str, &str); 5] = [
     ("offsets.topic.replication.factor", "1"),
     ("transaction.state.log.replication.factor", "1"),
     ("transaction.state.log.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
 ];
 /// Keys of before Kafka 4 that a file may still have.
 const OLD_KEYS: [&str; 6] =

@@ -229,9 +229,6 @@ impl Cluster {
         let ended = match self.members[id - 1].kind {
             Kind::Kafka => {
                 let mut arguments = vec!["format", "-t", CLUSTER_ID, "-c", &path];
-                if !self.is_as_it_comes {
-                    kafka::FEATURES_OFF.iter().for_each(|feature| arguments.extend(["--feature", feature]));
-                }
                 arguments.extend(options);
                 program::run(program::java("kafka.tools.StorageTool", &arguments))
             }

@@ -7,10 +7,6 @@ use std::process::Command;
 use super::Peer;
 use crate::program;
 
-/// Features that this Ottla does not have yet are off in the peer too, so that both are asked the
-/// same and should answer the same.
-pub const FEATURES_OFF: &[&str] = &[];
-
 fn properties_path(peer: &Peer) -> PathBuf {
     peer.directory.join("server.properties")
 }
@@ -34,8 +30,7 @@ pub fn format(peer: &Peer) {
     let path = properties_path(peer);
     fs::write(&path, properties).expect("the peer's directory can be written");
     let path = path.display().to_string();
-    let mut arguments = vec!["format", "--standalone", "-t", "Vt6ZAsSRQzKTlHsmVVl1bw", "-c", &path];
-    FEATURES_OFF.iter().for_each(|feature| arguments.extend(["--feature", feature]));
+    let arguments = ["format", "--standalone", "-t", "Vt6ZAsSRQzKTlHsmVVl1bw", "-c", &path];
     program::run(program::java("kafka.tools.StorageTool", &arguments)).ok();
 }
 

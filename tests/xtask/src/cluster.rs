@@ -73,7 +73,10 @@ fn properties(id: usize, count: usize, voters: &str, data: &Path) -> String {
          controller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
          log.dirs={}\nottla.http.listeners={page}\ndefault.replication.factor={replicas}\n\
-         offsets.topic.replication.factor={replicas}\nmin.insync.replicas={in_sync}\n",
+         offsets.topic.replication.factor={replicas}\nmin.insync.replicas={in_sync}\n\
+         transaction.state.log.replication.factor={replicas}\ntransaction.state.log.min.isr={in_sync}\n\
+         share.coordinator.state.topic.replication.factor={replicas}\n\
+         share.coordinator.state.topic.min.isr={in_sync}\n",
         data.display()
     )
 }
