@@ -1,10 +1,12 @@
 //! Ottla beside Apache Kafka in one run: Apache Kafka's own ProducerPerformance and ConsumerPerformance against each
 //! broker in turn, what the broker spent from `/proc`, and a table for the README.
+//! `--coordinators` measures only its rows of transactions and groups.
 //!
 //! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` looks at a node with many partitions instead, and
 //! `--failover [--rounds N] [--only kills|restarts|hangs] [--ottla-only | --kafka-only]` at three nodes of which one dies, hangs or is restarted,
 //! and `--replicated [--rounds N] [--records N]` at what three replicas cost.
 
+mod coordinators;
 mod failover;
 mod load;
 mod partitions;
@@ -53,6 +55,10 @@ fn main() {
         return partitions::measure(i32::try_from(partitions).expect("partitions"), with_kafka);
     }
     let (rounds, records) = (option("--rounds", 3), option("--records", 1_000_000));
+    let coordinators = coordinators::rows(rounds, records);
+    if has("--coordinators") {
+        return print!("{coordinators}");
+    }
     let (mut measured, mut plain) = ([Vec::new(), Vec::new()], Vec::new());
     for round in 1..=rounds {
         for (kind, into) in [Kind::Kafka, Kind::Ottla].into_iter().zip(&mut measured) {
@@ -66,6 +72,7 @@ fn main() {
     }
     let [kafka, ottla] = measured.map(|rounds| Figures::median(&rounds));
     print_table(&kafka, &ottla, rounds, records);
+    print!("{coordinators}");
     let plain = median(plain);
     println!(
         "\nA process that receives as much from one connection and writes it to a file spends {plain:.2} CPU-seconds per GB: Ottla {:.2} times that.",

@@ -39,6 +39,8 @@ public class Clients {
             "delete_records", Clients::deleteRecords,
             "cluster_description", Clients::clusterDescription,
             "refusals", Clients::refusals,
+            "transactions", Deliveries::transactions,
+            "share_group", Deliveries::shareGroup,
             "pushed_metrics", () -> pushedMetrics(arguments[2]));
         Scenario scenario = scenarios.getOrDefault(arguments[1], more.get(arguments[1]));
         scenario.run();

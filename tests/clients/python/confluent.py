@@ -73,6 +73,27 @@ def produce_and_consume():
     source.close()
 
 
+def transactions():
+    """librdkafka keeps one epoch for many transactions: it has no KIP-890."""
+    topic = "confluent-transactions"
+    create(topic)
+    sender, source = producer(transactional_id=topic), consumer(topic)
+    sender.init_transactions(WAIT_S)
+    source.subscribe([topic])
+    for number in range(20):
+        sender.begin_transaction()
+        sender.produce(topic, str(number))
+        sender.flush(WAIT_S)
+        if number > 0:
+            sender.send_offsets_to_transaction([TopicPartition(topic, 0, number)], source.consumer_group_metadata())
+        if number % 2:
+            sender.abort_transaction(WAIT_S)
+        else:
+            sender.commit_transaction(WAIT_S)
+            assert read(source, 1)[0].value() == str(number).encode()
+    assert source.committed([TopicPartition(topic, 0)], WAIT_S)[0].offset == 18
+
+
 def compressions():
     for name in ("gzip", "snappy", "lz4", "zstd"):
         create(f"cf-{name}")
@@ -202,6 +223,7 @@ def group_administration():
 
 
 SCENARIOS = [
+    transactions,
     produce_and_consume, compressions, groups, static_membership, commit_and_seek, times, administration,
     group_administration,
 ]

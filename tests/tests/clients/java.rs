@@ -14,7 +14,12 @@ fn classes() -> &'static Path {
     CLASSES.get_or_init(|| {
         let classes = Path::new(env!("CARGO_TARGET_TMPDIR")).join("java-clients");
         let mut javac = command(&["javac", "-nowarn", "-d"]);
-        javac.arg(&classes).args(["-cp", &class_path(), "tests/clients/java/Clients.java"]);
+        javac.arg(&classes).args([
+            "-cp",
+            &class_path(),
+            "tests/clients/java/Clients.java",
+            "tests/clients/java/Deliveries.java",
+        ]);
         run(javac).ok();
         classes
     })
@@ -59,4 +64,6 @@ scenarios!(
     delete_records,
     cluster_description,
     refusals,
+    transactions,
+    share_group,
 );

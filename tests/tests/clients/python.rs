@@ -24,4 +24,4 @@ macro_rules! scenarios {
 scenarios!(kafka_python: produce_and_consume, idempotence, compressions, groups, seek_and_times,
     commit_metadata, administration);
 scenarios!(confluent: produce_and_consume, compressions, groups, static_membership, commit_and_seek, times,
-    administration, group_administration);
+    administration, group_administration, transactions);

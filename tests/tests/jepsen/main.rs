@@ -7,13 +7,14 @@ mod clients;
 mod history;
 mod nemesis;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ottla_core::rng::Rng;
-use ottla_tests::peer::Kind::Ottla;
+use ottla_tests::peer::Kind::{Kafka, Ottla};
 use ottla_tests::peer::cluster::{Cluster, Roles};
+use ottla_tests::program::{Dialogue, java};
 
 use self::clients::Shared;
 use self::nemesis::Nemesis;
@@ -27,22 +28,58 @@ const CONFIG: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.replication.factor", "3"),
+    ("transaction.state.log.replication.factor", "3"),
+    ("transaction.state.log.min.isr", "2"),
+    ("transaction.state.log.num.partitions", "4"),
 ];
+
+/// A process has one set of network namespaces.
+static NETWORK: Mutex<()> = Mutex::new(());
 
 fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
 }
 
-#[test]
-fn nothing_is_lost_doubled_or_out_of_order_under_faults() {
+/// Does faults to the cluster, and looks between two of them whether to go on.
+fn torment(cluster: &mut Cluster, between: impl Fn()) {
     let seconds = from_environment("OTTLA_JEPSEN_SECONDS").unwrap_or(SECONDS);
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let seed = from_environment("OTTLA_JEPSEN_SEED").unwrap_or_else(now);
     println!("seed {seed}: {seconds} s of faults");
-    let mut cluster = Cluster::start_apart(&[Ottla; 3], Roles::Both, CONFIG);
     if cluster.network().is_none() {
         println!("no network namespaces here: links are not cut");
     }
+    let mut nemesis = Nemesis::new(Rng::from_seed(seed));
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(seconds) {
+        nemesis.act(cluster);
+        between();
+    }
+    println!("everything heals; faults: {:?}", nemesis.tally());
+    cluster.until_in_sync(TOPIC);
+}
+
+/// One of the nodes is Apache Kafka: coordinators and leaders pass between the two.
+#[test]
+fn transactions_copy_exactly_once_under_faults() {
+    let _alone = NETWORK.lock();
+    let mut cluster = Cluster::start_apart(&[Ottla, Ottla, Kafka], Roles::Both, CONFIG);
+    for topic in [TOPIC, "copies"] {
+        cluster.until_created(topic, &PARTITIONS.to_string());
+    }
+    let mut load =
+        Dialogue::start(java("tests/tests/jepsen/ExactlyOnce.java", &[&cluster.brokers(), TOPIC, "copies"]));
+    assert_eq!(load.ask("start"), "flowing");
+    torment(&mut cluster, || {});
+    let verdict = load.ask("end");
+    println!("{verdict}");
+    assert!(verdict.starts_with("0 lost, 0 doubled, 0 seen after"), "{verdict}");
+}
+
+#[test]
+fn nothing_is_lost_doubled_or_out_of_order_under_faults() {
+    let _alone = NETWORK.lock();
+    let mut cluster = Cluster::start_apart(&[Ottla; 3], Roles::Both, CONFIG);
     cluster.until_created(TOPIC, &PARTITIONS.to_string());
     cluster.until_in_sync(TOPIC);
     let shared = Arc::new(Shared::new((1..=3).map(|id| cluster.broker_address(id)).collect()));
@@ -59,14 +96,7 @@ fn nothing_is_lost_doubled_or_out_of_order_under_faults() {
             (partition, thread::spawn(move || clients::consume(&shared, partition)))
         })
         .collect();
-    let mut nemesis = Nemesis::new(Rng::from_seed(seed));
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(seconds) {
-        nemesis.act(&mut cluster);
-        shared.assert_nobody_gave_up();
-    }
-    println!("everything heals; faults: {:?}", nemesis.tally());
-    cluster.until_in_sync(TOPIC);
+    torment(&mut cluster, || shared.assert_nobody_gave_up());
     // Whatever was sent is to be acknowledged now.
     shared.end();
     let written: Vec<_> =

@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use ottla_core::rng::Rng;
+use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::Cluster;
 use ottla_tests::peer::network::Network;
 
@@ -95,7 +96,7 @@ impl Nemesis {
                 others.iter().for_each(|other| cluster.restart(*other));
             }
             Fault::Stop => {
-                assert!(cluster.stop(node), "{node} did not stop in time");
+                stop(cluster, node);
                 thread::sleep(lasts / 4);
                 cluster.restart(node);
             }
@@ -106,7 +107,7 @@ impl Nemesis {
             }
             Fault::RollingRestart => {
                 for node in NODES {
-                    assert!(cluster.stop(node), "{node} did not stop in time");
+                    stop(cluster, node);
                     cluster.restart(node);
                     cluster.until_in_sync(TOPIC);
                 }
@@ -120,6 +121,11 @@ impl Nemesis {
         let calm = self.pause(100, 2_500);
         thread::sleep(calm);
     }
+}
+
+/// Apache Kafka may take longer, and is killed then.
+fn stop(cluster: &mut Cluster, node: usize) {
+    assert!(cluster.stop(node) || cluster.kind(node) == Kind::Kafka, "{node} did not stop in time");
 }
 
 fn cut(network: &Network, fault: Fault, node: usize, others: &[usize], lasts: Duration) {
