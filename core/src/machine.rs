@@ -13,7 +13,7 @@ use crate::ids::ConnectionId;
 use crate::log::LogStore;
 use crate::metadata::Published;
 use crate::metrics::clients::Pushed;
-use crate::metrics::{Answered, Measured};
+use crate::metrics::{Answered, Measured, OldClient};
 use crate::network::LinkEffect;
 use crate::record::compression::Compressors;
 use crate::time::{Instant, Now};
@@ -87,6 +87,8 @@ pub enum Effect<S: LogStore> {
     },
     /// Count a request.
     Answered(Answered),
+    /// Count a client that Apache Kafka 4 would not serve.
+    OldClient(Box<OldClient>),
     /// Keep what a client has pushed for those who ask for metrics.
     Pushed(Box<Pushed>),
     /// What a shard has measured, which was asked for.

@@ -6,7 +6,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_core::broker::loggers::{LOGGERS, Level, LevelChange, Levels};
-use ottla_core::metrics::Answered;
+use ottla_core::metrics::{Answered, OldClient};
 use ottla_core::trace::TraceEvent;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -140,6 +140,17 @@ fn is_news(sentence: &str) -> bool {
         said.push((sentence.to_owned(), Instant::now()));
     }
     is_news
+}
+
+/// Names a client that Apache Kafka 4 would not serve.
+pub fn old_client(client: &OldClient) {
+    let OldClient { client_id, software: (name, release), address, api, version } = client;
+    let client_id = client_id.escape_debug();
+    tracing::warn!(
+        target: "kafka.network",
+        "old client \"{client_id}\" (software {name}, version {release}) at {address} uses {api} v{version}: \
+         it is served here, Apache Kafka 4 would refuse it"
+    );
 }
 
 /// Logs a request that was answered.

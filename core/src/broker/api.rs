@@ -22,13 +22,12 @@ const fn api(key: ApiKey, min: i16, max: i16) -> Supported {
 
 /// What is answered on the listeners of brokers, in the order of their keys.
 pub static SUPPORTED: &[Supported] = &[
-    // From 0 as Apache Kafka does for librdkafka (KAFKA-18659); 0–2 are refused with UNSUPPORTED_VERSION.
     api(ApiKey::Produce, 0, 13),
-    api(ApiKey::Fetch, 4, 18),
-    api(ApiKey::ListOffsets, 1, 11),
+    api(ApiKey::Fetch, 0, 18),
+    api(ApiKey::ListOffsets, 0, 11),
     api(ApiKey::Metadata, 0, 13),
-    api(ApiKey::OffsetCommit, 2, 10),
-    api(ApiKey::OffsetFetch, 1, 10),
+    api(ApiKey::OffsetCommit, 0, 10),
+    api(ApiKey::OffsetFetch, 0, 10),
     api(ApiKey::FindCoordinator, 0, 6),
     api(ApiKey::JoinGroup, 0, 9),
     api(ApiKey::Heartbeat, 0, 4),
@@ -39,29 +38,29 @@ pub static SUPPORTED: &[Supported] = &[
     // What is about security says that there is none: an authorizer, SASL and tokens are not built.
     api(ApiKey::SaslHandshake, 0, 1),
     api(ApiKey::ApiVersions, 0, 4),
-    api(ApiKey::CreateTopics, 2, 7),
-    api(ApiKey::DeleteTopics, 1, 6),
+    api(ApiKey::CreateTopics, 0, 7),
+    api(ApiKey::DeleteTopics, 0, 6),
     api(ApiKey::DeleteRecords, 0, 2),
     api(ApiKey::InitProducerId, 0, 5),
-    api(ApiKey::OffsetForLeaderEpoch, 2, 4),
+    api(ApiKey::OffsetForLeaderEpoch, 0, 4),
     api(ApiKey::AddPartitionsToTxn, 0, 5),
     api(ApiKey::AddOffsetsToTxn, 0, 4),
     api(ApiKey::EndTxn, 0, 5),
-    api(ApiKey::WriteTxnMarkers, 1, 2),
+    api(ApiKey::WriteTxnMarkers, 0, 2),
     api(ApiKey::TxnOffsetCommit, 0, 5),
-    api(ApiKey::DescribeAcls, 1, 3),
-    api(ApiKey::CreateAcls, 1, 3),
-    api(ApiKey::DeleteAcls, 1, 3),
-    api(ApiKey::DescribeConfigs, 1, 4),
+    api(ApiKey::DescribeAcls, 0, 3),
+    api(ApiKey::CreateAcls, 0, 3),
+    api(ApiKey::DeleteAcls, 0, 3),
+    api(ApiKey::DescribeConfigs, 0, 4),
     api(ApiKey::AlterConfigs, 0, 2),
-    api(ApiKey::AlterReplicaLogDirs, 1, 2),
-    api(ApiKey::DescribeLogDirs, 1, 5),
+    api(ApiKey::AlterReplicaLogDirs, 0, 2),
+    api(ApiKey::DescribeLogDirs, 0, 5),
     api(ApiKey::SaslAuthenticate, 0, 2),
     api(ApiKey::CreatePartitions, 0, 3),
-    api(ApiKey::CreateDelegationToken, 1, 3),
-    api(ApiKey::RenewDelegationToken, 1, 2),
-    api(ApiKey::ExpireDelegationToken, 1, 2),
-    api(ApiKey::DescribeDelegationToken, 1, 3),
+    api(ApiKey::CreateDelegationToken, 0, 3),
+    api(ApiKey::RenewDelegationToken, 0, 2),
+    api(ApiKey::ExpireDelegationToken, 0, 2),
+    api(ApiKey::DescribeDelegationToken, 0, 3),
     api(ApiKey::DeleteGroups, 0, 2),
     api(ApiKey::ElectLeaders, 0, 2),
     api(ApiKey::IncrementalAlterConfigs, 0, 1),
@@ -103,10 +102,6 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::AlterShareGroupOffsets, 0, 0),
     api(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
-
-/// What consumers that keep their group in ZooKeeper say, as Kafka's had to until 1.1. It is answered while there are any, and never advertised.
-#[cfg(feature = "zookeeper")]
-static OF_OLD_CONSUMERS: &[Supported] = &[api(ApiKey::Fetch, 0, 3), api(ApiKey::ListOffsets, 0, 0)];
 
 /// What is answered on the listeners of controllers (`controller.listener.names`), in the order of their keys.
 pub static CONTROLLER: &[Supported] = &[
@@ -189,10 +184,34 @@ pub fn is_of_brokers(apis: &[Supported]) -> bool {
     apis.first().is_some_and(|api| api.key == ApiKey::Produce)
 }
 
-/// Whether only such a consumer asks like this.
-#[cfg(feature = "zookeeper")]
+/// The lowest version of a client's API that Apache Kafka 4 has kept (KIP-896). Lower ones are
+/// answered as 3.9 answers them.
+pub fn kept_from(key: ApiKey) -> i16 {
+    match key {
+        ApiKey::Fetch => 4,
+        ApiKey::Produce => 3,
+        ApiKey::OffsetCommit | ApiKey::CreateTopics | ApiKey::OffsetForLeaderEpoch => 2,
+        ApiKey::ListOffsets
+        | ApiKey::OffsetFetch
+        | ApiKey::DeleteTopics
+        | ApiKey::WriteTxnMarkers
+        | ApiKey::DescribeAcls
+        | ApiKey::CreateAcls
+        | ApiKey::DeleteAcls
+        | ApiKey::DescribeConfigs
+        | ApiKey::AlterReplicaLogDirs
+        | ApiKey::DescribeLogDirs
+        | ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken => 1,
+        _ => 0,
+    }
+}
+
+/// Whether only a consumer from before Kafka 0.11 asks like this.
 pub fn is_of_old_consumers(key: ApiKey, version: i16) -> bool {
-    find(OF_OLD_CONSUMERS, key).is_some_and(|api| (api.min..=api.max).contains(&version))
+    matches!(key, ApiKey::Fetch | ApiKey::ListOffsets) && version < kept_from(key)
 }
 
 /// Whether ApiVersions lists an API that is answered.

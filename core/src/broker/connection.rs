@@ -22,7 +22,7 @@ use crate::ids::ConnectionId;
 use crate::log::LogStore;
 use crate::machine::{Cx, Effect, Frame, Machine};
 use crate::metadata::Published;
-use crate::metrics::Answered;
+use crate::metrics::{Answered, OldClient};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::trace::TraceEvent;
@@ -46,6 +46,8 @@ pub struct Connection<S: LogStore> {
     telemetry: Telemetry,
     /// The client has asked here who leads what.
     has_named_leaders: bool,
+    /// The APIs that it has used in a version which Kafka 4 has removed.
+    old_apis: Vec<ApiKey>,
     next_request: u64,
     in_flight: VecDeque<InFlight<S>>,
     backlog: VecDeque<Bytes>,
@@ -110,6 +112,7 @@ impl<S: LogStore> Connection<S> {
             telemetry: Telemetry::new(!seed),
             config,
             has_named_leaders: false,
+            old_apis: Vec::new(),
             next_request: 0,
             in_flight: VecDeque::new(),
             backlog: VecDeque::new(),
@@ -187,6 +190,7 @@ impl<S: LogStore> Connection<S> {
             Parsed::Request(request, body) => {
                 let (connection, api, version) = (self.id, request.api, request.version);
                 cx.traces.emit(|| TraceEvent::RequestReceived { connection, api, version, bytes });
+                self.report_if_old(cx, &request);
                 self.has_named_leaders |= matches!(api, ApiKey::Metadata | ApiKey::DescribeTopicPartitions);
                 let outcome = match handlers::handle(&mut self.env(cx), &request, body) {
                     Err(_) if request.context.envelope.is_some() => {
@@ -203,6 +207,18 @@ impl<S: LogStore> Connection<S> {
         };
         self.in_flight.push_back(InFlight { request, bytes, began: cx.now.monotonic, state });
         self.send_what_is_ready(cx);
+    }
+
+    fn report_if_old(&mut self, cx: &mut Cx<'_, S>, request: &Request) {
+        let Request { api, version, context, .. } = request;
+        if *version >= super::api::kept_from(*api) || self.old_apis.contains(api) {
+            return;
+        }
+        self.old_apis.push(*api);
+        let (name, release) = &self.telemetry.software;
+        let client_id = context.client_id.as_deref().unwrap_or_default();
+        let client = OldClient::new(client_id, (name, release), &context.host, *api, *version);
+        cx.effects.push(Effect::OldClient(Box::new(client)));
     }
 
     fn settle(

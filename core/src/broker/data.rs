@@ -23,6 +23,8 @@ pub enum DataRequest {
     Read { parts: Vec<WatchPart>, reader: Reader, max_bytes: u64, first_batch_whole: bool },
     /// Look up offsets by timestamp.
     ListOffsets { parts: Vec<ListOffsetsPart>, isolation: Isolation },
+    /// Where segments begin, each part with how many of them: ListOffsets v0.
+    OffsetsBefore { parts: Vec<(ListOffsetsPart, i32)>, isolation: Isolation },
     /// Where an epoch ended.
     OffsetForLeaderEpoch { parts: Vec<EpochPart> },
     /// Move the log start offset up; the answer waits until all replicas have, at most `timeout_ms`.
@@ -46,6 +48,7 @@ impl DataRequest {
                 parts.iter().map(|part| part.partition).collect()
             }
             Self::ListOffsets { parts, .. } => parts.iter().map(|part| part.partition).collect(),
+            Self::OffsetsBefore { parts, .. } => parts.iter().map(|(part, _)| part.partition).collect(),
             Self::OffsetForLeaderEpoch { parts } => parts.iter().map(|part| part.partition).collect(),
             Self::DeleteRecords { parts, .. } => parts.iter().map(|part| part.partition).collect(),
             Self::WriteTxnMarkers { parts } => parts.iter().map(|part| part.partition).collect(),
@@ -69,6 +72,8 @@ pub enum DataResponse<S: LogStore> {
     Acquired(Vec<(TopicIdPartition, Result<Acquired<S>, ApiError>)>, Appetite),
     /// To `ListOffsets`.
     Offsets(Vec<(usize, Result<ListedOffset, ErrorCode>)>),
+    /// To `OffsetsBefore`.
+    OffsetsBefore(Vec<(usize, Result<Vec<i64>, ErrorCode>)>),
     /// To `OffsetForLeaderEpoch`: (epoch, its end offset).
     EpochEnds(Vec<(usize, Result<(i32, i64), ErrorCode>)>),
     /// To `DeleteRecords`: the low watermark.

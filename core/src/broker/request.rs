@@ -64,10 +64,6 @@ pub fn parse(frame: Bytes, id: u64, context: &RequestContext, apis: &'static [Su
     }
     match api {
         ApiKey::ApiVersions => Parsed::UnsupportedApiVersions(Request { version: 0, ..request }),
-        #[cfg(feature = "zookeeper")]
-        _ if api::is_of_brokers(apis) && api::is_of_old_consumers(api, version) => {
-            Parsed::Request(request, input.rest())
-        }
         _ => Parsed::Refused(request.refusal()),
     }
 }

@@ -162,6 +162,8 @@ impl Peers {
         let Some((version, context)) = asked else {
             return (self.network.send_on(now, link, versions, request, timeout_ms, true), None);
         };
+        // Controllers do not have the versions that Kafka 4 has removed; the next one means the same.
+        let version = version.max(versions.0);
         match envelope::seal(&request, version, &context) {
             Some(envelope) => {
                 let id = self.network.send_on(now, link, (0, 0), envelope, timeout_ms, true);

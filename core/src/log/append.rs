@@ -9,7 +9,7 @@ use super::producer_state::{AppendOrigin, BatchMetadata, Checked, Marker, Produc
 use super::segment::{RollParams, Segment};
 use super::store::LogStore;
 use super::txn_index::AbortedTxn;
-use crate::record::{BatchHeader, NO_SEQUENCE, TimestampType, ValidatedBatch, batch_views};
+use crate::record::{BatchHeader, NO_SEQUENCE, TimestampType, ValidatedBatch, batch_views, up_convert};
 use crate::sim::mutation::Mutation;
 use crate::time::{Now, Timestamp};
 
@@ -117,7 +117,7 @@ impl<S: LogStore> Log<S> {
 
     /// Appends whole batches as a leader sent them, offsets and epochs included. What follows the last whole batch is ignored: a fetch
     /// may cut it off. Batches that end below the log's end are left out (they are in the log already), and so is what begins with a batch of an
-    /// epoch above `leader_epoch`: the leader that wrote it is another one than was asked.
+    /// epoch above `leader_epoch`: the leader that wrote it is another one than was asked. Legacy messages become batches.
     ///
     /// Errors: [`LogError::InvalidRecords`] for bytes that are no batches or whose checksum is wrong,
     /// [`LogError::UnexpectedOffset`] for offsets that go back.
@@ -128,6 +128,8 @@ impl<S: LogStore> Log<S> {
         leader_epoch: i32,
         records: &[u8],
     ) -> Result<LogAppendInfo, LogError> {
+        let converted = up_convert(records).map_err(|error| LogError::InvalidRecords(error.to_string()))?;
+        let records = converted.as_deref().unwrap_or(records);
         let mut headers = Vec::new();
         let mut markers = Vec::new();
         let mut next_offset = self.log_end_offset;

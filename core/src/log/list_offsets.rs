@@ -34,6 +34,20 @@ pub struct TimestampAndOffset {
 }
 
 impl<S: LogStore> Log<S> {
+    /// The answer of ListOffsets v0, falling: where the segments begin that were last written by
+    /// `timestamp`. The log's end counts as a segment of `now`.
+    pub fn offsets_before(&self, timestamp: Timestamp, now: Timestamp) -> Vec<i64> {
+        let starts =
+            self.segments.iter().map(|it| (it.base_offset.max(self.log_start_offset), it.last_modified_ms()));
+        let end = self.segments.last().filter(|last| last.size() > 0).map(|_| (self.log_end_offset, now));
+        let falling = starts.chain(end).rev();
+        match timestamp {
+            EARLIEST_TIMESTAMP => vec![self.log_start_offset],
+            LATEST_TIMESTAMP => falling.map(|(offset, _)| offset).collect(),
+            _ => falling.skip_while(|(_, written)| *written > timestamp).map(|(offset, _)| offset).collect(),
+        }
+    }
+
     /// The offset for a timestamp or for one of the special ones above; `None` when there is no such record. The latest
     /// is the log end offset: what a consumer may see of it is the partition's to say.
     pub fn fetch_offset_by_timestamp(
@@ -121,7 +135,7 @@ impl<S: LogStore> Log<S> {
             LogError::Corrupt { path, position: batch.position, reason }.in_dir(&self.dir)
         };
         let bytes = Bytes::from(segment.read_batch(store, batch)?);
-        let whole = Batch::read(&bytes).map_err(|error| corrupt(error.to_string()))?;
+        let (whole, _) = Batch::read_stored(&bytes).map_err(|error| corrupt(error.to_string()))?;
         let body = whole.uncompressed_body(compressors).map_err(|error| corrupt(error.to_string()))?;
         for record in record_views(&body, whole.records_count) {
             let record = record.map_err(|error| corrupt(error.to_string()))?;

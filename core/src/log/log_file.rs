@@ -49,7 +49,7 @@ impl<F: Clone> LogFile<F> {
         let mut header = [0; BATCH_HEADER_SIZE];
         let read = store.read_at(&self.file, position, &mut header)?;
         let header =
-            BatchHeader::read(header.get(..read).unwrap_or_default()).map_err(|e| self.corrupt(&e))?;
+            BatchHeader::read_stored(header.get(..read).unwrap_or_default()).map_err(|e| self.corrupt(&e))?;
         let size = header.size_in_bytes();
         let available = self.len.saturating_sub(position);
         if size as u64 > available {
@@ -59,7 +59,7 @@ impl<F: Clone> LogFile<F> {
         let mut bytes = vec![0; size];
         let read = store.read_at(&self.file, position, &mut bytes)?;
         bytes.truncate(read);
-        let batch = Batch::read(&Bytes::from(bytes)).map_err(|error| self.corrupt(&error))?;
+        let (batch, _) = Batch::read_stored(&Bytes::from(bytes)).map_err(|error| self.corrupt(&error))?;
         self.position = position.saturating_add(size as u64);
         Ok(Some((position, batch)))
     }

@@ -6,7 +6,7 @@ use super::error::LogError;
 use super::producer_state::Marker;
 use super::segment::{BatchAt, Segment};
 use super::store::{LogStore, StoreError};
-use crate::record::{BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView};
+use crate::record::{BATCH_HEADER_SIZE, BatchError, BatchHeader};
 
 /// Bytes held of a file while it is walked.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -16,7 +16,6 @@ const CONTROL_BATCH_BYTES_MAX: usize = 4 << 10;
 const CRC_START: usize = 21;
 /// In a legacy message, offset, size and checksum come first; the checksum covers the rest.
 const LEGACY_CRC_START: usize = 16;
-const LEGACY_SIZE_MIN: i32 = 14;
 
 /// A walk over a segment's batches.
 #[derive(Clone, Debug)]
@@ -43,7 +42,7 @@ pub enum ScanError {
     Store(StoreError),
     /// What is at the position is no whole, valid batch.
     Torn(String),
-    /// A valid message of format v0 or v1.
+    /// A message of format v0 or v1, for a caller that cannot use one. [`Scan`] itself walks over them.
     Legacy,
 }
 
@@ -71,13 +70,8 @@ impl Scan {
         if remaining == 0 {
             return Ok(None);
         }
-        let header = match BatchHeader::read(self.fill(store, segment, BATCH_HEADER_SIZE)?) {
-            Ok(header) => header,
-            Err(BatchError::UnsupportedMagic { magic: 0 | 1 }) if self.is_legacy(store, segment)? => {
-                return Err(ScanError::Legacy);
-            }
-            Err(error) => return Err(ScanError::Torn(error.to_string())),
-        };
+        let header = BatchHeader::read_stored(self.fill(store, segment, BATCH_HEADER_SIZE)?)
+            .map_err(|error| ScanError::Torn(error.to_string()))?;
         let size = header.size_in_bytes();
         if size as u64 > remaining {
             return Err(ScanError::Torn(format!("batch of {size} bytes ends after {remaining}")));
@@ -107,43 +101,23 @@ impl Scan {
         header: &BatchHeader,
     ) -> Result<(), ScanError> {
         let size = header.size_in_bytes();
-        let torn = |error: BatchError| ScanError::Torn(error.to_string());
-        if size <= CHUNK_BYTES {
-            return BatchView::read(self.fill(store, segment, size)?)
-                .and_then(|batch| batch.check_crc())
-                .map_err(torn);
-        }
-        let computed = self.digest(store, segment, CrcAlgorithm::Crc32Iscsi, CRC_START, size)?;
+        let (algorithm, from) = match header.is_legacy() {
+            true => (CrcAlgorithm::Crc32IsoHdlc, LEGACY_CRC_START),
+            false => (CrcAlgorithm::Crc32Iscsi, CRC_START),
+        };
+        let computed = match size {
+            ..=CHUNK_BYTES => {
+                checksum(algorithm, self.fill(store, segment, size)?.get(from..size).unwrap_or_default())
+            }
+            _ => self.digest(store, segment, algorithm, from, size)?,
+        };
         if computed != u64::from(header.crc) {
             let computed = u32::try_from(computed).unwrap_or(0);
-            return Err(torn(BatchError::CrcMismatch { stored: header.crc, computed }));
+            return Err(ScanError::Torn(
+                BatchError::CrcMismatch { stored: header.crc, computed }.to_string(),
+            ));
         }
         Ok(())
-    }
-
-    /// Whether a valid message of format v0 or v1 is at the position: a batch of format v2 of which a page was lost can look like one.
-    fn is_legacy<S: LogStore>(
-        &mut self,
-        store: &mut S,
-        segment: &Segment<S::File>,
-    ) -> Result<bool, ScanError> {
-        let bytes = self.fill(store, segment, LEGACY_CRC_START)?;
-        let Some(&[_, _, _, _, _, _, _, _, a, b, c, d, e, f, g, h]) = bytes.first_chunk::<LEGACY_CRC_START>()
-        else {
-            return Ok(false);
-        };
-        let (length, stored) = (i32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
-        let size = usize::try_from(length).unwrap_or(0).saturating_add(12);
-        if length < LEGACY_SIZE_MIN || self.position.saturating_add(size as u64) > segment.size {
-            return Ok(false);
-        }
-        let computed = if size <= CHUNK_BYTES {
-            let bytes = self.fill(store, segment, size)?.get(LEGACY_CRC_START..size).unwrap_or_default();
-            checksum(CrcAlgorithm::Crc32IsoHdlc, bytes)
-        } else {
-            self.digest(store, segment, CrcAlgorithm::Crc32IsoHdlc, LEGACY_CRC_START, size)?
-        };
-        Ok(computed == u64::from(stored))
     }
 
     /// Checksum of a range of an entry that is larger than the buffer.
@@ -209,7 +183,7 @@ pub fn continues_after<S: LogStore>(
         let read = store.read_at(&segment.log, start, &mut chunk)?;
         let bytes = chunk.get(..read).unwrap_or_default();
         for (at, window) in bytes.windows(BATCH_HEADER_SIZE).enumerate() {
-            let Ok(header) = BatchHeader::read(window) else { continue };
+            let Ok(header) = BatchHeader::read_stored(window) else { continue };
             let begin = start.saturating_add(at as u64);
             let fits = begin.saturating_add(header.size_in_bytes() as u64) <= segment.size;
             if fits && header.base_offset >= next_offset && segment.fits(header.last_offset()) {
@@ -236,7 +210,7 @@ impl ScanError {
         let reason = match self {
             Self::Store(error) => return error.into(),
             Self::Torn(reason) => reason,
-            Self::Legacy => "messages of format v0 and v1 are not supported".to_owned(),
+            Self::Legacy => "a message of format v0 or v1".to_owned(),
         };
         let path = super::file_names::with_offset(segment.base_offset, super::file_names::LOG_SUFFIX);
         LogError::Corrupt { path, position, reason }

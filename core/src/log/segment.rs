@@ -141,7 +141,12 @@ impl<F: Clone> Segment<F> {
             Err(StoreError::NotFound) => None,
             Err(error) => return Err(error.into()),
         };
-        Self::assemble(store, base_offset, log, index, time_index, txn_index, now_ms)
+        // Records of format v0 have no timestamps: they are as old as their file.
+        let last_modified_ms = store.modified_ms(&path(dir, base_offset, LOG_SUFFIX)).unwrap_or(now_ms);
+        Ok(Self {
+            last_modified_ms,
+            ..Self::assemble(store, base_offset, log, index, time_index, txn_index, now_ms)?
+        })
     }
 
     fn assemble<S: LogStore<File = F>>(
@@ -182,6 +187,11 @@ impl<F: Clone> Segment<F> {
             bytes(self.offset_index.entries(), OFFSET_INDEX_ENTRY_SIZE),
             bytes(self.time_index.entries(), TIME_INDEX_ENTRY_SIZE),
         ]
+    }
+
+    /// The time of the last append.
+    pub(super) fn last_modified_ms(&self) -> Timestamp {
+        self.last_modified_ms
     }
 
     /// The newest timestamp; the time of the last append if no record has one.
@@ -290,7 +300,7 @@ impl<F: Clone> Segment<F> {
         }
         let mut bytes = [0; BATCH_HEADER_SIZE];
         let read = store.read_at(&self.log, position, &mut bytes)?;
-        let batch = BatchHeader::read(bytes.get(..read).unwrap_or_default())
+        let batch = BatchHeader::read_stored(bytes.get(..read).unwrap_or_default())
             .map(|header| BatchAt { position, header })
             .map_err(|error| self.corrupt(position, error))?;
         if batch.end() > self.size {

@@ -81,6 +81,11 @@ pub trait LogStore: Debug {
         None
     }
 
+    /// When a file was last written, in ms since 1970; `None` where nobody knows.
+    fn modified_ms(&self, _path: &str) -> Option<i64> {
+        None
+    }
+
     /// The whole of a small file (checkpoints, `meta.properties`).
     fn read(&mut self, path: &str) -> Result<Vec<u8>, StoreError> {
         let file = self.open(path)?;

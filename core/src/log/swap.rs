@@ -121,7 +121,7 @@ fn end_offset<S: LogStore>(store: &mut S, path: &str, base_offset: i64) -> Resul
     while position < len {
         let mut header = [0; BATCH_HEADER_SIZE];
         let read = store.read_at(&file, position, &mut header)?;
-        let header = BatchHeader::read(header.get(..read).unwrap_or_default());
+        let header = BatchHeader::read_stored(header.get(..read).unwrap_or_default());
         let corrupt = |reason: String| LogError::Corrupt { path: path.to_owned(), position, reason };
         let header = header.map_err(|error| corrupt(error.to_string()))?;
         end = header.next_offset();

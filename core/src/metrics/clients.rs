@@ -34,7 +34,11 @@ pub struct Pushed {
 
 /// What clients that are connected have pushed.
 #[derive(Clone, Debug, Default)]
-pub struct ClientMeters(BTreeMap<u64, BTreeMap<Uuid, Client>>);
+pub struct ClientMeters {
+    pushed: BTreeMap<u64, BTreeMap<Uuid, Client>>,
+    /// The old clients since the start, connected or not.
+    pub old: super::OldClients,
+}
 
 /// One of them.
 #[derive(Clone, Debug)]
@@ -54,7 +58,7 @@ impl ClientMeters {
     /// Takes what came by this connection.
     pub fn push(&mut self, connection: u64, pushed: Pushed) {
         let Pushed { client_id, instance, samples } = pushed;
-        let clients = self.0.entry(connection).or_default();
+        let clients = self.pushed.entry(connection).or_default();
         let client = clients.entry(instance).or_insert_with(|| Client { client_id, values: BTreeMap::new() });
         for Sample { name, labels, value, is_difference } in samples {
             let key = (name, labels);
@@ -67,11 +71,11 @@ impl ClientMeters {
 
     /// A connection has ended.
     pub fn forget(&mut self, connection: u64) {
-        self.0.remove(&connection);
+        self.pushed.remove(&connection);
     }
 
     pub(super) fn clients(&self) -> impl Iterator<Item = (&Uuid, &Client)> {
-        self.0.values().flatten()
+        self.pushed.values().flatten()
     }
 }
 

@@ -8,7 +8,7 @@ use ottla_protocol::{ApiKey, Str};
 
 use super::clients::ClientMeters;
 use super::requests::{BOUNDS_US, RequestMeters};
-use super::{Measured, MeasuredReplica, Meters};
+use super::{Measured, MeasuredReplica, Meters, OldClients};
 use crate::metadata::Published;
 use crate::metadata::topics::NO_LEADER;
 
@@ -48,6 +48,7 @@ pub fn exposition(facts: Facts<'_>, shards: &[Measured]) -> String {
     replicas(&mut text, shards);
     controller(&mut text, &facts);
     requests(&mut text, facts.requests);
+    old_clients(&mut text, &facts.clients.old);
     clients(&mut text, facts.clients);
     text.0
 }
@@ -246,6 +247,22 @@ fn controller(text: &mut Text, facts: &Facts<'_>) {
         ("fencedbrokercount", "Brokers that are fenced.", fenced as u64),
     ] {
         text.gauge(&format!("kafka_controller_kafkacontroller_{end}"), help, value);
+    }
+}
+
+fn old_clients(text: &mut Text, clients: &OldClients) {
+    let name = "ottla_old_client_connections_total";
+    text.family(name, "counter", "Connections that used a version which Apache Kafka 4 has removed.");
+    for (client, count) in &clients.0 {
+        let labels: [(&str, &dyn Display); 6] = [
+            ("client_id", &client.client_id),
+            ("software_name", &client.software.0),
+            ("software_version", &client.software.1),
+            ("address", &client.address),
+            ("request", &client.api),
+            ("version", &client.version),
+        ];
+        text.sample(name, &labels, count);
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod clients;
 mod exposition;
+mod old_clients;
 mod requests;
 
 use crate::tree::BTreeMap;
@@ -11,6 +12,7 @@ use crate::tree::BTreeMap;
 use ottla_protocol::Str;
 
 pub use exposition::{CONTENT_TYPE, Facts, exposition};
+pub use old_clients::{OldClient, OldClients};
 pub use requests::{Answered, RequestMeters};
 
 use crate::ids::{LogDirId, ShardId, TopicPartition};

@@ -165,6 +165,24 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
+    /// At most `count` offsets for ListOffsets v0, none beyond what the reader may see.
+    pub fn offsets_before(
+        &self,
+        timestamp: i64,
+        count: i32,
+        isolation: Isolation,
+        now: i64,
+    ) -> Result<Vec<i64>, ErrorCode> {
+        self.serving()?;
+        self.leading()?;
+        let visible = if isolation == Isolation::LogEnd { i64::MAX } else { self.log.high_watermark() };
+        let count = usize::try_from(count).map_err(|_| ErrorCode::UnknownServerError)?;
+        let offsets = self.log.offsets_before(timestamp, now).into_iter().take(count);
+        let mut offsets: Vec<_> = offsets.map(|offset| offset.min(visible)).collect();
+        offsets.dedup();
+        Ok(offsets)
+    }
+
     /// Where an epoch ended: (epoch, end offset).
     pub fn epoch_end(&self, current_leader_epoch: i32, leader_epoch: i32) -> Result<(i32, i64), ErrorCode> {
         self.serving()?;

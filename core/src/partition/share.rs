@@ -111,8 +111,10 @@ impl<S: LogStore> Partition<S> {
                         && (it.first_offset..it.last_offset).contains(&header.base_offset)
                 });
             let is_void = is_aborted || header.is_control() || header.records_count == 0;
-            turn.window.pass_over(offset..if is_void { header.next_offset() } else { header.base_offset });
-            if turn.take(header.base_offset..header.next_offset(), until, &mut wanted, &mut ranges) {
+            // A compressed legacy message does not say where it begins.
+            let first = if header.is_legacy() { offset } else { header.base_offset };
+            turn.window.pass_over(offset..if is_void { header.next_offset() } else { first });
+            if turn.take(first..header.next_offset(), until, &mut wanted, &mut ranges) {
                 held = Some(held.map_or(position, |held| held.start)..batch.end());
             }
             (offset, position) = (header.next_offset(), batch.end());

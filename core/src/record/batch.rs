@@ -158,7 +158,7 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// The batches of a buffer, in order. Ends after the first error; a batch that the buffer cuts off is
+/// The batches of a buffer, in order, legacy messages converted. Ends after the first error; a batch that the buffer cuts off is
 /// [`BatchError::Incomplete`], which a fetch ignores.
 pub fn batches(bytes: &Bytes) -> Batches {
     Batches { rest: bytes.clone() }
@@ -182,12 +182,9 @@ impl Iterator for Batches {
         if self.rest.is_empty() {
             return None;
         }
-        let batch = Batch::read(&self.rest);
-        match &batch {
-            Ok(batch) => self.rest = self.rest.slice(batch.bytes.len()..),
-            Err(_) => self.rest = Bytes::new(),
-        }
-        Some(batch)
+        let read = Batch::read_stored(&self.rest);
+        self.rest = read.as_ref().map_or_else(|_| Bytes::new(), |(_, size)| self.rest.slice(size..));
+        Some(read.map(|(batch, _)| batch))
     }
 }
 

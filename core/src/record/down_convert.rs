@@ -6,14 +6,15 @@ use super::header::{MAGIC_V0, TimestampType};
 use super::legacy::LOG_APPEND_TIME;
 use super::records::RecordError;
 use super::varint::length_i32;
-use super::{Compressors, Record, batches};
+use super::{CompressionType, Compressors, Record, batches};
 use crate::crc::{CrcAlgorithm, checksum};
 
 /// Bytes of a message beside its key and value, at most.
 const OVERHEAD_MAX: usize = 34;
 
-/// The records from `offset` on as messages of this magic, none of them compressed. They end before the one that would exceed `bytes_max`; the first is
-/// whole. Headers, which these formats do not have, are left out, and so are control batches.
+/// The records from `offset` on as plain messages of this magic. They end before the one that would
+/// exceed `bytes_max`. The first is whole, and is compressed again if it fits only that way. Headers,
+/// which these formats do not have, are left out, and so are control batches.
 pub fn down_convert(
     log: &Bytes,
     magic: i8,
@@ -29,20 +30,47 @@ pub fn down_convert(
                 continue;
             }
             let end = set.len();
-            put_message(&mut set, magic, batch.timestamp_type(), &record);
-            if end > 0 && set.len() > bytes_max {
-                set.truncate(end);
-                return Ok(set.into());
+            put_message(&mut set, (magic, CompressionType::None), batch.timestamp_type(), &record);
+            if set.len() <= bytes_max {
+                continue;
             }
+            if end > 0 {
+                set.truncate(end);
+            } else if batch.compression() != Some(CompressionType::None) {
+                let wrapper = wrapped(magic, batch.timestamp_type(), record, compressors);
+                set = if wrapper.len() <= bytes_max { wrapper } else { set };
+            }
+            return Ok(set.into());
         }
     }
     Ok(set.into())
 }
 
-fn put_message(set: &mut Vec<u8>, magic: i8, timestamp_type: TimestampType, record: &Record) {
+/// One record in a wrapper, with the codec that every old client has.
+fn wrapped(magic: i8, timestamp_type: TimestampType, record: Record, compressors: &Compressors) -> Vec<u8> {
+    let (mut inner, mut packed, mut set) = (Vec::new(), Vec::new(), Vec::new());
+    let offset = if magic == MAGIC_V0 { record.offset } else { 0 };
+    put_message(
+        &mut inner,
+        (magic, CompressionType::None),
+        timestamp_type,
+        &Record { offset, ..record.clone() },
+    );
+    compressors.compress(CompressionType::Gzip.into(), &inner, &mut packed);
+    let wrapper = Record { key: None, value: Some(packed.into()), ..record };
+    put_message(&mut set, (magic, CompressionType::Gzip), timestamp_type, &wrapper);
+    set
+}
+
+fn put_message(
+    set: &mut Vec<u8>,
+    (magic, codec): (i8, CompressionType),
+    timestamp_type: TimestampType,
+    record: &Record,
+) {
     let mut body = Vec::with_capacity(OVERHEAD_MAX);
     let is_stamped = timestamp_type == TimestampType::LogAppendTime && magic > MAGIC_V0;
-    body.extend([magic as u8, if is_stamped { LOG_APPEND_TIME } else { 0 }]);
+    body.extend([magic as u8, codec.id() as u8 | if is_stamped { LOG_APPEND_TIME } else { 0 }]);
     if magic > MAGIC_V0 {
         body.extend(record.timestamp.to_be_bytes());
     }
@@ -61,7 +89,7 @@ fn put_message(set: &mut Vec<u8>, magic: i8, timestamp_type: TimestampType, reco
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 mod tests {
     use super::super::tests::{append_rows, fixture};
-    use super::super::{BatchBuilder, BatchOptions, CompressionType, LOG_OVERHEAD, legacy};
+    use super::super::{BatchBuilder, BatchOptions, LOG_OVERHEAD, legacy};
     use super::*;
 
     fn log(kind: CompressionType) -> Bytes {
@@ -95,6 +123,17 @@ mod tests {
             (24, usize::MAX, 0..0),
         ] {
             assert_eq!(converted(&log, 1, offset, bytes_max), all.slice(range), "{offset} {bytes_max}");
+        }
+    }
+
+    #[test]
+    fn a_record_that_fits_only_compressed_is_compressed() {
+        let read = |set: &Bytes| legacy::message_set(set, &Compressors::default()).unwrap().records;
+        for magic in [0, 1] {
+            let [small, plain] =
+                [200, 1_000].map(|room| converted(&log(CompressionType::Lz4), magic, 23, room));
+            assert!(small.len() <= 200 && plain.len() > 200);
+            assert_eq!(read(&small), read(&plain));
         }
     }
 

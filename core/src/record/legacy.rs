@@ -1,5 +1,5 @@
 //! Message sets of the formats v0 and v1, which clients before Kafka 0.11 produce: read, and turned into batches by
-//! [`super::validate`]. A log never has them.
+//! [`super::validate`]. An old log has them too: see [`Batch::read_stored`](super::Batch::read_stored).
 //!
 //! ```text
 //!  0  offset      i64
@@ -23,6 +23,8 @@ use super::records::RecordError;
 use super::validate::ValidationError;
 use super::varint::Cursor;
 
+/// Messages in one wrapper. Each takes 80 bytes of memory, and next to none compressed.
+const WRAPPED_MAX: usize = 250_000;
 const COMPRESSION_MASK: u8 = 0x07;
 pub(super) const LOG_APPEND_TIME: u8 = 0x08;
 
@@ -54,9 +56,11 @@ pub enum LegacyError {
     CrcMismatch,
     /// A codec that the format does not have (zstd), or none.
     UnsupportedCompression,
+    /// A wrapper without messages, with too many, or with some of the other format.
+    InvalidWrapper,
     /// A wrapper inside a wrapper.
     NestedTooDeep,
-    /// A wrapper beside other messages.
+    /// A wrapper beside other messages, or messages of both formats.
     WrapperNotAlone,
     Decompress(DecompressError),
 }
@@ -64,8 +68,9 @@ pub enum LegacyError {
 impl LegacyError {
     pub(super) fn of_produce(self, batch_bytes_max: usize) -> ValidationError {
         match self {
-            Self::Malformed | Self::CrcMismatch | Self::NestedTooDeep => ValidationError::Corrupt,
-            Self::WrapperNotAlone => ValidationError::MoreThanOneBatch,
+            Self::Malformed | Self::CrcMismatch => ValidationError::Corrupt,
+            Self::InvalidWrapper => ValidationError::NoBatch,
+            Self::WrapperNotAlone | Self::NestedTooDeep => ValidationError::MoreThanOneBatch,
             Self::UnsupportedCompression => ValidationError::UnsupportedCompression,
             Self::Decompress(error) => {
                 ValidationError::of_records(RecordError::Decompress(error), batch_bytes_max)
@@ -77,13 +82,16 @@ impl LegacyError {
 /// Reads all whole messages of `bytes`, or the one wrapper; a cut last one is left out. Checksums are checked.
 pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     let mut set = MessageSet::default();
-    let mut rest = bytes.clone();
+    let (mut rest, mut magic) = (bytes.clone(), None);
     while let Some(message) = Message::read(&rest)? {
         rest = rest.slice(message.size_in_bytes..);
         let compression = message.compression()?;
         if set.compression != CompressionType::None
             || compression != CompressionType::None && !set.records.is_empty()
         {
+            return Err(LegacyError::WrapperNotAlone);
+        }
+        if *magic.get_or_insert(message.magic) != message.magic {
             return Err(LegacyError::WrapperNotAlone);
         }
         set.compression = compression;
@@ -105,7 +113,7 @@ fn open_wrapper(
     compressors: &Compressors,
     records: &mut Vec<LegacyRecord>,
 ) -> Result<(), LegacyError> {
-    let value = wrapper.value.clone().ok_or(LegacyError::Malformed)?;
+    let value = wrapper.value.clone().ok_or(LegacyError::InvalidWrapper)?;
     // Clients of v0 computed the checksum in the header of an lz4 frame over the wrong bytes.
     let is_broken = wrapper.magic == MAGIC_V0 && compression == CompressionType::Lz4;
     let value = if is_broken { lz4_with_valid_header(&value) } else { value };
@@ -116,8 +124,8 @@ fn open_wrapper(
         if message.compression()? != CompressionType::None {
             return Err(LegacyError::NestedTooDeep);
         }
-        if message.magic != wrapper.magic {
-            return Err(LegacyError::Malformed);
+        if message.magic != wrapper.magic || records.len() == WRAPPED_MAX {
+            return Err(LegacyError::InvalidWrapper);
         }
         let mut record = message.record();
         if wrapper.timestamp_type() == TimestampType::LogAppendTime {
@@ -126,7 +134,7 @@ fn open_wrapper(
         records.push(record);
     }
     let inner = records.get_mut(first..).unwrap_or_default();
-    let last_relative = inner.last().ok_or(LegacyError::Malformed)?.offset;
+    let last_relative = inner.last().ok_or(LegacyError::InvalidWrapper)?.offset;
     if wrapper.magic == MAGIC_V1 {
         let base = wrapper.offset.wrapping_sub(last_relative);
         for record in inner {

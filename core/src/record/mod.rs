@@ -34,7 +34,6 @@ mod batch;
 mod builder;
 pub mod compression;
 mod control;
-#[cfg(feature = "zookeeper")]
 mod down_convert;
 mod entries;
 mod filter;
@@ -42,6 +41,7 @@ mod header;
 pub mod legacy;
 mod records;
 mod stamp;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -52,7 +52,6 @@ pub use batch::{Batch, BatchError, BatchView, BatchViews, Batches, batch_views, 
 pub use builder::{BatchBuilder, BatchOptions, HeaderRef, estimate_size_upper_bound};
 pub use compression::{Compression, CompressionType, Compressors};
 pub use control::{ControlRecordType, EndTxnMarker};
-#[cfg(feature = "zookeeper")]
 pub use down_convert::down_convert;
 pub use entries::{CorruptEntry, Entries, Entry, entries};
 pub use filter::{DeleteHorizon, FilteredBatch};
@@ -62,6 +61,7 @@ pub use header::{
     decrement_sequence, increment_sequence,
 };
 pub use records::{Header, Record, RecordError, RecordView, RecordViews, Records, record_views};
+pub use stored::up_convert;
 pub use tree::batch_tree;
 pub use validate::{
     AppendOrigin, BatchRules, REJECTED_RECORDS_MAX, RejectedRecord, RejectionReason, ValidatedBatch,

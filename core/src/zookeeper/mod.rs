@@ -86,7 +86,7 @@ pub enum ZooKeeperEvent {
     Metadata(Arc<Published>),
     /// The controller has answered.
     Informed { request: u64, response: ControllerResponse },
-    /// A consumer asks a broker as only those do that keep their group here: whether there are any.
+    /// Asks whether any consumer keeps its group here.
     MetOldConsumer(Token),
     /// Another server of the ensemble asks.
     Asked { token: Token, data: Bytes },

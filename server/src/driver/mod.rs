@@ -336,6 +336,11 @@ impl<S: Durable> Driver<S> {
                 logging::answered(connection, &answered);
                 self.meters.answered(connection, &answered);
             }
+            Effect::OldClient(old) => {
+                if self.meters.clients().old.meet(&old) {
+                    logging::old_client(&old);
+                }
+            }
             Effect::Pushed(pushed) => {
                 self.meters.clients().push(client.map_or(0, |client| client.id.0), *pushed);
             }

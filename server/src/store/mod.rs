@@ -125,6 +125,11 @@ impl LogStore for FileStore {
         fs::create_dir_all(path).map_err(|error| store_error(path, "create the directory", &error))
     }
 
+    fn modified_ms(&self, path: &str) -> Option<i64> {
+        let modified = std::fs::metadata(path).ok()?.modified().ok()?;
+        modified.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+    }
+
     fn volume(&self, path: &str) -> Option<Volume> {
         let found = rustix::fs::statvfs(path).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

@@ -3,6 +3,7 @@
 
 pub mod cluster;
 mod kafka;
+pub mod kafka_3;
 pub mod network;
 mod ottla;
 mod process;

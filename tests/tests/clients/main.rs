@@ -6,6 +6,7 @@
 mod java;
 mod kcat;
 mod node;
+mod old;
 mod python;
 mod quotas;
 mod streams;

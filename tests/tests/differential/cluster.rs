@@ -1,5 +1,6 @@
 //! ApiVersions, DescribeCluster, DescribeLogDirs, ListConfigResources, DescribeQuorum, UpdateFeatures, nodes that are not there, and frames that are none.
 
+use ottla_core::broker::api::kept_from;
 use ottla_protocol::messages::add_raft_voter_request::Listener;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use ottla_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -21,7 +22,7 @@ fn api_versions() {
     family("api-versions", &[ApiKey::ApiVersions], &[("all", versions)]);
 }
 
-/// An API is advertised with the versions that Apache Kafka has, or with fewer, never with more.
+/// An API is advertised with the versions that Apache Kafka has, and with those that it has removed.
 #[test]
 fn advertised_versions_are_within_apache_kafkas() {
     let theirs = advertised_by_kafka();
@@ -32,7 +33,7 @@ fn advertised_versions_are_within_apache_kafkas() {
             let api = ApiKey::from_key(key).expect("a known API");
             match theirs.get(&key) {
                 None => faults.push(format!("{api}: Apache Kafka has no such API")),
-                Some(theirs) if (theirs.min, theirs.max) != (range.min, range.max) => {
+                Some(theirs) if (theirs.min, theirs.max) != (range.min.max(kept_from(api)), range.max) => {
                     faults.push(format!(
                         "{api}: {}-{}, Apache Kafka {}-{}",
                         range.min, range.max, theirs.min, theirs.max
@@ -155,7 +156,7 @@ fn quorum(session: &mut Session) {
     session.ask("no partitions", &none);
 }
 
-fn log_dirs(session: &mut Session) {
+pub fn log_dirs(session: &mut Session) {
     let (topic, _) = session.topic("held", 2, &[]);
     let of = |topics: Option<Vec<(&str, Vec<i32>)>>| DescribeLogDirsRequest {
         topics: topics.map(|topics| {
@@ -173,7 +174,7 @@ fn log_dirs(session: &mut Session) {
 }
 
 /// With one directory nothing can move: `disks` has replicas that do.
-fn moves(session: &mut Session) {
+pub fn moves(session: &mut Session) {
     let (topic, _) = session.topic("held", 2, &[]);
     let known = session.quietly(&DescribeLogDirsRequest { topics: None }).results[0].log_dir.clone();
     let of = |dirs: &[(&str, &str, &[i32])]| AlterReplicaLogDirsRequest {

@@ -44,7 +44,7 @@ fn alter_configs() {
     family("alter-configs", &[ApiKey::AlterConfigs], &[("topic", alter_topic)]);
 }
 
-fn describing(resource_type: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsRequest {
+pub fn describing(resource_type: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
         resource_type,
         resource_name: name.into(),

@@ -10,8 +10,8 @@ use ottla_tests::peer::{Kind, Peer};
 use crate::compare::Differences;
 use crate::session::advertised;
 
-/// How often this test program calls `family`.
-const FAMILIES: usize = 41;
+/// How often this test program calls [`ended`].
+const FAMILIES: usize = 42;
 
 struct Coverage {
     families: usize,

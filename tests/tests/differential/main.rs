@@ -19,6 +19,8 @@ mod fetch;
 mod groups;
 mod malformed;
 mod offsets;
+mod old_segments;
+mod old_versions;
 mod partitions;
 mod produce;
 mod quotas;

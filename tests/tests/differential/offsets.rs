@@ -84,7 +84,7 @@ fn list_refused(session: &mut Session) {
     session.ask("a long name", &listing(&"n".repeat(250).into(), &[(0, -1, -1)]));
 }
 
-fn leader_epochs(session: &mut Session) {
+pub fn leader_epochs(session: &mut Session) {
     let topic = session.topic("epochs", 2, KEPT);
     session.fill(&topic, &[Batch::of(3).encode()]);
     let of = |name: &Str, partition, current_leader_epoch, leader_epoch| {

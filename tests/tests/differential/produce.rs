@@ -148,7 +148,7 @@ fn compressed(session: &mut Session) {
 }
 
 /// The batch with its records compressed, then damaged; length and checksum are right.
-fn repacked(plain: &Bytes, kind: CompressionType, damage: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+pub fn repacked(plain: &Bytes, kind: CompressionType, damage: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     const ATTRIBUTES: usize = 21;
     const RECORDS: usize = 61;
     let mut body = Vec::new();

@@ -97,7 +97,7 @@ fn delete(session: &mut Session) {
     }
 }
 
-fn tokens(session: &mut Session) {
+pub fn tokens(session: &mut Session) {
     let hmac = Bytes::from_static(b"hmac");
     for (kind, name) in [(None, None), (Some("User"), Some("a")), (Some("User"), Some("")), (None, Some("a"))]
     {

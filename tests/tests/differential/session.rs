@@ -50,7 +50,12 @@ pub type Ranges = BTreeMap<i16, Range>;
 
 /// What Apache Kafka's brokers advertise.
 pub fn advertised_by_kafka() -> &'static Ranges {
-    static RANGES: LazyLock<Ranges> = LazyLock::new(|| recorded_ranges("versions", Peer::address));
+    static RANGES: LazyLock<Ranges> = LazyLock::new(|| {
+        let mut ranges = recorded_ranges("versions", Peer::address);
+        // It advertises three more for librdkafka's sake, and does not serve them (KAFKA-18659).
+        ranges.entry(ApiKey::Produce.key()).and_modify(|range| range.min = 3);
+        ranges
+    });
     &RANGES
 }
 

@@ -122,7 +122,8 @@ impl Member {
         let topics = topic.map(|name| {
             vec![describe::DescribeShareGroupOffsetsRequestTopic {
                 topic_name: name.clone(),
-                partitions: vec![0, 7],
+                // Apache Kafka never answers for a partition that is not there.
+                partitions: vec![0],
             }]
         });
         DescribeShareGroupOffsetsRequest {

@@ -56,11 +56,11 @@ fn describe_topic_partitions() {
     family("describe-topic-partitions", &[ApiKey::DescribeTopicPartitions], &[("all", describe)]);
 }
 
-fn topic(name: &Str, num_partitions: i32, replication_factor: i16) -> CreatableTopic {
+pub fn topic(name: &Str, num_partitions: i32, replication_factor: i16) -> CreatableTopic {
     CreatableTopic { name: name.clone(), num_partitions, replication_factor, ..Default::default() }
 }
 
-fn create(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+pub fn create(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
     CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }
 }
 

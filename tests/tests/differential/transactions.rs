@@ -19,7 +19,7 @@ fn describe_producers() {
     family("describe-producers", &[ApiKey::DescribeProducers], &[("all", producers)]);
 }
 
-fn marker(producer_id: i64, producer_epoch: i16, topics: &[(&Str, &[i32])]) -> WritableTxnMarker {
+pub fn marker(producer_id: i64, producer_epoch: i16, topics: &[(&Str, &[i32])]) -> WritableTxnMarker {
     let topic = |(name, indexes): &(&Str, &[i32])| WritableTxnMarkerTopic {
         name: (*name).clone(),
         partition_indexes: indexes.to_vec(),

@@ -66,6 +66,7 @@ const GATE: &[Phase] = &[
         run: |given| {
             if given.record {
                 tools::kafka()?;
+                tools::kafka_3()?;
             }
             suites(RECORDED, given, |test| {
                 test.env("OTTLA_TEST_KAFKA", if given.record { "record" } else { "recorded" });
@@ -90,6 +91,7 @@ const GATE: &[Phase] = &[
                     "kafka_python::",
                     "java::idempotent_producer",
                     "java::groups_of_each_assignor",
+                    "java::transactions",
                 ]);
             })?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
@@ -171,7 +173,7 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "clients",
-        budget_s: 360,
+        budget_s: 720,
         about: "kcat, kafka-python, confluent-kafka, kafkajs, the Java client, Streams, Connect and Kafka's tools against a server; what clients with quotas get",
         advice: "run `cargo test -p ottla-tests --test clients NAME`; with OTTLA_TEST_PEERS=kafka it asks Apache Kafka",
         run: |given| {
@@ -179,6 +181,7 @@ const DEEP: &[Phase] = &[
             tools::kafka()?;
             tools::python()?;
             tools::npm()?;
+            tools::old_clients()?;
             live(&["peers", "clients"], given)
         },
     },
@@ -218,6 +221,7 @@ const DEEP: &[Phase] = &[
         advice: "run `cargo test -p ottla-tests --test differential NAME`; what differs is told as Kafka's | ours",
         run: |given| {
             tools::kafka()?;
+            tools::kafka_3()?;
             live(&["differential"], given)
         },
     },
@@ -254,7 +258,7 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "jepsen",
-        budget_s: 60,
+        budget_s: 180,
         about: "three nodes killed, hung, restarted and cut off under load, and the whole history checked; ten minutes of it with --full",
         advice: "run `OTTLA_JEPSEN_SEED=N cargo test -p ottla-tests --test jepsen -- --nocapture` with the seed that it printed; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {

@@ -158,6 +158,11 @@ pub fn kafka() -> Outcome {
     jars("kafka-4.3.1", "tests/peers/pom.xml")
 }
 
+/// The last release that serves clients older than 2.1.
+pub fn kafka_3() -> Outcome {
+    jars("kafka-3.9.1", "tests/peers/kafka-3.9.1.xml")
+}
+
 /// Apache ZooKeeper's.
 pub fn zookeeper() -> Outcome {
     jars("zookeeper-3.9.4", "tests/peers/zookeeper.xml")
@@ -198,28 +203,53 @@ pub fn old_kafka() -> Outcome {
     jars("kafka-2.0.0", "tests/peers/kafka-2.0.0.xml")
 }
 
+/// Clients that Apache Kafka 4 does not serve, and the release that does.
+pub fn old_clients() -> Outcome {
+    for release in ["0.9.0.1", "0.10.2.2", "0.11.0.3", "1.1.1", "2.0.1"] {
+        jars_with(
+            &format!("old-clients-{release}"),
+            "tests/peers/old-clients.xml",
+            &[&format!("-Drelease={release}")],
+        )?;
+    }
+    python_packages(
+        "old-python",
+        &["kafka-python==1.4.7", "pykafka==2.8.0", "faust-streaming==0.11.3", "aiokafka==0.12.0"],
+    )?;
+    npm_packages("old-node", &["--omit=optional", "kafka-node@5.0.0"])?;
+    debian(&[("curl", "curl")])?;
+    java_11()?;
+    kafka_3()
+}
+
 fn jars(name: &str, pom: &str) -> Outcome {
+    jars_with(name, pom, &[])
+}
+
+fn jars_with(name: &str, pom: &str, properties: &[&str]) -> Outcome {
     java()?;
     installed(name, &fs::read_to_string(root().join(pom))?, |place| {
         let mut maven = command(["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies"]);
-        maven.arg(format!("-DoutputDirectory={}", place.display()));
+        maven.arg(format!("-DoutputDirectory={}", place.display())).args(properties);
         run(maven, INSTALL_MAX)
     })
 }
 
 /// kafka-python, confluent-kafka and kazoo in an environment of their own.
 pub fn python() -> Outcome {
+    python_packages("python", &PYTHON_PACKAGES)
+}
+
+fn python_packages(name: &str, packages: &[&str]) -> Outcome {
     debian(&[("python3", "python3")])?;
-    installed("python", &PYTHON_PACKAGES.join("\n"), |place| {
+    installed(name, &packages.join("\n"), |place| {
         let mut environment = command(["python3", "-m", "venv"]);
         environment.arg(place);
         run(environment, INSTALL_MAX)
             .map_err(|failure| failure.advise("install Python's venv (`apt-get install python3-venv`)"))?;
         let pip = place.join("bin/python");
         let mut install = Command::new(pip);
-        install
-            .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"])
-            .args(PYTHON_PACKAGES);
+        install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(packages);
         run(install, INSTALL_MAX)
     })
 }

@@ -11,10 +11,8 @@ use ottla_protocol::messages::fetch_response::{
 };
 use ottla_protocol::{ErrorCode, Records};
 
-#[cfg(feature = "zookeeper")]
 use super::old_consumers;
 use super::{Env, Handled, Outcome, Pending, Resume};
-#[cfg(feature = "zookeeper")]
 use crate::broker::api;
 use crate::broker::current_leaders::CurrentLeaders;
 use crate::broker::data::{
@@ -421,7 +419,6 @@ impl<S: LogStore> Join<S> {
             .endpoints(env.image(), &request.context.listener)
             .map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack })
             .collect();
-        #[cfg(feature = "zookeeper")]
         if api::is_of_old_consumers(request.api, request.version) {
             let (version, bytes_max) =
                 (request.version, usize::try_from(self.max_bytes).unwrap_or(usize::MAX));

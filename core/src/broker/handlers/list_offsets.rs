@@ -74,19 +74,25 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             match found {
                 Ok(partition_id) => fan_out.add(
                     partition_id,
-                    ListOffsetsPart {
-                        index,
-                        partition: partition_id,
-                        current_leader_epoch: partition.current_leader_epoch,
-                        timestamp: partition.timestamp,
-                    },
+                    (
+                        ListOffsetsPart {
+                            index,
+                            partition: partition_id,
+                            current_leader_epoch: partition.current_leader_epoch,
+                            timestamp: partition.timestamp,
+                        },
+                        partition.max_num_offsets,
+                    ),
                 ),
                 Err(error) => answer.error_code = error.code(),
             }
             answers.push(answer);
         }
     }
-    let ask = |parts| DataRequest::ListOffsets { parts, isolation };
+    let ask = |parts: Vec<_>| match request.version {
+        0 => DataRequest::OffsetsBefore { parts, isolation },
+        _ => DataRequest::ListOffsets { parts: parts.into_iter().map(|(part, _)| part).collect(), isolation },
+    };
     Ok(join.ask(env, request, fan_out, ask, Pending::ListOffsets))
 }
 
@@ -110,12 +116,8 @@ fn fail(asked: &ListOffsetsRequest) -> ListOffsetsResponse {
     }
 }
 
-/// In version 0 a time is looked up among segments, and several offsets are those where they begin: that is not built.
 fn known_name(asked: &ListOffsetsPartition, version: i16) -> Result<(), ErrorCode> {
     let timestamp = asked.timestamp;
-    if version == 0 && (timestamp >= 0 || asked.max_num_offsets != 1) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
     match NAMED.iter().find(|(name, _)| *name == timestamp) {
         Some((_, since)) if version < *since => Err(ErrorCode::UnsupportedVersion),
         Some(_) => Ok(()),
@@ -135,9 +137,6 @@ pub fn resume<S: LogStore>(
         let topic = response.topics.get_mut(topic);
         let Some(answer) = topic.and_then(|topic| topic.partitions.get_mut(place)) else { return };
         match found {
-            Ok(ListedOffset { offset, .. }) if request.version == 0 => {
-                answer.old_style_offsets = vec![offset];
-            }
             Ok(ListedOffset { offset, timestamp, leader_epoch }) => {
                 (answer.offset, answer.timestamp) = (offset, timestamp);
                 if request.version >= 4 {
@@ -150,5 +149,22 @@ pub fn resume<S: LogStore>(
             Err(error) => answer.error_code = error.code(),
         }
     };
+    join.answered(request, parts, fill, Pending::ListOffsets)
+}
+
+pub fn resume_v0<S: LogStore>(
+    request: &Request,
+    join: Join,
+    parts: Vec<(usize, Result<Vec<i64>, ErrorCode>)>,
+) -> Outcome<S> {
+    let fill =
+        |response: &mut ListOffsetsResponse, (topic, place): (usize, usize), found: Result<_, ErrorCode>| {
+            let topic = response.topics.get_mut(topic);
+            let Some(answer) = topic.and_then(|topic| topic.partitions.get_mut(place)) else { return };
+            match found {
+                Ok(offsets) => answer.old_style_offsets = offsets,
+                Err(error) => answer.error_code = error.code(),
+            }
+        };
     join.answered(request, parts, fill, Pending::ListOffsets)
 }

@@ -27,7 +27,6 @@ mod list_config_resources;
 mod list_offsets;
 pub(super) mod metadata;
 mod offset_for_leader_epoch;
-#[cfg(feature = "zookeeper")]
 mod old_consumers;
 mod produce;
 mod quorum;
@@ -45,8 +44,6 @@ use ottla_protocol::ApiKey;
 use ottla_protocol::messages::DescribeConfigsRequest;
 
 use super::Answer;
-#[cfg(feature = "zookeeper")]
-use super::api;
 use super::api::Supported;
 use super::data::DataResponse;
 use super::fetch_sessions::{FetchSessions, Unanswered};
@@ -144,9 +141,6 @@ pub enum Pending<S: LogStore> {
     InternalTopics(group_heartbeat::Join),
     /// For news of brokers that were lost sight of.
     Metadata(metadata::Join),
-    /// To hear whether there are consumers that ask like this; the request's body.
-    #[cfg(feature = "zookeeper")]
-    OldConsumer(Bytes),
 }
 
 /// What a waiting request may hear.
@@ -221,8 +215,6 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         | ApiKey::UpdateRaftVoter => quorum::handle(env, request, body),
         #[cfg(feature = "zookeeper")]
         ApiKey::Envelope => ensemble::handle(env, request, body),
-        #[cfg(feature = "zookeeper")]
-        api if api::is_of_old_consumers(api, request.version) => old_consumers::handle(env, request, body),
         ApiKey::Produce => produce::handle(env, request, body),
         ApiKey::Fetch => fetch::handle(env, request, body),
         ApiKey::ListOffsets => list_offsets::handle(env, request, body),
@@ -304,6 +296,9 @@ pub fn resume<S: LogStore>(
         (Pending::ListOffsets(join), Resume::Shard(_, DataResponse::Offsets(parts))) => {
             Ok(list_offsets::resume(request, join, parts))
         }
+        (Pending::ListOffsets(join), Resume::Shard(_, DataResponse::OffsetsBefore(parts))) => {
+            Ok(list_offsets::resume_v0(request, join, parts))
+        }
         (Pending::OffsetForLeaderEpoch(join), Resume::Shard(_, DataResponse::EpochEnds(parts))) => {
             Ok(offset_for_leader_epoch::resume(request, join, parts))
         }
@@ -334,10 +329,6 @@ pub fn resume<S: LogStore>(
         (Pending::Controller, Resume::Controller(response)) => forward::resume(request, response),
         #[cfg(feature = "zookeeper")]
         (Pending::Controller, Resume::ZooKeeper(answer)) => Ok(ensemble::resume(request, answer)),
-        #[cfg(feature = "zookeeper")]
-        (Pending::OldConsumer(body), Resume::ZooKeeper(answer)) => {
-            old_consumers::resume(env, request, body, answer.is_some())
-        }
         (Pending::AlterConfigs(join), Resume::Controller(response)) => {
             alter_configs::resume(request, join, response)
         }

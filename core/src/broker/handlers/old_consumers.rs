@@ -1,47 +1,23 @@
-//! Consumers that keep their group in ZooKeeper, as Kafka's had to until 1.1 (`ZookeeperConsumerConnector`): they fetch message sets, and know no
-//! newer request for it. As long as one is registered there, such requests are answered; else they are refused as Apache Kafka refuses them.
+//! Consumers from before Kafka 0.11, which fetch message sets.
 
 use bytes::Bytes;
 use ottla_protocol::messages::fetch_response::FetchResponse;
-use ottla_protocol::{ApiKey, ErrorCode, Records};
+use ottla_protocol::{ErrorCode, Records};
 
-use super::{Env, Handled, Outcome, Pending, fetch, list_offsets};
-use crate::broker::Message;
+use super::Env;
 use crate::broker::fetch_sessions::Wanted;
-use crate::broker::request::Request;
 use crate::log::LogStore;
 use crate::record::{MAGIC_V0, MAGIC_V1, down_convert};
-use crate::zookeeper::ZooKeeperEvent;
 
+/// Bytes that are converted for one answer, about. They are in memory; other answers stay in their files.
+const CONVERTED_MAX: usize = 8 << 20;
 /// From here on messages have timestamps (KIP-32).
 const TIMESTAMPS_VERSION: i16 = 2;
 /// From here on a message that exceeds the limit of its partition comes whole (KIP-74).
 const WHOLE_VERSION: i16 = 3;
 
-pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
-    if !env.config.serves_zookeeper() {
-        return Err(request.refusal());
-    }
-    let token = env.token(request);
-    env.cx.effects.tell(Message::ZooKeeper(ZooKeeperEvent::MetOldConsumer(token)));
-    Ok(Outcome::Wait(Box::new(Pending::OldConsumer(body))))
-}
-
-pub fn resume<S: LogStore>(
-    env: &mut Env<'_, '_, S>,
-    request: &Request,
-    body: Bytes,
-    is_registered: bool,
-) -> Handled<S> {
-    match request.api {
-        ApiKey::Fetch if is_registered => fetch::handle(env, request, body),
-        ApiKey::ListOffsets if is_registered => list_offsets::handle(env, request, body),
-        _ => Err(request.refusal()),
-    }
-}
-
-/// Has an answer to a Fetch hold message sets where it had `slices` of the log, no more than `bytes_max` of all partitions together. A message that exceeds
-/// the limit of its partition is cut off there, and the consumer says so.
+/// Puts message sets in the place of the `slices` of an answer, no more than `bytes_max` together.
+/// Before version 3 a message is cut off at the limit of its partition, and the consumer says so.
 pub fn down_convert_all<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     version: i16,
@@ -53,11 +29,13 @@ pub fn down_convert_all<S: LogStore>(
     let magic = if version < TIMESTAMPS_VERSION { MAGIC_V0 } else { MAGIC_V1 };
     let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions).zip(wanted);
     let with_records = partitions.filter(|(answer, _)| matches!(answer.records, Records::Slice { .. }));
+    // Each gets a share: these consumers name their partitions in the same order every time.
+    let share = CONVERTED_MAX / slices.len().max(1);
     for ((answer, wanted), slice) in with_records.zip(slices) {
         let limit = usize::try_from(wanted.max_bytes).unwrap_or(0);
         let mut set = Bytes::new();
         if bytes_max > 0 {
-            match message_set(env, &slice, magic, wanted.fetch_offset, limit.min(bytes_max)) {
+            match message_set(env, &slice, magic, wanted.fetch_offset, (limit, share.min(bytes_max))) {
                 Ok(converted) => set = converted,
                 Err(error) => answer.error_code = error.code(),
             }
@@ -75,9 +53,13 @@ fn message_set<S: LogStore>(
     slice: &S::Slice,
     magic: i8,
     offset: i64,
-    bytes_max: usize,
+    (limit, share): (usize, usize),
 ) -> Result<Bytes, ErrorCode> {
     let log = env.cx.store.read_slice(slice).map_err(|_| ErrorCode::KafkaStorageError)?;
-    let converted = down_convert(&log, magic, offset, bytes_max, env.cx.compressors);
-    converted.map_err(|_| ErrorCode::CorruptMessage)
+    let convert = |room| {
+        down_convert(&log, magic, offset, room, env.cx.compressors).map_err(|_| ErrorCode::CorruptMessage)
+    };
+    let set = convert(limit.min(share))?;
+    // One large record may take more than its share, compressed, rather than be cut off.
+    if set.len() > limit && share < limit { convert(limit) } else { Ok(set) }
 }

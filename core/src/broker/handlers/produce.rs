@@ -31,6 +31,8 @@ const TOPIC_ID_VERSION: i16 = 13;
 const CURRENT_LEADER_VERSION: i16 = 10;
 /// From here on clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_VERSION: i16 = 11;
+/// From here on records are of format v2 (KIP-98).
+const BATCHES_VERSION: i16 = 3;
 /// The first version that may carry zstd (KIP-110).
 const PRODUCE_VERSION_ZSTD: i16 = 7;
 /// A batch that is shorter has no producer id.
@@ -59,12 +61,6 @@ struct Slots {
 }
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
-    if request.version < 3 {
-        return Err(format!(
-            "Produce v{} is advertised for librdkafka and not served (KAFKA-18659)",
-            request.version
-        ));
-    }
     let asked: ProduceRequest = request.decode(body)?;
     let (acks, timeout_ms) = (asked.acks, asked.timeout_ms);
     let (producer, refused) = match check_whole(&asked, request.version) {
@@ -235,13 +231,13 @@ fn decide<S: LogStore>(
     Ok((id, records))
 }
 
-/// One batch of format v2, in a codec that the version may carry.
+/// One batch of format v2, in a codec that the version may carry; or an old client's messages.
 fn check_format(records: &Bytes, version: i16) -> Result<(), ErrorCode> {
     let corrupt = |_| ErrorCode::CorruptMessage;
     let mut entries = entries(records);
     let first = entries.next().ok_or(ErrorCode::InvalidRecord)?.map_err(corrupt)?;
     if first.magic != MAGIC_V2 {
-        return Err(ErrorCode::InvalidRecord);
+        return if version < BATCHES_VERSION { Ok(()) } else { Err(ErrorCode::InvalidRecord) };
     }
     if version < PRODUCE_VERSION_ZSTD && first.attributes.compression() == Some(CompressionType::Zstd) {
         return Err(ErrorCode::UnsupportedCompressionType);

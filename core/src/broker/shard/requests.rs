@@ -66,6 +66,17 @@ impl<S: LogStore> Shard<S> {
                 let mut found = found;
                 DataResponse::Offsets(parts.iter().map(|part| (part.index, found(part))).collect())
             }
+            DataRequest::OffsetsBefore { parts, isolation } => {
+                let found = |part: &ListOffsetsPart, count| match self.partitions.get(&part.partition) {
+                    Some(partition) => {
+                        partition.offsets_before(part.timestamp, count, isolation, cx.now.wall)
+                    }
+                    None => Err(self.absent(part.partition)),
+                };
+                DataResponse::OffsetsBefore(
+                    parts.iter().map(|(part, count)| (part.index, found(part, *count))).collect(),
+                )
+            }
             DataRequest::OffsetForLeaderEpoch { parts } => {
                 let end = |part: &EpochPart| match self.partitions.get(&part.partition) {
                     Some(partition) => partition.epoch_end(part.current_leader_epoch, part.leader_epoch),

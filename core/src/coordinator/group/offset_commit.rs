@@ -166,7 +166,8 @@ fn commit_value(
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.as_ref().map(Str::detached).unwrap_or_default(),
-        commit_timestamp: now,
+        // In version 1 a client may say when.
+        commit_timestamp: if partition.commit_timestamp < 0 { now } else { partition.commit_timestamp },
         expire_timestamp,
         topic_id,
     }

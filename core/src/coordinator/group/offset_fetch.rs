@@ -53,6 +53,13 @@ pub fn response_of(
         let asked = asked.first().and_then(|group| group.topics.as_deref()).unwrap_or_default();
         group.topics = asked.iter().map(|topic| refused(topic, group.error_code)).collect();
     }
+    // Version 0 read offsets from ZooKeeper, where none meant no such znode.
+    for partition in group.topics.iter_mut().filter(|_| version == 0).flat_map(|topic| &mut topic.partitions)
+    {
+        if partition.committed_offset < 0 && partition.error_code == ErrorCode::None.code() {
+            partition.error_code = ErrorCode::UnknownTopicOrPartition.code();
+        }
+    }
     let topics = group.topics.into_iter().map(|topic| OffsetFetchResponseTopic {
         name: topic.name,
         partitions: topic

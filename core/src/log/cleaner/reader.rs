@@ -42,7 +42,7 @@ impl BatchReader {
         let corrupt = |error: BatchError| segment.corrupt(self.position, error);
         if !holds_batch(&self.buffer) {
             let mut bytes = read(store, segment, self.position, (chunk_bytes as u64).min(remaining))?;
-            let size = BatchHeader::read(&bytes).map_err(corrupt)?.size_in_bytes();
+            let size = BatchHeader::read_stored(&bytes).map_err(corrupt)?.size_in_bytes();
             if bytes.len() < size {
                 if size as u64 > remaining {
                     let available = usize::try_from(remaining).unwrap_or(usize::MAX);
@@ -52,9 +52,8 @@ impl BatchReader {
             }
             self.buffer = bytes;
         }
-        let batch = Batch::read(&self.buffer).map_err(corrupt)?;
+        let (batch, size) = Batch::read_stored(&self.buffer).map_err(corrupt)?;
         batch.check_crc().map_err(corrupt)?;
-        let size = batch.bytes().len();
         self.buffer = self.buffer.slice(size..);
         self.position = self.position.saturating_add(size as u64);
         Ok(Some(batch))
@@ -62,7 +61,7 @@ impl BatchReader {
 }
 
 fn holds_batch(buffer: &[u8]) -> bool {
-    BatchHeader::read(buffer).is_ok_and(|header| header.size_in_bytes() <= buffer.len())
+    BatchHeader::read_stored(buffer).is_ok_and(|header| header.size_in_bytes() <= buffer.len())
 }
 
 fn read<S: LogStore>(

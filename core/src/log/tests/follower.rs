@@ -156,3 +156,16 @@ fn several_batches_are_one_write() {
     let none = log.append_as_leader(&mut store, now(0), 2, AppendOrigin::Coordinator, &[]).unwrap();
     assert_eq!((none.size, log.log_end_offset()), (0, 6));
 }
+
+#[test]
+fn old_messages_are_copied_as_batches() {
+    let (mut store, mut log) = fresh(small());
+    let at =
+        |base_offset| batch_of(BatchOptions { base_offset, ..BatchOptions::default() }, 2, 5, 1).into_bytes();
+    let old = |offset, magic| {
+        crate::record::down_convert(&at(offset), magic, 0, 1_000, &Compressors::default()).unwrap()
+    };
+    let fetched = [old(0, 0), old(2, 1), at(4), old(6, 1).slice(..30)].concat();
+    log.append_as_follower(&mut store, now(0), 0, &fetched).unwrap();
+    assert_eq!((read_bases(&mut log, &mut store, 0, 1_000), log.log_end_offset()), (vec![0, 1, 2, 3, 4], 6));
+}

@@ -112,7 +112,7 @@ pub fn validate(
     let Some(first) = entries.next() else { return Err(ValidationError::NoBatch) };
     let Entry { size, magic, attributes } = first?;
     if let AppendOrigin::Client { produce_version } = origin {
-        if (magic == MAGIC_V2) != (produce_version >= PRODUCE_VERSION_BATCHES) {
+        if magic != MAGIC_V2 && produce_version >= PRODUCE_VERSION_BATCHES {
             return Err(ValidationError::UnexpectedMagic { magic, produce_version });
         }
         if attributes.compression() == Some(CompressionType::Zstd) && produce_version < PRODUCE_VERSION_ZSTD {

@@ -558,7 +558,7 @@ impl<S: Disk, P: Program> World<S, P> {
                 // Clients find out by themselves.
                 Effect::Relieved => {}
                 // Nobody asks for numbers.
-                Effect::Measured(_) | Effect::Answered(_) | Effect::Pushed(_) => {}
+                Effect::Measured(_) | Effect::Answered(_) | Effect::Pushed(_) | Effect::OldClient(_) => {}
                 // Delivered by the node itself.
                 Effect::Tell(_)
                 | Effect::Publish(_)

@@ -8,7 +8,7 @@ use super::decoder::control_record;
 use super::entries::Entries;
 use super::{Dump, Refusal, failed, optional, unreadable_records};
 use crate::log::LogStore;
-use crate::record::{Batch, BatchHeader, Record, TimestampType, increment_sequence};
+use crate::record::{Batch, BatchHeader, MAGIC_V0, Record, TimestampType, increment_sequence};
 
 impl<S: LogStore> Dump<'_, S> {
     /// The batches of a `.log` or `.checkpoint` file.
@@ -20,9 +20,10 @@ impl<S: LogStore> Dump<'_, S> {
         })?;
         let mut entries = Entries::new(self.store, path, &file, (0, bytes_max))?;
         let mut last_offset = -1;
-        while let Some((position, batch)) = entries.next(self.store)? {
+        while let Some((position, stored)) = entries.next_header(self.store)? {
+            let batch = entries.batch_at(self.store, position, stored.size_in_bytes())?;
             let mut text = String::new();
-            let shown = self.batch(path, &batch, position, &mut last_offset, &mut text);
+            let shown = self.batch(path, (&stored, &batch), position, &mut last_offset, &mut text);
             // What was said before something could not be read stays said.
             self.print(text);
             shown?;
@@ -37,13 +38,12 @@ impl<S: LogStore> Dump<'_, S> {
     fn batch(
         &mut self,
         path: &str,
-        batch: &Batch,
+        (header, batch): (&BatchHeader, &Batch),
         position: u64,
         last_offset: &mut i64,
         text: &mut String,
     ) -> Result<(), Refusal> {
-        let header = batch.header();
-        batch_line(batch, position, text)?;
+        batch_line(header, batch, position, text)?;
         if !self.tool.deep {
             return Ok(());
         }
@@ -80,8 +80,7 @@ impl<S: LogStore> Dump<'_, S> {
     }
 }
 
-fn batch_line(batch: &Batch, position: u64, text: &mut String) -> Result<(), Refusal> {
-    let header = batch.header();
+fn batch_fields(header: &BatchHeader, text: &mut String) {
     let _ = write!(
         text,
         "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
@@ -98,6 +97,13 @@ fn batch_line(batch: &Batch, position: u64, text: &mut String) -> Result<(), Ref
         header.is_control(),
         optional(header.delete_horizon_ms()),
     );
+}
+
+fn batch_line(header: &BatchHeader, batch: &Batch, position: u64, text: &mut String) -> Result<(), Refusal> {
+    match header.is_legacy() {
+        true => _ = write!(text, "offset: {}", header.last_offset()),
+        false => batch_fields(header, text),
+    }
     let Some(codec) = header.compression() else {
         let message = format!("Unknown compression type id: {}", header.attributes.0 & 7);
         return Err(failed("java.lang.IllegalArgumentException", message));
@@ -124,14 +130,16 @@ fn record_metadata(header: &BatchHeader, record: &Record, text: &mut String) {
     let keys: Vec<_> = record.headers.iter().map(|header| header.key_text()).collect();
     let _ = write!(
         text,
-        "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {sequence} headerKeys: [{}]",
+        "| offset: {} {}: {} keySize: {} valueSize: {}",
         record.offset,
         timestamp_type(header),
         record.timestamp,
         size(&record.key),
         size(&record.value),
-        keys.join(","),
     );
+    if !header.is_legacy() {
+        let _ = write!(text, " sequence: {sequence} headerKeys: [{}]", keys.join(","));
+    }
     if header.is_control() {
         text.push_str(&control_record(record));
     }
@@ -139,6 +147,7 @@ fn record_metadata(header: &BatchHeader, record: &Record, text: &mut String) {
 
 fn timestamp_type(header: &BatchHeader) -> &'static str {
     match header.timestamp_type() {
+        _ if header.magic == MAGIC_V0 => "NoTimestampType",
         TimestampType::CreateTime => "CreateTime",
         TimestampType::LogAppendTime => "LogAppendTime",
     }

@@ -76,16 +76,10 @@ impl<'a, F: Clone> Entries<'a, F> {
     ) -> Result<Option<(u64, BatchHeader)>, Refusal> {
         let Some((position, size)) = self.bounds(store)? else { return Ok(None) };
         let bytes = self.read(store, position, size.min(crate::record::BATCH_HEADER_SIZE))?;
-        Ok(Some((position, BatchHeader::read(&bytes).map_err(|error| self.unreadable(position, &error))?)))
-    }
-
-    /// The next batch and its position.
-    pub(super) fn next<S: LogStore<File = F>>(
-        &mut self,
-        store: &mut S,
-    ) -> Result<Option<(u64, Batch)>, Refusal> {
-        let Some((position, size)) = self.bounds(store)? else { return Ok(None) };
-        self.batch_at(store, position, size).map(|batch| Some((position, batch)))
+        Ok(Some((
+            position,
+            BatchHeader::read_stored(&bytes).map_err(|error| self.unreadable(position, &error))?,
+        )))
     }
 
     /// The batch that a header was read of.
@@ -96,7 +90,9 @@ impl<'a, F: Clone> Entries<'a, F> {
         size: usize,
     ) -> Result<Batch, Refusal> {
         let bytes = self.read(store, position, size)?;
-        Batch::read(&Bytes::from(bytes)).map_err(|error| self.unreadable(position, &error))
+        Batch::read_stored(&Bytes::from(bytes))
+            .map(|(batch, _)| batch)
+            .map_err(|error| self.unreadable(position, &error))
     }
 
     fn read<S: LogStore<File = F>>(

@@ -53,19 +53,11 @@ fn messages(server: &mut Server, version: i16, offset: i64, bytes_max: i32) -> B
 }
 
 #[test]
-fn they_are_answered_while_one_is_registered() {
+fn they_get_message_sets() {
     let mut server = Server::start();
     let session = server.session();
     create_topic(&mut server, session, "t");
     produce(&mut server);
-    for path in ["/consumers/g", "/consumers/g/ids", "/consumers/g/owners"] {
-        server.create(session, path, 0).unwrap();
-    }
-    server.create(session, "/consumers/g/owners/c", 1).unwrap();
-    assert_eq!(server.ask_broker(0, &fetch(0, 1_000)), None);
-    assert_eq!(server.closed.last().unwrap().1, "Fetch v0 is not enabled here");
-    server.create(session, "/consumers/g/ids/c", 1).unwrap();
-
     for (version, timestamp) in [(0, -1), (1, -1), (2, 77), (3, 77)] {
         let set = messages(&mut server, version, 1, 1 << 20);
         let set = legacy::message_set(&set, &Compressors::default()).unwrap().records;
@@ -79,14 +71,11 @@ fn they_are_answered_while_one_is_registered() {
     for (asked, offset, error) in [
         (offsets(-1, 1), vec![3], 0),
         (offsets(-2, 1), vec![0], 0),
-        (offsets(-1, 2), vec![], ErrorCode::UnsupportedVersion.code()),
-        (offsets(77, 1), vec![], ErrorCode::UnsupportedVersion.code()),
+        (offsets(-1, 2), vec![3, 0], 0),
+        (offsets(-3, 1), vec![], ErrorCode::UnsupportedVersion.code()),
     ] {
         let answer = server.ask_broker(0, &asked).unwrap();
         let partition = &answer.topics[0].partitions[0];
         assert_eq!((&partition.old_style_offsets, partition.error_code), (&offset, error));
     }
-
-    server.delete(session, "/consumers/g/ids/c").unwrap();
-    assert_eq!(server.ask_broker(0, &offsets(-1, 1)), None);
 }
