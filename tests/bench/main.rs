@@ -1,5 +1,5 @@
 //! Ottla beside Apache Kafka in one run: Apache Kafka's own ProducerPerformance and ConsumerPerformance against each
-//! broker in turn, what the broker spent from `/proc`, and a table for the README.
+//! broker in turn, what the broker spent from `/proc`, and a table for `docs/measured.md`.
 //! `--coordinators` measures only its rows of transactions and groups.
 //!
 //! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` looks at a node with many partitions instead, and

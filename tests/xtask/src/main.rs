@@ -32,7 +32,7 @@ cargo xtask <command>
   test --record         asks Apache Kafka again what the tests have recorded of it
   cluster N             runs N nodes on this machine, each a broker and a controller, until Ctrl-C; data in ./data-cluster
   bench [--rounds N] [--records N]
-                        throughput, CPU and memory beside Apache Kafka, as a table for the README
+                        throughput, CPU and memory beside Apache Kafka, as a table for docs/measured.md
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]
