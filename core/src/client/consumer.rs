@@ -17,7 +17,7 @@ use ottla_protocol::{ErrorCode, Records, Str};
 
 use self::commits::LastCommit;
 use super::assignor::TopicPartition;
-use super::membership::{Membership, MembershipConfig, MembershipEvent};
+use super::membership::{GroupProtocol, Membership, MembershipConfig, MembershipEvent};
 use super::session::{Destination, Session, SessionConfig, Topics};
 use crate::network::{Failure, LinkEvent, Reply, RequestId};
 use crate::record::{Compressors, batches};
@@ -217,6 +217,12 @@ impl Consumer {
         consumer.has_whole_topics = consumer.membership.is_none();
         consumer.session.want_topics(Instant(0), Topics::Named(topics), true);
         consumer
+    }
+
+    /// Chooses `group.protocol`, before the first tick.
+    pub fn with_protocol(mut self, protocol: GroupProtocol) -> Self {
+        self.membership = self.membership.map(|membership| membership.with_protocol(protocol));
+        self
     }
 
     /// Reads other topics from now on, as those do that follow a pattern.
@@ -487,7 +493,9 @@ impl Consumer {
             }
             MembershipEvent::Assigned(partitions) => {
                 let generation_id = self.group_identity().map_or(-1, |(_, generation_id)| generation_id);
-                if std::mem::take(&mut self.suspended) && generation_id > self.generation_id + 1 {
+                let is_classic = self.membership.as_ref().is_some_and(Membership::is_classic);
+                if std::mem::take(&mut self.suspended) && is_classic && generation_id > self.generation_id + 1
+                {
                     // Others may have read on in the generations between.
                     self.revoke();
                 }

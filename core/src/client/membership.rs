@@ -1,4 +1,7 @@
-//! A member of a classic group: find the coordinator, join, sync, heartbeat, leave.
+//! A member of a group: it finds the coordinator and sends heartbeats. In the classic protocol
+//! it also joins, syncs and leaves.
+
+mod consumer_protocol;
 
 use crate::tree::BTreeMap;
 
@@ -18,12 +21,15 @@ use ottla_protocol::records::embedded::consumer_protocol_subscription::{
 };
 use ottla_protocol::{Decoder, Encoder, ErrorCode, Str};
 
+use self::consumer_protocol::Reconciliation;
 use super::assignor::{Assignor, Subscription, TopicPartition};
 use super::session::{Destination, Session, Topics};
 use crate::network::{Reply, RequestId, Target};
 use crate::small_map::SmallMap;
 use crate::time::Instant;
 use crate::tree::IntoTree as _;
+
+pub use consumer_protocol::GroupProtocol;
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// The version of subscriptions and assignments that this client writes.
@@ -127,6 +133,8 @@ pub struct Membership {
     generation_id: i32,
     protocol: Option<Assignor>,
     events: Vec<MembershipEvent>,
+    /// Set in the consumer protocol, where `generation_id` is the member epoch.
+    reconciliation: Option<Reconciliation>,
 }
 
 impl Membership {
@@ -146,6 +154,7 @@ impl Membership {
             generation_id: -1,
             protocol: None,
             events: Vec::new(),
+            reconciliation: None,
         }
     }
 
@@ -174,7 +183,7 @@ impl Membership {
 
     /// Whether a rebalance takes nothing away that is not given to another member (KIP-429).
     pub fn is_cooperative(&self) -> bool {
-        self.config.assignors.iter().all(|assignor| assignor.is_cooperative())
+        self.is_classic() && self.config.assignors.iter().all(|assignor| assignor.is_cooperative())
     }
 
     /// Whether it has its partitions and nothing is changing.
@@ -233,7 +242,7 @@ impl Membership {
 
     /// Takes what a commit was refused with, if that was in the current generation.
     pub fn commit_refused(&mut self, now: Instant, generation_id: i32, error: ErrorCode) {
-        if generation_id != self.generation_id || !self.is_stable() {
+        if generation_id != self.generation_id || !self.is_stable() || !self.is_classic() {
             return;
         }
         match error {
@@ -261,7 +270,8 @@ impl Membership {
 
     /// Does what is due.
     pub fn tick(&mut self, now: Instant, session: &mut Session) {
-        if self.is_stable() && !self.is_held && self.is_outdated(session) {
+        self.reconcile(now, session);
+        if self.is_classic() && self.is_stable() && !self.is_held && self.is_outdated(session) {
             self.rejoin(now);
         }
         match &mut self.state {
@@ -364,7 +374,10 @@ impl Membership {
             member_id: self.member_id.clone(),
             group_instance_id: self.config.group_instance_id.clone(),
         };
-        let sent = session.send(now, &Destination::Coordinator(target), (0, 4), request);
+        let sent = match self.is_classic() {
+            true => session.send(now, &Destination::Coordinator(target), (0, 4), request),
+            false => self.send_consumer_heartbeat(now, session),
+        };
         if let State::Stable { next_heartbeat, heartbeat, .. } = &mut self.state {
             *next_heartbeat = now.plus_ms(self.config.heartbeat_interval_ms);
             *heartbeat = sent;
@@ -373,6 +386,9 @@ impl Membership {
 
     /// Leaves the group, so that its partitions go to others at once; names the request. A static member stays.
     pub fn leave(&mut self, now: Instant, session: &mut Session) -> Option<RequestId> {
+        if !self.is_classic() {
+            return self.leave_consumer_group(now, session);
+        }
         let mut sent = None;
         if let (Some(target), None) = (&self.coordinator, &self.config.group_instance_id)
             && !self.member_id.is_empty()
@@ -399,9 +415,10 @@ impl Membership {
             State::FindingCoordinator(id) if *id == reply.id => self.coordinator_found(now, session, reply),
             State::JoinSent(id) if *id == reply.id => self.joined(now, session, reply),
             State::SyncSent(id) if *id == reply.id => self.synced(now, session, reply),
-            State::Stable { heartbeat, .. } if *heartbeat == Some(reply.id) => {
-                self.heartbeat_answered(now, reply);
-            }
+            State::Stable { heartbeat, .. } if *heartbeat == Some(reply.id) => match self.is_classic() {
+                true => self.heartbeat_answered(now, reply),
+                false => self.consumer_heartbeat_answered(now, session, reply),
+            },
             _ => return false,
         }
         true

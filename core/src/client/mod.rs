@@ -17,7 +17,7 @@ mod tests;
 pub use crate::network::{Failure, Lane, LinkEffect, LinkEvent, LinkId, Network, Reply, RequestId, Target};
 pub use cluster::Cluster;
 pub use consumer::{AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord};
-pub use membership::{MembershipConfig, assigned_partitions};
+pub use membership::{GroupProtocol, MembershipConfig, assigned_partitions};
 pub use producer::{
     Delivery, DeliveryError, Producer, ProducerConfig, ProducerRecord, RecordId, RecordMetadata,
 };

@@ -1,6 +1,6 @@
 //! `kafka-groups`: lists groups of all types.
 
-use ottla_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+use ottla_protocol::messages::{FindCoordinatorResponse, ListGroupsRequest, ListGroupsResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::admin::Admin;
@@ -11,7 +11,7 @@ use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::table::capitalized;
 use super::{Environment, Exit, Output, ToolCx};
-use crate::client::{Destination, Reply};
+use crate::client::{Destination, Reply, Target};
 use crate::time::Instant;
 
 const MANUAL: Manual = Manual { about: "This tool helps to list groups of all types.", specs: &SPECS };
@@ -98,6 +98,16 @@ pub fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
         }));
     }
     Ok(Some(groups))
+}
+
+/// The address and node id of a group's coordinator. `None` while there is none.
+pub fn coordinator(answer: &FindCoordinatorResponse) -> Result<Option<(Target, i32)>, Refusal> {
+    let found = |port| (Target { host: answer.host.detached(), port }, answer.node_id);
+    match error_of(answer.error_code) {
+        ErrorCode::None => Ok(u16::try_from(answer.port).ok().map(found)),
+        error if error.is_retriable() => Ok(None),
+        error => Err(refusal(error, answer.error_message.as_deref())),
+    }
 }
 
 /// Asks every broker for the groups that it coordinates.

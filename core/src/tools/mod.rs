@@ -20,6 +20,7 @@ pub mod dump_log;
 mod failure;
 mod features;
 mod get_offsets;
+mod group_protocol;
 mod groups;
 pub mod json;
 mod leader_election;
@@ -34,6 +35,7 @@ mod reader;
 mod reassign_partitions;
 mod runner;
 pub mod storage;
+mod streams_groups;
 mod subcommands;
 mod table;
 mod topics;
@@ -58,7 +60,7 @@ pub use metadata_quorum::{meta_properties, metadata_directory};
 pub use storage::STORAGE;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin` directory (without `.sh`).
-pub const TOOLS: [&str; 23] = [
+pub const TOOLS: [&str; 24] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -82,6 +84,7 @@ pub const TOOLS: [&str; 23] = [
     "kafka-e2e-latency",
     "kafka-verifiable-consumer",
     "kafka-acls",
+    "kafka-streams-groups",
 ];
 
 /// The one that talks to ZooKeeper, where that is.
@@ -223,7 +226,7 @@ pub fn start(
             return Some(load::end_to_end_latency::start(arguments, environment, rng).map(boxed));
         }
         "kafka-verifiable-consumer" => {
-            return Some(load::verifiable_consumer::start(arguments, environment).map(boxed));
+            return Some(load::verifiable_consumer::start(arguments, environment, rng).map(boxed));
         }
         #[cfg(feature = "zookeeper")]
         ZOOKEEPER_SHELL => return Some(zookeeper_shell::ZooKeeperShell::start(arguments).map(boxed)),
@@ -241,6 +244,7 @@ pub fn start(
         "kafka-client-metrics" => client_metrics::start(arguments, environment, rng),
         "kafka-acls" => acls::start(arguments, environment),
         "kafka-consumer-groups" => consumer_groups::start(arguments, environment),
+        "kafka-streams-groups" => streams_groups::start(arguments, environment),
         "kafka-leader-election" => leader_election::start(arguments, environment),
         _ => return None,
     };

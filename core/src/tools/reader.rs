@@ -4,7 +4,7 @@ use ottla_protocol::Str;
 
 use super::ToolCx;
 use super::pattern::Pattern;
-use crate::client::{Consumer, ConsumerConfig, LinkEffect, LinkEvent, Session, Topics};
+use crate::client::{Consumer, ConsumerConfig, GroupProtocol, LinkEffect, LinkEvent, Session, Topics};
 use crate::time::{Instant, Now};
 
 /// How long to wait for a topic whose name matches before asking again, in ms.
@@ -23,6 +23,7 @@ pub enum Source {
 #[derive(Clone, Debug)]
 pub struct Reader {
     config: ConsumerConfig,
+    protocol: GroupProtocol,
     phase: Phase,
     /// Whose topics it reads, and the Metadata answer by which they were looked up last.
     following: Option<(Pattern, u64)>,
@@ -37,12 +38,12 @@ enum Phase {
 
 impl Reader {
     /// Of a source, with these settings.
-    pub fn new(config: ConsumerConfig, source: &Source) -> Self {
+    pub fn new(config: ConsumerConfig, protocol: GroupProtocol, source: &Source) -> Self {
         let mut following = None;
         let phase = match source {
-            Source::Topic(topic) => {
-                Phase::Consuming(Consumer::subscribe(config.clone(), vec![topic.clone()]))
-            }
+            Source::Topic(topic) => Phase::Consuming(
+                Consumer::subscribe(config.clone(), vec![topic.clone()]).with_protocol(protocol.clone()),
+            ),
             Source::Partition(topic, partition, from) => {
                 let partitions = vec![((topic.clone(), *partition), Some(*from))];
                 Phase::Consuming(Consumer::assign(config.clone(), partitions))
@@ -54,7 +55,7 @@ impl Reader {
                 Phase::Looking(session)
             }
         };
-        Self { config, phase, following }
+        Self { config, protocol, phase, following }
     }
 
     /// Takes what a link says, if it is one that spoke, and does what is due.
@@ -94,8 +95,11 @@ impl Reader {
             }
             Phase::Looking(session) => {
                 let session = session.clone();
-                self.phase =
-                    Phase::Consuming(Consumer::subscribe(self.config.clone(), matching).following(session));
+                self.phase = Phase::Consuming(
+                    Consumer::subscribe(self.config.clone(), matching)
+                        .with_protocol(self.protocol.clone())
+                        .following(session),
+                );
             }
         }
     }

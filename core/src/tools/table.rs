@@ -32,6 +32,11 @@ pub fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
     text
 }
 
+/// A cell for a value that may be missing.
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 /// A word with a capital letter, as states and types are shown.
 pub fn capitalized(word: &str) -> String {
     let mut letters = word.chars();

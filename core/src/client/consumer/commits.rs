@@ -118,6 +118,9 @@ impl Consumer {
         if let Some(membership) = &mut self.membership {
             membership.join_now();
             membership.tick(now, &mut self.session);
+            for event in membership.take_events() {
+                self.membership_changed(now, event);
+            }
         }
     }
 

@@ -65,6 +65,7 @@ use crate::trace::TraceEvent;
 
 pub use classic_group::ClassicGroupState;
 pub use config::GroupConfig;
+pub(crate) use consumer::topic_regex;
 pub use modern::{GroupKind, ModernGroup};
 pub use record::GroupRecord;
 pub use request::{GroupRequest, GroupResponse};

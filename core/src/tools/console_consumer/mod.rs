@@ -42,7 +42,7 @@ impl ConsoleConsumer {
     /// Reads the arguments; a group of its own is drawn when none is named.
     pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> Result<Self, Exit> {
         let command = Command::parse(arguments, environment, rng)?;
-        let reader = Reader::new(command.config.clone(), &command.source);
+        let reader = Reader::new(command.config.clone(), command.protocol.clone(), &command.source);
         Ok(Self {
             command,
             reader,

@@ -1,7 +1,7 @@
 //! What `kafka-console-consumer` is asked for.
 
 use super::formatter::Formatter;
-use crate::client::ConsumerConfig;
+use crate::client::{ConsumerConfig, GroupProtocol};
 use crate::rng::Rng;
 use crate::tools::client_config::Properties;
 use crate::tools::options::{OptionSpec, Options, flag, value};
@@ -13,6 +13,7 @@ use crate::tools::{Environment, Exit, addresses};
 #[derive(Clone, Debug)]
 pub struct Command {
     pub config: ConsumerConfig,
+    pub protocol: GroupProtocol,
     pub source: Source,
     pub formatter: Formatter,
     pub max_messages: Option<u64>,
@@ -79,7 +80,8 @@ impl Command {
         let Some(servers) = options.value("bootstrap-server") else {
             return Err(usage("Missing required argument \"[bootstrap-server]\"".into()));
         };
-        let mut config = config(&options, environment, rng).map_err(|error| Exit::error(&error))?;
+        let (mut config, protocol) =
+            config(&options, environment, rng).map_err(|error| Exit::error(&error))?;
         config.session.bootstrap = addresses(servers)?;
         if matches!(source, Source::Partition(..)) {
             config.membership = None;
@@ -94,6 +96,7 @@ impl Command {
         let renamed = [("property", "formatter-property"), ("consumer-property", "command-property")];
         Ok(Self {
             config,
+            protocol,
             source,
             formatter,
             max_messages: options.number("max-messages").map_err(usage)?,
@@ -135,7 +138,11 @@ fn source(options: &Options) -> Result<Source, String> {
     })
 }
 
-fn config(options: &Options, environment: &Environment, rng: &mut Rng) -> Result<ConsumerConfig, String> {
+fn config(
+    options: &Options,
+    environment: &Environment,
+    rng: &mut Rng,
+) -> Result<(ConsumerConfig, GroupProtocol), String> {
     let files = ["consumer.config", "command-config"];
     let pairs = ["consumer-property", "command-property"];
     let mut properties = Properties::gather(options, environment, &files, &pairs)?;
@@ -166,7 +173,7 @@ fn config(options: &Options, environment: &Environment, rng: &mut Rng) -> Result
         }
     }
     properties.set("isolation.level", options.value("isolation-level"));
-    properties.consumer("console-consumer")
+    Ok((properties.consumer("console-consumer")?, properties.group_protocol(rng)?))
 }
 
 fn formatter(options: &Options, environment: &Environment) -> Result<Formatter, String> {

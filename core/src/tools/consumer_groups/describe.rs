@@ -2,25 +2,23 @@
 
 use crate::tree::{BTreeMap, BTreeSet};
 
-use ottla_protocol::messages::{
-    DescribeGroupsRequest, DescribeGroupsResponse, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
+use ottla_protocol::messages::{MetadataResponse, OffsetFetchRequest, OffsetFetchResponse};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::After;
+use super::group::{self, Found, Group, Member};
 use super::scope::{Command, View};
-use crate::client::{Destination, Reply, Target, assigned_partitions};
+use crate::client::{Destination, Reply, Target};
 use crate::time::Instant;
 use crate::tools::ToolCx;
 use crate::tools::admin::Admin;
 use crate::tools::failure::{Refusal, refusal};
 use crate::tools::partitions::{ByLeader, LATEST, TopicPartition, ask_metadata, ask_offsets, offsets};
-use crate::tools::table::{Column, columns};
+use crate::tools::table::{Column, columns, or_dash};
 use crate::tree::IntoTree as _;
 
 /// What `--members --verbose` shows besides.
-const VERBOSE_HEAD: [&str; 5] =
-    ["CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT", ""];
+const VERBOSE_HEAD: [&str; 4] = ["CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT"];
 
 /// What has been learned of a group so far.
 #[derive(Clone, Debug)]
@@ -29,10 +27,7 @@ pub struct Description {
     coordinator: Target,
     coordinator_id: i32,
     stage: Stage,
-    state: Str,
-    /// The assignor that the members agreed upon.
-    strategy: Str,
-    members: Vec<Member>,
+    found: Group,
     committed: BTreeMap<TopicPartition, Committed>,
     leaders: ByLeader,
     ends: BTreeMap<TopicPartition, i64>,
@@ -44,15 +39,6 @@ enum Stage {
     Committed,
     Leaders,
     Ends,
-}
-
-#[derive(Clone, Debug)]
-struct Member {
-    id: Str,
-    instance_id: Option<Str>,
-    client_id: Str,
-    host: Str,
-    partitions: Vec<TopicPartition>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,9 +55,7 @@ impl Description {
             coordinator,
             coordinator_id,
             stage: Stage::Group,
-            state: Str::default(),
-            strategy: Str::default(),
-            members: Vec::new(),
+            found: Group::default(),
             committed: BTreeMap::new(),
             leaders: BTreeMap::new(),
             ends: BTreeMap::new(),
@@ -82,11 +66,7 @@ impl Description {
     pub fn ask(&self, now: Instant, admin: &mut Admin) {
         let coordinator = Destination::Coordinator(self.coordinator.clone());
         match &self.stage {
-            Stage::Group => {
-                let request =
-                    DescribeGroupsRequest { groups: vec![self.group.clone()], ..Default::default() };
-                admin.ask(now, &coordinator, (0, 6), request);
-            }
+            Stage::Group => group::ask(now, admin, &coordinator, &self.group),
             Stage::Committed => {
                 let request =
                     OffsetFetchRequest { group_id: self.group.clone(), topics: None, ..Default::default() };
@@ -101,7 +81,7 @@ impl Description {
     }
 
     fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.members.iter().flat_map(|member| &member.partitions).chain(self.committed.keys())
+        self.found.members.iter().flat_map(|member| &member.partitions).chain(self.committed.keys())
     }
 
     /// Takes the answers of the stage; prints when all is known.
@@ -114,11 +94,11 @@ impl Description {
         let first = replies.first();
         match &self.stage {
             Stage::Group => {
-                let Some(reply) = first else { return Ok(After::Again) };
-                let next = self.group_known(&reply.decode()?)?;
-                if next == After::Again {
-                    return Ok(next);
-                }
+                self.found = match group::found(&self.group, replies)? {
+                    Found::Group(group) => group,
+                    Found::Missing(refusal) => return Err(refusal),
+                    Found::Later => return Ok(After::Again),
+                };
                 if command.view != View::Offsets {
                     self.print(cx, command);
                     return Ok(After::Group);
@@ -146,35 +126,6 @@ impl Description {
                 return Ok(After::Group);
             }
         }
-        Ok(After::Proceed)
-    }
-
-    fn group_known(&mut self, answer: &DescribeGroupsResponse) -> Result<After, Refusal> {
-        let Some(group) = answer.groups.first() else { return Ok(After::Again) };
-        let missing = || {
-            let message = format!("Group {} not found.", self.group);
-            Refusal::new("GroupIdNotFoundException", message)
-        };
-        match ErrorCode::from_code(group.error_code).unwrap_or(ErrorCode::UnknownServerError) {
-            ErrorCode::None if &*group.group_state == "Dead" => return Err(missing()),
-            ErrorCode::None => {}
-            ErrorCode::GroupIdNotFound => return Err(missing()),
-            error if error.is_retriable() => return Ok(After::Again),
-            error => return Err(refusal(error, group.error_message.as_deref())),
-        }
-        self.state = group.group_state.detached();
-        self.strategy = group.protocol_data.detached();
-        self.members = group
-            .members
-            .iter()
-            .map(|member| Member {
-                id: member.member_id.detached(),
-                instance_id: member.group_instance_id.as_ref().map(Str::detached),
-                client_id: member.client_id.detached(),
-                host: member.client_host.detached(),
-                partitions: assigned_partitions(&member.member_assignment),
-            })
-            .collect();
         Ok(After::Proceed)
     }
 
@@ -211,7 +162,7 @@ impl Description {
 
     fn print(&self, cx: &mut ToolCx<'_>, command: &Command) {
         let group = &self.group;
-        match &*self.state {
+        match &*self.found.state {
             "Empty" => {
                 cx.output.stderr.push_str(&format!("\nConsumer group '{group}' has no active members.\n"));
             }
@@ -231,44 +182,33 @@ impl Description {
     }
 
     fn offsets(&self, verbose: bool) -> Option<String> {
-        let dash = || "-".to_owned();
-        let row = |place: Option<&TopicPartition>, member: Option<&Member>| {
-            let committed = place.and_then(|place| self.committed.get(place));
-            let end = place.and_then(|place| self.ends.get(place));
-            let lag = committed.zip(end).map(|(committed, end)| (end - committed.offset).to_string());
-            let number = |value: Option<i64>| value.map_or_else(dash, |value| value.to_string());
-            let epoch = committed.filter(|committed| committed.leader_epoch >= 0);
-            let mut cells = vec![
-                self.group.to_string(),
-                place.map_or_else(dash, |(topic, _)| topic.to_string()),
-                place.map_or_else(dash, |(_, partition)| partition.to_string()),
-            ];
-            cells.extend(verbose.then(|| number(epoch.map(|committed| i64::from(committed.leader_epoch)))));
+        let row = |place: &TopicPartition, member: Option<&Member>| {
+            let (committed, end) = (self.committed.get(place), self.ends.get(place));
+            let epoch = committed.map(|committed| committed.leader_epoch).filter(|epoch| *epoch >= 0);
+            let mut cells = vec![self.group.to_string(), place.0.to_string(), place.1.to_string()];
+            cells.extend(verbose.then(|| or_dash(epoch)));
             cells.extend([
-                number(committed.map(|committed| committed.offset)),
-                number(end.copied()),
-                lag.unwrap_or_else(dash),
-                member.map_or_else(dash, |member| member.id.to_string()),
-                member.map_or_else(dash, |member| member.host.to_string()),
-                member.map_or_else(dash, |member| member.client_id.to_string()),
+                or_dash(committed.map(|committed| committed.offset)),
+                or_dash(end),
+                or_dash(committed.zip(end).map(|(committed, end)| end - committed.offset)),
+                or_dash(member.map(|member| &member.id)),
+                or_dash(member.map(|member| &member.host)),
+                or_dash(member.map(|member| &member.client_id)),
             ]);
             cells
         };
         let mut rows = Vec::new();
         let mut owned: BTreeSet<&TopicPartition> = BTreeSet::new();
-        let mut members: Vec<&Member> = self.members.iter().collect();
+        let mut members: Vec<&Member> = self.found.members.iter().collect();
         members.sort_by_key(|member| std::cmp::Reverse(member.partitions.len()));
         for member in members {
             let mut partitions: Vec<&TopicPartition> = member.partitions.iter().collect();
             partitions.sort_unstable();
-            rows.extend(partitions.iter().map(|place| row(Some(place), Some(member))));
-            if partitions.is_empty() {
-                rows.push(row(None, Some(member)));
-            }
+            rows.extend(partitions.iter().map(|place| row(place, Some(member))));
             owned.extend(partitions);
         }
         let unowned = self.committed.keys().filter(|place| !owned.contains(place));
-        rows.extend(unowned.map(|place| row(Some(place), None)));
+        rows.extend(unowned.map(|place| row(place, None)));
         if rows.is_empty() {
             return None;
         }
@@ -284,13 +224,15 @@ impl Description {
     }
 
     fn members(&self, verbose: bool) -> String {
-        let with_instances = self.members.iter().any(|member| member.instance_id.is_some());
+        let with_instances = self.found.members.iter().any(|member| member.instance_id.is_some());
         let mut head = vec!["GROUP", "CONSUMER-ID"];
         head.extend(with_instances.then_some("GROUP-INSTANCE-ID"));
         head.extend(["HOST", "CLIENT-ID", "#PARTITIONS"]);
         head.extend(if verbose { &VERBOSE_HEAD[..] } else { &[""] });
+        let is_mixed = self.found.members.iter().map(|member| member.is_upgraded).into_set().len() > 1;
+        head.extend((verbose && is_mixed).then_some("UPGRADED"));
         let mut rows = vec![head.into_iter().map(str::to_owned).collect::<Vec<_>>()];
-        for member in &self.members {
+        for member in &self.found.members {
             let mut cells = vec![self.group.to_string(), member.id.to_string()];
             let instance = member.instance_id.as_ref().map(Str::to_string).unwrap_or_default();
             cells.extend(with_instances.then_some(instance));
@@ -299,22 +241,21 @@ impl Description {
                 member.client_id.to_string(),
                 member.partitions.len().to_string(),
             ]);
-            // A classic member has no epochs and no target.
             let more = [
-                "-".to_owned(),
+                or_dash(member.epoch),
                 assignment(&member.partitions),
-                "-".to_owned(),
-                "-".to_owned(),
-                String::new(),
+                or_dash(self.found.target_epoch),
+                assignment(&member.target),
             ];
             cells.extend(if verbose { more.to_vec() } else { vec![String::new()] });
+            cells.extend((verbose && is_mixed).then(|| member.is_upgraded.to_string()));
             rows.push(cells);
         }
         let mut layout = vec![Column::AtLeast(15), Column::AtLeast(15)];
         layout.extend(with_instances.then_some(Column::AtLeast(17)));
         layout.extend([Column::AtLeast(15), Column::AtLeast(15), Column::Fixed(15)]);
         if verbose {
-            layout.extend([15, 20, 15, 20].map(Column::Fixed));
+            layout.extend([Column::Fixed(15), Column::AtLeast(20)].repeat(2));
         }
         layout.push(Column::Last);
         columns(&layout, &rows)
@@ -324,16 +265,18 @@ impl Description {
         let mut head = vec!["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE"];
         head.extend(verbose.then_some(["GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH"]).into_iter().flatten());
         head.push("#MEMBERS");
-        let strategy = if self.strategy.is_empty() { "-".to_owned() } else { self.strategy.to_string() };
+        let strategy = or_dash(Some(&self.found.assignor).filter(|name| !name.is_empty()));
         let Target { host, port } = &self.coordinator;
         let mut row = vec![
             self.group.to_string(),
             format!("{host}:{port}  ({})", self.coordinator_id),
             strategy,
-            self.state.to_string(),
+            self.found.state.to_string(),
         ];
-        row.extend(verbose.then(|| ["-".to_owned(), "-".to_owned()]).into_iter().flatten());
-        row.push(self.members.len().to_string());
+        row.extend(
+            verbose.then(|| [self.found.epoch, self.found.target_epoch].map(or_dash)).into_iter().flatten(),
+        );
+        row.push(self.found.members.len().to_string());
         let mut layout = vec![Column::AtLeast(15), Column::AtLeast(25), Column::Fixed(20), Column::Fixed(20)];
         layout.extend(verbose.then_some([Column::Fixed(15), Column::Fixed(25)]).into_iter().flatten());
         layout.push(Column::Last);

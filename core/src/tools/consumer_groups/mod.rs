@@ -2,9 +2,10 @@
 
 mod deletion;
 mod describe;
-mod plan;
+mod group;
+pub(super) mod plan;
 mod reset;
-mod scope;
+pub(super) mod scope;
 mod time;
 
 use crate::tree::BTreeMap;
@@ -14,15 +15,15 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use self::deletion::Deletion;
+pub(super) use self::deletion::Deletion;
 use self::describe::Description;
 use self::plan::Offsets;
-use self::reset::Reset;
+pub(super) use self::reset::Reset;
 use self::scope::{Action, Command};
 use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
-use super::groups::{ask_groups, listed};
+use super::groups::{ask_groups, coordinator, listed};
 use super::runner::{Next, Runner, Steps};
 use super::table::{Column, capitalized, columns};
 use super::{Environment, Exit, Output, ToolCx};
@@ -58,7 +59,7 @@ enum Step {
 
 /// How the tool goes on after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum After {
+pub(super) enum After {
     Proceed,
     Again,
     /// With the next group, when there is one.
@@ -205,13 +206,7 @@ impl ConsumerGroups {
     }
 
     fn coordinator_found(&mut self, answer: &FindCoordinatorResponse) -> Result<After, Refusal> {
-        match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
-            ErrorCode::None => {}
-            error if error.is_retriable() => return Ok(After::Again),
-            error => return Err(refusal(error, answer.error_message.as_deref())),
-        }
-        let Ok(port) = u16::try_from(answer.port) else { return Ok(After::Again) };
-        let coordinator = Target { host: answer.host.detached(), port };
+        let Some((coordinator, node_id)) = coordinator(answer)? else { return Ok(After::Again) };
         let group = self.groups.first().cloned().unwrap_or_default();
         self.step = match self.command.action {
             Action::Delete => Step::Delete(coordinator),
@@ -219,9 +214,7 @@ impl ConsumerGroups {
             Action::DeleteOffsets => {
                 Step::DeleteOffsets(Deletion::new(group, coordinator, &self.command.scope))
             }
-            Action::Describe | Action::List => {
-                Step::Describe(Description::new(group, coordinator, answer.node_id))
-            }
+            Action::Describe | Action::List => Step::Describe(Description::new(group, coordinator, node_id)),
         };
         Ok(After::Proceed)
     }
@@ -281,12 +274,7 @@ impl ConsumerGroups {
         if self.planned.is_empty() {
             return "\n".to_owned();
         }
-        let mut rows = vec![["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"].map(str::to_owned).to_vec()];
-        for (group, offsets) in &self.planned {
-            rows.extend(offsets.iter().map(|((topic, partition), offset)| {
-                vec![group.to_string(), topic.to_string(), partition.to_string(), offset.to_string()]
-            }));
-        }
+        let rows = plan::rows(&self.planned);
         let layout = [Column::AtLeast(15), Column::AtLeast(15), Column::Fixed(10), Column::Last];
         format!("\n{}", columns(&layout, &rows))
     }

@@ -57,6 +57,17 @@ fn fields(line: &str) -> Vec<String> {
     fields
 }
 
+/// The head and the rows of a table.
+pub fn rows(plan: &BTreeMap<Str, Offsets>) -> Vec<Vec<String>> {
+    let mut rows = vec![["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"].map(str::to_owned).to_vec()];
+    for (group, offsets) in plan {
+        rows.extend(offsets.iter().map(|((topic, partition), offset)| {
+            vec![group.to_string(), topic.to_string(), partition.to_string(), offset.to_string()]
+        }));
+    }
+    rows
+}
+
 /// A line for each partition.
 pub fn written(plan: &BTreeMap<Str, Offsets>, with_groups: bool) -> String {
     let word = |word: &str| {

@@ -6,12 +6,12 @@ use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{
-    DescribeGroupsRequest, DescribeGroupsResponse, MetadataResponse, OffsetCommitResponse,
-    OffsetFetchRequest, OffsetFetchResponse,
+    MetadataResponse, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use ottla_protocol::{ErrorCode, Str};
 
 use super::After;
+use super::group::{self, Found};
 use super::plan::Offsets;
 use super::scope::{Command, Scenario, Scope};
 use crate::client::{Destination, Reply, Target};
@@ -71,10 +71,7 @@ impl Reset {
         let coordinator = Destination::Coordinator(self.coordinator.clone());
         let group_id = self.group.clone();
         match self.stage {
-            Stage::State => {
-                let request = DescribeGroupsRequest { groups: vec![group_id], ..Default::default() };
-                admin.ask(now, &coordinator, (0, 6), request);
-            }
+            Stage::State => group::ask(now, admin, &coordinator, &group_id),
             Stage::Committed => {
                 let request = OffsetFetchRequest { group_id, topics: None, ..Default::default() };
                 admin.ask(now, &coordinator, (2, 7), request);
@@ -123,7 +120,7 @@ impl Reset {
         }
         let Some(reply) = replies.first() else { return Ok(After::Again) };
         match self.stage {
-            Stage::State => self.state_known(cx, command, &reply.decode()?),
+            Stage::State => self.state_known(cx, command, replies),
             Stage::Committed => {
                 let answer: OffsetFetchResponse = reply.decode()?;
                 match error_of(answer.error_code) {
@@ -154,19 +151,15 @@ impl Reset {
         &mut self,
         cx: &mut ToolCx<'_>,
         command: &Command,
-        answer: &DescribeGroupsResponse,
+        replies: &[Reply],
     ) -> Result<After, Refusal> {
-        let Some(group) = answer.groups.first() else { return Ok(After::Again) };
-        match error_of(group.error_code) {
-            ErrorCode::None | ErrorCode::GroupIdNotFound => {}
-            error if error.is_retriable() => return Ok(After::Again),
-            error => {
-                let refusal = refusal(error, group.error_message.as_deref()).executed();
-                return Err(Refusal::new("RuntimeException", refusal.to_string()));
-            }
-        }
-        let state = &group.group_state;
-        if !matches!(&**state, "Empty" | "Dead" | "") {
+        let state = match group::found(&self.group, replies) {
+            Ok(Found::Group(group)) => group.state,
+            Ok(Found::Missing(_)) => Str::default(),
+            Ok(Found::Later) => return Ok(After::Again),
+            Err(refusal) => return Err(Refusal::new("RuntimeException", refusal.executed().to_string())),
+        };
+        if !matches!(&*state, "Empty" | "Dead" | "") {
             let group = &self.group;
             cx.output.stdout.push_str(&format!(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}.\n"

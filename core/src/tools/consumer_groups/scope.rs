@@ -6,6 +6,7 @@ use ottla_protocol::Str;
 
 use super::plan::{self, Offsets};
 use super::time::{datetime, duration};
+use crate::coordinator::group::topic_regex;
 use crate::tools::failure::Refusal;
 use crate::tools::options::{BOOTSTRAP, Manual, OptionSpec, Options, Takes, flag, value};
 use crate::tools::partitions::TopicPartition;
@@ -129,7 +130,7 @@ static SPECS: [OptionSpec; 28] = [
 /// One of old, without effect.
 const OLD_OPTION: &str = "--new-consumer";
 
-const ACTIONS: [(&str, Action); 5] = [
+pub const ACTIONS: [(&str, Action); 5] = [
     ("list", Action::List),
     ("describe", Action::Describe),
     ("delete", Action::Delete),
@@ -138,7 +139,7 @@ const ACTIONS: [(&str, Action); 5] = [
 ];
 
 /// Options that say what to reset to.
-const SCENARIOS: [&str; 8] = [
+pub const SCENARIOS: [&str; 8] = [
     "to-offset",
     "to-datetime",
     "by-duration",
@@ -184,28 +185,32 @@ impl Command {
         }
         let action =
             ACTIONS.iter().find(|(action, _)| *action == name).map_or(Action::List, |(_, action)| *action);
-        let views = [("members", View::Members), ("state", View::State)];
-        let view = views.iter().find(|(name, _)| options.has(name)).map_or(View::Offsets, |(_, view)| *view);
         let (states, types) = lists(action, &options)?;
-        let groups: Vec<Str> = options.values("group").map(Str::from).collect();
-        let scenario = Scenario::of(&options, environment, &groups)
+        let plain = Self::plain(action, &options);
+        let scenario = Scenario::of(&options, environment, &plain.groups)
             .map_err(|refusal| Self::warned(warning, failed(&refusal)))?;
-        let scope = Scope::of(&options).map_err(|sentence| Self::warned(warning, usage(&sentence)))?;
-        let command = Self {
+        let scope = Scope::of(&options, "all-topics", "topic")
+            .map_err(|sentence| Self::warned(warning, usage(&sentence)))?;
+        Ok((Self { states, types, scope, scenario, warning, ..plain }, options))
+    }
+
+    /// With the options that cannot be wrong.
+    pub fn plain(action: Action, options: &Options) -> Self {
+        let views = [("members", View::Members), ("state", View::State)];
+        Self {
             action,
-            groups,
+            groups: options.values("group").map(Str::from).collect(),
             all_groups: options.has("all-groups"),
-            view,
+            view: views.iter().find(|(name, _)| options.has(name)).map_or(View::Offsets, |(_, view)| *view),
             verbose: options.has("verbose"),
-            states,
-            types,
-            scope,
-            scenario,
+            states: None,
+            types: None,
+            scope: Scope::None,
+            scenario: None,
             execute: options.has("execute"),
             export: options.has("export"),
-            warning,
-        };
-        Ok((command, options))
+            warning: "",
+        }
     }
 
     fn warned(warning: &str, exit: Exit) -> Exit {
@@ -309,19 +314,9 @@ fn lists(action: Action, options: &Options) -> Result<Lists, Exit> {
 
 /// `--validate-regex`
 fn validated(regex: &str) -> Exit {
-    let stdout = match regex_lite::Regex::new(regex) {
+    let stdout = match topic_regex(regex) {
         Ok(_) => format!("The regular expression `{regex}` is valid.\n"),
-        Err(error) => {
-            // What RE2 calls it, of what goes wrong most.
-            let reason = match error.to_string() {
-                said if said.contains("open group without closing") => "missing closing )".to_owned(),
-                said if said.contains("closing ')' without") => "unexpected )".to_owned(),
-                said if said.contains("unclosed character class") => "missing closing ]".to_owned(),
-                said if said.contains("repetition operator must be applied") => {
-                    "missing argument to repetition operator".to_owned()
-                }
-                said => said,
-            };
+        Err(reason) => {
             format!("The regular expression `{regex}` is invalid: {reason}.\n")
         }
     };
@@ -329,15 +324,16 @@ fn validated(regex: &str) -> Exit {
 }
 
 impl Scope {
-    fn of(options: &Options) -> Result<Self, String> {
-        if options.has("all-topics") {
+    /// From the options with these names.
+    pub fn of(options: &Options, all_topics: &str, topic: &str) -> Result<Self, String> {
+        if options.has(all_topics) {
             return Ok(Self::AllTopics);
         }
-        if !options.has("topic") {
+        if !options.has(topic) {
             return Ok(Self::None);
         }
         let (mut whole, mut parts) = (Vec::new(), Vec::new());
-        for word in options.values("topic") {
+        for word in options.values(topic) {
             let Some((topic, partitions)) = word.split_once(':') else {
                 whole.push(Str::from(word));
                 continue;
@@ -357,7 +353,7 @@ impl Scope {
 }
 
 impl Scenario {
-    fn of(options: &Options, environment: &Environment, groups: &[Str]) -> Result<Option<Self>, Refusal> {
+    pub fn of(options: &Options, environment: &Environment, groups: &[Str]) -> Result<Option<Self>, Refusal> {
         let number = |name: &str| {
             let read = options.number::<i64>(name);
             read.map_err(|message| Refusal::new("OptionArgumentConversionException", message))

@@ -190,7 +190,7 @@ fn understand(
                 .map_err(|sentence| Refusal::new("PatternSyntaxException", sentence))?,
         ),
     };
-    Ok((Reader::new(consumer, &source), plan))
+    Ok((Reader::new(consumer, properties.group_protocol(rng).map_err(config)?, &source), plan))
 }
 
 impl ConsumerPerformance {

@@ -4,6 +4,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::{bootstrap, missing_file, uncaught};
 use crate::client::{Consumer, ConsumerEvent, ConsumerRecord, LinkEffect};
+use crate::rng::Rng;
 use crate::small_map::SmallSet;
 use crate::time::{Instant, Now};
 use crate::tools::client_config::Properties;
@@ -16,8 +17,8 @@ use crate::tools::{Environment, Exit, ToolCx, ToolEvent};
 
 static OPTIONS: [OptionSpec; 14] = [
     value("topic", "topic", "REQUIRED: the topic to read."),
-    value("group-protocol", "protocol", "Only classic, the default."),
-    value("group-remote-assignor", "name", "Taken, without effect: of the protocol consumer."),
+    value("group-protocol", "protocol", "classic, the default, or consumer."),
+    value("group-remote-assignor", "name", "With the protocol consumer: uniform or range."),
     value("group-id", "id", "REQUIRED: the group."),
     value("group-instance-id", "id", "Makes it a static member."),
     value("max-messages", "count", "So many records; -1, the default, until it is stopped."),
@@ -85,11 +86,17 @@ struct Plan {
     records: Option<u64>,
     is_verbose: bool,
     commits_itself: bool,
+    /// A rebalance takes all partitions away, and not only those that go to other members.
+    is_classic: bool,
     poll_max: usize,
 }
 
 /// Reads the arguments.
-pub fn start(arguments: &[String], environment: &Environment) -> Result<VerifiableConsumer, Exit> {
+pub fn start(
+    arguments: &[String],
+    environment: &Environment,
+    rng: &mut Rng,
+) -> Result<VerifiableConsumer, Exit> {
     let (command, options) = GRAMMAR
         .read(arguments)
         .map_err(|misread| misread.exit(GRAMMAR.name, i32::from(!arguments.is_empty())))?;
@@ -106,18 +113,15 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Verifiab
         return Err(Exit { stdout: said, ..GRAMMAR.refuse(command, path) });
     }
     let failed = |refusal| uncaught(said.clone(), &refusal);
-    match options.value("group-protocol").map(str::to_ascii_uppercase).as_deref() {
-        None | Some("CLASSIC") => {}
-        Some("CONSUMER") => {
-            let sentence = "The group protocol consumer (KIP-848) is not built yet: use classic";
-            return Err(failed(Refusal::new("UnsupportedVersionException", sentence)));
-        }
+    let is_classic = match options.value("group-protocol").map(str::to_ascii_uppercase).as_deref() {
+        None | Some("CLASSIC") => true,
+        Some("CONSUMER") => false,
         Some(other) => {
             let sentence =
                 format!("No enum constant org.apache.kafka.clients.consumer.GroupProtocol.{other}");
             return Err(failed(Refusal::new("IllegalArgumentException", sentence)));
         }
-    }
+    };
     let config = |sentence| failed(Refusal::new("ConfigException", sentence));
     let mut properties = Properties::gather(&options, environment, &files, &[]).map_err(config)?;
     let commits_itself = !options.has("enable-autocommit");
@@ -130,8 +134,10 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Verifiab
         ("auto.offset.reset", Some(options.value("reset-policy").unwrap_or("earliest"))),
         (
             "partition.assignment.strategy",
-            Some(options.value("assignment-strategy").unwrap_or("RangeAssignor")),
+            is_classic.then(|| options.value("assignment-strategy").unwrap_or("RangeAssignor")),
         ),
+        ("group.protocol", options.value("group-protocol").or(Some("classic"))),
+        ("group.remote.assignor", options.value("group-remote-assignor").filter(|_| !is_classic)),
     ];
     set.into_iter().for_each(|(key, value)| properties.set(key, value));
     let mut consumer = properties.consumer("consumer-1").map_err(config)?;
@@ -142,11 +148,13 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Verifiab
         records: records.and_then(|records| u64::try_from(records).ok()),
         is_verbose: options.has("verbose"),
         commits_itself,
+        is_classic,
         poll_max: properties.number("max.poll.records", 500).map_err(config)?,
     };
     let topic = options.value("topic").unwrap_or_default();
     Ok(VerifiableConsumer {
-        consumer: Consumer::subscribe(consumer, vec![topic.into()]),
+        consumer: Consumer::subscribe(consumer, vec![topic.into()])
+            .with_protocol(properties.group_protocol(rng).map_err(config)?),
         plan,
         greeting: said,
         has_started: false,
@@ -195,8 +203,14 @@ impl VerifiableConsumer {
         for happened in self.consumer.take_events() {
             match happened {
                 ConsumerEvent::Assigned(partitions) => {
+                    let stays = |it: &mut (Str, i32)| !self.plan.is_classic && partitions.contains(it);
+                    let kept: Vec<_> = self.assigned.extract_if(.., stays).collect();
                     self.revoke(cx);
-                    let named = format!(",\"partitions\":{}", list(partitions.iter().map(place)));
+                    let added = partitions.iter().filter(|partition| !kept.contains(partition));
+                    let named = format!(",\"partitions\":{}", list(added.map(place)));
+                    if self.commit == Commit::Due && !partitions.iter().any(|it| self.read.contains(it)) {
+                        self.commit = Commit::None;
+                    }
                     cx.output.stdout.push_str(&event(cx.now, "partitions_assigned", &named));
                     self.assigned = partitions;
                 }

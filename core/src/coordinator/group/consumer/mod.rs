@@ -21,6 +21,8 @@ use crate::controller::ApiError;
 use crate::coordinator::Token;
 use crate::tree::BTreeMap;
 
+pub use regex::topic_regex;
+
 impl GroupCoordinator {
     pub(super) fn consumer_group_heartbeat(
         &mut self,

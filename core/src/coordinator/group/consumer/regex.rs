@@ -48,12 +48,25 @@ impl Draft {
 }
 
 /// An expression in RE2's syntax that has to match a whole name.
-fn topic_regex(text: &str) -> Result<Regex, regex_lite::Error> {
-    let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
+pub fn topic_regex(text: &str) -> Result<Regex, String> {
+    let build =
+        |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build().map_err(in_re2_words);
     let text = without_quotes(text);
     // Alone first: the brackets around it would make `a)(b` valid.
     build(&text)?;
     build(&format!("^(?:{text})$"))
+}
+
+/// The most common faults are named as Apache Kafka names them.
+fn in_re2_words(error: regex_lite::Error) -> String {
+    let words = [
+        ("open group without closing", "missing closing )"),
+        ("closing ')' without", "unexpected )"),
+        ("unclosed character class", "missing closing ]"),
+        ("repetition operator must be applied", "missing argument to repetition operator"),
+    ];
+    let said = error.to_string();
+    words.iter().find(|(ours, _)| said.contains(ours)).map_or(said, |(_, theirs)| (*theirs).to_owned())
 }
 
 /// Spells out `\Q…\E`, which Java's `Pattern.quote` writes and the library does not know.
