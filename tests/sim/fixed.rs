@@ -11,10 +11,11 @@ use super::runner::{Kind, each, run_guarded, seeds};
 const FOUND: &str = include_str!("seeds.txt");
 
 /// The kinds with the words that name them, and how many seeds of each are played.
-fn kinds() -> [(&'static str, Kind, u64); 6] {
+fn kinds() -> [(&'static str, Kind, u64); 7] {
     [
         ("broker", kinds::broker(), 10),
         ("cluster", kinds::cluster(), 4),
+        ("groups", kinds::groups(), 2),
         ("log", kinds::log(), 200),
         ("quorum", kinds::quorum(), 6),
         ("zookeeper", kinds::zookeeper(), 4),

@@ -69,30 +69,46 @@ pub fn cluster() -> Kind {
         mutations: &Mutation::CLUSTER,
         seeds_per_mutation: 1_000,
         is_trimmed: true,
+        run: |seed, mutation, trim| of_cluster(cluster::run(seed, mutation, trim)),
+    }
+}
+
+/// The same clusters with consumer groups (KIP-848). Odd seeds have classic members too.
+pub fn groups() -> Kind {
+    Kind {
+        name: "clusters with consumer groups",
+        option: "--groups ",
+        mutations: &Mutation::GROUPS,
         run: |seed, mutation, trim| {
-            let report = cluster::run(seed, mutation, trim);
-            let Tally { events, frames, frames_delayed, frames_lost, losses, .. } = report.tally;
-            let mut exercised = named(&report.exercised);
-            exercised.extend(named(&report.exercised_of_logs));
-            Shown {
-                hash: report.hash,
-                faults: named(&report.faults),
-                exercised,
-                counts: vec![
-                    ("events", events),
-                    ("frames sent", frames),
-                    ("frames delayed", frames_delayed),
-                    ("frames lost", frames_lost),
-                    ("leaders of partitions", report.elections.0),
-                    ("active controllers", report.elections.1),
-                    ("files a power loss changed", losses.files),
-                    ("names a power loss undid", losses.entries),
-                ],
-                violations: report.violations,
-                journal: report.journal,
-                recording: None,
-            }
+            let protocols =
+                if seed % 2 == 0 { cluster::Protocols::Consumer } else { cluster::Protocols::Mixed };
+            of_cluster(cluster::run_with(seed, mutation, trim, protocols))
         },
+        ..cluster()
+    }
+}
+
+fn of_cluster(report: cluster::Report) -> Shown {
+    let Tally { events, frames, frames_delayed, frames_lost, losses, .. } = report.tally;
+    let mut exercised = named(&report.exercised);
+    exercised.extend(named(&report.exercised_of_logs));
+    Shown {
+        hash: report.hash,
+        faults: named(&report.faults),
+        exercised,
+        counts: vec![
+            ("events", events),
+            ("frames sent", frames),
+            ("frames delayed", frames_delayed),
+            ("frames lost", frames_lost),
+            ("leaders of partitions", report.elections.0),
+            ("active controllers", report.elections.1),
+            ("files a power loss changed", losses.files),
+            ("names a power loss undid", losses.entries),
+        ],
+        violations: report.violations,
+        journal: report.journal,
+        recording: None,
     }
 }
 

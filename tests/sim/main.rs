@@ -18,7 +18,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --zookeeper | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed]
     [--steps N] [--without BITS]";
 
@@ -67,6 +67,7 @@ fn options() -> Result<Options, String> {
             "--log" => options.kind = kinds::log(),
             "--quorum" => options.kind = kinds::quorum(),
             "--cluster" => options.kind = kinds::cluster(),
+            "--groups" => options.kind = kinds::groups(),
             "--zookeeper" => options.kind = kinds::zookeeper(),
             "--playground" => options.kind = kinds::playground(),
             "--careless" => options.kind = kinds::careless(),
@@ -85,7 +86,14 @@ fn options() -> Result<Options, String> {
 }
 
 fn main() -> ExitCode {
-    let with_bugs = [kinds::broker(), kinds::log(), kinds::quorum(), kinds::cluster(), kinds::zookeeper()];
+    let with_bugs = [
+        kinds::broker(),
+        kinds::log(),
+        kinds::quorum(),
+        kinds::cluster(),
+        kinds::groups(),
+        kinds::zookeeper(),
+    ];
     let passed = match options() {
         Ok(options) if options.mutations => planted::hunt(&with_bugs, options.from),
         Ok(options) if options.fixed => fixed::play() & planted::check(&with_bugs),

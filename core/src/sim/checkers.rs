@@ -336,6 +336,8 @@ impl Checkers {
                 Read::Revoked => self.expected.retain(|(owner, _), _| *owner != member),
                 // The coordinator has not written down that the member had taken another's place.
                 Read::Refused(ErrorCode::FencedInstanceId) if self.fenced < self.restarts => self.fenced += 1,
+                // The session of a static member that was killed has not ended yet.
+                Read::Refused(ErrorCode::UnreleasedInstanceId) if self.restarts > 0 => {}
                 Read::Refused(error) => self.check(Checker::Recovers, false, || {
                     format!("{group} refuses its member {member} for good: {error:?}")
                 }),

@@ -226,6 +226,9 @@ impl Mutation {
         Self::FailureTakenForRefusal,
     ];
 
+    /// Those that clusters with consumer groups show.
+    pub const GROUPS: [Self; 1] = [Self::AssignedBeforeRevoked];
+
     /// Those that ensembles show.
     pub const ENSEMBLE: [Self; 3] = [Self::WatchForgotten, Self::ClientNotHeardOf, Self::AnsweredBeforeSeen];
 

@@ -10,8 +10,8 @@ use super::admin::{AdminClient, Chore};
 use super::{Program, ProgramEvent};
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::client::{
-    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, LinkEffect, MembershipConfig, Producer,
-    ProducerConfig, ProducerRecord, RecordId, SessionConfig, Target,
+    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, GroupProtocol, LinkEffect, MembershipConfig,
+    Producer, ProducerConfig, ProducerRecord, RecordId, SessionConfig, Target,
 };
 use crate::config::{BrokerConfig, Origin, Setting};
 use crate::ids::TopicPartition;
@@ -290,6 +290,11 @@ impl Client {
 
     /// A member of a group that reads all topics.
     pub fn consumer(bootstrap: &[Target], group: &'static str, number: usize) -> Self {
+        Self::member(bootstrap, group, number, GroupProtocol::Classic)
+    }
+
+    /// The same in either protocol.
+    pub fn member(bootstrap: &[Target], group: &'static str, number: usize, protocol: GroupProtocol) -> Self {
         let membership = MembershipConfig {
             group_id: group.into(),
             group_instance_id: (group == STATIC_GROUP).then(|| "auditor".into()),
@@ -306,7 +311,7 @@ impl Client {
             max_partition_fetch_bytes: 4_000,
             ..ConsumerConfig::default()
         };
-        let consumer = Consumer::subscribe(config, TOPICS.map(Str::from).to_vec());
+        let consumer = Consumer::subscribe(config, TOPICS.map(Str::from).to_vec()).with_protocol(protocol);
         Self::Consumer(Box::new(ConsumerClient { group, consumer, read: Vec::new(), is_refused: false }))
     }
 
@@ -492,9 +497,11 @@ pub fn broker(rng: &mut Rng, directories: &[&str]) -> Arc<BrokerConfig> {
 
 /// The same with more settings.
 pub fn configured(rng: &mut Rng, directories: &[&str], more: &[(&str, String)]) -> Arc<BrokerConfig> {
-    const SETTINGS: [(&str, &str); 12] = [
+    const SETTINGS: [(&str, &str); 14] = [
         ("offsets.topic.num.partitions", "3"),
         ("num.partitions", "3"),
+        ("group.consumer.heartbeat.interval.ms", "700"),
+        ("group.consumer.session.timeout.ms", "5000"),
         ("group.initial.rebalance.delay.ms", "300"),
         ("log.flush.offset.checkpoint.interval.ms", "2000"),
         ("replica.high.watermark.checkpoint.interval.ms", "1500"),

@@ -17,9 +17,10 @@ const SIM_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Seeds of a deep run: of a broker with its clients, of a cluster, of a log alone, of a quorum, of a ZooKeeper ensemble,
 /// and of a playground.
-const SEEDS: [(Option<&str>, u64); 6] = [
+const SEEDS: [(Option<&str>, u64); 7] = [
     (None, 5_000),
     (Some("--cluster"), 20_000),
+    (Some("--groups"), 5_000),
     (Some("--log"), 50_000),
     (Some("--quorum"), 20_000),
     (Some("--zookeeper"), 5_000),

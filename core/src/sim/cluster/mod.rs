@@ -8,17 +8,24 @@ mod checkers;
 mod disks;
 mod nemesis;
 pub(crate) mod nodes;
+mod protocols;
 mod scenario;
 
 pub use checkers::Promise;
 pub use nemesis::Fault;
+pub use protocols::Protocols;
 pub use scenario::{Report, Scenario, Trim};
 
 use super::mutation::Mutation;
 
 /// Runs a seed, with a bug planted or without, and with all of its faults or with some.
 pub fn run(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Report {
-    let mut scenario = Scenario::new(seed, mutation, trim);
+    run_with(seed, mutation, trim, Protocols::Classic)
+}
+
+/// The same, with consumers of these protocols.
+pub fn run_with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Report {
+    let mut scenario = Scenario::with(seed, mutation, trim, protocols);
     while scenario.step() {}
     scenario.report()
 }

@@ -6,6 +6,7 @@ use super::checkers::{Promise, Promises, is_registered, newest, unwell};
 use super::disks::BadDisk;
 use super::nemesis::{Fault, pick};
 use super::nodes::Shape;
+use super::protocols::{Protocols, check_owners};
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::client::Target;
 use crate::ids::TopicPartition;
@@ -15,7 +16,7 @@ use crate::sim::admin::Chore;
 use crate::sim::checkers::{Checker, Checkers};
 use crate::sim::mutation::{Mutation, Planted};
 use crate::sim::workload::{
-    Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, ProducerKind, TOPICS, Tag, Task, is_compacted,
+    Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, ProducerKind, Read, TOPICS, Tag, Task, is_compacted,
 };
 use crate::sim::{Network, ProcessId, SimDisk, Tally, World, WorldConfig};
 use crate::time::Instant;
@@ -88,6 +89,7 @@ pub struct Scenario {
     producers: Vec<(ProcessId, u32)>,
     consumers: Vec<Member>,
     next_member: usize,
+    protocols: Protocols,
     pub(super) admin: ProcessId,
     /// Those that this run may meet.
     pub(super) faults_met: Vec<Fault>,
@@ -121,6 +123,11 @@ struct Member {
 impl Scenario {
     /// A cluster that has just been started, and its clients.
     pub fn new(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
+        Self::with(seed, mutation, trim, Protocols::Classic)
+    }
+
+    /// The same, with consumers of these protocols.
+    pub fn with(seed: u64, mutation: Option<Mutation>, trim: Trim, protocols: Protocols) -> Self {
         let mut rng = Rng::from_seed(seed);
         let planted = Planted::new(mutation);
         let shape = Shape::random(&mut rng);
@@ -150,6 +157,7 @@ impl Scenario {
             producers: Vec::new(),
             consumers: Vec::new(),
             next_member: 0,
+            protocols,
             admin,
             faults_met,
             faults: BTreeMap::new(),
@@ -178,7 +186,8 @@ impl Scenario {
             for _ in 0..members {
                 let number = scenario.next_member;
                 scenario.next_member += 1;
-                let process = scenario.world.spawn(Client::consumer(&scenario.bootstrap, group, number));
+                let client = Client::member(&scenario.bootstrap, group, number, protocols.of(number));
+                let process = scenario.world.spawn(client);
                 scenario.consumers.push(Member { process, group, number });
             }
         }
@@ -207,6 +216,12 @@ impl Scenario {
         let mut strikes = rng.fork();
         if self.trim.without & (1 << self.step) == 0 && strikes.chance(3, 4) {
             self.strike(&mut strikes);
+        }
+        if self.protocols != Protocols::Classic && rng.chance(1, 5) {
+            // Faults alone seldom end a member, and groups are to rebalance during them.
+            self.listen();
+            self.checkers.starts_again();
+            self.replace_member(rng.below(self.consumers.len() as u64) as usize);
         }
         self.pass(rng.below(STEP_MAX_US));
         self.step += 1;
@@ -349,6 +364,7 @@ impl Scenario {
             });
         }
         self.promises.watch(&hosts);
+        check_owners(&mut self.checkers, &hosts);
         for (name, state) in newest(&hosts).map(states).unwrap_or_default() {
             if self.known.get(&name) != Some(&state) {
                 self.journal.push(format!("{} {name}: {state}", self.world.now().monotonic.0));
@@ -382,7 +398,12 @@ impl Scenario {
         for index in 0..self.consumers.len() {
             let Member { process, group, number } = self.consumers[index];
             if let Some(Client::Consumer(client)) = self.world.program_mut(process) {
-                self.checkers.read(group, number, client.take_read());
+                let read = client.take_read().into_iter().map(|event| match event {
+                    // An empty group that changes its protocol counts its generations anew.
+                    Read::Assigned { .. } if self.protocols == Protocols::Mixed => Read::Revoked,
+                    other => other,
+                });
+                self.checkers.read(group, number, read.collect());
                 if client.is_refused() {
                     self.replace_member(index);
                 }
@@ -424,7 +445,9 @@ impl Scenario {
         self.world.reap(member.process);
         member.number = self.next_member;
         self.next_member += 1;
-        member.process = self.world.spawn(Client::consumer(&self.bootstrap, member.group, member.number));
+        let protocol = self.protocols.of(member.number);
+        member.process =
+            self.world.spawn(Client::member(&self.bootstrap, member.group, member.number, protocol));
     }
 
     /// No more faults: everybody finds back, sends and reads again.
