@@ -109,6 +109,25 @@ def groups():
         first.close()
 
 
+def consumer_protocol():
+    create("cf-848", 4)
+    send("cf-848", [b"%d" % n for n in range(100)])
+    first = consumer("cf-848-g", group_protocol="consumer")
+    first.subscribe(["cf-848"])
+    read(first, 100)
+    first.commit(asynchronous=False)
+    second = consumer("cf-848-g", group_protocol="consumer")
+    second.subscribe(["^cf-8[0-9]+"])
+    assigned(second, 2, [first])
+    client = admin()
+    described = client.describe_consumer_groups(["cf-848-g"])["cf-848-g"].result(WAIT_S)
+    assert (described.type.name, described.partition_assignor, len(described.members)) == ("CONSUMER", "uniform", 2)
+    first.close()
+    assigned(second, 4)
+    assert sum(max(found.offset, 0) for found in second.committed(second.assignment(), WAIT_S)) == 100
+    second.close()
+
+
 def static_membership():
     create("cf-static", 2)
     first = consumer("cf-static-g", group_instance_id="one", session_timeout_ms=10000)
@@ -203,7 +222,7 @@ def group_administration():
 
 SCENARIOS = [
     produce_and_consume, compressions, groups, static_membership, commit_and_seek, times, administration,
-    group_administration,
+    group_administration, consumer_protocol,
 ]
 {scenario.__name__: scenario for scenario in SCENARIOS}[sys.argv[2]]()
 print("passed", sys.argv[2])

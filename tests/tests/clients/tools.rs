@@ -3,6 +3,7 @@
 
 mod acl_steps;
 mod every;
+mod groups;
 mod known;
 mod load_steps;
 mod move_steps;

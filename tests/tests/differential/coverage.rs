@@ -11,7 +11,7 @@ use crate::compare::Differences;
 use crate::session::advertised;
 
 /// How often this test program calls `family`.
-const FAMILIES: usize = 39;
+const FAMILIES: usize = 42;
 
 struct Coverage {
     families: usize,

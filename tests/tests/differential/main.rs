@@ -14,6 +14,7 @@ mod transcript;
 
 mod cluster;
 mod configs;
+mod consumer_groups;
 mod elsewhere;
 mod fetch;
 mod groups;
@@ -23,6 +24,8 @@ mod partitions;
 mod produce;
 mod quotas;
 mod security;
+mod share_members;
+mod streams_groups;
 mod telemetry;
 mod topics;
 mod transactions;
@@ -49,6 +52,12 @@ const COMPARED: &[ApiKey] = &[
     ApiKey::SyncGroup,
     ApiKey::DescribeGroups,
     ApiKey::ListGroups,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupDescribe,
     ApiKey::ApiVersions,
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,

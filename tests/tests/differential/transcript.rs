@@ -186,6 +186,10 @@ impl Walk<'_> {
             keys.map(|child| child.value.trim_matches('"').to_owned()).collect()
         };
         let mut keys = own(element);
+        // Members that name themselves, with one letter, are described in any order.
+        let member = element.children.iter().find(|child| child.name == "MemberId");
+        let member = member.map(|id| id.value.trim_matches('"')).filter(|id| id.len() == 1);
+        keys.extend(member.filter(|_| self.api.name().ends_with("GroupDescribe")).map(str::to_owned));
         // Whom a quota is for is a list, in no order.
         let parts =
             element.children.iter().filter(|child| child.name == "Entity").flat_map(|list| &list.children);

@@ -25,7 +25,7 @@ use super::{Said, from_base64, in_one_jvm, masked};
 const LED_WITHIN: Duration = Duration::from_secs(10);
 
 /// What is done to a broker before the first step.
-fn prepare(peer: &Peer) {
+pub fn prepare(peer: &Peer) {
     for (name, text) in FILES.iter().chain(MOVE_FILES) {
         let text = text.replace("{dir}", &peer.directory().display().to_string());
         fs::write(peer.directory().join(name), text).expect("the peer's directory can be written");
@@ -91,12 +91,12 @@ fn own_told(peer: &Peer, family: &Family, step: &str, input: &str) -> Said {
     }
 }
 
-fn all_own(peer: &Peer, family: &Family) -> Vec<Said> {
+pub fn all_own(peer: &Peer, family: &Family) -> Vec<Said> {
     family.steps.iter().map(|step| own(peer, family, step)).collect()
 }
 
 /// With Apache Kafka's tools: in one JVM, but for those that would end it.
-fn all_java(peer: &Peer, family: &Family) -> Vec<Said> {
+pub fn all_java(peer: &Peer, family: &Family) -> Vec<Said> {
     let mut all = Vec::new();
     let alone = |step: &&str| family.ends_its_jvm && step.starts_with('!');
     for run in family.steps.chunk_by(|one, other| !alone(one) && !alone(other)) {
@@ -165,7 +165,7 @@ fn is_of_java(line: &str) -> bool {
 
 /// Of a feature that is not built yet.
 fn is_to_come(line: &str) -> bool {
-    let to_come = ["group", "share", "streams", "transaction"];
+    let to_come = ["share", "transaction"];
     to_come.iter().any(|feature| line.starts_with(&format!("Feature: {feature}.version")))
 }
 

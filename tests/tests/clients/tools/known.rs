@@ -44,10 +44,4 @@ pub const KNOWN: &[Known] = &[
     },
     Known { step: "--transactional-id", tool: "", broker: "Ottla", why: "transactions are not built" },
     Known { step: "--transactional-id", tool: "Ottla", broker: "", why: "transactions are not built" },
-    Known {
-        step: "--group-protocol consumer",
-        tool: "",
-        broker: "",
-        why: "the group protocol of KIP-848 is not built",
-    },
 ];

@@ -156,17 +156,3 @@ fn an_empty_group_of_another_type_can_be_joined() {
     let state = replayed(&house.log);
     assert!(!state.is_other_group("group") && state.has_group("group"));
 }
-
-/// The offsets of one with members can be read; all else leaves the group alone.
-#[test]
-fn a_group_of_another_type_is_left_alone() {
-    let mut house = consumer_group(&[b"\0\x05\0\x05group\0\x01m"]);
-    assert_eq!(house.committed("group", "t"), 7);
-    assert_eq!(house.join_error(&Member::new()), ErrorCode::InconsistentGroupProtocol);
-    assert_eq!(house.commit(&Member::new(), "t", 8), ErrorCode::GroupIdNotFound);
-    assert_eq!(house.heartbeat(&Member::new()), ErrorCode::UnknownMemberId);
-    assert_eq!(house.described("group"), "Dead 0");
-    house.pass(30 * 24 * 3_600_000);
-    assert_eq!(house.committed("group", "t"), 7);
-    assert_eq!(house.log.records.len(), 3);
-}

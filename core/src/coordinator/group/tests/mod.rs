@@ -6,6 +6,7 @@ mod harness;
 mod joining;
 mod leaving;
 mod loading;
+mod modern;
 mod offsets;
 mod random;
 mod rebalancing;

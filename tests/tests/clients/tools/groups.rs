@@ -1,0 +1,212 @@
+//! The tools of groups on consumer and streams groups with members. Halfway each broker takes over
+//! the other's directory, so the rest shows that the groups' records go both ways.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ottla_protocol::Request;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, OffsetCommitRequest, StreamsGroupHeartbeatRequest,
+};
+use ottla_tests::peer::{Kind, Peer};
+use ottla_tests::wire::Wire;
+
+use super::every::{all_java, all_own, prepare};
+use super::steps::{Family, OTHERWISE};
+
+/// Members stay without heartbeats, and get their assignments at once.
+const PATIENT: &[(&str, &str)] = &[
+    ("group.consumer.session.timeout.ms", "3600000"),
+    ("group.consumer.max.session.timeout.ms", "3600000"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.streams.session.timeout.ms", "3600000"),
+    ("group.streams.max.session.timeout.ms", "3600000"),
+    ("group.streams.assignment.interval.ms", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+];
+
+const ALL: Family = Family {
+    tool: "kafka-groups",
+    class: "org.apache.kafka.tools.GroupsCommand",
+    is_unordered: true,
+    steps: &["--list", "--list --consumer", "--list --streams"],
+    ..OTHERWISE
+};
+
+const CONSUMERS: Family = Family {
+    tool: "kafka-consumer-groups",
+    class: "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+    steps: &[
+        "--list --type --state",
+        "--describe --group readers --verbose",
+        "--describe --group readers --members",
+        "--describe --group readers --members --verbose",
+        "--describe --group readers --state --verbose",
+        "--describe --group busy",
+        "--reset-offsets --group readers --topic t --to-earliest --execute",
+        "--delete-offsets --group readers --topic t",
+        "--delete --group readers",
+    ],
+    ..ALL
+};
+
+const STREAMS: Family = Family {
+    tool: "kafka-streams-groups",
+    class: "org.apache.kafka.tools.streams.StreamsGroupCommand",
+    steps: &[
+        "--list",
+        "--list --state",
+        "--list --state empty,NotReady",
+        "--describe --all-groups",
+        "--describe --group busy --offsets --verbose",
+        "--describe --group busy --members",
+        "--describe --group busy --members --verbose",
+        "--describe --all-groups --state",
+        "--describe --group busy --state --verbose",
+        "--describe --group readers",
+        "--describe",
+        "--group busy",
+        "--list --execute",
+        "--delete --group busy --group readers",
+        "--delete-offsets --group busy --input-topic t:0",
+        "--delete-offsets --group busy",
+        "--reset-offsets --group busy --all-input-topics --to-latest --execute",
+        "--reset-offsets --group idle --all-input-topics --to-latest",
+        "--reset-offsets --group idle --all-input-topics --to-latest --dry-run",
+        "--reset-offsets --group idle --input-topic t:0 --shift-by 1 --execute --export",
+        "--reset-offsets --group idle --input-topic one --to-earliest --dry-run",
+    ],
+    ..ALL
+};
+
+const DELETIONS: Family = Family {
+    steps: &[
+        "--reset-offsets --group idle --input-topic t --to-offset 1 --execute --delete-internal-topic none",
+        "--delete-offsets --group idle --all-input-topics",
+        "--delete --all-groups --delete-all-internal-topics",
+        "--list",
+    ],
+    ..STREAMS
+};
+
+#[test]
+fn groups_look_the_same_and_their_directories_go_both_ways() {
+    let [mut first, mut second] = [Kind::Kafka; 2].map(|kind| Peer::start(kind, PATIENT));
+    assert!(second.stop());
+    second.hand_over(Kind::Ottla, PATIENT);
+    [&first, &second].into_iter().for_each(populate);
+    let mut differences = compare(&first, &second, &[ALL, CONSUMERS, STREAMS]);
+    assert!(first.stop() && second.stop());
+    first.hand_over(Kind::Ottla, PATIENT);
+    second.hand_over(Kind::Kafka, PATIENT);
+    for peer in [&first, &second] {
+        // The revocation that one broker began ends at the other.
+        let confirmed = ConsumerGroupHeartbeatRequest { member_epoch: 2, ..reader("readers", "a") };
+        until(peer, &confirmed, 1, |answer| answer.error_code == 0);
+        ["busy", "idle"].into_iter().for_each(|group| {
+            let stranger = StreamsGroupHeartbeatRequest { member_id: "x".into(), ..leaving(group) };
+            until(peer, &stranger, 0, |answer| answer.error_message.is_some());
+        });
+    }
+    differences.extend(compare(&second, &first, &[ALL, CONSUMERS, STREAMS, DELETIONS, ALL]));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+fn compare(kafka: &Peer, ottla: &Peer, families: &[Family]) -> Vec<String> {
+    let said =
+        families.iter().flat_map(|it| it.steps.iter().zip(all_java(kafka, it)).zip(all_own(ottla, it)));
+    let differing = said.filter(|((_, expected), found)| expected != found);
+    differing.map(|((step, expected), found)| format!("{step}\n  {expected:?}\n  {found:?}")).collect()
+}
+
+/// `readers` is in the middle of a rebalance and `gone` was deleted; `busy` and `idle` are stream
+/// applications, with and without a member.
+fn populate(peer: &Peer) {
+    prepare(peer);
+    until(peer, &FindCoordinatorRequest::default(), 3, |answer| answer.error_code == 0);
+    for group in ["readers", "gone", "busy", "idle"] {
+        let partition = |partition_index| OffsetCommitRequestPartition {
+            partition_index,
+            committed_offset: 2,
+            ..Default::default()
+        };
+        let topic = OffsetCommitRequestTopic {
+            name: "t".into(),
+            partitions: [0, 1].map(partition).into(),
+            ..Default::default()
+        };
+        let commit =
+            OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
+        until(peer, &commit, 9, |answer| answer.topics[0].partitions[0].error_code == 0);
+    }
+    for request in [
+        reader("readers", "a"),
+        ConsumerGroupHeartbeatRequest { instance_id: Some("fixed".into()), ..reader("readers", "b") },
+        ConsumerGroupHeartbeatRequest { member_epoch: 2, topic_partitions: None, ..reader("readers", "a") },
+        ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("o.e".into()), ..reader("gone", "a") },
+        ConsumerGroupHeartbeatRequest { member_epoch: -1, ..reader("gone", "a") },
+    ] {
+        until(peer, &request, 1, |answer| answer.error_code == 0);
+    }
+    all_own(peer, &Family { steps: &["--delete --group gone"], ..CONSUMERS });
+    for group in ["busy", "idle"] {
+        until(peer, &application(group), 0, |answer| answer.active_tasks.iter().flatten().count() == 1);
+    }
+    until(peer, &leaving("idle"), 0, |answer| answer.error_code == 0);
+}
+
+fn reader(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        rebalance_timeout_ms: 3_600_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    }
+}
+
+fn leaving(group: &str) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: "a".into(),
+        member_epoch: -1,
+        ..Default::default()
+    }
+}
+
+fn application(group: &str) -> StreamsGroupHeartbeatRequest {
+    let changelog = TopicInfo { name: format!("{group}-counts-changelog").into(), ..Default::default() };
+    let subtopology = Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["t".into()],
+        state_changelog_topics: vec![changelog],
+        ..Default::default()
+    };
+    StreamsGroupHeartbeatRequest {
+        member_epoch: 0,
+        rebalance_timeout_ms: 3_600_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        process_id: Some("process".into()),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..leaving(group)
+    }
+}
+
+fn until<R: Request>(peer: &Peer, request: &R, version: i16, is_good: impl Fn(&R::Response) -> bool) {
+    let (mut wire, started) = (Wire::connect(peer.address()).expect("a broker"), Instant::now());
+    loop {
+        let answer = wire.call(request, version).expect("an answer");
+        if is_good(&answer) {
+            return;
+        }
+        assert!(started.elapsed() < Duration::from_secs(60), "{:?}: {answer:?}", peer.kind());
+        thread::sleep(Duration::from_millis(20));
+    }
+}
