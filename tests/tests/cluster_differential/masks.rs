@@ -42,7 +42,7 @@ pub fn mask(cluster: &Cluster, ended: &Ended) -> String {
         // And features that are not built yet.
         let is_to_come = |line: &str| {
             let named = |feature: &str| line.starts_with(&format!("Feature: {feature}.version"));
-            ["group", "share", "streams", "transaction"].iter().any(|feature| named(feature))
+            ["share", "transaction"].iter().any(|feature| named(feature))
         };
         let said = text.lines().filter(|line| !is_trace(line) && !is_own(line) && !is_to_come(line));
         let mut masked: Vec<String> =

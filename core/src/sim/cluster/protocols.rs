@@ -47,3 +47,16 @@ pub(super) fn check_owners(checkers: &mut Checkers, hosts: &BTreeMap<i32, &Host<
         }
     }
 }
+
+#[cfg(all(test, feature = "mutations"))]
+mod tests {
+    use super::Protocols;
+    use crate::sim::cluster::{Trim, run_with};
+    use crate::sim::mutation::Mutation;
+
+    #[test]
+    fn a_partition_that_is_assigned_too_early_has_two_owners() {
+        let report = run_with(0, Some(Mutation::AssignedBeforeRevoked), Trim::default(), Protocols::Consumer);
+        assert_eq!(report.violations.first().map(|(checker, _)| checker.as_str()), Some("OneOwner"));
+    }
+}

@@ -6,14 +6,14 @@ mod options;
 mod records;
 mod work;
 
-use ottla_protocol::Str;
+use ottla_protocol::{ErrorCode, Str};
 
 use self::options::Command;
 use self::work::Work;
 use super::failure::refusal;
 use super::reader::Reader;
 use super::{Environment, Exit, ToolCx, ToolEvent};
-use crate::client::{ConsumerEvent, LinkEffect};
+use crate::client::{ConsumerEvent, GroupProtocol, LinkEffect};
 use crate::rng::Rng;
 use crate::time::Instant;
 
@@ -145,6 +145,13 @@ impl ConsoleConsumer {
     fn trouble(&self, event: &ConsumerEvent) -> Option<String> {
         match event {
             ConsumerEvent::Assigned(_) | ConsumerEvent::Revoked | ConsumerEvent::Committed { .. } => None,
+            ConsumerEvent::Fatal(error @ ErrorCode::UnsupportedVersion)
+                if self.command.protocol != GroupProtocol::Classic =>
+            {
+                let advice = "The cluster does not support the CONSUMER group protocol. Set \
+                              group.protocol=classic, or run kafka-features upgrade --feature group.version=1.";
+                Some(format!("ERROR Unknown error when running consumer: {}", refusal(*error, Some(advice))))
+            }
             ConsumerEvent::Fatal(error) | ConsumerEvent::TopicError(_, error) => {
                 Some(format!("ERROR Unknown error when running consumer: {}", refusal(*error, None)))
             }

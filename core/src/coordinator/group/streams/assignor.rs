@@ -107,3 +107,40 @@ impl<'a> Plan<'a> {
         self.placed.insert((task, seat.process));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_protocol::records::group::streams_group_topology_value::{Subtopology, TopicInfo};
+
+    use super::*;
+    use crate::coordinator::group::modern::{Change, GroupKind, MemberMetadata, by_subtopology};
+
+    /// Assigns six tasks with state: the active and standby tasks of each member.
+    fn assign(group: &mut ModernGroup) -> Vec<[Vec<i32>; 2]> {
+        let targets = sticky(group, &Layout { tasks: [("0".into(), 6)].into(), ..Layout::default() });
+        group.targets = group.members.keys().cloned().zip(targets.into_iter().map(Arc::new)).collect();
+        let of = |target: &Units, role| by_subtopology(target, role, |_, partitions| partitions).concat();
+        group.targets.values().map(|target| [of(target, Role::Active), of(target, Role::Standby)]).collect()
+    }
+
+    #[test]
+    fn standbys_are_in_another_process_and_take_over() {
+        let mut group = ModernGroup::new(GroupKind::Streams);
+        group.epoch.standby_replicas = Some(2);
+        let state_changelog_topics = vec![TopicInfo::default()];
+        let subtopology =
+            Subtopology { subtopology_id: "0".into(), state_changelog_topics, ..Default::default() };
+        Arc::make_mut(&mut group.topology).subtopologies.push(subtopology);
+        for (member, process) in [("a", "one"), ("b", "one"), ("c", "two")] {
+            let metadata = MemberMetadata { process_id: process.into(), ..Default::default() };
+            group.apply(Change::Member(member.into(), Some(Arc::new(metadata))));
+        }
+        let first = assign(&mut group);
+        assert_eq!(first, [[vec![0, 3], vec![1]], [vec![2, 5], vec![4]], [vec![1, 4], vec![0, 2, 3, 5]]]);
+        assert_eq!(assign(&mut group), first, "nothing moves without a reason");
+        group.apply(Change::Member("c".into(), None));
+        assert_eq!(assign(&mut group), [[vec![0, 1, 3], vec![]], [vec![2, 4, 5], vec![]]]);
+    }
+}
