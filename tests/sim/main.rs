@@ -18,7 +18,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --zookeeper | --transactions | --shares | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed]
     [--steps N] [--without BITS]";
 
@@ -67,6 +67,7 @@ fn options() -> Result<Options, String> {
             "--log" => options.kind = kinds::log(),
             "--quorum" => options.kind = kinds::quorum(),
             "--cluster" => options.kind = kinds::cluster(),
+            "--groups" => options.kind = kinds::groups(),
             "--zookeeper" => options.kind = kinds::zookeeper(),
             "--transactions" => options.kind = kinds::transactions(),
             "--shares" => options.kind = kinds::shares(),
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
         kinds::log(),
         kinds::quorum(),
         kinds::cluster(),
+        kinds::groups(),
         kinds::zookeeper(),
         kinds::transactions(),
         kinds::shares(),

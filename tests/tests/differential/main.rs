@@ -14,6 +14,7 @@ mod transcript;
 
 mod cluster;
 mod configs;
+mod consumer_groups;
 mod elsewhere;
 mod fetch;
 mod groups;
@@ -26,6 +27,8 @@ mod produce;
 mod quotas;
 mod security;
 mod share_delivery;
+mod share_members;
+mod streams_groups;
 mod telemetry;
 mod topics;
 mod transaction_histories;
@@ -53,6 +56,12 @@ const COMPARED: &[ApiKey] = &[
     ApiKey::SyncGroup,
     ApiKey::DescribeGroups,
     ApiKey::ListGroups,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupDescribe,
     ApiKey::ApiVersions,
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
