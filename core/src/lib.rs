@@ -23,6 +23,7 @@ pub mod quorum;
 pub mod record;
 pub mod replication;
 pub mod rng;
+pub mod security;
 pub mod sim;
 pub mod small_map;
 pub mod time;

@@ -65,6 +65,8 @@ pub enum TraceEvent {
     OffsetCommitted { group: Str, partition: TopicPartition, offset: i64 },
     /// Metadata was published up to this offset.
     MetadataPublished { offset: i64 },
+    /// A request, or a part of it, was refused for lack of a permission.
+    AccessDenied { principal: Str, host: Str, api: ApiKey, lacks: String },
 }
 
 /// The sink that a driver lends. Faults are always kept; the rest only while somebody listens.

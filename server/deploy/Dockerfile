@@ -14,6 +14,8 @@ RUN /image/assemble.sh /root-of-image /ottla /bin/bash-static /bin/busybox
 
 FROM scratch
 COPY --from=root /root-of-image /
+# For identity providers at https addresses.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 1000:1000
 WORKDIR /opt/kafka
 ENV PATH=/opt/kafka/bin:/usr/bin:/bin

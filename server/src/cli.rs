@@ -9,7 +9,7 @@ use std::time::Instant;
 use ottla_core::config::{self, BrokerConfig, Resolved, zookeeper};
 use ottla_core::tools::CHECK;
 
-use crate::{container, format, install, joining, keys, providers, scripts, server, text, tools};
+use crate::{certs, container, format, install, joining, keys, providers, scripts, server, text, tools};
 
 const HELP: &str = "\
 Ottla: Apache Kafka's protocol and log format, in one binary.
@@ -19,6 +19,8 @@ Ottla: Apache Kafka's protocol and log format, in one binary.
       its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.
   ottla format --config FILE [--cluster-id ID] [...]
       Prepares the log directories that FILE names: kafka-storage format with defaults. See ottla format --help.
+  ottla certs DIR [--host NAME]... [--client NAME]...
+      Makes an authority, certificates and a first user for a cluster, and prints the lines that use them.
   ottla config [TEXT]...
       Lists configuration keys: values, defaults, and what Ottla does with each. See ottla config --help.
   ottla check DIR...
@@ -59,6 +61,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     match arguments.split_first() {
         Some((command, rest)) if command == "server" => serve(rest, false, Instant::now()),
         Some((command, rest)) if command == "format" => format::run(rest),
+        Some((command, rest)) if command == "certs" => certs::run(rest),
         Some((command, rest)) if command == "config" => keys::run(rest),
         Some((command, rest)) if command == CHECK => tools::check(rest),
         Some((command, rest)) if command == scripts::ENTRYPOINT => container::run(rest),

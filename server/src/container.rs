@@ -2,18 +2,25 @@
 //! configure the images of apache, confluentinc, bitnami and wurstmeister, and runs any other
 //! command as it is.
 
+mod security;
 mod variables;
 
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
+use ottla_core::config::SecurityProtocol;
+use ottla_core::security::Keys;
 use ottla_core::tools::STORAGE;
 
 use self::variables::Variables;
 use crate::cli::{self, refuse};
+use crate::link::Dialer;
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
+use crate::security::doors;
 use crate::{text, tools};
 
 /// The files of the image, which know nothing of the container: variables take their place.
@@ -80,27 +87,38 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
         let format = ["format", "--ignore-formatted", "--cluster-id", id.as_str(), "--config", &file];
         let mut arguments: Vec<String> = format.map(str::to_owned).to_vec();
         arguments.extend(variables.first_voters().map(str::to_owned));
+        arguments.extend(variables.first_users());
         if tools::run(STORAGE, &arguments) != ExitCode::SUCCESS {
             return ExitCode::FAILURE;
         }
     }
     if !is_zookeeper {
         let topics = variables.topics();
-        let servers = variables.own_address();
-        std::thread::spawn(move || create(&topics, &servers));
+        let secured = if topics.is_empty() { None } else { as_a_broker(path) };
+        let (servers, dialer) = secured.unwrap_or_else(|| (variables.own_address(), Dialer::default()));
+        std::thread::spawn(move || create(&topics, &servers, &dialer));
     }
     let arguments: Vec<String> = [file].into_iter().chain(rest.iter().cloned()).collect();
     cli::serve(&arguments, is_zookeeper, Instant::now())
 }
 
 /// `KAFKA_CREATE_TOPICS`; the tool waits until the broker answers.
-fn create(topics: &[Vec<String>], servers: &str) {
+fn create(topics: &[Vec<String>], servers: &str, dialer: &Dialer) {
     for topic in topics {
         let common = ["--create", "--if-not-exists", "--bootstrap-server", servers];
         let arguments: Vec<String> =
             common.into_iter().map(str::to_owned).chain(topic.iter().cloned()).collect();
-        tools::run("kafka-topics", &arguments);
+        tools::run_by("kafka-topics", &arguments, Some(dialer.clone()));
     }
+}
+
+/// Where a listener has TLS or SASL: how the other brokers reach this one.
+fn as_a_broker(file: &Path) -> Option<(String, Dialer)> {
+    let config = cli::configuration(Some(file), &[]).ok()?.config;
+    config.listeners.iter().find(|it| it.security_protocol != SecurityProtocol::Plaintext)?;
+    let own = config.advertised_listeners.iter().find(|it| it.name == config.inter_broker_listener_name)?;
+    let host = if own.host.is_empty() { "localhost" } else { &own.host };
+    Some((format!("{host}:{}", own.port), doors::to_brokers(&config, &Keys::of_node(&config.settings)).ok()?))
 }
 
 /// The `dataDir` of a file.
@@ -123,7 +141,9 @@ fn write(beside: Option<&Path>, properties: &str) -> Result<PathBuf, String> {
     let places = [directory, Some(std::env::temp_dir())].into_iter().flatten();
     let mut failure = String::new();
     for path in places.map(|place| place.join(FILE)) {
-        match std::fs::write(&path, properties) {
+        // It may hold passwords.
+        let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        match file.and_then(|mut file| file.write_all(properties.as_bytes())) {
             Ok(()) => return Ok(path),
             Err(error) => failure = format!("{}: {error}", path.display()),
         }

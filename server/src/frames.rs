@@ -50,6 +50,11 @@ impl FrameReader {
         Self { buffer: BytesMut::new(), frame_bytes_max, last: 0, memory, charge: None }
     }
 
+    /// Another bound, from the next frame on.
+    pub fn set_frame_bytes_max(&mut self, frame_bytes_max: usize) {
+        self.frame_bytes_max = frame_bytes_max;
+    }
+
     /// The next frame, without its prefix; `None` when it has not arrived whole.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(len) = self.announced()? else { return Ok(None) };

@@ -4,25 +4,29 @@
 //! address, a loopback name or the listener's own name, which no page elsewhere can make it (DNS rebinding), and a WebSocket is
 //! opened when its `Origin` is such a host too.
 
+mod login;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, Request, State, WebSocketUpgrade};
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::IntoResponse as _;
 use axum::routing::{any, get};
+use axum::{Extension, Router};
 use ottla_core::ids::NodeId;
 
 use crate::dispatcher::Dispatcher;
 use crate::events::{self, Watched};
+use crate::link::Dialer;
 use crate::memory::Memory;
 use crate::metrics::Metered;
 use crate::page::{self, plain};
-use crate::service::{Peer, Service};
-use crate::visitors::{Caller, Visitors};
+use crate::security::visitors::Pass;
+use crate::service::{Peer, Proof, Service};
+use crate::visitors::{Caller, Visit, Visitors};
 use crate::{metrics, tunnel, websocket, zookeeper};
 
 /// Watchers have nothing to say.
@@ -59,19 +63,20 @@ pub async fn serve(
     web: Web,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    let service = router(web).into_make_service_with_connect_info::<Caller>();
+    let service = router(web).into_make_service_with_connect_info::<Visit>();
     axum::serve(listener, service).with_graceful_shutdown(stop).await
 }
 
 fn router(web: Web) -> Router {
     Router::new()
-        .route("/ready", get(ready))
         .route("/kafka/{node}", any(kafka))
         .route("/events", any(events))
         .route("/metrics", get(async |State(web): State<Web>| metrics::respond(&*web.metered).await))
         .fallback(async |request: Request| {
             page::respond(request.method(), request.uri().path(), request.headers()).await
         })
+        .layer(middleware::from_fn_with_state(web.clone(), login::check))
+        .route("/ready", get(ready))
         .layer(middleware::from_fn_with_state(web.clone(), check_host))
         // Probes come by whatever name.
         .route("/health", get(async || "ok\n"))
@@ -88,7 +93,8 @@ async fn ready(State(web): State<Web>) -> Response<Body> {
 async fn kafka(
     State(web): State<Web>,
     Path(node): Path<i32>,
-    ConnectInfo(Caller(host)): ConnectInfo<Caller>,
+    ConnectInfo(Visit { caller: Caller(host), .. }): ConnectInfo<Visit>,
+    Extension(pass): Extension<Option<Pass>>,
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
@@ -103,18 +109,24 @@ async fn kafka(
             false => Arc::clone(&web.listener),
         };
         let peer = Peer { listener, host };
-        return upgrade
-            .on_upgrade(move |socket| websocket::serve(socket, web.service, peer, web.dispatcher, web.memory))
-            .into_response();
+        let proof = pass.as_ref().map_or(Proof::None, |pass| Proof::Visitor(pass.user.clone()));
+        let serve =
+            |socket| websocket::serve_with(socket, web.service, (peer, proof), web.dispatcher, web.memory);
+        return upgrade.on_upgrade(|socket| login::as_long_as(pass, |_| true, serve(socket))).into_response();
     }
-    let Some(target) = web.service.address(node, &web.listener) else {
-        return plain(
-            StatusCode::NOT_FOUND,
-            "no such broker, or none that clients without TLS and SASL can use now\n",
-        );
+    let way = match &pass {
+        Some(pass) => pass.tunnel(node),
+        None => web.service.address(node, &web.listener).map(|target| (target, Dialer::default())),
     };
-    match tunnel::open(&target).await {
-        Ok(stream) => upgrade.on_upgrade(move |socket| tunnel::carry(socket, stream, node)).into_response(),
+    let Some((target, dialer)) = way else {
+        return plain(StatusCode::NOT_FOUND, "no such broker, or none that a tunnel may lead to now\n");
+    };
+    match dialer.open(&target).await {
+        Ok(link) => upgrade
+            .on_upgrade(move |socket| {
+                login::as_long_as(pass, Pass::may_tunnel, tunnel::carry_link(socket, link, node))
+            })
+            .into_response(),
         Err(error) => {
             tracing::info!(target: "kafka.network", node, %error, "a tunnel cannot be opened");
             plain(StatusCode::BAD_GATEWAY, "that broker cannot be reached from here\n")
@@ -122,13 +134,20 @@ async fn kafka(
     }
 }
 
-async fn events(State(web): State<Web>, headers: HeaderMap, upgrade: WebSocketUpgrade) -> Response<Body> {
+async fn events(
+    State(web): State<Web>,
+    Extension(pass): Extension<Option<Pass>>,
+    headers: HeaderMap,
+    upgrade: WebSocketUpgrade,
+) -> Response<Body> {
     if !web.allows_origin(&headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
     upgrade
         .max_message_size(WATCHER_BYTES_MAX)
-        .on_upgrade(move |socket| events::serve(socket, web.watched, NodeId(web.node_id)))
+        .on_upgrade(move |socket| {
+            login::as_long_as(pass, Pass::may_watch, events::serve(socket, web.watched, NodeId(web.node_id)))
+        })
         .into_response()
 }
 

@@ -12,10 +12,12 @@ use ottla_core::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LIS
 use ottla_core::log::meta_properties::META_PROPERTIES;
 use ottla_core::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_core::quorum::{FirstVoters, FormatOptions, bootstrap_servers};
+use ottla_core::security::Keys;
 
 use crate::driver::Clock;
 use crate::format;
 use crate::links::Links;
+use crate::security::doors;
 use crate::text;
 use crate::znodes::Session as Znodes;
 
@@ -48,10 +50,11 @@ pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i3
         // nothing to look for.
         cluster_id(config)?;
     }
+    let dialer = doors::to_controllers(config, &Keys::of_node(&config.settings))?;
     let began = Instant::now();
     let mut said = Instant::now();
     loop {
-        let settled = Znodes::open(&connection.servers)
+        let settled = Znodes::secured(&connection.servers, &dialer)
             .and_then(|mut znodes| settle(&mut znodes, config, connection, number));
         match settled {
             Ok(Settled::Admitted(number)) => return Ok(given.or(number)),
@@ -229,7 +232,8 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
     let servers = bootstrap_servers(config).into_iter();
     let bootstrap: Vec<Target> = servers.map(|(host, port)| Target { host, port }).collect();
     let (events, inbox) = channel::<LinkEvent>();
-    let (mut links, clock, mut said) = (Links::new(events), Clock::start(), None);
+    let dialer = doors::to_controllers(config, &Keys::of_node(&config.settings))?;
+    let (mut links, clock, mut said) = (Links::secured(events, dialer), Clock::start(), None);
     let mut session = Session::new(SessionConfig {
         bootstrap: bootstrap.clone(),
         client_id: format!("broker-{}", config.node_id).into(),
@@ -253,6 +257,9 @@ fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
             None => session.tick(now),
         }
         session.take_replies(now);
+        if let Some(refusal) = links.refusal() {
+            return Err(format!("zookeeper.connect: {refusal}"));
+        }
         if let Some(id) = &session.cluster().cluster_id {
             let id = id.to_string();
             session.network().close();

@@ -7,8 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_core::broker::quotas::{ConnectionLimits, ConnectionRates};
-use ottla_core::config::{BrokerConfig, Listener};
-use tokio::net::tcp::OwnedReadHalf;
+use ottla_core::config::{BrokerConfig, Listener, SecurityProtocol};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::MissedTickBehavior;
@@ -18,7 +17,9 @@ use crate::driver::Clock;
 use crate::frames::FrameReader;
 use crate::memory::{Charge, Memory};
 use crate::outbox::TcpOutbox;
-use crate::service::{Peer, Service, Session};
+use crate::security::strangers::Stranger;
+use crate::service::{Peer, Proof, Service, Session};
+use crate::transport::{Reader, Transport};
 use crate::zookeeper;
 
 /// A socket's buffers when their keys are not set. Kafka's default of 100 KiB wakes a thread for every two batches.
@@ -38,6 +39,7 @@ const QUIET_CHECK: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub struct KafkaListener {
     name: Arc<str>,
+    protocol: SecurityProtocol,
     socket: TcpListener,
 }
 
@@ -80,7 +82,7 @@ impl KafkaListener {
     /// Binds one of `listeners`.
     pub async fn bind(listener: &Listener, config: &BrokerConfig) -> io::Result<Self> {
         let socket = bind_first(&listener.host, listener.port, config).await?;
-        Ok(Self { name: listener.name.as_str().into(), socket })
+        Ok(Self { name: listener.name.as_str().into(), protocol: listener.security_protocol, socket })
     }
 
     /// Where it is bound: the port is the system's choice if the configuration says 0.
@@ -91,6 +93,11 @@ impl KafkaListener {
     /// Name of the listener.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether its connections are encrypted.
+    pub fn has_tls(&self) -> bool {
+        self.protocol.has_tls()
     }
 
     /// Accepts until the first of `stops` says so; connections live until the second does.
@@ -144,7 +151,7 @@ impl KafkaListener {
             let mut stop = stops.connections.clone();
             tokio::spawn(async move {
                 let _place = place;
-                serve_connection(stream, peer, service, dispatcher, &limits, &mut stop).await;
+                serve_connection(stream, peer, self.protocol, service, dispatcher, &limits, &mut stop).await;
             });
         }
     }
@@ -154,6 +161,7 @@ impl KafkaListener {
 async fn serve_connection(
     mut stream: TcpStream,
     peer: Peer,
+    protocol: SecurityProtocol,
     service: Arc<dyn Service>,
     dispatcher: Dispatcher,
     limits: &Limits,
@@ -167,24 +175,54 @@ async fn serve_connection(
         let _ = rustix::net::sockopt::set_tcp_congestion(&stream, "reno");
     }
     let host = peer.host;
-    let word = match *peer.listener == *zookeeper::LISTENER {
+    let is_zookeeper = *peer.listener == *zookeeper::LISTENER;
+    let word = match is_zookeeper && !protocol.has_tls() {
         true => zookeeper::word(&mut stream).await,
         false => Ok(None),
     };
     let Ok(word) = word else { return };
-    let (read, write) = stream.into_split();
-    let outbox = Arc::new(TcpOutbox::new(write, dispatcher, Arc::clone(&limits.memory)));
-    let session = service.connected(peer, Arc::clone(&outbox) as _);
+    let security = service.security().filter(|_| is_zookeeper || protocol != SecurityProtocol::Plaintext);
+    let stranger = security.map(|it| (it.strangers.admit(host), it.doors().login_bytes_max));
+    let (Transport { reader, writer }, proof) = match (security, &stranger) {
+        _ if !protocol.has_tls() => (Transport::plain(stream), Proof::None),
+        (Some(security), Some((stranger, _))) => {
+            // Boxed, so that the task of a plain connection does not carry a handshake's state.
+            let accepted = Box::pin(security.accept(&peer.listener, host, stream, stranger)).await;
+            let Some((transport, user)) = accepted else { return };
+            (transport, Proof::Tls(user))
+        }
+        _ => return,
+    };
+    let outbox = Arc::new(TcpOutbox::new(writer, dispatcher, Arc::clone(&limits.memory)));
+    let session = service.connected_with(peer, proof, Arc::clone(&outbox) as _);
     match word {
         Some(word) => {
             session.received(word);
             let _ = tokio::time::timeout(PARTING, outbox.stuck()).await;
             part(&outbox).await;
         }
-        None => read_requests(read, host, &*session, &outbox, limits, stop).await,
+        None => tokio::select! {
+            biased;
+            () = read_requests(reader, host, stranger.as_ref(), &*session, &outbox, limits, stop) => {}
+            () = dismissed(stranger.as_ref(), &*session) => {
+                tracing::debug!(target: "kafka.network", %host, "closing a connection without a login");
+            }
+        },
     }
     // Whoever still holds the outbox holds the socket: the client is not to wait for that.
     outbox.shut_down();
+}
+
+/// Returns when a client has to go because it has not logged in.
+async fn dismissed(stranger: Option<&(Stranger, usize)>, session: &dyn Session) {
+    if let Some((stranger, _)) = stranger {
+        stranger.dismissed().await;
+        if !session.is_logged_in() {
+            return;
+        }
+        stranger.leave();
+    }
+    std::future::pending().await
 }
 
 fn never_leaves_the_machine(stream: &TcpStream) -> bool {
@@ -192,16 +230,19 @@ fn never_leaves_the_machine(stream: &TcpStream) -> bool {
     matches!((peer, own), (Ok(peer), Ok(own)) if peer.ip() == own.ip() || peer.ip().to_canonical().is_loopback())
 }
 
+/// A `stranger` comes with the longest frame that it may send before its login.
 async fn read_requests(
-    mut read: OwnedReadHalf,
+    mut read: Reader,
     host: IpAddr,
+    mut stranger: Option<&(Stranger, usize)>,
     session: &dyn Session,
     outbox: &TcpOutbox,
     limits: &Limits,
     stop: &mut watch::Receiver<bool>,
 ) {
     let memory = &limits.memory;
-    let mut frames = FrameReader::new(limits.request_bytes_max, Arc::clone(memory));
+    let bytes_max = stranger.map_or(usize::MAX, |(_, bytes_max)| *bytes_max).min(limits.request_bytes_max);
+    let mut frames = FrameReader::new(bytes_max, Arc::clone(memory));
     let mut idle = Idle::new(limits.idle_max);
     let mut parting = Parting { stop, until: None };
     loop {
@@ -227,6 +268,10 @@ async fn read_requests(
             }
             continue;
         }
+        if let Some((known, _)) = stranger.take_if(|_| session.is_logged_in()) {
+            known.leave();
+            frames.set_frame_bytes_max(limits.request_bytes_max);
+        }
         match frames.next_frame() {
             Ok(Some(frame)) => {
                 if outbox.attend(|| session.received(frame)) && !outbox.drain_in_time().await {
@@ -235,6 +280,10 @@ async fn read_requests(
                 continue;
             }
             Ok(None) => {}
+            Err(_) if stranger.is_some() => {
+                let cause = "a frame exceeds sasl.server.max.receive.size, or is of another protocol";
+                return crate::logging::refused(&format!("Failed authentication with /{host} ({cause})"));
+            }
             Err(error) => {
                 tracing::info!(target: "kafka.network", %host, %error, "closing a connection");
                 return;

@@ -3,6 +3,7 @@
 //! Nothing here decides anything about Kafka. `store` keeps bytes in files; `mailbox` and `driver` let threads drive the core's
 //! machines; the listeners carry frames; `server` is a node's life from its configuration to its clean stop.
 
+pub mod certs;
 pub mod classes;
 pub mod cli;
 pub mod compressors;
@@ -17,6 +18,7 @@ pub mod install;
 pub mod joining;
 pub mod kafka_listener;
 pub mod keys;
+pub mod link;
 pub mod links;
 pub mod lock;
 pub mod logging;
@@ -27,11 +29,14 @@ pub mod outbox;
 pub mod page;
 pub mod providers;
 pub mod scripts;
+pub mod security;
 pub mod server;
 pub mod service;
 pub mod store;
 pub mod text;
+pub mod tls;
 pub mod tools;
+pub mod transport;
 pub mod tunnel;
 pub mod visitors;
 pub mod websocket;

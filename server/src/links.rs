@@ -1,34 +1,72 @@
-//! Connections of a client or tool to brokers: what `core::client` asks for, over blocking sockets.
+//! Connections of a client or tool to brokers: what `core::client` asks for.
 //!
-//! A tool is a sequential program: one thread drives it, one more for each connection reads frames, one reads standard input.
+//! A tool is a sequential program. Its own thread writes, and waits while a socket is full; one
+//! more thread opens and reads all its links.
 
 use std::collections::HashMap;
-use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs as _};
+use std::io;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
 
-use bytes::Bytes;
 use ottla_core::network::{LinkEffect, LinkEvent, LinkId, Target};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::AbortHandle;
 
-use crate::frames::RESPONSE_BYTES_MAX;
+use crate::link::{self, Dialer};
 
-/// How long one of a name's addresses may take to answer (`socket.connection.setup.timeout.ms`).
-const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    let built = Builder::new_multi_thread().worker_threads(1).thread_name("links").enable_all().build();
+    built.expect("a thread for connections")
+});
+
+/// Runs a future on the calling thread. Unlike tokio's own, it may be called within any runtime.
+pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(std::thread::Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let (_entered, waker) = (RUNTIME.enter(), Waker::from(Arc::new(Unpark(std::thread::current()))));
+    let mut future = std::pin::pin!(tokio::task::unconstrained(future));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(outcome) => return outcome,
+            Poll::Pending => std::thread::park(),
+        }
+    }
+}
 
 /// The open links of one client.
 #[derive(Debug)]
 pub struct Links<E> {
+    told: Arc<Told<E>>,
+    dialer: Dialer,
+    /// The sender is `None` until the link stands.
+    open: HashMap<LinkId, (Arc<Mutex<Option<link::Sender>>>, AbortHandle)>,
+}
+
+#[derive(Debug)]
+struct Told<E> {
     events: Sender<E>,
-    /// `None` until the connection stands.
-    streams: HashMap<LinkId, Arc<Mutex<Option<TcpStream>>>>,
+    refusal: OnceLock<String>,
 }
 
 impl<E: From<LinkEvent> + Send + 'static> Links<E> {
     /// No link yet; what happens on them goes into `events`.
     pub fn new(events: Sender<E>) -> Self {
-        Self { events, streams: HashMap::new() }
+        Self::secured(events, Dialer::default())
+    }
+
+    /// The same, with TLS or a login.
+    pub fn secured(events: Sender<E>, dialer: Dialer) -> Self {
+        Self { told: Arc::new(Told { events, refusal: OnceLock::new() }), dialer, open: HashMap::new() }
+    }
+
+    /// The first handshake or login that has failed for good.
+    pub fn refusal(&self) -> Option<&str> {
+        self.told.refusal.get().map(String::as_str)
     }
 
     /// Does what the client asks for.
@@ -36,82 +74,50 @@ impl<E: From<LinkEvent> + Send + 'static> Links<E> {
         match effect {
             LinkEffect::Open { link, target } => self.open(link, target),
             LinkEffect::Send { link, frame } => {
-                let sent = self.streams.get(&link).map(|stream| {
-                    let mut stream = stream.lock().unwrap_or_else(PoisonError::into_inner);
-                    stream.as_mut().map_or(Ok(()), |stream| stream.write_all(&frame))
+                let sent = self.open.get(&link).and_then(|(sender, _)| {
+                    Some(wait(sender.lock().unwrap_or_else(PoisonError::into_inner).as_mut()?.send(frame)))
                 });
                 if let Some(Err(error)) = sent {
-                    self.streams.remove(&link);
-                    let _ = self.events.send(LinkEvent::Closed(link, error.to_string()).into());
+                    self.open.remove(&link);
+                    self.told.closed(link, &error);
                 }
             }
             LinkEffect::Close { link } => {
-                if let Some(stream) = self.streams.remove(&link)
-                    && let Some(stream) = &*stream.lock().unwrap_or_else(PoisonError::into_inner)
-                {
-                    let _ = stream.shutdown(Shutdown::Both);
+                if let Some((_, reading)) = self.open.remove(&link) {
+                    reading.abort();
                 }
             }
         }
     }
 
     fn open(&mut self, link: LinkId, target: Target) {
-        let (place, events) = (Arc::new(Mutex::new(None)), self.events.clone());
-        self.streams.insert(link, Arc::clone(&place));
-        std::thread::spawn(move || {
-            let closed = match connect(&target) {
-                Ok(stream) => {
-                    let read = stream.try_clone();
-                    *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(stream);
-                    if events.send(LinkEvent::Opened(link).into()).is_err() {
-                        return;
-                    }
-                    read.and_then(|stream| read_frames(link, stream, &events))
+        let place = Arc::new(Mutex::new(None));
+        let (opened, told, dialer) = (Arc::clone(&place), Arc::clone(&self.told), self.dialer.clone());
+        let reading = RUNTIME.spawn(async move {
+            let read = async {
+                let (sender, mut receiver) = dialer.open(&target).await?;
+                *opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+                let mut event = LinkEvent::Opened(link);
+                while told.events.send(event.into()).is_ok() {
+                    let frame =
+                        receiver.next().await?.ok_or_else(|| io::Error::other("closed by the broker"))?;
+                    event = LinkEvent::Received(link, frame);
                 }
-                Err(error) => Err(error),
+                Ok(())
             };
-            let reason =
-                closed.err().map_or_else(|| "closed by the broker".to_owned(), |error| error.to_string());
-            let _ = events.send(LinkEvent::Closed(link, reason).into());
-        });
-    }
-}
-
-fn connect(target: &Target) -> io::Result<TcpStream> {
-    let mut refused = io::Error::from(io::ErrorKind::NotFound);
-    for address in (&*target.host, target.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, SETUP_TIMEOUT) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
+            if let Err(error) = read.await {
+                told.closed(link, &error);
             }
-            Err(error) => refused = error,
-        }
+        });
+        self.open.insert(link, (place, reading.abort_handle()));
     }
-    Err(refused)
 }
 
-/// Reads until the end of the connection, or until nobody listens.
-fn read_frames<E: From<LinkEvent>>(
-    link: LinkId,
-    mut stream: TcpStream,
-    events: &Sender<E>,
-) -> io::Result<()> {
-    loop {
-        let mut prefix = [0; 4];
-        match stream.read_exact(&mut prefix) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
-            Err(error) => return Err(error),
+impl<E: From<LinkEvent>> Told<E> {
+    fn closed(&self, link: LinkId, error: &io::Error) {
+        if let Some(refusal) = link::refusal(error) {
+            let _ = self.refusal.set(refusal);
         }
-        let len = usize::try_from(i32::from_be_bytes(prefix)).ok().filter(|len| *len <= RESPONSE_BYTES_MAX);
-        let len = len.ok_or_else(|| {
-            io::Error::other("not a Kafka broker: the length of its response makes no sense")
-        })?;
-        let mut frame = vec![0; len];
-        stream.read_exact(&mut frame)?;
-        if events.send(LinkEvent::Received(link, Bytes::from(frame)).into()).is_err() {
-            return Ok(());
-        }
+        let _ = self.events.send(LinkEvent::Closed(link, error.to_string()).into());
     }
 }

@@ -105,10 +105,12 @@ pub fn happened(event: &TraceEvent) {
             tracing::warn!(target: "kafka.log", "{partition} is not compacted any more: {reason}");
         }
         TraceEvent::TopicNotCreated { topic, error, reason } => {
-            let sentence = format!("Auto topic creation failed for {topic} with error '{error}': {reason}");
-            if is_news(&sentence) {
-                tracing::warn!(target: "kafka.server", "{sentence}");
-            }
+            warn_once(&format!("Auto topic creation failed for {topic} with error '{error}': {reason}"));
+        }
+        TraceEvent::AccessDenied { principal, host, api, lacks } => {
+            refused(&format!(
+                "Principal = {principal} is Denied {lacks} from host = {host} for request = {api}"
+            ));
         }
         TraceEvent::SegmentRolled { .. } | TraceEvent::LogCleaned { .. } => {
             tracing::debug!(target: "kafka.log", "{event:?}");
@@ -127,6 +129,27 @@ pub fn happened(event: &TraceEvent) {
             tracing::debug!(target: "kafka.coordinator.group", "{event:?}");
         }
         TraceEvent::MetadataPublished { .. } => tracing::debug!(target: "kafka.controller", "{event:?}"),
+    }
+}
+
+/// Warns, at most once a minute of the same thing.
+pub(crate) fn warn_once(sentence: &str) {
+    if is_news(sentence) {
+        tracing::warn!(target: "kafka.server", "{sentence}");
+    }
+}
+
+/// Logs a failed login or a denied request. Outsiders cause these, so beyond twenty a second they
+/// are of the level debug, and their text cannot begin a line.
+pub(crate) fn refused(sentence: &str) {
+    const LINES_MAX: u32 = 20;
+    static SAID: Mutex<(i64, u32)> = Mutex::new((0, 0));
+    let (second, sentence) = (crate::security::now_ms() / 1_000, sentence.replace(char::is_control, "?"));
+    let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
+    *said = (second, if said.0 == second { said.1 + 1 } else { 1 });
+    match said.1 <= LINES_MAX {
+        true => tracing::info!(target: "kafka.network", "{sentence}"),
+        false => tracing::debug!(target: "kafka.network", "{sentence}"),
     }
 }
 

@@ -1,5 +1,6 @@
 //! What leaves for one client: a queue that machines fill and that the socket empties at its own pace.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -13,12 +14,12 @@ use ottla_core::zookeeper::WORD_ANSWERED;
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
 
 use crate::dispatcher::Dispatcher;
 use crate::memory::{COUNTED_MIN, Memory};
 use crate::store::Slice;
+use crate::transport::{SEALED_MAX, Writer};
 
 /// Slices shorter than this are copied into the response: one `write` costs less than a `sendfile` of its own.
 const COPY_MAX: u64 = 16 * 1024;
@@ -40,7 +41,7 @@ pub trait Outbox: Send + Sync + Debug {
 /// A queue in front of a TCP socket.
 #[derive(Debug)]
 pub struct TcpOutbox {
-    socket: OwnedWriteHalf,
+    writer: Writer,
     queue: Mutex<VecDeque<Chunk<Slice>>>,
     /// Bytes queued or being written.
     bytes: AtomicUsize,
@@ -74,9 +75,9 @@ pub enum Flushed {
 impl TcpOutbox {
     /// An empty queue in front of `socket`. What a flush cannot finish is the task's that waits at
     /// [`stuck`](Self::stuck), woken through `dispatcher`.
-    pub fn new(socket: OwnedWriteHalf, dispatcher: Dispatcher, memory: Arc<Memory>) -> Self {
+    pub fn new(socket: impl Into<Writer>, dispatcher: Dispatcher, memory: Arc<Memory>) -> Self {
         Self {
-            socket,
+            writer: socket.into(),
             queue: Mutex::default(),
             bytes: AtomicUsize::new(0),
             sent: AtomicU64::new(0),
@@ -117,7 +118,7 @@ impl TcpOutbox {
             biased;
             drained = self.drain() => drained,
             () = self.memory.wanted_back(Instant::now()), if self.holds_memory() => {
-                tracing::info!(target: "kafka.network", peer = ?self.socket.peer_addr().ok(), "closing the connection of a client that does not take its answers");
+                tracing::info!(target: "kafka.network", peer = ?self.writer.socket().peer_addr().ok(), "closing the connection of a client that does not take its answers");
                 false
             }
         }
@@ -143,7 +144,8 @@ impl TcpOutbox {
     /// Ends the connection now, whatever waits.
     pub fn shut_down(&self) {
         self.closing.store(true, Ordering::Release);
-        let _ = rustix::net::shutdown(self.socket.as_ref(), rustix::net::Shutdown::Both);
+        self.writer.say_goodbye();
+        let _ = rustix::net::shutdown(self.writer.socket(), rustix::net::Shutdown::Both);
     }
 
     /// Waits until everything has left. `false` when the connection is over: closed by us, or its peer gone.
@@ -153,7 +155,7 @@ impl TcpOutbox {
                 Flushed::All => return !self.closing.load(Ordering::Acquire),
                 Flushed::Broken => return false,
                 Flushed::SocketFull => {
-                    if self.socket.writable().await.is_err() {
+                    if self.writer.socket().writable().await.is_err() {
                         return false;
                     }
                 }
@@ -198,7 +200,10 @@ impl TcpOutbox {
                 std::mem::swap(sending, &mut self.queue());
             }
             let sent = match sending.front() {
-                None => return Flushed::All,
+                None => match self.writer.try_flush() {
+                    Ok(()) => return Flushed::All,
+                    unsent => unsent,
+                },
                 Some(Chunk::Bytes(_)) => self.send_bytes(sending),
                 Some(Chunk::Slice(slice)) if !std::mem::take(&mut warmed) && !slice.is_resident() => {
                     return Flushed::Cold;
@@ -248,12 +253,16 @@ impl TcpOutbox {
         let pieces = pieces.get(..count).unwrap_or_default();
         // More follows at once: no packet for the header alone.
         let more = if sending.len() > count { SendFlags::MORE } else { SendFlags::empty() };
-        let socket = self.socket.as_ref();
-        let sent = socket.try_io(Interest::WRITABLE, || {
+        let socket = self.writer.socket();
+        let sendmsg = || {
             let flags = more | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
             rustix::net::sendmsg(socket, pieces, &mut SendAncillaryBuffer::default(), flags)
                 .map_err(io::Error::from)
-        })?;
+        };
+        let sent = match self.writer.is_encrypted() {
+            true => self.writer.try_write(pieces)?,
+            false => socket.try_io(Interest::WRITABLE, sendmsg)?,
+        };
         self.count(sent);
         let mut left = sent;
         while let Some(Chunk::Bytes(bytes)) = sending.front_mut() {
@@ -270,12 +279,16 @@ impl TcpOutbox {
     /// One `sendfile` of the slice in front.
     fn send_slice(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         let Some(Chunk::Slice(slice)) = sending.front_mut() else { return Ok(()) };
-        let socket = self.socket.as_ref();
-        let sent = socket.try_io(Interest::WRITABLE, || {
+        let socket = self.writer.socket();
+        let sendfile = || {
             let mut at = slice.range().start;
             let count = usize::try_from(slice.len().min(SENDFILE_MAX)).unwrap_or(0);
             rustix::fs::sendfile(socket, &*slice, Some(&mut at), count).map_err(io::Error::from)
-        })?;
+        };
+        let sent = match self.writer.is_encrypted() {
+            true => self.encrypt(slice)?,
+            false => socket.try_io(Interest::WRITABLE, sendfile)?,
+        };
         if sent == 0 && !slice.is_empty() {
             // The file is shorter than the slice: somebody else cut it. The frame cannot be completed.
             return Err(Errno::IO.into());
@@ -286,6 +299,17 @@ impl TcpOutbox {
             sending.pop_front();
         }
         Ok(())
+    }
+
+    /// Reads and encrypts the beginning of a slice. The rest stays in its file meanwhile.
+    fn encrypt(&self, slice: &Slice) -> io::Result<usize> {
+        thread_local!(static PLAIN: RefCell<Vec<u8>> = RefCell::new(vec![0; SEALED_MAX]));
+        self.writer.try_flush()?;
+        PLAIN.with_borrow_mut(|plain| {
+            let plain = &mut plain[..usize::try_from(slice.len()).unwrap_or(usize::MAX).min(SEALED_MAX)];
+            slice.read_into(plain)?;
+            self.writer.try_write(&[IoSlice::new(plain)])
+        })
     }
 
     fn count(&self, sent: usize) {
@@ -325,9 +349,13 @@ impl Outbox for TcpOutbox {
     }
 
     fn close(&self, reason: &str) {
-        let peer = self.socket.peer_addr().ok();
+        let peer = self.writer.socket().peer_addr().ok();
         match reason == WORD_ANSWERED {
             true => tracing::debug!(target: "kafka.network", reason, ?peer, "closing a connection"),
+            false if let Some(cause) = reason.strip_prefix("Failed authentication: ") => {
+                let host = peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default();
+                crate::logging::refused(&format!("Failed authentication with /{host} ({cause})"));
+            }
             false => tracing::info!(target: "kafka.network", reason, ?peer, "closing a connection"),
         }
         self.closing.store(true, Ordering::Release);

@@ -1,6 +1,6 @@
 //! A node's life: bind, open, serve, stop.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,6 +18,7 @@ use crate::http::{self, Web};
 use crate::kafka_listener::{KafkaListener, Limits, Stops};
 use crate::lock::DirectoryLocks;
 use crate::memory::{self, Memory};
+use crate::security::warning::{self, Port};
 use crate::store::FileStore;
 use crate::visitors::Visitors;
 use crate::{joining, logging, metrics, page, zookeeper};
@@ -82,6 +83,7 @@ async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> 
     let http = bind_http(&config).await?;
     let zookeeper = zookeeper::bind(&mut config).await?;
     advertise(&mut config, &kafka);
+    let ports = ports(&kafka, &zookeeper, &http);
 
     let config = Arc::new(config);
     let runtime = tokio::runtime::Handle::current();
@@ -92,6 +94,11 @@ async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> 
         let opened = tokio::task::spawn_blocking(move || open(config, dispatcher, runtime));
         opened.await.map_err(|error| error.to_string())??
     };
+
+    let security = Arc::clone(&driver.security);
+    if let Some(sentence) = warning::of(&config, &security.doors(), &ports) {
+        tracing::warn!(target: "kafka.server", "{sentence}");
+    }
 
     let (close, closed) = watch::channel(false);
     let (part, parted) = watch::channel(false);
@@ -124,19 +131,27 @@ async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> 
             }
         }
     }
+    // Clients meet the settings that the cluster has for this broker, not those of its file.
+    tokio::task::block_in_place(|| security.reload());
     joining::say_what_is_not_heeded(&config, &driver.published().image);
     let brokers: Vec<_> =
         brokers.into_iter().map(|listener| serve(listener, &limits, [&closed, &parted])).collect();
     let of_zookeeper = limits.of_zookeeper(&config);
-    let zookeepers: Arc<[IpAddr]> =
-        zookeeper.iter().filter_map(|listener| Some(listener.address().ok()?.ip())).collect();
+    let zookeepers: Arc<[IpAddr]> = zookeeper
+        .iter()
+        .filter(|it| !it.has_tls())
+        .filter_map(|listener| Some(listener.address().ok()?.ip()))
+        .collect();
     let zookeeper: Vec<_> =
         zookeeper.into_iter().map(|listener| serve(listener, &of_zookeeper, [&closed, &parted])).collect();
     drop(parted);
-    let pages: Vec<SocketAddr> = http.iter().filter_map(|listener| listener.local_addr().ok()).collect();
+    let page = |(listener, has_tls): &(TcpListener, bool)| {
+        Some(format!("http{}://{}/", if *has_tls { "s" } else { "" }, listener.local_addr().ok()?))
+    };
+    let pages: Vec<String> = http.iter().filter_map(page).collect();
     let of_the_page = limits.of_the_page(&config);
-    for listener in http {
-        let listener = Visitors::new(listener, of_the_page.clone());
+    for (listener, has_tls) in http {
+        let listener = Visitors::new(listener, of_the_page.clone()).secured(Arc::clone(&security), has_tls);
         let mut closed = closed.clone();
         let web = web(&config, Arc::clone(&driver), dispatcher.clone(), limits.memory(), &zookeepers);
         tokio::spawn(async move {
@@ -233,19 +248,37 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
 }
 
 /// Binds `ottla.http.listeners`. The default port may be somebody else's: that costs the page, not the broker.
-async fn bind_http(config: &BrokerConfig) -> Result<Vec<TcpListener>, String> {
+async fn bind_http(config: &BrokerConfig) -> Result<Vec<(TcpListener, bool)>, String> {
     let is_default = config.settings.text("ottla.http.listeners").is_none();
     let mut bound = Vec::new();
     for address in &config.ottla_http_listeners {
         match TcpListener::bind(address).await {
-            Ok(listener) => bound.push(listener),
+            Ok(listener) => bound.push((listener, false)),
             Err(error) if is_default => {
                 tracing::warn!(target: "kafka.server", "no page: ottla.http.listeners={address}: {error}");
             }
             Err(error) => return Err(format!("ottla.http.listeners={address}: {error}")),
         }
     }
+    for address in &config.ottla_https_listeners {
+        let listener = TcpListener::bind(address).await;
+        bound.push((listener.map_err(|error| format!("ottla.https.listeners={address}: {error}"))?, true));
+    }
     Ok(bound)
+}
+
+/// All that is bound; the page's listeners come with whether they have TLS.
+fn ports(kafka: &[KafkaListener], zookeeper: &[KafkaListener], http: &[(TcpListener, bool)]) -> Vec<Port> {
+    let kafka = kafka.iter().map(|it| (it.name(), it.address(), it.has_tls()));
+    let zookeeper = zookeeper.iter().map(|it| (zookeeper::key(it.has_tls()), it.address(), it.has_tls()));
+    let http = http.iter().map(|(it, has_tls)| {
+        (if *has_tls { "ottla.https.listeners" } else { "ottla.http.listeners" }, it.local_addr(), *has_tls)
+    });
+    let all = kafka.chain(zookeeper).chain(http);
+    all.filter_map(|(name, address, has_tls)| {
+        Some(Port { name: name.to_owned(), address: address.ok()?, has_tls })
+    })
+    .collect()
 }
 
 fn web(
@@ -255,10 +288,17 @@ fn web(
     memory: &Arc<Memory>,
     zookeeper: &Arc<[IpAddr]>,
 ) -> Web {
-    let hosts = config.ottla_http_listeners.iter().filter_map(|address| address.rsplit_once(':'));
-    let hosts = hosts.map(|(host, _)| host.to_ascii_lowercase());
+    let hosts = config
+        .ottla_http_listeners
+        .iter()
+        .chain(&config.ottla_https_listeners)
+        .filter_map(|address| address.rsplit_once(':'));
+    let hosts = hosts.map(|(host, _)| host);
+    // A certificate names the hosts that clients are told, so the page is asked for by those.
+    let advertised = config.advertised_listeners.iter().map(|listener| listener.host.as_str());
+    let hosts = hosts.chain(advertised).map(str::to_ascii_lowercase);
     let machine = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
-    let listener = config.advertised_listeners.first().map_or("", |listener| &listener.name);
+    let listener = driver.security.visitors_listener();
     Web {
         service: Arc::clone(&driver) as _,
         watched: Arc::clone(&driver) as _,
@@ -274,7 +314,7 @@ fn web(
 }
 
 /// One readable block for whoever started it.
-fn announce(config: &BrokerConfig, kafka: &[String], pages: &[SocketAddr], started: Instant) {
+fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], started: Instant) {
     let mut block = format!("Ottla {}, node {}\n", crate::VERSION, config.node_id);
     let mut line = |name: &str, values: &[String]| {
         if !values.is_empty() {
@@ -285,7 +325,7 @@ fn announce(config: &BrokerConfig, kafka: &[String], pages: &[SocketAddr], start
         kafka.iter().cloned().partition(|address| address.starts_with(zookeeper::LISTENER));
     line("kafka", &kafka);
     line("zookeeper", &zookeeper);
-    let mut addresses: Vec<_> = pages.iter().map(|address| format!("http://{address}/")).collect();
+    let mut addresses = pages.to_vec();
     if !addresses.is_empty() && !page::is_there() {
         addresses.push(format!("({})", page::MISSING));
     }

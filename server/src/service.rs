@@ -7,9 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_core::broker::quotas::ConnectionLimits;
 use ottla_core::network::Target;
+use ottla_core::security::User;
 use tokio::sync::Notify;
 
 use crate::outbox::Outbox;
+use crate::security::Security;
 
 /// Answers frames.
 pub trait Service: Send + Sync + 'static {
@@ -19,6 +21,31 @@ pub trait Service: Send + Sync + 'static {
     fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits;
     /// Where a client of this listener finds another broker; `None` when a tunnel cannot lead there.
     fn address(&self, node: i32, listener: &str) -> Option<Target>;
+
+    /// As [`connected`](Self::connected), for a client that has proved something on its way in.
+    fn connected_with(
+        self: Arc<Self>,
+        peer: Peer,
+        _proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
+        self.connected(peer, outbox)
+    }
+
+    /// Its TLS and SASL. Without any, a listener with TLS lets nobody in.
+    fn security(&self) -> Option<&Arc<Security>> {
+        None
+    }
+}
+
+/// What the shell knows of a client before its first frame.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Proof {
+    None,
+    /// It came by the listener's TLS, with the certificate of this user or without any.
+    Tls(Option<User>),
+    /// The page has let it in as this user.
+    Visitor(User),
 }
 
 /// One client, until it is dropped.
@@ -31,6 +58,11 @@ pub trait Session: Send + Sync {
     fn resumed(&self) -> &Notify;
     /// Whether a node that stops may send this client away now: nothing that it produces is on its way.
     fn may_part(&self) -> bool;
+
+    /// Whether the client has logged in, or need not.
+    fn is_logged_in(&self) -> bool {
+        true
+    }
 }
 
 /// Where a client came from.

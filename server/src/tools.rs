@@ -2,6 +2,8 @@
 //!
 //! One thread drives the tool; others read its links, standard input, and wait for Ctrl-C.
 
+mod security;
+
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
@@ -19,6 +21,7 @@ use ottla_core::tools::{
 };
 
 use crate::compressors::compressors;
+use crate::link::Dialer;
 use crate::links::Links;
 use crate::lock::DirectoryLocks;
 use crate::store::FileStore;
@@ -69,13 +72,25 @@ pub fn run(name: &str, arguments: &[String]) -> ExitCode {
         STORAGE => return crate::format::run_storage(arguments),
         _ => {}
     }
+    run_by(name, arguments, None)
+}
+
+/// Runs a tool that talks to a cluster: by this dialer, or as its arguments say.
+pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -> ExitCode {
     let seed = std::collections::hash_map::RandomState::new().build_hasher().finish();
-    let environment = match environment(arguments) {
+    let mut environment = match environment(arguments) {
         Ok(environment) => environment,
         Err(sentence) => return crate::cli::refuse(&sentence),
     };
+    let dialer = match dialer.map_or_else(|| security::dialer(arguments, &environment), Ok) {
+        Ok(dialer) => dialer,
+        Err(sentence) => return crate::cli::refuse(&sentence),
+    };
+    if !dialer.is_plain() {
+        environment.secure_links();
+    }
     match tools::start(name, arguments, &environment, &mut Rng::from_seed(seed)) {
-        Some(Ok(tool)) => exit_code(drive(tool)),
+        Some(Ok(tool)) => exit_code(drive(tool, dialer)),
         Some(Err(exit)) => end(exit),
         None => end(Exit::not_found(name)),
     }
@@ -189,9 +204,9 @@ impl From<LinkEvent> for Event {
     }
 }
 
-fn drive(mut tool: Tool) -> i32 {
+fn drive(mut tool: Tool, dialer: Dialer) -> i32 {
     let (events, inbox) = channel();
-    let mut links = Links::new(events.clone());
+    let mut links = Links::secured(events.clone(), dialer);
     let (tokens, taken) = sync_channel(LINES_AHEAD);
     let prompt = tool.prompt().filter(|_| io::stdin().is_terminal());
     if tool.reads_input() {
@@ -224,6 +239,10 @@ fn drive(mut tool: Tool) -> i32 {
         print(&output);
         if let Some(code) = tool.exit_code() {
             return code;
+        }
+        if let Some(refusal) = links.refusal() {
+            eprintln!("ERROR {refusal}");
+            return 1;
         }
         while undelivered > tool.undelivered() && taken.try_recv().is_ok() {
             undelivered -= 1;

@@ -11,30 +11,28 @@ use bytes::{Buf as _, Bytes};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use ottla_core::network::Target;
-use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use crate::frames::{FrameReader, RESPONSE_BYTES_MAX};
-use crate::memory::Memory;
+use crate::link::{self, Receiver, Sender};
+use crate::transport::Transport;
 
-/// How long a connection may take to stand (`socket.connection.setup.timeout.ms`).
-const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client may take to hear why its tunnel ends.
 const PARTING: Duration = Duration::from_millis(500);
 
 /// Connects to the other broker.
 pub async fn open(target: &Target) -> io::Result<TcpStream> {
-    let stream = timeout(SETUP_TIMEOUT, TcpStream::connect((&*target.host, target.port))).await??;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    link::connect(target).await
 }
 
 /// Carries frames until either side ends it. Each direction goes as fast as its taker, and waits for nothing else.
 pub async fn carry(socket: WebSocket, stream: TcpStream, node: i32) {
+    carry_link(socket, link::halves(Transport::plain(stream)), node).await;
+}
+
+/// The same over a link, which may have TLS and the visitor's login.
+pub async fn carry_link(socket: WebSocket, (to_node, from_node): (Sender, Receiver), node: i32) {
     let (mut to_client, from_client) = socket.split();
-    let (from_node, to_node) = stream.into_split();
     let (code, reason) = tokio::select! {
         end = requests(from_client, to_node) => end,
         end = responses(from_node, &mut to_client) => end,
@@ -50,7 +48,7 @@ type End = (u16, &'static str);
 const CLIENT_LEFT: End = (close_code::NORMAL, "closed by the client");
 const NODE_LEFT: End = (close_code::AWAY, "closed by the other node");
 
-async fn requests(mut from_client: SplitStream<WebSocket>, mut to_node: OwnedWriteHalf) -> End {
+async fn requests(mut from_client: SplitStream<WebSocket>, mut to_node: Sender) -> End {
     loop {
         let frame = match from_client.next().await {
             Some(Ok(Message::Binary(frame))) => frame,
@@ -72,27 +70,23 @@ async fn requests(mut from_client: SplitStream<WebSocket>, mut to_node: OwnedWri
     }
 }
 
-async fn send(to_node: &mut OwnedWriteHalf, frame: Bytes) -> io::Result<()> {
+async fn send(to_node: &mut Sender, frame: Bytes) -> io::Result<()> {
     let prefix = i32::try_from(frame.len()).map_err(io::Error::other)?.to_be_bytes();
-    to_node.write_all_buf(&mut prefix.chain(frame)).await
+    to_node.send(prefix.chain(frame)).await
 }
 
-async fn responses(mut from_node: OwnedReadHalf, to_client: &mut SplitSink<WebSocket, Message>) -> End {
-    let mut frames = FrameReader::new(RESPONSE_BYTES_MAX, Memory::new(-1));
+async fn responses(mut from_node: Receiver, to_client: &mut SplitSink<WebSocket, Message>) -> End {
     loop {
-        match frames.next_frame() {
+        match from_node.next().await {
             Ok(Some(frame)) => {
                 if to_client.send(Message::Binary(frame)).await.is_err() {
                     return CLIENT_LEFT;
                 }
-                continue;
             }
-            Ok(None) => {}
-            Err(_) => return (close_code::ERROR, "the length of a response makes no sense"),
-        }
-        match frames.fill(&mut from_node).await {
-            Ok(0) => return NODE_LEFT,
-            Ok(_) => {}
+            Ok(None) => return NODE_LEFT,
+            Err(error) if error.kind() == io::ErrorKind::Other => {
+                return (close_code::ERROR, "the length of a response makes no sense");
+            }
             Err(error) => {
                 tracing::debug!(target: "kafka.network", %error, "a tunnel broke");
                 return NODE_LEFT;

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use crate::dispatcher::Dispatcher;
 use crate::memory::{COUNTED_MIN, Memory};
 use crate::outbox::{self, Outbox};
-use crate::service::{Peer, Service};
+use crate::service::{Peer, Proof, Service};
 use crate::store::Slice;
 
 #[derive(Debug)]
@@ -45,9 +45,20 @@ impl Outbox for SocketOutbox {
 
 /// Carries frames until either side ends it.
 pub async fn serve(
-    mut socket: WebSocket,
+    socket: WebSocket,
     service: Arc<dyn Service>,
     peer: Peer,
+    dispatcher: Dispatcher,
+    memory: Arc<Memory>,
+) {
+    serve_with(socket, service, (peer, Proof::None), dispatcher, memory).await;
+}
+
+/// The same for a visitor that has proved something.
+pub async fn serve_with(
+    mut socket: WebSocket,
+    service: Arc<dyn Service>,
+    (peer, proof): (Peer, Proof),
     dispatcher: Dispatcher,
     memory: Arc<Memory>,
 ) {
@@ -58,7 +69,7 @@ pub async fn serve(
         dispatcher,
         memory,
     });
-    let session = service.connected(peer, Arc::clone(&outbox) as _);
+    let session = service.connected_with(peer, proof, Arc::clone(&outbox) as _);
     loop {
         let may_read = session.wants_more();
         tokio::select! {

@@ -1,18 +1,22 @@
 //! A session with ZooKeeper's port, for the little that a broker of old does there before it
 //! starts.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::io;
 use std::time::Duration;
+
+use ottla_core::network::Target;
+
+use crate::link::{self, Dialer, Receiver, Sender};
+use crate::links;
+use crate::security::credentials::Source;
 
 /// How long a server may take to connect, and to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 const SESSION_TIMEOUT_MS: i32 = 6_000;
-/// The longest answer that is believed.
-const FRAME_MAX: usize = 1 << 20;
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
+const AUTH: i32 = 100;
 const CLOSE_SESSION: i32 = -11;
 const NO_NODE: i32 = -101;
 const NODE_EXISTS: i32 = -110;
@@ -23,14 +27,19 @@ const OPEN: (i32, &str, &str) = (31, "world", "anyone");
 
 /// One session; it ends when it is dropped.
 #[derive(Debug)]
-pub struct Session(TcpStream);
+pub struct Session(Sender, Receiver);
 
 impl Session {
     /// With the first server that answers.
     pub fn open(servers: &[(String, u16)]) -> io::Result<Self> {
+        Self::secured(servers, &Dialer::default())
+    }
+
+    /// The same, with the TLS and the password of a node's links to its controllers.
+    pub fn secured(servers: &[(String, u16)], dialer: &Dialer) -> io::Result<Self> {
         let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for (host, port) in servers {
-            match Self::with((host, *port)) {
+            match Self::with((host, *port), dialer) {
                 Ok(session) => return Ok(session),
                 Err(error) => last = error,
             }
@@ -38,29 +47,26 @@ impl Session {
         Err(last)
     }
 
-    fn with((host, port): (&str, u16)) -> io::Result<Self> {
+    fn with((host, port): (&str, u16), dialer: &Dialer) -> io::Result<Self> {
         let host = if host.is_empty() { "localhost" } else { host };
-        let mut last = io::Error::from(io::ErrorKind::NotFound);
-        for address in (host, port).to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, PATIENCE) {
-                Ok(stream) => {
-                    stream.set_read_timeout(Some(PATIENCE))?;
-                    stream.set_write_timeout(Some(PATIENCE))?;
-                    let mut session = Self(stream);
-                    let mut hello = Vec::new();
-                    hello.extend_from_slice(&0_i32.to_be_bytes());
-                    hello.extend_from_slice(&0_i64.to_be_bytes());
-                    hello.extend_from_slice(&SESSION_TIMEOUT_MS.to_be_bytes());
-                    hello.extend_from_slice(&0_i64.to_be_bytes());
-                    put(&mut hello, &[0; 16]);
-                    session.send(&hello)?;
-                    session.receive()?;
-                    return Ok(session);
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        let target = Target { host: host.into(), port };
+        let (sender, receiver) = link::halves(in_time(link::transport(&target, dialer.tls.as_ref()))?);
+        let mut session = Self(sender, receiver);
+        let mut hello = Vec::new();
+        hello.extend_from_slice(&0_i32.to_be_bytes());
+        hello.extend_from_slice(&0_i64.to_be_bytes());
+        hello.extend_from_slice(&SESSION_TIMEOUT_MS.to_be_bytes());
+        hello.extend_from_slice(&0_i64.to_be_bytes());
+        put(&mut hello, &[0; 16]);
+        session.send(&hello)?;
+        session.receive()?;
+        let Some(Source::Fixed(own)) = &dialer.login else { return Ok(session) };
+        let (error, _) = session.ask(AUTH, |frame| {
+            frame.extend_from_slice(&0_i32.to_be_bytes());
+            put(frame, b"digest");
+            put(frame, format!("{}:{}", own.name, own.secret).as_bytes());
+        })?;
+        if error == 0 { Ok(session) } else { Err(refused("the login", error)) }
     }
 
     /// What a znode holds, if it is there.
@@ -122,20 +128,16 @@ impl Session {
 
     fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         let length = u32::try_from(frame.len()).unwrap_or(u32::MAX).to_be_bytes();
-        self.0.write_all(&[&length[..], frame].concat())
+        in_time(self.0.send(&[&length[..], frame].concat()[..]))
     }
 
     fn receive(&mut self) -> io::Result<Vec<u8>> {
-        let mut length = [0; 4];
-        self.0.read_exact(&mut length)?;
-        let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
-        if length > FRAME_MAX {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        let mut frame = vec![0; length];
-        self.0.read_exact(&mut frame)?;
-        Ok(frame)
+        Ok(in_time(self.1.next())?.ok_or(io::ErrorKind::UnexpectedEof)?.into())
     }
+}
+
+fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    links::wait(async { tokio::time::timeout(PATIENCE, step).await? })
 }
 
 impl Drop for Session {

@@ -19,30 +19,40 @@ const FIRST_BYTES_CHECK: Duration = Duration::from_millis(5);
 
 /// Binds `ottla.zookeeper.listeners`, and leaves out what is not bound: the default port may be that of a ZooKeeper, which costs this one, not the broker.
 pub async fn bind(config: &mut BrokerConfig) -> Result<Vec<KafkaListener>, String> {
-    const KEY: &str = "ottla.zookeeper.listeners";
-    let is_default = config.settings.is_default(KEY);
+    let (plain, secure) =
+        (config.ottla_zookeeper_listeners.clone(), config.ottla_zookeeper_secure_listeners.clone());
+    config.ottla_zookeeper_listeners.clear();
+    let plain = plain.into_iter().map(|address| (address, SecurityProtocol::Plaintext));
     let mut bound = Vec::new();
-    for address in std::mem::take(&mut config.ottla_zookeeper_listeners) {
+    for (address, security_protocol) in plain.chain(secure.into_iter().map(|it| (it, SecurityProtocol::Ssl)))
+    {
+        let key = key(security_protocol.has_tls());
+        let is_default = config.settings.is_default(key);
         let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let Some((host, port)) = parts else { return Err(format!("{KEY}={address}: it is no host:port")) };
+        let Some((host, port)) = parts else { return Err(format!("{key}={address}: it is no host:port")) };
         let listener = Listener {
             name: LISTENER.to_owned(),
-            security_protocol: SecurityProtocol::Plaintext,
+            security_protocol,
             host: host.trim_start_matches('[').trim_end_matches(']').to_owned(),
             port,
         };
         match KafkaListener::bind(&listener, config).await {
             Ok(listener) => {
                 bound.push(listener);
-                config.ottla_zookeeper_listeners.push(address);
+                config.ottla_zookeeper_listeners.extend((!security_protocol.has_tls()).then_some(address));
             }
             Err(error) if is_default => {
-                tracing::warn!(target: "kafka.server", "no ZooKeeper: {KEY}={address}: {error}");
+                tracing::warn!(target: "kafka.server", "no ZooKeeper: {key}={address}: {error}");
             }
-            Err(error) => return Err(format!("{KEY}={address}: {error}")),
+            Err(error) => return Err(format!("{key}={address}: {error}")),
         }
     }
     Ok(bound)
+}
+
+/// The key that opens such a port.
+pub(crate) fn key(has_tls: bool) -> &'static str {
+    if has_tls { "ottla.zookeeper.secure.listeners" } else { "ottla.zookeeper.listeners" }
 }
 
 /// The four letters that some send in the place of a frame, whose length they would be otherwise. Without any bytes in time, an error.

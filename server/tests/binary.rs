@@ -53,7 +53,7 @@ fn keys_can_be_looked_up() {
     let said = say(&["config", "log.segment", "bytes"]);
     assert!(said.contains("\nlog.segment.bytes (broker)\n") && said.contains("default 1073741824"), "{said}");
     assert!(!said.contains("log.segment.delete.delay.ms"), "{said}");
-    assert!(say(&["config", "--status", "not-built", "ssl.keystore.location"]).contains("not built yet"));
+    assert!(say(&["config", "--status", "not-built", "principal.builder.class"]).contains("not built yet"));
     assert!(say(&["config", "--scope", "topic", "cleanup.policy"]).starts_with("cleanup.policy (topic)\n"));
     assert!(!say(&["config"]).is_empty());
 }

@@ -4,12 +4,14 @@
 //! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` looks at a node with many partitions instead, and
 //! `--failover [--rounds N] [--only kills|restarts|hangs] [--ottla-only | --kafka-only]` at three nodes of which one dies, hangs or is restarted,
 //! and `--replicated [--rounds N] [--records N]` at what three replicas cost.
+//! `--tls [--rounds N] [--records N]` measures both brokers with TLS.
 
 mod failover;
 mod load;
 mod partitions;
 mod plain;
 mod replicated;
+mod tls;
 
 use std::fs;
 use std::time::Duration;
@@ -47,6 +49,9 @@ fn main() {
     }
     if has("--replicated") {
         return replicated::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);
+    }
+    if has("--tls") {
+        return tls::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);
     }
     let partitions = option("--partitions", 0);
     if partitions > 0 {
@@ -200,10 +205,14 @@ fn pace(bootstrap: &str) -> (f64, f64) {
 
 /// Records per second, without the time that joining the group takes.
 fn consume(peer: &Peer, topic: &str, records: u64) -> f64 {
+    consume_records(&peer.bootstrap(), topic, records, &[])
+}
+
+fn consume_records(bootstrap: &str, topic: &str, records: u64, properties: &[&str]) -> f64 {
     let count = records.to_string();
-    let arguments = [
+    let mut arguments = vec![
         "--bootstrap-server",
-        &peer.bootstrap(),
+        bootstrap,
         "--topic",
         topic,
         "--num-records",
@@ -211,6 +220,7 @@ fn consume(peer: &Peer, topic: &str, records: u64) -> f64 {
         "--timeout",
         "60000",
     ];
+    arguments.extend(properties.iter().flat_map(|property| ["--command-property", property]));
     let printed = run(java("org.apache.kafka.tools.ConsumerPerformance", &arguments)).ok();
     let figures = printed.lines().last().expect("a line of figures");
     // …, fetch.MB.sec, fetch.nMsg.sec

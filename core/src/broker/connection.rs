@@ -3,6 +3,7 @@
 //! One request is executed at a time, as Apache Kafka does; only consecutive Produce requests overlap. What arrives meanwhile
 //! waits in a backlog that the shell bounds by not reading on (see [`Connection::wants_more`]).
 
+mod authentication;
 mod limits;
 
 use std::collections::VecDeque;
@@ -16,7 +17,7 @@ use super::fetch_sessions::FetchSessions;
 use super::handlers::{self, Env, Outcome, Pending};
 use super::request::{self, Parsed, Request};
 use super::telemetry::Telemetry;
-use super::{ConnectionEvent, RequestContext, envelope};
+use super::{ConnectionEvent, RequestContext, envelope, gate};
 use crate::config::BrokerConfig;
 use crate::ids::ConnectionId;
 use crate::log::LogStore;
@@ -24,8 +25,11 @@ use crate::machine::{Cx, Effect, Frame, Machine};
 use crate::metadata::Published;
 use crate::metrics::Answered;
 use crate::rng::Rng;
+use crate::security::User;
+use crate::security::realm::Realm;
 use crate::time::Instant;
 use crate::trace::TraceEvent;
+use authentication::{Around, Authentication, Verdict};
 use limits::{Limits, Weighed};
 
 /// Requests read ahead of the one that is executed.
@@ -52,6 +56,10 @@ pub struct Connection<S: LogStore> {
     limits: Limits,
     /// No request is started before, nor read.
     muted_until: Option<Instant>,
+    /// On a listener with SASL.
+    authentication: Option<Box<Authentication>>,
+    /// The answer to a failed login and the reason to close, held until `muted_until`.
+    farewell: Option<(Option<Frame<S::Slice>>, String)>,
     closed: bool,
 }
 
@@ -95,6 +103,7 @@ impl<S: LogStore> Connection<S> {
         seed: u64,
     ) -> Self {
         let apis = api::of_listener(&config, &peer.listener);
+        let authentication = config.security_protocol(&peer.listener).has_sasl().then(Box::default);
         let context = RequestContext::anonymous(peer.listener, peer.host);
         let limits = Limits::new(&published.image.client_quotas);
         Self {
@@ -115,8 +124,32 @@ impl<S: LogStore> Connection<S> {
             backlog: VecDeque::new(),
             limits,
             muted_until: None,
+            authentication,
+            farewell: None,
             closed: false,
         }
+    }
+
+    /// The same, for a client that logs in with SASL. Without this a listener with SASL lets nobody
+    /// in. `nonce` is printable, without commas, and not to be guessed.
+    #[must_use]
+    pub fn in_realm(self, realm: Arc<Realm>, nonce: String) -> Self {
+        Self { authentication: Some(Box::new(Authentication::new(realm, nonce))), ..self }
+    }
+
+    /// The same, for a client that has proved its name to the shell, as by a certificate.
+    #[must_use]
+    pub fn of_user(self, User { principal, has_token, .. }: User) -> Self {
+        Self {
+            context: RequestContext { principal, has_token, ..self.context },
+            authentication: None,
+            ..self
+        }
+    }
+
+    /// Whether the client has logged in, or need not.
+    pub fn is_logged_in(&self) -> bool {
+        self.authentication.as_ref().is_none_or(|authentication| authentication.is_logged_in())
     }
 
     /// Whether the shell may read another frame.
@@ -170,7 +203,27 @@ impl<S: LogStore> Connection<S> {
         matches!(**pending, Pending::Metadata(_)).then_some(first.request.id)
     }
 
+    /// Whether a frame goes on to the handlers. One that belongs to a login is answered here.
+    fn passes_login(&mut self, cx: &mut Cx<'_, S>, frame: &Bytes) -> bool {
+        let Some(authentication) = &mut self.authentication else { return true };
+        let (config, image) = (&*self.config, &self.published.image);
+        match authentication.meet(Around { config, image, now: cx.now, context: &mut self.context }, frame) {
+            Ok(Verdict::Pass) => return true,
+            Ok(Verdict::Answer(frame)) => cx.effects.push(Effect::Send { connection: self.id, frame }),
+            Ok(Verdict::Fail(answer, reason)) => {
+                let delay_ms = i64::from(config.connection_failed_authentication_delay_ms);
+                self.muted_until = Some(cx.now.monotonic.plus_ms(delay_ms));
+                self.farewell = Some((answer, format!("Failed authentication: {reason}")));
+            }
+            Err(reason) => self.close(cx, reason),
+        }
+        false
+    }
+
     fn start(&mut self, cx: &mut Cx<'_, S>, frame: Bytes) {
+        if !self.passes_login(cx, &frame) {
+            return;
+        }
         let bytes = frame.len();
         let id = self.next_request;
         self.next_request += 1;
@@ -184,11 +237,12 @@ impl<S: LogStore> Connection<S> {
                 let outcome = handlers::api_versions::refuse_version(self.apis, &request);
                 (request, outcome)
             }
-            Parsed::Request(request, body) => {
+            Parsed::Request(mut request, body) => {
                 let (connection, api, version) = (self.id, request.api, request.version);
                 cx.traces.emit(|| TraceEvent::RequestReceived { connection, api, version, bytes });
                 self.has_named_leaders |= matches!(api, ApiKey::Metadata | ApiKey::DescribeTopicPartitions);
-                let outcome = match handlers::handle(&mut self.env(cx), &request, body) {
+                let sender = request.context.envelope.map(|_| self.context.clone());
+                let outcome = match gate::handle(&mut self.env(cx), sender.as_ref(), &mut request, body) {
                     Err(_) if request.context.envelope.is_some() => {
                         Ok(Outcome::Reply(request.refuse_envelope(envelope::UNREADABLE)))
                     }
@@ -288,8 +342,9 @@ impl<S: LogStore> Connection<S> {
                 State::Silent => self.count(cx, &request, bytes, began),
                 State::Answered(frame) if frame.len == 0 => {
                     let (api, version) = (request.api.name(), request.version);
+                    let or = if request.amendment.is_some() { ", or the ACLs" } else { "" };
                     return self
-                        .close(cx, format!("the answer to {api} v{version} does not fit its version"));
+                        .close(cx, format!("the answer to {api} v{version} does not fit its version{or}"));
                 }
                 State::Answered(frame) => {
                     let (connection, api, response_bytes) = (self.id, request.api, frame.len);
@@ -348,6 +403,12 @@ impl<S: LogStore> Machine<S> for Connection<S> {
             ConnectionEvent::Throttled { request, throttle_ms } => self.throttled(cx, request, throttle_ms),
             ConnectionEvent::Tick => {
                 self.muted_until = self.muted_until.filter(|until| *until > cx.now.monotonic);
+                if let Some((answer, reason)) = self.farewell.take_if(|_| self.muted_until.is_none()) {
+                    if let Some(frame) = answer {
+                        cx.effects.push(Effect::Send { connection: self.id, frame });
+                    }
+                    return self.close(cx, reason);
+                }
                 let due = |in_flight: &&InFlight<S>| {
                     let State::Waiting(pending) = &in_flight.state else { return false };
                     pending.deadline().is_some_and(|deadline| deadline <= cx.now.monotonic)

@@ -23,7 +23,7 @@ impl RequestContext {
     /// Somebody who has not authenticated, and has not said anything yet.
     pub fn anonymous(listener: impl Into<Str>, host: impl Into<Str>) -> Self {
         Self {
-            principal: "User:ANONYMOUS".into(),
+            principal: crate::security::ANONYMOUS.into(),
             has_token: false,
             listener: listener.into(),
             client_id: None,

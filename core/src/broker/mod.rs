@@ -14,6 +14,7 @@ mod due;
 pub mod envelope;
 mod fan_out;
 mod fetch_sessions;
+mod gate;
 mod handlers;
 pub mod lifecycle;
 pub mod loggers;

@@ -10,6 +10,7 @@ use ottla_protocol::{
 use super::RequestContext;
 use super::api::{self, Supported};
 use super::envelope;
+use super::gate::Amendment;
 use crate::machine::{Chunk, Frame};
 
 /// Elements of all arrays of a request. An element of a few bytes is hundreds in memory, until it is answered.
@@ -28,6 +29,8 @@ pub struct Request {
     pub correlation_id: i32,
     /// Who asks.
     pub context: RequestContext,
+    /// What the ACLs change in its answer.
+    pub amendment: Option<Amendment>,
 }
 
 /// What a frame's header says.
@@ -55,7 +58,7 @@ pub fn parse(frame: Bytes, id: u64, context: &RequestContext, apis: &'static [Su
         return Parsed::Refused(format!("{} is not enabled here", api.name()));
     };
     let context = RequestContext { client_id: client_id.map(|id| id.detached()), ..context.clone() };
-    let request = Request { id, api, version, correlation_id, context };
+    let request = Request { id, api, version, correlation_id, context, amendment: None };
     if (*min..=*max).contains(&version) {
         return match api {
             ApiKey::Envelope => unpack(request, input.rest(), apis),
@@ -134,6 +137,10 @@ impl Request {
         response: &M,
         slices: impl IntoIterator<Item = L>,
     ) -> Frame<L> {
+        let amended = self.amendment.as_ref().map(|amendment| amendment.apply(&self.context, response));
+        let Some(response) = amended.as_ref().map_or(Some(response), Option::as_ref) else {
+            return Frame { chunks: Vec::new(), len: 0 };
+        };
         let mut output = Encoder::new();
         if encode_response(&mut output, self.version, self.correlation_id, response).is_err() {
             return Frame { chunks: Vec::new(), len: 0 };

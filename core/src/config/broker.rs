@@ -10,6 +10,7 @@ use super::settings::{Origin, Resolved, Setting, Settings, StartError};
 use super::topic::TopicConfig;
 use super::value::Value;
 use super::zookeeper::ZOOKEEPER_LISTENER;
+use crate::broker::authorizer::Authorizer;
 use crate::small_map::SmallMap;
 
 config_struct! {
@@ -20,6 +21,7 @@ config_struct! {
         broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
         broker_rack: Option<String> = "broker.rack",
         broker_session_timeout_ms: i32 = "broker.session.timeout.ms",
+        connection_failed_authentication_delay_ms: i32 = "connection.failed.authentication.delay.ms",
         connections_max_idle_ms: i64 = "connections.max.idle.ms",
         controlled_shutdown_enable: bool = "controlled.shutdown.enable",
         controller_quorum_auto_join_enable: bool = "controller.quorum.auto.join.enable",
@@ -77,6 +79,7 @@ config_struct! {
         offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor",
         offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes",
         ottla_http_listeners: Vec<String> = "ottla.http.listeners",
+        ottla_https_listeners: Vec<String> = "ottla.https.listeners",
         ottla_client_telemetry_enable: bool = "ottla.client.telemetry.enable",
         ottla_broker_fast_fencing_enable: bool = "ottla.broker.fast.fencing.enable",
         ottla_log_flush_idle_ms: i64 = "ottla.log.flush.idle.ms",
@@ -85,6 +88,7 @@ config_struct! {
         ottla_shards: i32 = "ottla.shards",
         ottla_zookeeper_4lw_commands_whitelist: Vec<String> = "ottla.zookeeper.4lw.commands.whitelist",
         ottla_zookeeper_listeners: Vec<String> = "ottla.zookeeper.listeners",
+        ottla_zookeeper_secure_listeners: Vec<String> = "ottla.zookeeper.secure.listeners",
         ottla_zookeeper_max_client_cnxns: i32 = "ottla.zookeeper.max.client.cnxns",
         ottla_zookeeper_max_session_timeout_ms: i32 = "ottla.zookeeper.max.session.timeout.ms",
         ottla_zookeeper_min_session_timeout_ms: i32 = "ottla.zookeeper.min.session.timeout.ms",
@@ -128,6 +132,10 @@ config_struct! {
         controller_listener_names: Vec<String> = Vec::new(),
         /// `inter.broker.listener.name`, or the one of `security.inter.broker.protocol`.
         inter_broker_listener_name: String = String::new(),
+        /// `listener.security.protocol.map`
+        security_protocols: BTreeMap<String, SecurityProtocol> = BTreeMap::new(),
+        /// `authorizer.class.name`, with the authorizer's own keys.
+        authorizer: Option<Authorizer> = None,
         /// `log.dirs`, or `log.dir`.
         log_dirs: Vec<String> = Vec::new(),
         /// `metadata.log.dir`, or the first of `log.dirs`.
@@ -207,12 +215,15 @@ impl BrokerConfig {
             fixed.or_insert_with("broker.id".into(), || id);
         }
         let settings = Settings { fixed, ..Settings::default() };
-        let (mut errors, notices) = settings.check();
+        let (mut errors, mut notices) = settings.check();
         if !errors.is_empty() {
             return Err(errors);
         }
         match Self::build(&settings) {
-            Ok(config) => Ok(Resolved { config, notices }),
+            Ok(config) => {
+                notices.extend(settings.unused_security(&config));
+                Ok(Resolved { config, notices })
+            }
             Err((key, error)) => {
                 let origin = settings.fixed.get(key).map(|s| s.origin.clone());
                 errors.push(StartError { origin, error, allowed: String::new() });
@@ -278,12 +289,20 @@ impl BrokerConfig {
             text("metadata.log.dir").or_else(|| self.log_dirs.first().cloned()).unwrap_or_default();
         self.max_connections_per_ip_overrides = parse_ip_overrides(text("max.connections.per.ip.overrides"))
             .map_err(|e| ("max.connections.per.ip.overrides", e))?;
+        self.authorizer =
+            Authorizer::configured(settings).map_err(|(key, sentence)| (key, ConfigError::Rule(sentence)))?;
         self.derive_listeners(settings)
+    }
+
+    /// What is spoken on the listeners of this name, here and at other nodes.
+    pub fn security_protocol(&self, listener: &str) -> SecurityProtocol {
+        self.security_protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
     /// Whether the znodes are here: where ZooKeeper's protocol is spoken, be it in ZooKeeper's place, and at brokers that found their cluster there.
     pub fn serves_zookeeper(&self) -> bool {
         !self.ottla_zookeeper_listeners.is_empty()
+            || !self.ottla_zookeeper_secure_listeners.is_empty()
             || self.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER)
     }
 
@@ -329,6 +348,7 @@ impl BrokerConfig {
         self.advertised_listeners = if brokers.is_empty() { for_clients } else { brokers };
         self.advertised_controller_listeners =
             if controllers.is_empty() { of_listeners } else { controllers };
+        self.security_protocols = protocols;
         let by_protocol = text("security.inter.broker.protocol").unwrap_or_default();
         self.inter_broker_listener_name =
             text("inter.broker.listener.name").map_or(by_protocol, |name| name.to_ascii_uppercase());
@@ -409,6 +429,7 @@ mod tests {
     fn every_honoured_key_has_a_field_somewhere() {
         const BY_HAND: &[&str] = &[
             "advertised.listeners",
+            "authorizer.class.name",
             "broker.id",
             "controller.listener.names",
             "controller.quorum.bootstrap.servers",
@@ -427,8 +448,10 @@ mod tests {
         ];
         for key in table::keys(Scope::Broker).filter(|k| k.status == Status::Honoured) {
             let of_topic = super::super::synonym::is_topic_synonym(key.name);
-            let known =
-                BY_HAND.contains(&key.name) || BrokerConfig::FIELD_KEYS.contains(&key.name) || of_topic;
+            let known = BY_HAND.contains(&key.name)
+                || BrokerConfig::FIELD_KEYS.contains(&key.name)
+                || of_topic
+                || super::super::settings::is_of_secure_listeners(key);
             assert!(known, "{} is honoured by nobody", key.name);
         }
         for name in BrokerConfig::FIELD_KEYS {
@@ -464,11 +487,10 @@ mod tests {
         assert!(resolve(&[("authorizer.class.name", "org.example.Authorizer")]).is_err());
         // What only paces asks for nothing.
         assert!(resolve(&[("sasl.kerberos.min.time.before.relogin", "58000")]).is_ok());
-        // Nor does what only listeners with TLS would use: those are refused themselves.
+        // Nor does what only listeners with TLS would use.
         let key = "listener.name.internal.ssl.keystore.password";
         let notices = resolve(&[(key, "hunter2")]).unwrap().notices;
         assert!(notices.len() == 1 && !notices[0].to_string().contains("hunter2"), "{notices:?}");
-        assert!(resolve(&[("listeners", "SSL://:9092")]).is_err());
     }
 
     #[test]

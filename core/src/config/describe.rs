@@ -64,7 +64,9 @@ pub fn describe_broker(broker: &BrokerConfig) -> Vec<DescribedConfig> {
             Some(_) => settings.effective(name).render(),
             None => settings.text(name).map(str::to_owned),
         };
-        described(name, key, value, synonyms, key.is_none_or(|k| k.update_mode == UpdateMode::ReadOnly))
+        let is_read_only = key.is_none_or(|k| k.update_mode == UpdateMode::ReadOnly);
+        // A listener's own key is as secret as the key that it stands for.
+        described(name, super::settings::find(name).map(|(key, _)| key), value, synonyms, is_read_only)
     };
     names.iter().map(describe).collect()
 }

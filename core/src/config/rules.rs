@@ -44,19 +44,14 @@ fn check_roles(config: &BrokerConfig, settings: &Settings) -> Result<(), Broken>
 
 fn check_listeners(config: &BrokerConfig) -> Result<(), Broken> {
     let plaintext = |l: &Listener| l.security_protocol == SecurityProtocol::Plaintext;
-    if let Some(secure) = config.listeners.iter().find(|l| !plaintext(l)) {
+    // TLS and the users of SASL are the server's to lend.
+    if cfg!(target_arch = "wasm32")
+        && let Some(secure) = config.listeners.iter().find(|l| !plaintext(l))
+    {
+        let (name, protocol) = (&secure.name, secure.security_protocol.name());
         return broken(
             "listeners",
-            format!(
-                "listener {} asks for {}: {} not built yet, use PLAINTEXT",
-                secure.name,
-                secure.security_protocol.name(),
-                match secure.security_protocol {
-                    SecurityProtocol::SaslPlaintext => "SASL is",
-                    SecurityProtocol::SaslSsl => "TLS and SASL are",
-                    SecurityProtocol::Ssl | SecurityProtocol::Plaintext => "TLS is",
-                }
-            ),
+            format!("listener {name} asks for {protocol}: in a browser, use PLAINTEXT"),
         );
     }
     let of_controller = |l: &Listener| config.controller_listener_names.contains(&l.name);
@@ -207,7 +202,6 @@ mod tests {
         for (properties, expected) in [
             ("node.id=2\nbroker.id=3", "server.properties:2: broker.id=3 and node.id=2"),
             ("controller.quorum.voters=2@a:1", "server.properties:1: controller.quorum.voters does not name"),
-            ("listeners=SSL://:1", "server.properties:1: listener SSL asks for SSL: TLS is not built yet"),
             ("\n\nlisteners=CONTROLLER://:1", "server.properties:3: listeners leaves none"),
             ("advertised.listeners=X://h:1", "server.properties:1: Invalid value X://h:1"),
             ("advertised.listeners=SSL://h:1", "server.properties:1: advertised.listeners has SSL"),

@@ -8,6 +8,7 @@ use super::key::{ConfigKey, Scope, Status, UpdateMode};
 use super::synonym::broker_synonyms;
 use super::value::Value;
 use super::{retired, table, text};
+use crate::broker::authorizer;
 use crate::small_map::SmallMap;
 
 /// Who wrote a setting.
@@ -101,10 +102,18 @@ impl Settings {
         fixed.unwrap_or_else(|| key.default_value())
     }
 
+    /// What was set at run time for keys that may change then, the stronger after the weaker.
+    pub(crate) fn changeable(&self) -> impl Iterator<Item = (&String, &String)> {
+        let all = self.cluster.iter().chain(&self.broker);
+        all.filter(|(name, _)| find(name).is_some_and(|(key, _)| key.update_mode != UpdateMode::ReadOnly))
+    }
+
     /// Checks every fixed setting against the table.
     pub(super) fn check(&self) -> (Vec<StartError>, Vec<Notice>) {
         let (mut errors, mut notices) = (Vec::new(), Vec::new());
-        for (name, setting) in &self.fixed {
+        for (name, setting) in
+            self.fixed.iter().filter(|(name, _)| !authorizer::KEYS.contains(&name.as_str()))
+        {
             let found = find(name);
             if let (None, Some(retired)) = (found, retired::find(name)) {
                 let (name, origin) = (name.clone(), setting.origin.clone());
@@ -150,10 +159,7 @@ impl Settings {
             }
             let reason = match key.status {
                 Status::Ignored(reason) => reason,
-                // A listener that needed it would be refused.
-                Status::NotBuilt if is_of_secure_listeners(key) => {
-                    "no listener uses it, and none can: TLS and SASL are not built yet"
-                }
+                _ if is_of_secure_listeners(key) => continue,
                 _ if of_listener && key.name != "max.connection.creation.rate" => {
                     "it is honoured for all listeners, not for one"
                 }
@@ -169,10 +175,36 @@ impl Settings {
         }
         (errors, notices)
     }
+
+    /// Settings that look like protection and give none, since nothing uses them.
+    pub(super) fn unused_security(&self, config: &super::BrokerConfig) -> Vec<Notice> {
+        let listeners = config.listeners.iter().map(|listener| &listener.name);
+        let mut listeners = listeners.chain(&config.controller_listener_names);
+        let is_plain = listeners
+            .all(|name| config.security_protocol(name) == super::SecurityProtocol::Plaintext)
+            && config.ottla_https_listeners.is_empty()
+            && config.ottla_zookeeper_secure_listeners.is_empty();
+        let notice = |(name, setting): (&String, &Setting)| {
+            let reason = match find(name) {
+                None if authorizer::KEYS.contains(&name.as_str()) && config.authorizer.is_none() => {
+                    "authorizer.class.name is not set"
+                }
+                Some((key, _))
+                    if matches!(key.status, Status::Ignored(_)) || is_default(key, &setting.value) =>
+                {
+                    return None;
+                }
+                Some((key, _)) if is_plain && is_of_secure_listeners(key) => "no listener uses it",
+                _ => return None,
+            };
+            Some(Notice::WithoutEffect { name: name.clone(), origin: setting.origin.clone(), reason })
+        };
+        self.fixed.iter().filter_map(notice).collect()
+    }
 }
 
 /// The row for a name, also when it is qualified as `listener.name.{listener}.{key}`.
-fn find(name: &str) -> Option<(&'static ConfigKey, bool)> {
+pub(super) fn find(name: &str) -> Option<(&'static ConfigKey, bool)> {
     if let Some(key) = table::key(Scope::Broker, name) {
         return Some((key, false));
     }
@@ -198,8 +230,8 @@ fn check_one(key: &ConfigKey, name: &str, text: &str) -> Result<(), ConfigError>
 }
 
 /// Whether a key says how TLS or SASL is spoken: on listeners without them it says nothing.
-fn is_of_secure_listeners(key: &ConfigKey) -> bool {
-    key.name.starts_with("ssl.") || key.name.starts_with("sasl.")
+pub(super) fn is_of_secure_listeners(key: &ConfigKey) -> bool {
+    key.name.starts_with("ssl.") || key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms"
 }
 
 fn is_default(key: &ConfigKey, text: &str) -> bool {

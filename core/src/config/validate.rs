@@ -147,6 +147,14 @@ pub fn validate_broker_configs(
         Err(ConfigError::Rule(format!("{sentence}: [{}]", names.join(", "))))
     };
     refuse("Cannot update these configs dynamically", UpdateMode::ReadOnly)?;
+    let is_of_store =
+        |name: &&str| ["ssl.keystore.", "ssl.key.", "ssl.truststore."].iter().any(|it| name.starts_with(it));
+    let stores: Vec<&str> = known().map(|(key, _)| key.name).filter(is_of_store).collect();
+    if !stores.is_empty() {
+        let sentence =
+            "These security configs can be dynamically updated only per-listener using the listener prefix";
+        return Err(ConfigError::Rule(format!("{sentence}: [{}]", stores.join(", "))));
+    }
     for (key, text) in known() {
         let value = key.parse(text)?;
         if key.status == Status::NotBuilt && value != key.default_value() {
@@ -254,7 +262,7 @@ mod tests {
             broker(&[("listeners", "PLAINTEXT://:1")], false)
                 .starts_with("Cannot update these configs at default")
         );
-        assert!(broker(&[("ssl.keystore.location", "/k")], true).contains("does not have yet"));
+        assert!(broker(&[("ssl.keystore.location", "/k")], true).contains("only per-listener"));
         assert!(broker(&[("message.max.bytes", "-1")], true).contains("at least 0"));
     }
 

@@ -38,7 +38,7 @@ const PROTECTIONS: [&str; 10] = [
     "ssl",
 ];
 /// Of these the values that ask for nothing. The providers are those that there are.
-const HARMLESS: [&str; 7] = [
+const HARMLESS: [&str; 8] = [
     "",
     "false",
     "org.apache.zookeeper.server.NIOServerCnxnFactory",
@@ -46,7 +46,23 @@ const HARMLESS: [&str; 7] = [
     "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
     "org.apache.zookeeper.server.auth.IPAuthenticationProvider",
     "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider",
+    "org.apache.zookeeper.server.auth.X509AuthenticationProvider",
 ];
+
+/// ZooKeeper's keys of TLS that Kafka has too, though in lower case.
+const TLS_KEYS: [&str; 7] = [
+    "ssl.keyStore.location",
+    "ssl.keyStore.password",
+    "ssl.keyStore.type",
+    "ssl.trustStore.location",
+    "ssl.trustStore.password",
+    "ssl.trustStore.type",
+    "ssl.protocol",
+];
+/// Those that Kafka calls otherwise.
+const RENAMED_TLS_KEYS: [(&str, &str); 2] =
+    [("ssl.ciphersuites", "ssl.cipher.suites"), ("ssl.enabledProtocols", "ssl.enabled.protocols")];
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
 /// Where a broker of old finds its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,8 +130,55 @@ pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) ->
         {
             given.remove(key);
         }
+        speak_tls_to_zookeeper(&mut given);
     }
     given
+}
+
+/// `zookeeper.ssl.*` of a broker, as the keys of the listener in ZooKeeper's place.
+fn speak_tls_to_zookeeper(given: &mut Given) {
+    let enables = |key: &String, it: &Setting| {
+        key == "zookeeper.ssl.client.enable" && it.value.trim().eq_ignore_ascii_case("true")
+    };
+    let Some((_, Setting { origin, .. })) = given.take_if(enables).pop() else { return };
+    for (key, setting) in given.take_if(|key, _| key.starts_with("zookeeper.ssl.")) {
+        given.insert(format!("listener.name.{key}"), setting);
+    }
+    let value = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL".to_owned();
+    let map = given.or_insert_with(PROTOCOL_MAP.to_owned(), || Setting { value, origin });
+    map.value = format!("{ZOOKEEPER_LISTENER}:SSL,{}", map.value);
+}
+
+/// Takes `secureClientPort` and its keys out of a `zookeeper.properties`, as the node's settings.
+/// Without a `clientPort` it is the port of brokers too, and the ensemble speaks TLS as well.
+fn secure_port(given: &mut Given) -> Given {
+    let mut node = Given::default();
+    let Some(port) = given.remove("secureClientPort") else { return node };
+    let same = TLS_KEYS.map(|key| (key, key)).into_iter();
+    for (old, new) in same.chain(RENAMED_TLS_KEYS) {
+        node.extend(given.remove(old).map(|setting| (new.to_ascii_lowercase(), setting)));
+    }
+    let mut set = |key: &str, value: String| {
+        node.insert(key.to_owned(), Setting { value, origin: port.origin.clone() })
+    };
+    let client_auth =
+        match given.remove("ssl.clientAuth").map(|it| it.value.trim().to_ascii_lowercase()).as_deref() {
+            Some("none") => "none",
+            Some("want") => "requested",
+            _ => "required",
+        };
+    set("ssl.client.auth", client_auth.to_owned());
+    let host = given.remove("secureClientPortAddress");
+    if given.iter().any(|(key, it)| key == "clientPort" || key.starts_with(SERVER) && it.value.contains(';'))
+    {
+        let host = host.as_ref().map_or("", |host| host.value.trim());
+        set("ottla.zookeeper.secure.listeners", format!("{host}:{}", port.value.trim()));
+    } else {
+        set(PROTOCOL_MAP, format!("{ZOOKEEPER_LISTENER}:SSL,{ENSEMBLE_LISTENER}:SSL"));
+        given.extend(host.map(|host| ("clientPortAddress".to_owned(), host)));
+        given.insert("clientPort".to_owned(), port);
+    }
+    node
 }
 
 /// The settings of the node that a `zookeeper.properties` asks for; the error is a sentence. `my_id` reads the file `myid` of a directory.
@@ -124,14 +187,15 @@ pub fn controller_settings(
     my_id: impl FnOnce(&str) -> Option<String>,
 ) -> Result<Given, String> {
     let mut given: Given = settings.into_iter().collect();
+    let mut node = secure_port(&mut given);
     let protects = |(key, setting): &(&String, &Setting)| {
         PROTECTIONS.iter().any(|prefix| key.starts_with(prefix)) && !HARMLESS.contains(&setting.value.trim())
     };
     if let Some((key, Setting { value, origin })) = given.iter().find(protects) {
         let value = if key.to_ascii_lowercase().contains("password") { "[hidden]" } else { value.trim() };
         return Err(format!(
-            "{origin}: {key}={value} asks for clients that prove who they are or encrypt what they say, and Ottla does not have \
-             that yet: remove it, and let clientPortAddress keep others away"
+            "{origin}: {key}={value} asks for a protection that Ottla does not have in this form: use secureClientPort \
+             with ssl.keyStore.location and ssl.trustStore.location, or let clientPortAddress keep others away"
         ));
     }
     let is_server = |key: &String| key.starts_with(SERVER);
@@ -139,7 +203,6 @@ pub fn controller_settings(
     let servers = servers.into_iter().filter_map(|key| Some((given.remove(&key)?, key)));
     let servers: Vec<Server> =
         servers.map(|(setting, key)| server(&key, &setting)).collect::<Result<_, _>>()?;
-    let mut node = Given::default();
     let mut set = |key: &str, value: String, origin: Origin| {
         node.insert(key.to_owned(), Setting { value, origin });
     };
@@ -350,7 +413,6 @@ mod tests {
             "sessionRequireClientSASLAuth=true",
             "requireClientAuthScheme=sasl",
             "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-            "secureClientPort=2281",
             "ssl.keyStore.location=/k",
             "sslQuorum=true",
             "enforce.auth.enabled=true",

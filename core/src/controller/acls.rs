@@ -1,6 +1,6 @@
 //! CreateAcls and DeleteAcls (KIP-140, KIP-290, KIP-801). Whether anybody obeys them is the brokers' business.
 
-use crate::tree::BTreeSet;
+use crate::tree::{BTreeMap, BTreeSet};
 
 use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
@@ -8,23 +8,24 @@ use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAcls
 use ottla_protocol::messages::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse,
 };
+use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use ottla_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::RemoveAccessControlEntryRecord;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::ApiError;
 use crate::metadata::MetadataImage;
-use crate::metadata::acls::{Acl, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, named};
+use crate::metadata::acls::{
+    Acl, LITERAL, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, WILDCARD, named,
+};
 use crate::rng::Rng;
 
 const UNKNOWN: i8 = 0;
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
-const LITERAL: i8 = 3;
-const PREFIXED: i8 = 4;
 const CLUSTER: i8 = 4;
 const CLUSTER_NAME: &str = "kafka-cluster";
-const WILDCARD: &str = "*";
 
 /// Adds the entries that are not there yet.
 pub fn create_acls(
@@ -118,6 +119,30 @@ pub fn delete_acls(
     }
     let records = gone.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into()).collect();
     (records, DeleteAclsResponse { throttle_time_ms: 0, filter_results })
+}
+
+/// The entries that a filter matches, by resource.
+pub fn describe_acls(image: &MetadataImage, asked: DescribeAclsRequest) -> DescribeAclsResponse {
+    let filter = DeleteAclsFilter {
+        resource_type_filter: asked.resource_type_filter,
+        resource_name_filter: asked.resource_name_filter,
+        pattern_type_filter: asked.pattern_type_filter,
+        principal_filter: asked.principal_filter,
+        host_filter: asked.host_filter,
+        operation: asked.operation,
+        permission_type: asked.permission_type,
+    };
+    let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for acl in image.acls.values().filter(|acl| matches(&filter, acl)).cloned() {
+        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } =
+            acl;
+        let entry = AclDescription { principal, host, operation, permission_type };
+        found.entry((resource_type, resource_name, pattern_type)).or_default().push(entry);
+    }
+    let resources = found.into_iter().map(|((resource_type, resource_name, pattern_type), acls)| {
+        DescribeAclsResource { resource_type, resource_name, pattern_type, acls }
+    });
+    DescribeAclsResponse { resources: resources.collect(), ..DescribeAclsResponse::default() }
 }
 
 fn deleted(acl: &Acl) -> DeleteAclsMatchingAcl {

@@ -3,7 +3,6 @@
 use crate::tree::BTreeMap;
 use crate::tree::btree_map::Entry;
 
-use hmac::{Hmac, Mac};
 use ottla_protocol::messages::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -13,15 +12,13 @@ use ottla_protocol::messages::alter_user_scram_credentials_response::{
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
 use ottla_protocol::{Bytes, ErrorCode, Str};
-use sha2::{Digest, Sha256, Sha512};
 
 use super::ApiError;
 use crate::metadata::MetadataImage;
+use crate::security::scram::{ITERATIONS, Scram};
 
 const SCRAM_SHA_256: i8 = 1;
 const SCRAM_SHA_512: i8 = 2;
-/// As many rounds as either mechanism asks for at least, and as Kafka takes at most.
-const ITERATIONS: std::ops::RangeInclusive<i32> = 4_096..=16_384;
 
 /// Decides which credentials change. A user of whom more than one thing is said keeps what there is.
 pub fn alter_user_scram_credentials(
@@ -79,7 +76,8 @@ fn upsert(asked: &ScramCredentialUpsertion) -> Result<MetadataRecord, ApiError> 
     if iterations > *ITERATIONS.end() {
         return unacceptable("Too many iterations");
     }
-    let (stored_key, server_key) = known.unwrap_or_else(|| keys(asked.mechanism, &asked.salted_password));
+    let (stored_key, server_key) =
+        known.unwrap_or_else(|| Scram::numbered(asked.mechanism).keys(&asked.salted_password));
     let record = UserScramCredentialRecord {
         name: asked.name.detached(),
         mechanism: asked.mechanism,
@@ -107,23 +105,4 @@ fn known_keys(asked: &ScramCredentialUpsertion) -> Option<(Bytes, Bytes)> {
     let (stored, server) = asked.salted_password.split_at_checked(length)?;
     let is_meant = asked.iterations < 0 && server.len() == length;
     is_meant.then(|| (Bytes::copy_from_slice(stored), Bytes::copy_from_slice(server)))
-}
-
-/// `StoredKey` and `ServerKey` of a salted password (RFC 5802, section 3).
-fn keys(mechanism: i8, salted_password: &[u8]) -> (Bytes, Bytes) {
-    const CLIENT: &[u8] = b"Client Key";
-    const SERVER: &[u8] = b"Server Key";
-    if mechanism == SCRAM_SHA_256 {
-        let mac = |text| mac(Hmac::<Sha256>::new_from_slice(salted_password).ok(), text);
-        (Sha256::digest(mac(CLIENT)).to_vec().into(), mac(SERVER))
-    } else {
-        let mac = |text| mac(Hmac::<Sha512>::new_from_slice(salted_password).ok(), text);
-        (Sha512::digest(mac(CLIENT)).to_vec().into(), mac(SERVER))
-    }
-}
-
-/// A key of any length will do, so that there always is a `hmac`.
-fn mac(hmac: Option<impl Mac>, text: &[u8]) -> Bytes {
-    let bytes = hmac.map(|hmac| hmac.chain_update(text).finalize().into_bytes().to_vec());
-    bytes.unwrap_or_default().into()
 }

@@ -51,6 +51,7 @@ use std::sync::Arc;
 use ottla_protocol::records::metadata::RemoveTopicRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 
+pub(crate) use acls::describe_acls;
 pub use decisions::Decisions;
 pub use delegation_tokens::{split_principal, token_owner};
 pub use error::ApiError;

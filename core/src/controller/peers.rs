@@ -76,7 +76,7 @@ pub enum Look {
 
 /// The requests that go to the active controller as they are, and the versions at which they do.
 macro_rules! forwarded {
-    ($($name:ident $min:literal..=$max:literal,)*) => {
+    ($($name:ident $(($principal:tt))? $min:literal..=$max:literal,)*) => {
         impl Peers {
             /// Passes a request on to the active controller: a client's at the version that it came at, for another may mean something else by
             /// the same fields, and with a word on who asked (KIP-590).
@@ -91,14 +91,11 @@ macro_rules! forwarded {
                 let target = Target { host: to.host.clone(), port: to.port };
                 let refusal = request.refusal(ErrorCode::NotController);
                 let (id, wrapped) = match request {
-                    $(ControllerRequest::$name(request) => {
+                    $(ControllerRequest::$name($($principal,)? request) => {
                         self.pass_on(now, &target, ($min, $max), (request, asked), timeout_ms)
                     })*
-                    // A broker has ids of its own to give, and no listener of Ottla's brokers gives tokens.
-                    ControllerRequest::NextProducerId
-                    | ControllerRequest::CreateDelegationToken(..)
-                    | ControllerRequest::RenewDelegationToken(..)
-                    | ControllerRequest::ExpireDelegationToken(..) => return self.refuse(token, refusal),
+                    // A broker has ids of its own to give.
+                    ControllerRequest::NextProducerId => return self.refuse(token, refusal),
                 };
                 self.asked.insert(id, Asked::Forwarded(token, wrapped, Box::new(refusal)));
             }
@@ -137,6 +134,10 @@ forwarded! {
     CreateAcls 1..=3,
     DeleteAcls 1..=3,
     AlterUserScramCredentials 0..=0,
+    // The envelope names the principal.
+    CreateDelegationToken(_) 1..=3,
+    RenewDelegationToken(_) 1..=2,
+    ExpireDelegationToken(_) 1..=2,
 }
 
 impl Peers {

@@ -1,5 +1,7 @@
 //! Access control entries (KIP-801).
 
+use std::ops::Bound;
+
 use crate::tree::RedBlackTreeMapSync;
 use ottla_protocol::records::metadata::AccessControlEntryRecord;
 use ottla_protocol::{Str, Uuid};
@@ -30,6 +32,13 @@ pub const OPERATIONS: [&str; 16] = [
 ];
 /// The same.
 pub const PERMISSION_TYPES: [&str; 4] = ["UNKNOWN", "ANY", "DENY", "ALLOW"];
+
+/// The pattern type of an entry for one name.
+pub const LITERAL: i8 = 3;
+/// The pattern type of an entry for all names that begin alike.
+pub const PREFIXED: i8 = 4;
+/// Every resource of a type, or every host.
+pub const WILDCARD: &str = "*";
 
 /// The name of a number.
 pub fn named(names: &[&'static str], number: i8) -> &'static str {
@@ -87,3 +96,53 @@ impl Acl {
 
 /// All entries by id.
 pub type AclsImage = RedBlackTreeMapSync<Uuid, Acl>;
+
+/// The entries by resource type, pattern type and name, so that a decision reads only its own.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, AclsImage>>);
+
+impl AclIndex {
+    /// The entries that hold for a resource: of its name, of the wildcard, and of its prefixes.
+    pub fn of<'a>(&'a self, resource_type: i8, name: &'a str) -> impl Iterator<Item = &'a Acl> {
+        let [literal, prefixed] = [LITERAL, PREFIXED].map(|pattern| self.0.get(&(resource_type, pattern)));
+        let mut bound = Bound::Included(name);
+        let prefixes = std::iter::from_fn(move || {
+            loop {
+                let (prefix, acls) = prefixed?.range::<str, _>((Bound::Unbounded, bound)).next_back()?;
+                if name.starts_with(&**prefix) {
+                    bound = Bound::Excluded(prefix);
+                    return Some(acls);
+                }
+                // No prefix of the name sorts between this entry and what the two have in common.
+                let common = name.chars().zip(prefix.chars()).take_while(|(one, other)| one == other);
+                bound = Bound::Included(name.get(..common.map(|(letter, _)| letter.len_utf8()).sum())?);
+            }
+        });
+        let exact = [name, WILDCARD].into_iter().filter_map(move |name| literal?.get(name));
+        exact.chain(prefixes).flat_map(AclsImage::values)
+    }
+
+    pub(super) fn insert(&mut self, id: Uuid, acl: &Acl) {
+        self.change(acl, |acls| acls.insert_mut(id, acl.clone()));
+    }
+
+    pub(super) fn remove(&mut self, id: Uuid, acl: &Acl) {
+        self.change(acl, |acls| _ = acls.remove_mut(&id));
+    }
+
+    /// Leaves no empty map behind, so that equal entries make equal indexes.
+    fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut AclsImage)) {
+        let kind = (acl.resource_type, acl.pattern_type);
+        let mut names = self.0.get(&kind).cloned().unwrap_or_default();
+        let mut acls = names.get(&acl.resource_name).cloned().unwrap_or_default();
+        change(&mut acls);
+        match acls.is_empty() {
+            true => _ = names.remove_mut(&acl.resource_name),
+            false => names.insert_mut(acl.resource_name.clone(), acls),
+        }
+        match names.is_empty() {
+            true => _ = self.0.remove_mut(&kind),
+            false => self.0.insert_mut(kind, names),
+        }
+    }
+}

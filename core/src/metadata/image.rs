@@ -4,7 +4,7 @@ use crate::tree::BTreeMap;
 
 use ottla_protocol::{Str, Uuid};
 
-use super::acls::AclsImage;
+use super::acls::{AclIndex, AclsImage};
 use super::cluster::{BrokerRegistration, ClusterImage, ControllerRegistration};
 use super::configs::{ConfigResource, ConfigResourceType, ConfigurationsImage};
 use super::features::FeaturesImage;
@@ -34,6 +34,8 @@ pub struct MetadataImage {
     pub next_producer_id: ProducerIdsImage,
     /// Access control entries.
     pub acls: AclsImage,
+    /// The same by resource.
+    pub acl_index: AclIndex,
     /// SCRAM credentials.
     pub scram: ScramImage,
     /// Delegation tokens.

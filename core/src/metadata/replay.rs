@@ -118,12 +118,17 @@ impl MetadataImage {
             MetadataRecord::ClientQuota(record) => self.replay_client_quota(record),
             MetadataRecord::ProducerIds(record) => self.next_producer_id = Some(record.next_producer_id),
             MetadataRecord::AccessControlEntry(record) => {
-                self.acls.insert_mut(record.id, Acl::from_record(record));
+                if let Some(replaced) = self.acls.get(&record.id) {
+                    self.acl_index.remove(record.id, replaced);
+                }
+                let acl = Acl::from_record(record);
+                self.acl_index.insert(record.id, &acl);
+                self.acls.insert_mut(record.id, acl);
             }
             MetadataRecord::RemoveAccessControlEntry(record) => {
-                if !self.acls.remove_mut(&record.id) {
-                    return Err(ReplayError::UnknownAcl(record.id));
-                }
+                let acl = self.acls.get(&record.id).ok_or(ReplayError::UnknownAcl(record.id))?;
+                self.acl_index.remove(record.id, acl);
+                self.acls.remove_mut(&record.id);
             }
             MetadataRecord::UserScramCredential(record) => self.replay_user_scram_credential(record),
             MetadataRecord::RemoveUserScramCredential(record) => {

@@ -1,5 +1,7 @@
 //! Delegation tokens (KIP-48, KIP-900).
 
+use crate::config::BrokerConfig;
+use crate::security::scram::Scram;
 use crate::tree::RedBlackTreeMapSync;
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::DelegationTokenRecord;
@@ -34,6 +36,11 @@ impl DelegationToken {
             token_id: id.clone(),
         }
     }
+}
+
+/// The secret of a token; `None` without `delegation.token.secret.key`.
+pub fn hmac(config: &BrokerConfig, id: &str) -> Option<Vec<u8>> {
+    Some(Scram::Sha512.hmac(config.delegation_token_secret_key.as_ref()?.bytes()?, id.as_bytes()))
 }
 
 /// All tokens by id.

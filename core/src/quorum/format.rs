@@ -16,6 +16,7 @@ use crate::metadata::features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, KNOWN, KRAFT_VERSION, METADATA_VERSION, SUPPORTED,
 };
 use crate::rng::Rng;
+use crate::security::first_user::FirstUser;
 use crate::time::Now;
 
 /// The bootstrap snapshot in `metadata.log.dir`.
@@ -34,6 +35,8 @@ pub struct FormatOptions {
     pub voters: FirstVoters,
     /// `--ignore-formatted`: directories that are formatted already are left alone.
     pub ignore_formatted: bool,
+    /// `--add-scram`: the users that the cluster begins with.
+    pub users: Vec<FirstUser>,
 }
 
 impl Default for FormatOptions {
@@ -44,6 +47,7 @@ impl Default for FormatOptions {
             features: Vec::new(),
             voters: FirstVoters::default(),
             ignore_formatted: false,
+            users: Vec::new(),
         }
     }
 }
@@ -138,7 +142,8 @@ pub fn format<S: LogStore>(
     options: &FormatOptions,
 ) -> Result<Formatted<S::File>, FormatError> {
     let is_static = options.voters == FirstVoters::Configured && !static_voters(config).is_empty();
-    let (kraft_version, records) = bootstrap_records(options, i16::from(!is_static))?;
+    let (kraft_version, mut records) = bootstrap_records(options, i16::from(!is_static))?;
+    records.extend(options.users.iter().map(|user| user.record(rng)));
     let own_id = match &options.voters {
         FirstVoters::Initial(voters) => {
             let own = voters.iter().find(|voter| voter.id == config.node_id);

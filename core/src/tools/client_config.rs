@@ -9,6 +9,17 @@ use crate::config::{parse_properties, text};
 use crate::record::{Compression, CompressionType};
 use crate::small_map::SmallMap;
 
+/// An entry of [`Environment::files`] that no argument can name.
+const SECURED: &str = "\0secured";
+
+impl Environment {
+    /// Says that the shell has read `security.protocol` and secures the links by it. Without this a
+    /// tool refuses every protocol but PLAINTEXT, rather than speak in the clear.
+    pub fn secure_links(&mut self) {
+        self.files.insert(SECURED.to_owned(), String::new());
+    }
+}
+
 /// The session that an administrative tool's options ask for.
 pub fn admin_session(options: &Options, environment: &Environment) -> Result<SessionConfig, Exit> {
     let properties = Properties::gather(options, environment, &["command-config"], &[]);
@@ -58,8 +69,9 @@ impl Properties {
         }
         if let Some(protocol) = properties.setting("security.protocol")?
             && !protocol.eq_ignore_ascii_case("PLAINTEXT")
+            && !environment.files.contains_key(SECURED)
         {
-            let sentence = format!("security.protocol {protocol} is not supported: only PLAINTEXT is");
+            let sentence = format!("security.protocol {protocol} cannot be used here: only PLAINTEXT can");
             return Err(properties.at("security.protocol", sentence));
         }
         Ok(properties)

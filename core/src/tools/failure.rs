@@ -113,10 +113,12 @@ pub fn class(error: ErrorCode) -> String {
         ErrorCode::InvalidConfig => return "InvalidConfigurationException".into(),
         ErrorCode::RequestTimedOut => return "TimeoutException".into(),
         ErrorCode::NonEmptyGroup => return "GroupNotEmptyException".into(),
+        ErrorCode::DelegationTokenAuthDisabled => return "DelegationTokenDisabledException".into(),
+        ErrorCode::DelegationTokenRequestNotAllowed => return "UnsupportedByAuthenticationException".into(),
         _ => {}
     }
     let mut name = String::new();
-    for word in error.name().split('_') {
+    for word in error.name().replace("AUTHORIZATION_FAILED", "AUTHORIZATION").split('_') {
         let (head, rest) = word.split_at(word.len().min(1));
         name.push_str(head);
         name.push_str(&rest.to_ascii_lowercase());

@@ -43,6 +43,11 @@ impl Json {
         let Self::Object(members) = self else { return None };
         members.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value)
     }
+
+    /// A member of an object that is a string.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        if let Self::Text(text) = self.get(name)? { Some(text) } else { None }
+    }
 }
 
 /// Where a text is no JSON.

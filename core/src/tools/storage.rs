@@ -16,6 +16,7 @@ use crate::metadata::version::NAMES;
 use crate::quorum::format::initial_voter;
 use crate::quorum::{FirstVoters, FormatError, FormatOptions, log_dirs};
 use crate::rng::Rng;
+use crate::security::first_user::FirstUser;
 
 /// The tool's name.
 pub const STORAGE: &str = "kafka-storage";
@@ -28,7 +29,11 @@ const FEATURE: OptionSpec = value("feature", "name=level", "The level of one fea
 const FORMAT: [OptionSpec; 9] = [
     CONFIG,
     value("cluster-id", "id", "The cluster's id."),
-    value("add-scram", "credential", "Not built yet: refused."),
+    value(
+        "add-scram",
+        "credential",
+        "A first user, as SCRAM-SHA-256=[name=alice,password=secret]; may be repeated.",
+    ),
     flag("ignore-formatted", "Leaves directories that are formatted alone."),
     RELEASE,
     FEATURE,
@@ -143,6 +148,7 @@ struct FormatCommand {
     /// Those of `--initial-controllers`, as they were given.
     initial_controllers: Option<String>,
     ignore_formatted: bool,
+    users: Vec<FirstUser>,
     /// Who votes first need not be said.
     is_lenient: bool,
 }
@@ -197,9 +203,6 @@ fn format(options: &Options, is_lenient: bool, disks: &mut impl Disks) -> Exit {
 }
 
 fn read_format(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exit> {
-    if options.has("add-scram") {
-        return Err(Exit::error("--add-scram is not built yet: set the credentials with kafka-configs"));
-    }
     let metadata_version = match options.value("release-version") {
         None => MetadataVersion::LATEST,
         Some(release) => MetadataVersion::from_release(release).ok_or_else(|| {
@@ -215,7 +218,12 @@ fn read_format(options: &Options, is_lenient: bool) -> Result<FormatCommand, Exi
         (_, true) => FirstVoters::Unknown,
         _ => FirstVoters::Configured,
     };
+    if options.has("add-scram") && !metadata_version.has_scram() {
+        return Err(Exit::error("SCRAM is only supported in metadata.version 3.5-IV2 or later."));
+    }
+    let users: Result<_, _> = options.values("add-scram").map(FirstUser::parse).collect();
     Ok(FormatCommand {
+        users: users.map_err(|sentence| Exit::error(&sentence))?,
         config: options.value("config").map(str::to_owned),
         overrides: options.values("override").map(str::to_owned).collect(),
         cluster_id: options.value("cluster-id").map(str::to_owned),
@@ -236,6 +244,7 @@ fn carry_out(command: FormatCommand, disks: &mut impl Disks) -> Result<String, S
         metadata_version: command.metadata_version,
         features: command.features,
         ignore_formatted: command.ignore_formatted,
+        users: command.users,
     };
     let (cluster_id, done) = disks.format(&config, &options).map_err(|error| match error {
         FormatError::AlreadyFormatted(directory) => format!(

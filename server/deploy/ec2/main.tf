@@ -1,8 +1,9 @@
-# One machine on EC2 with Ottla: ZooKeeper's port and Kafka's, a disk of its own, a name that clients reach it by.
+# One machine on EC2 with Ottla: Kafka's port with TLS and passwords, a disk of its own, a name that clients reach it by.
 #
 #   terraform init && terraform apply -var binary_url=https://… -var 'clients=["203.0.113.7/32"]'
 #
-# Nobody reaches it but the addresses in `clients`: it has no passwords.
+# Nobody reaches it but the addresses in `clients`. The first start writes the authority's certificate and the
+# password of the user admin to the machine's console: the output `credentials` is the command that shows them.
 
 terraform {
   required_version = ">= 1.5"
@@ -20,7 +21,7 @@ variable "binary_url" {
 }
 
 variable "clients" {
-  description = "Who may connect, as CIDR blocks: [\"0.0.0.0/0\"] lets everybody read and delete everything."
+  description = "Who may connect, as CIDR blocks."
   type        = list(string)
 }
 
@@ -41,10 +42,10 @@ data "aws_ssm_parameter" "debian" {
 
 resource "aws_security_group" "ottla" {
   name_prefix = "ottla-"
-  description = "Ottla: ZooKeeper's port and Kafka's"
+  description = "Ottla: the port of Kafka"
 
   dynamic "ingress" {
-    for_each = { zookeeper = 2181, kafka = 9092 }
+    for_each = { kafka = 9092 }
     content {
       description = ingress.key
       from_port   = ingress.value
@@ -102,4 +103,8 @@ resource "aws_volume_attachment" "topics" {
 
 output "bootstrap_servers" {
   value = "${aws_eip.ottla.public_ip}:9092"
+}
+
+output "credentials" {
+  value = "aws ec2 get-console-output --latest --output text --instance-id ${aws_instance.ottla.id}"
 }

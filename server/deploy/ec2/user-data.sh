@@ -22,6 +22,7 @@ chown kafka: /var/lib/ottla
 cat > "$directory/config/zookeeper.properties" <<PROPERTIES
 dataDir=/var/lib/ottla/zookeeper
 clientPort=2181
+clientPortAddress=127.0.0.1
 maxClientCnxns=100
 advertised.listeners=ZOOKEEPER://localhost:2181
 PROPERTIES
@@ -29,10 +30,17 @@ cat > "$directory/config/server.properties" <<PROPERTIES
 broker.id=1
 zookeeper.connect=localhost:2181
 log.dirs=/var/lib/ottla/kafka
-listeners=PLAINTEXT://:9092
-advertised.listeners=PLAINTEXT://${address}:9092
+listeners=SASL_SSL://:9092
+advertised.listeners=SASL_SSL://${address}:9092
 offsets.topic.replication.factor=1
 PROPERTIES
+
+# The authority and the password are on the disk that stays. The lines about listeners are above.
+certs=/var/lib/ottla/certs
+chmod 600 "$directory/config/server.properties"
+ottla certs "$certs" --host "${address}" | grep -v 'CONTROLLER\|\.controller\.' >> "$directory/config/server.properties"
+chown -R kafka: "$certs" "$directory/config/server.properties"
+cat "$certs/ca.pem" "$certs/admin.properties" > /dev/console
 
 for part in zookeeper kafka; do
   properties=$([ $part = kafka ] && echo server || echo zookeeper).properties

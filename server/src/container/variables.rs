@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
+use ottla_core::broker::authorizer;
 use ottla_core::config::{Scope, key};
 
+use super::security;
 use crate::providers::property_line;
 
 /// The cluster of those who name none, as that of Apache Kafka's image: all of its nodes have the
@@ -64,12 +66,14 @@ impl Variables {
             given.into_iter().for_each(|(name, value)| variables.take(prefix, &name, &value));
         }
         variables.derive();
+        variables.ignored.extend(security::derive(&variables.all, &mut variables.settings));
         variables
     }
 
     fn take(&mut self, prefix: &str, name: &str, value: &str) {
         let is_of_others = prefix == "KAFKA_" && name.starts_with("CFG_")
             || NO_SETTINGS.iter().any(|other| name.starts_with(other) && !name.starts_with("JMX_REPORTER"))
+            || security::NAMES.contains(&name)
             || name.ends_with("_OPTS")
             || name.ends_with("_COMMAND")
             // So Kubernetes and Docker name the address of a neighbour that is called kafka.
@@ -120,6 +124,11 @@ impl Variables {
             if !is_told && let Some(said) = self.said(name) {
                 self.settings.insert(key.to_owned(), said);
             }
+        }
+        let logins =
+            ["ZOO_ENABLE_AUTH", "ZOO_TLS_", "ZOOKEEPER_AUTH_PROVIDER", "ZOOKEEPER_REQUIRE_CLIENT_AUTH"];
+        for name in self.all.keys().filter(|name| logins.iter().any(|login| name.starts_with(login))) {
+            self.ignored.push(format!("WARN {name} has no effect: it does not close ZooKeeper's port"));
         }
         // Where clients are told to come, it listens.
         if let Some(advertised) = self.settings.get("advertised.listeners")
@@ -197,6 +206,11 @@ impl Variables {
         }
     }
 
+    /// The arguments of `kafka-storage format` for the users that variables name.
+    pub fn first_users(&self) -> Vec<String> {
+        security::first_users(&self.all)
+    }
+
     /// Options of `kafka-topics` for each of `KAFKA_CREATE_TOPICS`:
     /// `name:partitions:replicas:cleanup.policy`.
     pub fn topics(&self) -> Vec<Vec<String>> {
@@ -261,6 +275,12 @@ impl Variables {
                 | "SYNC_LIMIT"
                 | "MIN_SESSION_TIMEOUT"
                 | "MAX_SESSION_TIMEOUT" => camel(name),
+                _ if !self.all.contains_key("ZOOKEEPER_SECURE_CLIENT_PORT") => continue,
+                "SECURE_CLIENT_PORT" => camel(name),
+                "SSL_CLIENT_AUTH" => "ssl.clientAuth".to_owned(),
+                _ if name.starts_with("SSL_KEYSTORE_") || name.starts_with("SSL_TRUSTSTORE_") => {
+                    plain(name).replace("store", "Store")
+                }
                 _ => continue,
             };
             if !value.starts_with("tcp://") {
@@ -279,7 +299,9 @@ impl Variables {
         for (key, value) in
             [("clientPort", "2181"), ("maxClientCnxns", "0"), ("dataDir", data.unwrap_or(DATA))]
         {
-            settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+            if key != "clientPort" || !settings.contains_key("secureClientPort") {
+                settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+            }
         }
         settings.extend(self.servers());
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
@@ -346,6 +368,7 @@ fn setting(name: &str) -> Option<String> {
         let rest = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
         key(Scope::Broker, name).is_some()
             || rest.is_some()
+            || authorizer::KEYS.contains(&name.as_str())
             || OLD_KEYS.contains(&name.as_str())
             || name.starts_with("config.providers.")
             || name.starts_with("zookeeper.")

@@ -21,6 +21,7 @@ pub(super) struct Client<S: Durable> {
     pub(super) outbox: Arc<dyn Outbox>,
     /// What the machine said at the end of its last turn.
     wants_more: AtomicBool,
+    pub(super) is_logged_in: AtomicBool,
     /// Its transport has stopped reading and waits to be told.
     is_paused: AtomicBool,
     pub(super) resumed: Arc<Notify>,
@@ -64,6 +65,7 @@ impl<S: Durable> Connections<S> {
             slot: make(id, Arc::clone(&table.published), seed),
             outbox,
             wants_more: AtomicBool::new(true),
+            is_logged_in: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             resumed: Arc::default(),
         });

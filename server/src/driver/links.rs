@@ -3,28 +3,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_core::broker::{Message, node};
+use ottla_core::config::SecurityProtocol::{SaslSsl, Ssl};
 use ottla_core::controller::ControllerEvent;
 use ottla_core::machine::LinkOwner;
 use ottla_core::network::{LinkEffect, LinkEvent, LinkId, Target};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::timeout;
 
 use super::Driver;
-use crate::frames::RESPONSE_BYTES_MAX;
+use crate::link::{Dialer, connect, refusal};
+use crate::logging;
 use crate::store::Durable;
-
-/// How long a connection may take to stand (`socket.connection.setup.timeout.ms`).
-const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes read at a time.
-const READ_BYTES: usize = 64 << 10;
 
 type Key = (LinkOwner, LinkId);
 
@@ -50,7 +42,13 @@ impl Links {
                 open.insert((owner, link), frames);
                 let (driver, all) = (driver.clone(), Arc::clone(&self.open));
                 self.runtime.spawn(async move {
-                    let ended = speak((owner, link), target, to_send, &driver).await;
+                    let Some((dialer, is_look)) = driver.upgrade().map(|it| it.dialer(owner, &target)) else {
+                        return;
+                    };
+                    let ended = speak((owner, link), (&target, dialer), to_send, &driver).await;
+                    if let Some(refusal) = ended.as_ref().err().filter(|_| !is_look).and_then(refusal) {
+                        logging::warn_once(&format!("no link to {}:{}: {refusal}", target.host, target.port));
+                    }
                     all.lock().unwrap_or_else(PoisonError::into_inner).remove(&(owner, link));
                     let reason =
                         ended.err().map_or_else(|| "closed by the other side".to_owned(), |e| e.to_string());
@@ -76,11 +74,11 @@ fn tell<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent
 /// Sends and receives until either side has enough.
 async fn speak<S: Durable>(
     (owner, link): Key,
-    target: Target,
-    frames: UnboundedReceiver<Bytes>,
+    (target, dialer): (&Target, Dialer),
+    mut frames: UnboundedReceiver<Bytes>,
     driver: &Weak<Driver<S>>,
 ) -> io::Result<()> {
-    let connected = timeout(SETUP_TIMEOUT, connect(&target)).await?;
+    let connected = connect(target).await;
     if connected.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
         && owner == LinkOwner::Controller
         && let Some(driver) = driver.upgrade()
@@ -88,56 +86,41 @@ async fn speak<S: Durable>(
         driver.tell(Message::Controller(ControllerEvent::LinkRefused(link)));
     }
     let stream = connected?;
-    stream.set_nodelay(true)?;
-    let (input, output) = stream.into_split();
+    // Told before the handshake, so that a node which hangs in it counts as silent. Frames wait.
     tell(driver, owner, LinkEvent::Opened(link));
+    let (mut sender, mut receiver) = dialer.secure(stream, target).await?;
+    let read = async {
+        while let Some(frame) = receiver.next().await? {
+            tell(driver, owner, LinkEvent::Received(link, frame));
+        }
+        Ok(())
+    };
+    let write = async {
+        while let Some(frame) = frames.recv().await {
+            sender.send(frame).await?;
+        }
+        Ok(())
+    };
     tokio::select! {
-        ended = read(input, |frame| tell(driver, owner, LinkEvent::Received(link, frame))) => ended,
-        ended = write(output, frames) => ended,
+        ended = read => ended,
+        ended = write => ended,
     }
 }
 
-/// Tries every address of a name. The connection counts as refused if all of them refuse it, but
-/// for those of a kind that this machine has not: `localhost` may have one of IPv6 where there is
-/// no IPv6.
-async fn connect(target: &Target) -> io::Result<TcpStream> {
-    let mut failures = Vec::new();
-    for address in lookup_host((&*target.host, target.port)).await? {
-        match TcpStream::connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failures.push(error),
-        }
-    }
-    let failure = failures.into_iter().max_by_key(|error| match error.kind() {
-        io::ErrorKind::AddrNotAvailable => 0,
-        io::ErrorKind::ConnectionRefused => 1,
-        _ => 2,
-    });
-    Err(failure.unwrap_or_else(|| io::Error::other("the name has no address")))
-}
-
-async fn write(mut output: OwnedWriteHalf, mut frames: UnboundedReceiver<Bytes>) -> io::Result<()> {
-    while let Some(frame) = frames.recv().await {
-        output.write_all(&frame).await?;
-    }
-    Ok(())
-}
-
-async fn read(mut input: OwnedReadHalf, mut received: impl FnMut(Bytes)) -> io::Result<()> {
-    let mut buffer = BytesMut::with_capacity(READ_BYTES);
-    loop {
-        while let Some(len) = buffer.first_chunk::<4>().map(|prefix| u32::from_be_bytes(*prefix)) {
-            let len = usize::try_from(len).ok().filter(|len| *len <= RESPONSE_BYTES_MAX);
-            let len = len.ok_or_else(|| io::Error::other("the length of a response makes no sense"))?;
-            if buffer.len() < 4 + len {
-                buffer.reserve(4 + len - buffer.len());
-                break;
+impl<S: Durable> Driver<S> {
+    /// How a link is secured, and whether it is a controller's look at a broker. A look only asks
+    /// whether a process reacts: it needs no login, and a failed handshake is no fault.
+    fn dialer(&self, owner: LinkOwner, target: &Target) -> (Dialer, bool) {
+        let (doors, published) = (self.security.doors(), self.published());
+        let mut endpoints = published.image.brokers().flat_map(|broker| &broker.endpoints);
+        match (owner, endpoints.find(|it| it.host == target.host && it.port == target.port)) {
+            (LinkOwner::Shard(_), _) => (doors.to_brokers.clone(), false),
+            (LinkOwner::Controller, Some(endpoint)) => {
+                let has_tls = [Ssl.id(), SaslSsl.id()].contains(&endpoint.security_protocol);
+                let tls = doors.to_brokers.tls.as_ref().or(doors.to_controllers.tls.as_ref());
+                (Dialer { tls: tls.filter(|_| has_tls).cloned(), login: None }, true)
             }
-            buffer.advance(4);
-            received(buffer.split_to(len).freeze());
-        }
-        if input.read_buf(&mut buffer).await? == 0 {
-            return Ok(());
+            _ => (doors.to_controllers.clone(), false),
         }
     }
 }

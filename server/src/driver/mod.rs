@@ -8,6 +8,7 @@ mod alarms;
 mod connections;
 mod links;
 mod meters;
+mod porter;
 mod ready;
 mod session;
 mod slot;
@@ -16,6 +17,7 @@ mod time;
 mod zookeeper;
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use ottla_core::broker::{
@@ -37,6 +39,7 @@ use tokio::sync::Notify;
 use crate::dispatcher::Dispatcher;
 use crate::events::{Events, Watched};
 use crate::logging;
+use crate::security::Security;
 use crate::store::Durable;
 use alarms::Target;
 use connections::{Client, Connections};
@@ -56,6 +59,7 @@ pub struct Driver<S: Durable> {
     this: Weak<Self>,
     config: Arc<BrokerConfig>,
     identity: Identity,
+    pub(crate) security: Arc<Security>,
     shards: Box<[Slot<S, Shard<S>>]>,
     controller: Slot<S, Controller<S>>,
     log_dirs: Slot<S, LogDirs<S>>,
@@ -111,7 +115,10 @@ impl<S: Durable> Driver<S> {
             effects: &mut asked,
             traces: &mut traces,
         };
+        let security = Security::open(Arc::clone(&config))?;
         let mut node = Node::open(&mut cx, config, seed)?;
+        security.publish(&node.published);
+        security.watch();
         if node.config.serves_zookeeper() {
             node.open_zookeeper(&mut cx)?;
         }
@@ -119,6 +126,7 @@ impl<S: Durable> Driver<S> {
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             config: node.config,
+            security,
             identity: node.lifecycle.identity(),
             shards: node.shards.into_iter().map(|shard| Slot::new(shard, &store)).collect(),
             controller: Slot::new(node.controller, &store),
@@ -229,6 +237,7 @@ impl<S: Durable> Driver<S> {
 
     fn turn_client(&self, client: &Arc<Client<S>>, ready: &mut Ready<S>) -> bool {
         let more = self.turn(&client.slot, Some(client), ready, |machine| {
+            client.is_logged_in.store(machine.is_logged_in(), Ordering::Release);
             client.set_wants_more(machine.wants_more());
         });
         client.outbox.flush();
@@ -355,6 +364,7 @@ impl<S: Durable> Driver<S> {
     }
 
     fn publish(&self, published: &Arc<Published>, ready: &mut Ready<S>) {
+        self.security.publish(published);
         self.post(Message::LogDirs(LogDirsEvent::Metadata(Arc::clone(published))), ready);
         self.post(Message::Lifecycle(LifecycleEvent::Metadata(Arc::clone(published))), ready);
         self.post(Message::ZooKeeper(ZooKeeperEvent::Metadata(Arc::clone(published))), ready);

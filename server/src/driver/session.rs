@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use ottla_core::broker::quotas::ConnectionLimits;
@@ -17,7 +18,8 @@ use super::connections::Client;
 use super::ready::{Ready, Storage};
 use super::slot::Slot;
 use crate::outbox::Outbox;
-use crate::service::{Peer, Service, Session};
+use crate::security::{Security, nonce};
+use crate::service::{Peer, Proof, Service, Session};
 use crate::store::Durable;
 
 struct ClientSession<S: Durable> {
@@ -29,10 +31,23 @@ struct ClientSession<S: Durable> {
 
 impl<S: Durable> Service for Driver<S> {
     fn connected(self: Arc<Self>, peer: Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session> {
+        self.connected_with(peer, Proof::None, outbox)
+    }
+
+    fn security(&self) -> Option<&Arc<Security>> {
+        Some(&self.security)
+    }
+
+    fn connected_with(
+        self: Arc<Self>,
+        peer: Peer,
+        proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
         if *peer.listener == *crate::zookeeper::LISTENER {
-            return self.welcome(&peer, outbox);
+            return self.welcome(&peer, proof, outbox);
         }
-        self.admit(peer, outbox)
+        self.admit(peer, proof, outbox)
     }
 
     fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits {
@@ -46,7 +61,21 @@ impl<S: Durable> Service for Driver<S> {
 
 impl<S: Durable> Driver<S> {
     /// A client that speaks Kafka's protocol.
-    pub(super) fn admit(self: Arc<Self>, peer: Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session> {
+    pub(super) fn admit(
+        self: Arc<Self>,
+        peer: Peer,
+        proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
+        let protocol = self.config.security_protocol(&peer.listener);
+        if protocol.has_tls() && proof == Proof::None {
+            return turn_away(&*outbox, "the clients of this listener come by its TLS");
+        }
+        let realm = protocol
+            .has_sasl()
+            .then(|| self.security.doors().of(&peer.listener).realm.clone().zip(nonce().ok()))
+            .flatten();
+        let mut is_logged_in = false;
         let shards = u16::try_from(self.shards.len()).unwrap_or(u16::MAX);
         let is_to_controller = self.config.is_controller_listener(&peer.listener);
         let client = self.connections.add(outbox, |id, published, seed| {
@@ -56,8 +85,16 @@ impl<S: Durable> Driver<S> {
                 host: format!("/{}", peer.host).into(),
             };
             let machine = Connection::new(peer, Arc::clone(&self.config), published, shards, seed);
+            let machine = match (proof, realm) {
+                (Proof::Visitor(user), _) => machine.of_user(user),
+                (Proof::Tls(Some(user)), _) if !protocol.has_sasl() => machine.of_user(user),
+                (_, Some((realm, nonce))) => machine.in_realm(realm, nonce),
+                (_, None) => machine,
+            };
+            is_logged_in = machine.is_logged_in();
             Slot::new(machine, &self.store)
         });
+        client.is_logged_in.store(is_logged_in, Ordering::Release);
         tracing::debug!(target: "kafka.network", connection = client.id.0, host = %peer.host, listener = %peer.listener, "connected");
         Box::new(ClientSession { driver: self, client, is_to_controller })
     }
@@ -78,6 +115,10 @@ impl<S: Durable> Session for ClientSession<S> {
 
     fn resumed(&self) -> &Notify {
         &self.client.resumed
+    }
+
+    fn is_logged_in(&self) -> bool {
+        self.client.is_logged_in.load(Ordering::Acquire)
     }
 
     fn may_part(&self) -> bool {
@@ -101,5 +142,29 @@ impl<S: Durable> Drop for ClientSession<S> {
         }
         self.driver.post(Message::Quotas(QuotasEvent::Forget(id)), &mut ready);
         self.driver.run(ready);
+    }
+}
+
+/// Closes a connection, and gives a session that takes nothing of it.
+pub(super) fn turn_away(outbox: &dyn Outbox, reason: &str) -> Box<dyn Session> {
+    outbox.close(&format!("Failed authentication: {reason}"));
+    Box::new(TurnedAway(Notify::new()))
+}
+
+struct TurnedAway(Notify);
+
+impl Session for TurnedAway {
+    fn received(&self, _frame: Bytes) {}
+
+    fn wants_more(&self) -> bool {
+        false
+    }
+
+    fn resumed(&self) -> &Notify {
+        &self.0
+    }
+
+    fn may_part(&self) -> bool {
+        true
     }
 }

@@ -13,9 +13,11 @@ use ottla_core::zookeeper::ZooKeeperEvent;
 use tokio::sync::Notify;
 
 use super::Driver;
+use super::porter::Porter;
+use super::session::turn_away;
 use crate::dispatcher::Dispatcher;
 use crate::outbox::Outbox;
-use crate::service::{Peer, Session};
+use crate::service::{Peer, Proof, Session};
 use crate::store::{Durable, Slice};
 
 /// Requests of one client that are not answered; then nothing more is read from it.
@@ -98,89 +100,141 @@ struct AnySession<S: Durable> {
     driver: Arc<Driver<S>>,
     host: IpAddr,
     outbox: Arc<dyn Outbox>,
-    speaks: OnceLock<Speaks>,
+    proof: Proof,
+    /// It may use the znodes without a password.
+    is_trusted: bool,
+    speaks: OnceLock<Box<dyn Session>>,
     silent: Notify,
 }
 
-enum Speaks {
-    ZooKeeper(Arc<Guest>),
-    /// It was told that a broker is here.
-    Kafka(Box<dyn Session>),
+/// The session of a client of ZooKeeper.
+struct GuestSession<S: Durable> {
+    driver: Arc<Driver<S>>,
+    guest: Arc<Guest>,
 }
 
 impl<S: Durable> Driver<S> {
-    /// Somebody came by ZooKeeper's port.
-    pub(super) fn welcome(self: Arc<Self>, peer: &Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session> {
+    /// A client came by ZooKeeper's port.
+    pub(super) fn welcome(
+        self: Arc<Self>,
+        peer: &Peer,
+        proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
         let (host, silent) = (peer.host, Notify::new());
-        Box::new(AnySession { driver: self, host, outbox, speaks: OnceLock::new(), silent })
+        let pass = match &proof {
+            Proof::Visitor(user) => Some(self.security.pass(host, user.clone())),
+            Proof::Tls(user) => self.security.wave_in(host, user.as_ref()),
+            Proof::None => self.security.wave_in(host, None),
+        };
+        let is_trusted = pass.is_some_and(|pass| pass.is_unlimited());
+        Box::new(AnySession {
+            driver: self,
+            host,
+            outbox,
+            proof,
+            is_trusted,
+            speaks: OnceLock::new(),
+            silent,
+        })
     }
 }
 
 impl<S: Durable> AnySession<S> {
-    /// A ConnectRequest begins with the protocol's version, 0; Kafka's requests with an API key, which is not that of Produce at first.
-    fn meet(&self, frame: &Bytes) -> Speaks {
-        if frame.len() == 4 || frame.starts_with(&[0; 4]) {
-            let guest = Arc::new(Guest {
-                id: self.driver.connections.number(),
-                outbox: Arc::clone(&self.outbox),
-                in_hand: AtomicUsize::new(0),
-                is_paused: AtomicBool::new(false),
-                resumed: Arc::default(),
-            });
-            lock(&self.driver.guests.here).insert(guest.id, Arc::clone(&guest));
-            let host = self.host.to_string();
-            self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Connected { connection: guest.id, host }));
-            return Speaks::ZooKeeper(guest);
+    /// A ConnectRequest begins with the protocol's version, 0; Kafka's requests with an API key,
+    /// which is not that of Produce at first.
+    fn meet(&self, frame: &Bytes) -> Box<dyn Session> {
+        if frame.len() == 4 || frame.starts_with(&[0; 4]) { self.of_zookeeper() } else { self.of_kafka() }
+    }
+
+    fn of_zookeeper(&self) -> Box<dyn Session> {
+        let guest = Arc::new(Guest {
+            id: self.driver.connections.number(),
+            outbox: Arc::clone(&self.outbox),
+            in_hand: AtomicUsize::new(0),
+            is_paused: AtomicBool::new(false),
+            resumed: Arc::default(),
+        });
+        lock(&self.driver.guests.here).insert(guest.id, Arc::clone(&guest));
+        let host = self.host.to_string();
+        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Connected { connection: guest.id, host }));
+        let session = Box::new(GuestSession { driver: Arc::clone(&self.driver), guest });
+        if self.is_trusted {
+            return session;
         }
-        let config = &self.driver.config;
-        let listener = config.zookeepers_place().or(config.advertised_listeners.first());
-        let listener = listener.map_or("", |listener| &listener.name);
+        Box::new(Arc::new(Porter {
+            session,
+            outbox: Arc::clone(&self.outbox),
+            security: Arc::clone(&self.driver.security),
+            host: self.host,
+            has_certificate: matches!(self.proof, Proof::Tls(Some(_))),
+            stage: Mutex::default(),
+        }))
+    }
+
+    /// The client was told that a broker is here.
+    fn of_kafka(&self) -> Box<dyn Session> {
+        let place = self.driver.config.zookeepers_place();
+        // A handshake of this port proves nothing for another listener.
+        if matches!(self.proof, Proof::Tls(_)) && !place.is_some_and(|it| it.security_protocol.has_tls()) {
+            return turn_away(
+                &*self.outbox,
+                "brokers can use secureClientPort only where there is no clientPort",
+            );
+        }
+        let listener = place.map_or_else(|| self.driver.security.visitors_listener(), |it| it.name.clone());
+        if listener.is_empty() && self.proof == Proof::None && !self.is_trusted {
+            return turn_away(&*self.outbox, "a controller is spoken to at its own listener");
+        }
         let peer = Peer { listener: listener.into(), host: self.host };
-        Speaks::Kafka(Arc::clone(&self.driver).admit(peer, Arc::clone(&self.outbox)))
+        Arc::clone(&self.driver).admit(peer, self.proof.clone(), Arc::clone(&self.outbox))
     }
 }
 
 impl<S: Durable> Session for AnySession<S> {
     fn received(&self, frame: Bytes) {
-        match self.speaks.get_or_init(|| self.meet(&frame)) {
-            Speaks::ZooKeeper(guest) => {
-                guest.in_hand.fetch_add(1, Ordering::SeqCst);
-                let event = ZooKeeperEvent::Received { connection: guest.id, frame };
-                self.driver.tell(Message::ZooKeeper(event));
-            }
-            Speaks::Kafka(session) => session.received(frame),
-        }
+        self.speaks.get_or_init(|| self.meet(&frame)).received(frame);
     }
 
     fn wants_more(&self) -> bool {
-        match self.speaks.get() {
-            None => true,
-            Some(Speaks::ZooKeeper(guest)) => guest.wants_more(),
-            Some(Speaks::Kafka(session)) => session.wants_more(),
-        }
+        self.speaks.get().is_none_or(|session| session.wants_more())
     }
 
     fn resumed(&self) -> &Notify {
-        match self.speaks.get() {
-            None => &self.silent,
-            Some(Speaks::ZooKeeper(guest)) => &guest.resumed,
-            Some(Speaks::Kafka(session)) => session.resumed(),
-        }
+        self.speaks.get().map_or(&self.silent, |session| session.resumed())
     }
 
     fn may_part(&self) -> bool {
-        match self.speaks.get() {
-            Some(Speaks::Kafka(session)) => session.may_part(),
-            None | Some(Speaks::ZooKeeper(_)) => true,
-        }
+        self.speaks.get().is_none_or(|session| session.may_part())
+    }
+
+    fn is_logged_in(&self) -> bool {
+        self.speaks.get().map_or(self.is_trusted, |session| session.is_logged_in())
     }
 }
 
-impl<S: Durable> Drop for AnySession<S> {
+impl<S: Durable> Session for GuestSession<S> {
+    fn received(&self, frame: Bytes) {
+        self.guest.in_hand.fetch_add(1, Ordering::SeqCst);
+        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Received { connection: self.guest.id, frame }));
+    }
+
+    fn wants_more(&self) -> bool {
+        self.guest.wants_more()
+    }
+
+    fn resumed(&self) -> &Notify {
+        &self.guest.resumed
+    }
+
+    fn may_part(&self) -> bool {
+        true
+    }
+}
+
+impl<S: Durable> Drop for GuestSession<S> {
     fn drop(&mut self) {
-        if let Some(Speaks::ZooKeeper(guest)) = self.speaks.get() {
-            lock(&self.driver.guests.here).remove(&guest.id);
-            self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Closed(guest.id)));
-        }
+        lock(&self.driver.guests.here).remove(&self.guest.id);
+        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Closed(self.guest.id)));
     }
 }

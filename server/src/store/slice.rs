@@ -77,7 +77,7 @@ impl Slice {
         Ok(bytes.freeze())
     }
 
-    /// Fills `into`, which is as long as the slice.
+    /// Fills `into`, which is no longer than the slice, from its beginning.
     pub fn read_into(&self, into: &mut [u8]) -> io::Result<()> {
         if self.open.read_at(self.range.start, into)? < into.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -2,6 +2,7 @@
 //! empty data directory, stopped when dropped.
 
 pub mod cluster;
+pub mod configured;
 mod kafka;
 pub mod network;
 mod ottla;

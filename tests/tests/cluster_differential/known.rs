@@ -16,8 +16,4 @@ pub const KNOWN: &[Known] = &[
         step: "--add-config kafka.server.KafkaApis=LOUD --entity-type broker-loggers --entity-name 2",
         why: "the same",
     },
-    Known {
-        step: "--add-config ssl.keystore.location=/nowhere",
-        why: "TLS is not built: a setting that cannot be honoured is refused for that reason first",
-    },
 ];

@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls (KIP-140): without an authorizer there is nothing to say or to do.
+//! DescribeAcls, CreateAcls and DeleteAcls (KIP-140).
 
 use bytes::Bytes;
 use ottla_protocol::messages::create_acls_response::AclCreationResult;
@@ -9,12 +9,30 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, ErrorCode};
 
-use super::{Handled, Outcome};
+use super::{Env, Handled, Outcome, forward};
 use crate::broker::request::Request;
+use crate::controller::{ControllerRequest, describe_acls};
 use crate::log::LogStore;
 
 const SENTENCE: &str = "No Authorizer is configured.";
 
+impl<S: LogStore> Env<'_, '_, S> {
+    /// Starts a request on a node that keeps ACLs.
+    pub fn handle_with_acls(&mut self, request: &Request, body: Bytes) -> Handled<S> {
+        let asked = match request.api {
+            ApiKey::CreateAcls => ControllerRequest::CreateAcls(request.decode(body)?),
+            ApiKey::DeleteAcls => ControllerRequest::DeleteAcls(request.decode(body)?),
+            ApiKey::DescribeAcls => {
+                let answer = describe_acls(self.image(), request.decode(body)?);
+                return Ok(Outcome::Reply(request.respond(&answer, [])));
+            }
+            _ => return super::handle(self, request, body),
+        };
+        Ok(forward::ask(self, request, asked))
+    }
+}
+
+/// The answers of a node without an authorizer.
 pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     let error_code = ErrorCode::SecurityDisabled.code();
     Ok(Outcome::Reply(match request.api {

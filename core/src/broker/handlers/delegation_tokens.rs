@@ -1,6 +1,9 @@
 //! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken and DescribeDelegationToken (KIP-48, KIP-373): who may ask.
 
 use bytes::Bytes;
+use ottla_protocol::messages::describe_delegation_token_response::{
+    DescribedDelegationToken, DescribedDelegationTokenRenewer,
+};
 use ottla_protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, ExpireDelegationTokenResponse, RenewDelegationTokenResponse,
@@ -8,12 +11,14 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, forward};
+use crate::broker::authorizer::{Operation, Resource};
 use crate::broker::request::Request;
 use crate::controller::{ControllerRequest, split_principal, token_owner};
 use crate::log::LogStore;
 use crate::machine::Frame;
+use crate::metadata::tokens::{self, DelegationToken};
+use crate::security::ANONYMOUS;
 
-const ANONYMOUS: &str = "User:ANONYMOUS";
 /// A time in a refusal.
 const NEVER: i64 = -1;
 
@@ -31,6 +36,14 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
                 Some(owner) if !is_allowed(request) => {
                     return Ok(refuse_creation(request, not_allowed, &owner, &principal));
                 }
+                Some(owner)
+                    if owner != principal
+                        && !env
+                            .access(&request.context)
+                            .allows(Operation::CreateTokens, Resource::User(&owner)) =>
+                {
+                    return Ok(refuse_creation(request, Resource::User(&owner).error(), &owner, &principal));
+                }
                 Some(_) => ControllerRequest::CreateDelegationToken(principal, asked),
             }
         }
@@ -44,12 +57,13 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
             ControllerRequest::RenewDelegationToken(principal, asked)
         }
-        // Only brokers have it, and those without a listener on which it is allowed.
         ApiKey::DescribeDelegationToken => {
-            let _: DescribeDelegationTokenRequest = request.decode(body)?;
-            let error_code = not_allowed.code();
-            let answer =
-                DescribeDelegationTokenResponse { error_code, ..DescribeDelegationTokenResponse::default() };
+            let answer = match describe(env, request, &request.decode(body)?) {
+                Ok(tokens) => DescribeDelegationTokenResponse { tokens, ..Default::default() },
+                Err(error) => {
+                    DescribeDelegationTokenResponse { error_code: error.code(), ..Default::default() }
+                }
+            };
             return Ok(Outcome::Reply(request.respond(&answer, [])));
         }
         _ => {
@@ -66,9 +80,56 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(forward::ask(env, request, asked))
 }
 
-/// A token is for who has authenticated, and not by a token. Listeners are PLAINTEXT; of what came in an envelope the broker knows more.
+/// Tokens are for a client that has logged in, and not by a token. The broker that sends an
+/// envelope has seen to the login.
 fn is_allowed(request: &Request) -> bool {
-    request.context.envelope.is_some() && !request.context.has_token
+    let context = &request.context;
+    (context.envelope.is_some() || context.principal != ANONYMOUS) && !context.has_token
+}
+
+/// The tokens that were asked for, as far as the client has a part in them or an ACL for them.
+fn describe<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    request: &Request,
+    asked: &DescribeDelegationTokenRequest,
+) -> Result<Vec<DescribedDelegationToken>, ErrorCode> {
+    if !is_allowed(request) {
+        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
+    }
+    tokens::hmac(env.config, "").ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
+    let access = env.access(&request.context);
+    let is_shown = |(id, token): &(&Str, &DelegationToken)| {
+        let has_part = |principal: (&str, &str)| {
+            let mut parties = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
+            parties.any(|party| split_principal(party) == principal)
+        };
+        let owners = asked.owners.as_ref();
+        owners.is_none_or(|owners| owners.iter().any(|it| has_part((&it.principal_type, &it.principal_name))))
+            && (has_part(split_principal(&request.context.principal))
+                || access.allows(Operation::Describe, Resource::DelegationToken(id))
+                || access.allows(Operation::DescribeTokens, Resource::User(&token.owner)))
+    };
+    let described = |(id, token): (&Str, &DelegationToken)| {
+        let owner = split_principal(&token.owner);
+        let requester = if request.version < 3 { ("", "") } else { split_principal(&token.requester) };
+        let renewers = token.renewers.iter().map(|renewer| {
+            let (kind, name) = split_principal(renewer);
+            DescribedDelegationTokenRenewer { principal_type: kind.into(), principal_name: name.into() }
+        });
+        DescribedDelegationToken {
+            principal_type: owner.0.into(),
+            principal_name: owner.1.into(),
+            token_requester_principal_type: requester.0.into(),
+            token_requester_principal_name: requester.1.into(),
+            issue_timestamp: token.issue_timestamp,
+            expiry_timestamp: token.expiration_timestamp,
+            max_timestamp: token.max_timestamp,
+            token_id: id.clone(),
+            hmac: tokens::hmac(env.config, id).unwrap_or_default().into(),
+            renewers: renewers.collect(),
+        }
+    };
+    Ok(env.image().delegation_tokens.iter().filter(is_shown).map(described).collect())
 }
 
 fn refuse_creation<S: LogStore>(

@@ -9,7 +9,7 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome};
-use crate::broker::authorizer::TOPIC_OPERATIONS;
+use crate::broker::authorizer::{Operation, Resource, TOPIC_OPERATIONS};
 use crate::broker::cluster_view::{self, is_internal};
 use crate::broker::request::Request;
 use crate::controller::names;
@@ -40,6 +40,9 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     names.sort_unstable();
     names.dedup();
     names.retain(|name| cursor.is_none_or(|cursor| *name >= cursor.topic_name));
+    let access = env.access(&request.context);
+    let (names, hidden): (Vec<_>, Vec<_>) =
+        names.into_iter().partition(|name| access.allows(Operation::Describe, Resource::Topic(name)));
     // One partition at least.
     let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let mut response = DescribeTopicPartitionsResponse::default();
@@ -96,6 +99,17 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             break;
         }
     }
+    for topic in &mut response.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        access.narrow(&mut topic.topic_authorized_operations, Resource::Topic(name));
+    }
+    response.topics.extend(hidden.into_iter().filter(|_| !fetch_all).map(|name| {
+        DescribeTopicPartitionsResponseTopic {
+            error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            name: Some(name),
+            ..Default::default()
+        }
+    }));
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 

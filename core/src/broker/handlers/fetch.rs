@@ -16,6 +16,7 @@ use super::old_consumers;
 use super::{Env, Handled, Outcome, Pending, Resume};
 #[cfg(feature = "zookeeper")]
 use crate::broker::api;
+use crate::broker::authorizer::{Access, Operation, Resource};
 use crate::broker::current_leaders::CurrentLeaders;
 use crate::broker::data::{
     DataRequest, DataResponse, Fetched, Isolation, Place, Readable, Reader, Replica, WatchPart,
@@ -87,7 +88,11 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         _ => return Ok(Outcome::Reply(request.respond(&fail(&asked, request.version), []))),
     };
     let reader = reader(env, request, &asked, isolation);
+    let access = Some(env.access(&request.context)).filter(|access| !access.is_unlimited());
     let locate = |wanted: &Wanted| match request.version {
+        _ if access.is_some_and(|access| is_forbidden(access, &reader, wanted, request.version)) => {
+            Err(ErrorCode::TopicAuthorizationFailed)
+        }
         13.. => held_here_by_id(env.image(), env.config, wanted.topic_id, wanted.partition),
         _ => held_here(env.image(), env.config, &wanted.topic, wanted.partition),
     };
@@ -131,6 +136,16 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
     join.phase = Phase::Watching { unheard: shards.clone(), shards };
     Ok(Outcome::Wait(Box::new(Pending::Fetch(join))))
+}
+
+/// Asked at every Fetch for every partition of its session, so that a revoked permission holds.
+fn is_forbidden(access: Access<'_>, reader: &Reader, wanted: &Wanted, version: i16) -> bool {
+    let name = match version {
+        _ if reader.replica.is_some() => return !access.allows(Operation::ClusterAction, Resource::Cluster),
+        13.. => access.image.topic_by_id(wanted.topic_id).map(|topic| &topic.name),
+        _ => Some(&wanted.topic),
+    };
+    name.is_some_and(|name| !access.allows(Operation::Read, Resource::Topic(name)))
 }
 
 fn replica(asked: &FetchRequest, version: i16) -> Option<Replica> {

@@ -161,7 +161,8 @@ fn refuse_whole(asked: &ProduceRequest, version: i16) -> Result<(), ApiError> {
 /// has asked here who leads. That one needs a refusal to ask again, where others ask elsewhere once they are parted from.
 fn may_pass_on<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> bool {
     let is_broker = || request.context.client_id.as_deref().is_some_and(fetcher::is_client_id);
-    leaves(env) && !env.has_named_leaders && !is_broker()
+    // With ACLs the next leader would judge this broker's principal, and not the client's.
+    leaves(env) && !env.has_named_leaders && !is_broker() && env.config.authorizer.is_none()
 }
 
 fn leaves<S: LogStore>(env: &Env<'_, '_, S>) -> bool {

@@ -10,6 +10,8 @@ keys! { KEYS: Broker, internal = false;
     "ottla.client.telemetry.enable" Boolean = "false", Any, Medium, ReadOnly, Honoured;
     /// Where the page, `/health`, `/metrics` and the WebSocket bridge listen, as `host:port`; empty for nowhere.
     "ottla.http.listeners" List = "127.0.0.1:8080", Distinct, Medium, ReadOnly, Honoured;
+    /// The same with TLS, by the keys `ssl.*` or `listener.name.https.ssl.*`.
+    "ottla.https.listeners" List = "", Distinct, Medium, ReadOnly, Honoured;
     /// How long a partition is left alone, in ms, before what was written to it is synced: a start after an unclean stop reads it then no
     /// more than after a clean one.
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
@@ -30,4 +32,7 @@ keys! { KEYS: Broker, internal = false;
     "ottla.zookeeper.max.session.timeout.ms" Int = "60000", AtLeast(1), Low, ReadOnly, Honoured;
     /// The shortest (`minSessionTimeout`).
     "ottla.zookeeper.min.session.timeout.ms" Int = "6000", AtLeast(1), Low, ReadOnly, Honoured;
+    /// Where ZooKeeper's protocol is spoken over TLS (`secureClientPort`), by the keys `ssl.*` or
+    /// `listener.name.zookeeper.ssl.*`.
+    "ottla.zookeeper.secure.listeners" List = "", Distinct, Medium, ReadOnly, Honoured;
 }

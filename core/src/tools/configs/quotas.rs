@@ -1,6 +1,5 @@
 //! Limits of users, clients and addresses, and the credentials of users (KIP-546, KIP-554).
 
-use hmac::{Hmac, Mac};
 use ottla_protocol::messages::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData, EntryData, OpData,
 };
@@ -16,11 +15,11 @@ use ottla_protocol::messages::{
     DescribeUserScramCredentialsResponse,
 };
 use ottla_protocol::{Bytes, ErrorCode, Str};
-use sha2::{Sha256, Sha512};
 
 use super::options::{CLIENTS, Changes, Command, IPS, USERS};
 use crate::client::Reply;
 use crate::rng::Rng;
+use crate::security::scram::Scram;
 use crate::time::Instant;
 use crate::tools::admin::Admin;
 use crate::tools::failure::{Refusal, class, refusal};
@@ -350,26 +349,8 @@ fn credential(text: &str) -> Option<(i32, &str)> {
     Some((iterations.map_or(Some(DEFAULT_ITERATIONS), |number| number.parse().ok())?, password))
 }
 
-/// Hi() of RFC 5802: PBKDF2 with one block.
 fn salted(mechanism: i8, password: &[u8], salt: &[u8], iterations: i32) -> Bytes {
-    let salted = if mechanism == 1 {
-        Hmac::<Sha256>::new_from_slice(password).map(|mac| hi(&mac, salt, iterations))
-    } else {
-        Hmac::<Sha512>::new_from_slice(password).map(|mac| hi(&mac, salt, iterations))
-    };
-    // Keys of any length will do.
-    salted.unwrap_or_default().into()
-}
-
-fn hi<M: Mac + Clone>(keyed: &M, salt: &[u8], iterations: i32) -> Vec<u8> {
-    let mac = |text: &[u8]| keyed.clone().chain_update(text).finalize().into_bytes().to_vec();
-    let mut last = mac(&[salt, &[0, 0, 0, 1]].concat());
-    let mut all = last.clone();
-    for _ in 1..iterations {
-        last = mac(&last);
-        all.iter_mut().zip(&last).for_each(|(all, byte)| *all ^= byte);
-    }
-    all
+    Scram::numbered(mechanism).salted(password, salt, iterations).into()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Tools that load a cluster and measure it: performance and latency, and clients whose doings can be verified.
 
 pub mod consumer_performance;
-mod date_format;
+pub(super) mod date_format;
 pub mod end_to_end_latency;
 mod payload;
 pub mod producer_performance;

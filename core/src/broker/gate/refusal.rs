@@ -1,0 +1,175 @@
+//! Refusals, built from the schemas: an answer mirrors its request down to the first error code.
+
+use ottla_protocol::{ErrorCode, Mut, Ref, Str, Struct, Uuid, Value};
+
+use super::Ruling;
+use crate::broker::authorizer::{Access, Operation, Resource};
+
+/// The fields that name a part. Those of one row mean the same in a request and in its answer.
+const NAMES: [&[&str]; 9] = [
+    &["Name", "Topic", "TopicName", "User"],
+    &["PartitionIndex", "Partition", "Index", "PartitionId"],
+    &["TopicId"],
+    &["GroupId"],
+    &["ProducerId"],
+    &["ResourceType"],
+    &["ResourceName"],
+    &["EntityType"],
+    &["EntityName"],
+];
+/// Numbers that are −1 in a refusal, though their default is 0.
+const UNKNOWN: [&str; 5] = ["BaseOffset", "LowWatermark", "CommittedOffset", "NodeId", "Port"];
+const ERRORS: [&str; 2] = ["ErrorCode", "PartitionErrorCode"];
+const MESSAGE: &str = "ErrorMessage";
+
+/// Why a request, or a part of one, is refused.
+#[derive(Clone, Debug)]
+pub struct Denied {
+    pub error: ErrorCode,
+    /// `None` leaves the field at its default, which is null in some answers and empty in others.
+    message: Option<Option<Str>>,
+    /// The missing permission, for the log.
+    pub lacks: Option<String>,
+}
+
+impl Access<'_> {
+    pub(super) fn need(self, operation: Operation, resource: Resource<'_>) -> Ruling {
+        if self.allows(operation, resource) {
+            return Ok(());
+        }
+        let lacks = Some(format!("{} on {resource}", operation.name()));
+        Err(Denied { lacks, ..Denied::new(resource.error()) })
+    }
+
+    /// The same for a topic that is given by name or by id. An unknown id is refused here, since a
+    /// shard with newer metadata might know it.
+    pub(super) fn need_topic(self, operation: Operation, name: &str, id: Uuid) -> Ruling {
+        match self.image.topic_by_id(id) {
+            Some(topic) => self.need(operation, Resource::Topic(&topic.name)),
+            None if id == Uuid::ZERO => self.need(operation, Resource::Topic(name)),
+            None => Err(Denied::new(ErrorCode::UnknownTopicId)),
+        }
+    }
+
+    /// The same for an operation that may also be granted on the whole cluster.
+    pub(super) fn need_here_or_everywhere(self, operation: Operation, topic: &str) -> Ruling {
+        match self.allows(operation, Resource::Cluster) {
+            true => Ok(()),
+            false => self.need(operation, Resource::Topic(topic)),
+        }
+    }
+}
+
+impl Denied {
+    pub fn new(error: ErrorCode) -> Self {
+        Self { error, message: None, lacks: None }
+    }
+
+    pub fn saying(self, sentence: impl Into<Str>) -> Self {
+        Self { message: Some(Some(sentence.into())), ..self }
+    }
+
+    /// With the standard sentence of its error.
+    pub fn spoken(self) -> Self {
+        let sentence = self.error.message();
+        self.saying(sentence)
+    }
+
+    /// With a message that is null.
+    pub fn silent(self) -> Self {
+        Self { message: Some(None), ..self }
+    }
+
+    /// The answer to a whole request.
+    pub fn whole<A: Struct + Default>(&self, asked: &dyn Struct, version: i16) -> A {
+        let mut answer = A::default();
+        self.fill(&mut answer, Ref::Struct(asked), version);
+        answer
+    }
+
+    /// The answer to an element of a request's list.
+    pub fn part<A: Struct + Default>(&self, asked: &dyn Value, version: i16) -> A {
+        let mut answer = A::default();
+        name(&mut answer, asked.get(), version);
+        self.fill(&mut answer, asked.get(), version);
+        answer
+    }
+
+    /// The answers to all elements of a list.
+    pub fn parts<A: Struct + Default>(&self, asked: &[impl Value], version: i16) -> Vec<A> {
+        asked.iter().map(|part| self.part(part, version)).collect()
+    }
+
+    fn fill(&self, answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
+        let has_error = fields(answer, version).any(|(_, name)| ERRORS.contains(&name));
+        let mut parts = match asked {
+            Ref::Struct(asked) if !has_error => {
+                fields(asked, version).find_map(|(at, _)| match asked.get(at) {
+                    Ref::List(parts) => Some(parts),
+                    _ => None,
+                })
+            }
+            _ => None,
+        };
+        for (at, field) in fields(answer, version) {
+            match (answer.get_mut(at), &self.message) {
+                (Mut::Int16(code), _) if ERRORS.contains(&field) => *code = self.error.code(),
+                (Mut::Int32(number), _) if UNKNOWN.contains(&field) => *number = -1,
+                (Mut::Int64(number), _) if UNKNOWN.contains(&field) => *number = -1,
+                (place, Some(message)) if field == MESSAGE => _ = copy(place, Value::get(message)),
+                (Mut::List(answers), _) => {
+                    let Some(parts) = parts.take() else { continue };
+                    for part in (0..parts.len()).map(|at| parts.get(at)) {
+                        if let Mut::Struct(answer) = answers.push() {
+                            name(answer, part, version);
+                            self.fill(answer, part, version);
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Whether an answer has an error code of its own, and that is set.
+pub fn has_failed(answer: &dyn Struct) -> bool {
+    let at = answer.schema().fields.iter().position(|field| ERRORS.contains(&field.name));
+    at.is_some_and(|at| !matches!(answer.get(at), Ref::Int16(0)))
+}
+
+/// Says in an answer which part it is about. A bare name or number goes to the first field of its
+/// type.
+fn name(answer: &mut dyn Struct, asked: Ref<'_>, version: i16) {
+    for (at, field) in fields(answer, version).filter(|(_, field)| *field != MESSAGE) {
+        if let Ref::Struct(asked) = asked {
+            let same = NAMES.into_iter().find(|names| names.contains(&field)).unwrap_or_default();
+            if let Some((from, _)) = fields(asked, version).find(|(_, name)| same.contains(name)) {
+                copy(answer.get_mut(at), asked.get(from));
+            }
+        } else if copy(answer.get_mut(at), asked) {
+            return;
+        }
+    }
+}
+
+/// The index and name of each field that a version has.
+fn fields(of: &dyn Struct, version: i16) -> impl Iterator<Item = (usize, &'static str)> + use<> {
+    let all = of.schema().fields.iter().enumerate();
+    all.filter(move |(_, field)| field.versions.contains(version)).map(|(at, field)| (at, field.name))
+}
+
+/// Whether the types agreed.
+fn copy(to: Mut<'_>, from: Ref<'_>) -> bool {
+    match (to, from) {
+        (Mut::Optional(to), Ref::Null) => to.clear(),
+        (Mut::Optional(to), Ref::Str(_)) => return copy(to.fill(), from),
+        (Mut::Str(to), Ref::Str(from)) => to.clone_from(from),
+        (Mut::Uuid(to), Ref::Uuid(from)) => *to = *from,
+        (Mut::Int8(to), Ref::Int8(from)) => *to = from,
+        (Mut::Int32(to), Ref::Int32(from)) => *to = from,
+        (Mut::Int64(to), Ref::Int64(from)) => *to = from,
+        _ => return false,
+    }
+    true
+}

@@ -1,0 +1,112 @@
+//! The rules of requests about producers and their transactions.
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxnTopicResult;
+use ottla_protocol::messages::*;
+
+use super::{Check, Denied, Ruling};
+use crate::broker::authorizer::Operation::{
+    Alter, ClusterAction, Describe, IdempotentWrite, Read, TwoPhaseCommit, Write,
+};
+use crate::broker::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
+
+pub fn init_producer_id(
+    check: &mut Check<'_, InitProducerIdResponse>,
+    asked: &mut InitProducerIdRequest,
+) -> Ruling {
+    let access = check.access;
+    let ruling = match asked.transactional_id.as_deref().map(TransactionalId) {
+        Some(id) if asked.enable2_pc => access.need(Write, id).and(access.need(TwoPhaseCommit, id)),
+        Some(id) => access.need(Write, id),
+        None if access.may_write_some_topic() => Ok(()),
+        None => access.need(IdempotentWrite, Cluster),
+    };
+    ruling.inspect_err(|_| check.amend(|_, answer| answer.producer_epoch = -1))
+}
+
+pub fn add_partitions_to_txn(
+    check: &mut Check<'_, AddPartitionsToTxnResponse>,
+    asked: &mut AddPartitionsToTxnRequest,
+) -> Ruling {
+    let access = check.access;
+    // From version 4 on only brokers ask.
+    if check.version >= 4 {
+        return access.need(ClusterAction, Cluster);
+    }
+    access.need(Write, TransactionalId(&asked.v3_and_below_transactional_id))?;
+    let refusals: Vec<AddPartitionsToTxnTopicResult> =
+        check.take(&mut asked.v3_and_below_topics, |access, topic| access.need(Write, Topic(&topic.name)));
+    let Some(denied) = check.parted.take() else { return Ok(()) };
+    // Partitions are added all or none.
+    check.amend(move |access, answer| {
+        for result in &mut answer.results_by_topic_v3_and_below {
+            let topic = access.image.topic(&result.name);
+            for it in &mut result.results_by_partition {
+                if !topic.is_some_and(|topic| topic.partitions.contains_key(&it.partition_index)) {
+                    it.partition_error_code = ErrorCode::UnknownTopicOrPartition.code();
+                }
+            }
+        }
+        answer.results_by_topic_v3_and_below.extend_from_slice(&refusals);
+    });
+    let mut others = Denied::new(ErrorCode::OperationNotAttempted);
+    others.lacks = denied.lacks;
+    Err(others)
+}
+
+pub fn add_offsets_to_txn(
+    check: &mut Check<'_, AddOffsetsToTxnResponse>,
+    asked: &mut AddOffsetsToTxnRequest,
+) -> Ruling {
+    check.access.need(Write, TransactionalId(&asked.transactional_id))?;
+    check.access.need(Read, Group(&asked.group_id))
+}
+
+pub fn txn_offset_commit(
+    check: &mut Check<'_, TxnOffsetCommitResponse>,
+    asked: &mut TxnOffsetCommitRequest,
+) -> Ruling {
+    check.access.need(Write, TransactionalId(&asked.transactional_id))?;
+    check.access.need(Read, Group(&asked.group_id))?;
+    check.part(&mut asked.topics, |it| &mut it.topics, |access, it| access.need(Read, Topic(&it.name)));
+    Ok(())
+}
+
+pub fn end_txn(check: &mut Check<'_, EndTxnResponse>, asked: &mut EndTxnRequest) -> Ruling {
+    check.access.need(Write, TransactionalId(&asked.transactional_id))
+}
+
+/// An operator may abort a transaction that hangs (KIP-664).
+pub fn write_txn_markers(
+    check: &mut Check<'_, WriteTxnMarkersResponse>,
+    _: &mut WriteTxnMarkersRequest,
+) -> Ruling {
+    check.access.need(Alter, Cluster).or_else(|_| check.access.need(ClusterAction, Cluster))
+}
+
+pub fn describe_transactions(
+    check: &mut Check<'_, DescribeTransactionsResponse>,
+    asked: &mut DescribeTransactionsRequest,
+) -> Ruling {
+    check.part(
+        &mut asked.transactional_ids,
+        |it| &mut it.transaction_states,
+        |access, id| access.need(Describe, TransactionalId(id)),
+    );
+    check.amend(|access, answer| {
+        for state in &mut answer.transaction_states {
+            state.topics.retain(|it| access.allows(Describe, Topic(&it.topic)));
+        }
+    });
+    Ok(())
+}
+
+pub fn list_transactions(
+    check: &mut Check<'_, ListTransactionsResponse>,
+    _: &mut ListTransactionsRequest,
+) -> Ruling {
+    check.amend(|access, answer| {
+        answer.transaction_states.retain(|it| access.allows(Describe, TransactionalId(&it.transactional_id)));
+    });
+    Ok(())
+}

@@ -1,0 +1,81 @@
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use super::first_user::FirstUser;
+use super::jaas::{self, File, Module};
+use super::realm::Realm;
+use super::scram::{Hello, Scram};
+use super::{Keys, Mechanism, oauth};
+
+fn keys(text: &str) -> Keys {
+    let mut keys = Keys::default();
+    keys.read("f", text);
+    keys
+}
+
+#[test]
+fn both_sides_of_scram_say_what_rfc_7677_does() {
+    let known = Scram::Sha256.credential(
+        b"pencil",
+        &BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap(),
+        4096,
+    );
+    let client = Hello::new("user", false, "rOprNGfwEbeRWgbNEkqO");
+    let server = Hello::parse(&client.message()).unwrap();
+    let challenge = server.challenge(&known, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
+    let (proof, signature) = client.prove(Scram::Sha256, "pencil", &challenge).unwrap();
+    assert!(proof.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="));
+    assert_eq!(signature, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    assert_eq!(server.verify(Scram::Sha256, &known, &challenge, &proof), Some(signature));
+
+    let replayed = server.verify(Scram::Sha256, &known, &server.challenge(&known, "another"), &proof);
+    assert_eq!(replayed, None);
+    assert_eq!(client.prove(Scram::Sha256, "pencil", &challenge.replace("4096", "1")), None);
+    assert_eq!(Hello::parse(&Hello::new("a,=2C", false, "r").message()).unwrap().name, "a,=2C");
+}
+
+#[test]
+fn a_listeners_own_jaas_comes_before_the_others() {
+    let text = "/* ours */ KafkaServer {\n a.ScramLoginModule required username=scram;\n\
+                a.PlainLoginModule REQUIRED // the rest\n username = 'a \\'b;//' ;\n};\n\
+                inner.KafkaServer { a.PlainLoginModule required username=\"inner\"; };";
+    let file = File::parse("jaas.conf", text).unwrap();
+    let all = keys(&format!("listener.name.outer.plain.{}=a required username=line;", jaas::KEY));
+    let name = |listener| {
+        let keys = all.of_listener(listener).within("PLAIN");
+        let module = Module::find(&keys, file.of_listener(listener), Mechanism::Plain).unwrap().unwrap();
+        module.option("username").unwrap().to_owned()
+    };
+    assert_eq!(["OTHER", "INNER", "OUTER"].map(name), ["a 'b;//", "inner", "line"]);
+    let wrong = File::parse("jaas.conf", &text.replace("' ;", "'")).unwrap_err();
+    assert_eq!(wrong, "jaas.conf:5: JAAS config entry not terminated by semi-colon");
+    for end in 0..text.len() {
+        assert!(File::parse("f", &text[..end]).err().is_none_or(|it| !it.contains("scram")));
+    }
+}
+
+#[test]
+fn unsigned_tokens_are_taken_where_jaas_asks_for_them() {
+    let keys = keys(
+        "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=a required unsecuredLoginStringClaim_sub=kim;",
+    );
+    let realm = Realm::new(&keys, &[], |_| unreachable!("there is no key set")).unwrap();
+    let module = Module::find(&keys, &[], Mechanism::OAuthBearer).unwrap().unwrap();
+    let token = oauth::unsigned_token(&module, 0).unwrap();
+    let user = realm.check_token(&token, 600_000).unwrap();
+    assert_eq!(user.principal, "User:kim");
+    assert_eq!(realm.lifetime_ms(Mechanism::OAuthBearer, &user, 600_000), Some(3_000_000));
+    assert_eq!(realm.check_token(&token, 3_630_000), Err("the token has expired"));
+}
+
+#[test]
+fn a_wrong_first_user_is_refused_without_its_password() {
+    assert!(
+        FirstUser::parse("SCRAM-SHA-256=[name=a,salt=\"YQ==\",saltedpassword=\"YQ==\",iterations=8192]")
+            .is_ok()
+    );
+    for list in
+        ["password=hunter2", "name=a", "name=a,password=x,hunter2", "name=a,password=hunter2,iterations=1"]
+    {
+        assert!(!FirstUser::parse(&format!("SCRAM-SHA-512=[{list}]")).unwrap_err().contains("hunter2"));
+    }
+}

@@ -1,0 +1,32 @@
+# One node with TLS, passwords and ACLs: docker-compose -f docker-compose.secure.yaml up --build
+#
+#   docker exec kafka kafka-topics.sh --bootstrap-server localhost:9092 \
+#       --command-config /var/lib/ottla/certs/admin.properties --list
+#   docker cp kafka:/var/lib/ottla/certs/ca.pem .
+#
+# KAFKA_HOST is the name by which clients reach this machine. docs/security.md says how users are made.
+services:
+  kafka:
+    build:
+      context: ../..
+      dockerfile: server/deploy/Dockerfile
+    image: ottla/kafka
+    container_name: kafka
+    command:
+      - bash
+      - -ec
+      - |
+        cd /var/lib/ottla
+        umask 077
+        ottla certs certs --host ${KAFKA_HOST:-localhost} > server.properties
+        exec ottla server server.properties --override log.dirs=data \
+          --override ottla.https.listeners=0.0.0.0:8443 \
+          --override offsets.topic.replication.factor=1 \
+          --override transaction.state.log.replication.factor=1 \
+          --override transaction.state.log.min.isr=1
+    ports: ["9092:9092", "8443:8443"]
+    volumes: ["secure:/var/lib/ottla"]
+    restart: unless-stopped
+
+volumes:
+  secure:

@@ -1,0 +1,80 @@
+//! Where a client, or a node as one, gets what it logs in with.
+
+use std::sync::Arc;
+
+use ottla_core::security::jaas::{self, Module};
+use ottla_core::security::login::Credentials;
+use ottla_core::security::{Keys, Mechanism, oauth};
+
+use super::identity_provider::{TOKEN_URL, Tokens};
+use super::now_ms;
+
+/// The source of a login's credentials.
+#[derive(Clone, Debug)]
+pub enum Source {
+    Fixed(Credentials),
+    /// Bearer tokens of an identity provider.
+    Provided(Arc<Tokens>),
+    /// Bearer tokens that the client writes itself, for development.
+    Unsigned(Module),
+    /// A node that is alone never logs in, so this sentence waits until one has to.
+    Missing(String),
+}
+
+impl Source {
+    /// For the mechanism that the key `choice` names. The error is a sentence.
+    pub fn new(keys: &Keys, choice: &str, section: &[Module]) -> Result<Self, String> {
+        let mechanism =
+            Mechanism::parse(keys.get(choice).unwrap_or("GSSAPI")).map_err(|it| keys.blame(choice, it))?;
+        let keys = &keys.within(mechanism.name());
+        for plugin in
+            ["login", "login.callback.handler", "client.callback.handler", "oauthbearer.jwt.retriever"]
+        {
+            keys.refuse_plugin(&format!("sasl.{plugin}.class"))?;
+        }
+        let module = Module::find(keys, section, mechanism)?.unwrap_or_default();
+        if mechanism == Mechanism::OAuthBearer {
+            return match keys.get(TOKEN_URL) {
+                Some(_) => Ok(Self::Provided(Arc::new(Tokens::new(keys, &module)?))),
+                None if oauth::unsigned_token(&module, 0).is_some() => Ok(Self::Unsigned(module)),
+                None => Err(keys.blame(TOKEN_URL, "OAUTHBEARER needs the address or file of its tokens")),
+            };
+        }
+        let (Some(name), Some(secret)) = (module.option("username"), module.option("password")) else {
+            let sentence = format!("a login by {} needs username=\"…\" and password=\"…\"", mechanism.name());
+            return Err(keys.blame(jaas::KEY, sentence));
+        };
+        let is_token = module.option("tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+        Ok(Self::Fixed(Credentials { mechanism, name: name.to_owned(), secret: secret.to_owned(), is_token }))
+    }
+
+    /// For a login that begins now.
+    pub async fn credentials(&self) -> Result<Credentials, String> {
+        match self {
+            Self::Fixed(credentials) => Ok(credentials.clone()),
+            Self::Provided(tokens) => tokens.current().await.map(bearer),
+            Self::Unsigned(module) => Ok(bearer(oauth::unsigned_token(module, now_ms()).unwrap_or_default())),
+            Self::Missing(sentence) => Err(sentence.clone()),
+        }
+    }
+}
+
+pub(super) fn bearer(secret: String) -> Credentials {
+    Credentials { mechanism: Mechanism::OAuthBearer, name: String::new(), secret, is_token: false }
+}
+
+/// The JAAS file that `KAFKA_OPTS` names, as it does for Kafka's scripts.
+pub fn jaas_file() -> Result<jaas::File, String> {
+    let Some(path) = jaas_path() else { return Ok(jaas::File::default()) };
+    let text = crate::text::read(&path)
+        .map_err(|error| format!("java.security.auth.login.config={path}: {error}"))?;
+    jaas::File::parse(&path, &text)
+}
+
+pub(super) fn jaas_path() -> Option<String> {
+    ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"].into_iter().find_map(|variable| {
+        let options = std::env::var(variable).ok()?;
+        let path = options.rsplit_once("-Djava.security.auth.login.config=")?.1.split_whitespace().next()?;
+        Some(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned())
+    })
+}

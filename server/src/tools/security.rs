@@ -1,0 +1,33 @@
+//! TLS and the login of a tool, from the files and properties that its arguments give.
+
+use ottla_core::security::{Keys, jaas};
+use ottla_core::tools::Environment;
+
+use super::{CLIENT_OPTIONS, file_option};
+use crate::link::Dialer;
+use crate::security::credentials::jaas_file;
+
+/// Options that are followed by a client's `key=value`, one or several.
+const PAIR_OPTIONS: [&str; 4] =
+    ["--command-property", "--producer-property", "--consumer-property", "--producer-props"];
+
+/// The error is a sentence.
+pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<Dialer, String> {
+    let (mut keys, mut pairs, mut option) = (Keys::default(), Vec::new(), "");
+    for argument in arguments {
+        let mut value = argument.as_str();
+        if argument.starts_with('-') {
+            (option, value) = argument.split_once('=').unwrap_or((argument, ""));
+        }
+        let is_file = file_option(option).is_some_and(|it| it == "-c" || CLIENT_OPTIONS.contains(&it));
+        if let Some(text) = environment.files.get(value).filter(|_| is_file) {
+            keys.read(value, text);
+        } else if PAIR_OPTIONS.contains(&option) {
+            pairs.extend(value.split_once('=').map(|pair| (pair, option)));
+        }
+    }
+    pairs.into_iter().for_each(|((key, value), option)| keys.set(key, value, option));
+    let logs_in = keys.get("security.protocol").is_some_and(|it| it.to_ascii_uppercase().starts_with("SASL"));
+    let file = if logs_in && keys.get(jaas::KEY).is_none() { jaas_file()? } else { jaas::File::default() };
+    Dialer::of_client(&keys, file.section("KafkaClient"))
+}

@@ -1,0 +1,255 @@
+//! A connection's bytes, in the clear or under TLS: the same for clients that come and for links
+//! that leave.
+//!
+//! Any thread may write without waiting ([`Writer::try_write`]), which is how answers leave. A
+//! plain connection is its socket and nothing more, so `sendfile` can be used on it.
+
+use std::io::{self, BufRead as _, IoSlice, Write as _};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf as _, BytesMut};
+use rustls::Connection;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+/// Bytes that are encrypted ahead of the socket, or read ahead of their decryption.
+pub const SEALED_MAX: usize = 128 << 10;
+const READ_MIN: usize = 4 << 10;
+
+/// Both directions of a connection.
+#[derive(Debug)]
+pub struct Transport {
+    pub reader: Reader,
+    pub writer: Writer,
+}
+
+/// The receiving half.
+#[derive(Debug)]
+pub struct Reader {
+    socket: OwnedReadHalf,
+    tls: Option<Arc<Mutex<Connection>>>,
+    /// Read and not yet decrypted. By itself rustls would ask the socket for 4 KiB at a time.
+    sealed: BytesMut,
+}
+
+/// The sending half.
+#[derive(Debug)]
+pub struct Writer {
+    socket: OwnedWriteHalf,
+    tls: Option<Arc<Mutex<Connection>>>,
+}
+
+impl Transport {
+    /// A connection in the clear.
+    pub fn plain(stream: TcpStream) -> Self {
+        Self::new(stream, None)
+    }
+
+    /// Shakes hands. A failure of TLS itself has a [`rustls::Error`] inside.
+    pub async fn encrypted(stream: TcpStream, mut tls: Connection) -> io::Result<Self> {
+        tls.set_buffer_limit(Some(SEALED_MAX));
+        loop {
+            while is_blocked(send_sealed(&mut tls, &stream))? {
+                stream.writable().await?;
+            }
+            if !tls.is_handshaking() {
+                return Ok(Self::new(stream, Some(Arc::new(Mutex::new(tls)))));
+            }
+            stream.readable().await?;
+            match tls.read_tls(&mut Unwaiting(&stream)) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(_) => decrypt(&mut tls, &stream)?,
+                Err(error) => _ = is_blocked(Err(error))?,
+            }
+        }
+    }
+
+    fn new(stream: TcpStream, tls: Option<Arc<Mutex<Connection>>>) -> Self {
+        let (read, write) = stream.into_split();
+        let reader = Reader { socket: read, tls: tls.clone(), sealed: BytesMut::new() };
+        Self { reader, writer: Writer { socket: write, tls } }
+    }
+
+    /// The certificate that the other side has proved to be its own.
+    pub fn peer_certificate(&self) -> Option<Vec<u8>> {
+        Some(lock(self.reader.tls.as_ref()?).peer_certificates()?.first()?.to_vec())
+    }
+}
+
+impl AsyncRead for Reader {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Self { socket, tls, sealed } = self.get_mut();
+        let Some(tls) = tls else { return Pin::new(socket).poll_read(cx, into) };
+        let (socket, room): (&TcpStream, _) = (socket.as_ref(), into.remaining());
+        loop {
+            let has_ended = unseal(&mut lock(tls), socket, sealed, into)?;
+            if has_ended || room == 0 || into.remaining() < room {
+                return Poll::Ready(Ok(()));
+            }
+            ready!(socket.poll_read_ready(cx))?;
+            sealed.reserve(room.clamp(READ_MIN, SEALED_MAX));
+            match socket.try_read_buf(sealed) {
+                // Frames have lengths, so an end without TLS's own goodbye cannot cut one short.
+                Ok(0) => return Poll::Ready(Ok(())),
+                read => _ = is_blocked(read.map(drop))?,
+            }
+        }
+    }
+}
+
+/// Decrypts as much as fits. `true` once the other side has said goodbye.
+fn unseal(
+    tls: &mut Connection,
+    socket: &TcpStream,
+    sealed: &mut BytesMut,
+    into: &mut ReadBuf<'_>,
+) -> io::Result<bool> {
+    while into.remaining() > 0 {
+        let mut reader = tls.reader();
+        match reader.fill_buf() {
+            Ok([]) => return Ok(true),
+            Ok(plain) => {
+                let count = plain.len().min(into.remaining());
+                into.put_slice(&plain[..count]);
+                reader.consume(count);
+            }
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            Err(_) if sealed.is_empty() => break,
+            Err(_) => {
+                tls.read_tls(&mut sealed.reader())?;
+                decrypt(tls, socket)?;
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn decrypt(tls: &mut Connection, socket: &TcpStream) -> io::Result<()> {
+    tls.process_new_packets().map(drop).map_err(|error| {
+        // The alert tells the other side why.
+        let _ = send_sealed(tls, socket);
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    })
+}
+
+impl Writer {
+    /// The socket beneath. Bytes may be written to it only if the connection is not encrypted.
+    pub fn socket(&self) -> &TcpStream {
+        self.socket.as_ref()
+    }
+
+    /// Whether it is under TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Takes some bytes, or fails with `WouldBlock`. They have left after [`Self::try_flush`].
+    pub fn try_write(&self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        let Some(tls) = &self.tls else { return self.socket.try_write_vectored(pieces) };
+        let mut tls = lock(tls);
+        send_sealed(&mut tls, self.socket())?;
+        tls.writer().write_vectored(pieces)
+    }
+
+    /// Sends what is encrypted and has not left, or fails with `WouldBlock`.
+    pub fn try_flush(&self) -> io::Result<()> {
+        self.tls.as_ref().map_or(Ok(()), |tls| send_sealed(&mut lock(tls), self.socket()))
+    }
+
+    /// Says TLS's goodbye, if the socket takes it at once.
+    pub fn say_goodbye(&self) {
+        if let Some(tls) = &self.tls {
+            lock(tls).send_close_notify();
+            let _ = self.try_flush();
+        }
+    }
+
+    fn poll<T>(&self, cx: &mut Context<'_>, attempt: impl Fn() -> io::Result<T>) -> Poll<io::Result<T>> {
+        loop {
+            match attempt() {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    ready!(self.socket().poll_write_ready(cx))?
+                }
+                done => return Poll::Ready(done),
+            }
+        }
+    }
+}
+
+impl From<OwnedWriteHalf> for Writer {
+    fn from(socket: OwnedWriteHalf) -> Self {
+        Self { socket, tls: None }
+    }
+}
+
+impl AsyncWrite for Writer {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.poll(cx, || self.try_write(pieces))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll(cx, || self.try_flush())
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.say_goodbye();
+        ready!(self.as_mut().poll_flush(cx))?;
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
+
+fn send_sealed(tls: &mut Connection, socket: &TcpStream) -> io::Result<()> {
+    while tls.wants_write() {
+        tls.write_tls(&mut Unwaiting(socket))?;
+    }
+    Ok(())
+}
+
+fn is_blocked(outcome: io::Result<()>) -> io::Result<bool> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
+        outcome => outcome.map(|()| false),
+    }
+}
+
+fn lock(tls: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
+    tls.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A socket as rustls wants it: `WouldBlock` in the place of waiting.
+struct Unwaiting<'a>(&'a TcpStream);
+
+impl io::Read for Unwaiting<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.try_read(into)
+    }
+}
+
+impl io::Write for Unwaiting<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_write(bytes)
+    }
+
+    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.try_write_vectored(pieces)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,65 @@
+//! What TLS costs each broker: CPU for a gigabyte, and new connections.
+
+use ottla_tests::peer::configured::{Folder, Node, own};
+use ottla_tests::peer::{Kind, free_ports};
+use ottla_tests::program::{command, run};
+use ottla_tests::wire::create_topic;
+
+use crate::{PARTITIONS, RECORD_BYTES, WARM_UP_RECORDS, consume_records, cpu, median, produce_records};
+
+const HANDSHAKE_SECONDS: &str = "10";
+const ROWS: [&str; 4] = [
+    "CPU-seconds per GB produced",
+    "CPU-seconds per GB consumed",
+    "handshakes per second, one after another",
+    "CPU-milliseconds per handshake",
+];
+
+pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
+    for kind in kinds {
+        let measured: Vec<[f64; 4]> = (0..rounds).map(|_| measure(*kind, records)).collect();
+        println!("{kind:?} with TLS, the median of {rounds} rounds:");
+        for (at, row) in ROWS.into_iter().enumerate() {
+            println!("  {:10.2}  {row}", median(measured.iter().map(|figures| figures[at]).collect()));
+        }
+    }
+}
+
+fn measure(kind: Kind, records: u64) -> [f64; 4] {
+    let (files, [plain, tls, controller]) = (Folder::create(), free_ports());
+    run(own(&["certs", &files.path("")])).ok();
+    let lines =
+        format!(
+        "listeners=PLAINTEXT://127.0.0.1:{plain},SSL://127.0.0.1:{tls},CONTROLLER://127.0.0.1:{controller}
+        listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT
+        controller.quorum.voters=1@127.0.0.1:{controller}
+        ssl.keystore.type=PEM
+        ssl.keystore.location={}", files.path("server.pem"));
+    let mut node = Node::format(kind, &lines, &[]);
+    node.start().until_listening(plain);
+    let (server, trusted) =
+        (format!("127.0.0.1:{tls}"), format!("ssl.truststore.location={}", files.path("ca.pem")));
+    let client = ["security.protocol=SSL", "ssl.truststore.type=PEM", &trusted];
+    let seconds = || cpu(node.pid()).as_secs_f64();
+    let [_, figures] = [("warm-up", WARM_UP_RECORDS), ("bench", records)].map(|(topic, records)| {
+        create_topic(([127, 0, 0, 1], plain).into(), topic, PARTITIONS);
+        let (gigabytes, start) = ((records * RECORD_BYTES) as f64 / 1e9, seconds());
+        produce_records(&server, topic, records, RECORD_BYTES, &client);
+        let produced = seconds();
+        consume_records(&server, topic, records, &client);
+        let (consumed, began) = (seconds(), std::time::Instant::now());
+        let printed =
+            run(command(&["openssl", "s_time", "-new", "-time", HANDSHAKE_SECONDS, "-connect", &server]))
+                .ok();
+        let count =
+            printed.lines().find_map(|line| line.split_once(" connections in ")?.0.parse::<f64>().ok());
+        let count = count.expect("s_time counts its connections");
+        [
+            (produced - start) / gigabytes,
+            (consumed - produced) / gigabytes,
+            count / began.elapsed().as_secs_f64(),
+            (seconds() - consumed) * 1e3 / count,
+        ]
+    });
+    figures
+}
