@@ -119,7 +119,7 @@ fn kafka_python() {
 #[test]
 fn kafkajs() {
     hold(|it, cases| {
-        // It takes the server's complaint about a token for a welcome, and then finds the door shut.
+        // kafkajs ignores the server's complaint about a token, and only sees the connection close.
         cases.retain(|case| case.expected != ["invalid_token"]);
         program(it, cases, &["node", &format!("{PROGRAMS}/logins.js")])
     });
