@@ -10,7 +10,7 @@ use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 /// Classes without their packages, which were others in older releases, and the scripts that run them.
-const CLASSES: [(&str, &str); 29] = [
+const CLASSES: [(&str, &str); 30] = [
     ("AclCommand", "kafka-acls"),
     ("BrokerApiVersionsCommand", "kafka-broker-api-versions"),
     ("ClientMetricsCommand", "kafka-client-metrics"),
@@ -20,6 +20,7 @@ const CLASSES: [(&str, &str); 29] = [
     ("ConsoleProducer", "kafka-console-producer"),
     ("ConsumerGroupCommand", "kafka-consumer-groups"),
     ("ConsumerPerformance", "kafka-consumer-perf-test"),
+    ("DelegationTokenCommand", "kafka-delegation-tokens"),
     ("DeleteRecordsCommand", "kafka-delete-records"),
     ("DumpLogSegments", DUMP_LOG),
     ("EndToEndLatency", "kafka-e2e-latency"),

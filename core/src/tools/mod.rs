@@ -15,6 +15,7 @@ mod console_consumer;
 mod console_producer;
 mod consumer_groups;
 mod decode_json;
+mod delegation_tokens;
 mod delete_records;
 pub mod dump_log;
 mod failure;
@@ -58,7 +59,7 @@ pub use metadata_quorum::{meta_properties, metadata_directory};
 pub use storage::STORAGE;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin` directory (without `.sh`).
-pub const TOOLS: [&str; 23] = [
+pub const TOOLS: [&str; 24] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -82,6 +83,7 @@ pub const TOOLS: [&str; 23] = [
     "kafka-e2e-latency",
     "kafka-verifiable-consumer",
     "kafka-acls",
+    "kafka-delegation-tokens",
 ];
 
 /// The one that talks to ZooKeeper, where that is.
@@ -240,6 +242,7 @@ pub fn start(
         "kafka-reassign-partitions" => reassign_partitions::start(arguments, environment, rng),
         "kafka-client-metrics" => client_metrics::start(arguments, environment, rng),
         "kafka-acls" => acls::start(arguments, environment),
+        "kafka-delegation-tokens" => delegation_tokens::start(arguments, environment),
         "kafka-consumer-groups" => consumer_groups::start(arguments, environment),
         "kafka-leader-election" => leader_election::start(arguments, environment),
         _ => return None,

@@ -50,13 +50,11 @@ mod rows {
     pub(super) use super::super::key::{ConfigKey, ConfigType, Importance, Preset, Scope, UpdateMode};
 
     // Why a key is accepted without effect.
-    pub(super) const AUTHENTICATION: &str = "there is no authentication yet, so none fails";
     pub(super) const CONSUMER: &str = "the consumer group protocol (KIP-848) is not built yet";
     pub(super) const DIRECTORIES: &str =
         "a shard copies one replica at a time to another directory, and paces itself";
     pub(super) const JVM: &str = "it names or paces what lives in a Java machine";
     pub(super) const LOADING: &str = "coordinators load and batch by a byte budget of their own";
-    pub(super) const LOGINS: &str = "it paces logins by SASL, and there are none yet";
     pub(super) const METADATA_LOG: &str =
         "the metadata log keeps two snapshots and what follows them, and writes nothing while idle";
     pub(super) const LINKS: &str =
