@@ -15,6 +15,7 @@ mod due;
 pub mod envelope;
 mod fan_out;
 mod fetch_sessions;
+mod gate;
 mod handlers;
 pub mod internal_topics;
 pub mod lifecycle;

@@ -15,6 +15,7 @@ mod console_consumer;
 mod console_producer;
 mod consumer_groups;
 mod decode_json;
+mod delegation_tokens;
 mod delete_records;
 pub mod dump_log;
 mod failure;
@@ -61,7 +62,7 @@ pub use metadata_quorum::{meta_properties, metadata_directory};
 pub use storage::STORAGE;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin` directory (without `.sh`).
-pub const TOOLS: [&str; 26] = [
+pub const TOOLS: [&str; 27] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -88,6 +89,7 @@ pub const TOOLS: [&str; 26] = [
     "kafka-verifiable-consumer",
     "kafka-acls",
     "kafka-streams-groups",
+    "kafka-delegation-tokens",
 ];
 
 /// The one that talks to ZooKeeper, where that is.
@@ -250,6 +252,7 @@ pub fn start(
         "kafka-reassign-partitions" => reassign_partitions::start(arguments, environment, rng),
         "kafka-client-metrics" => client_metrics::start(arguments, environment, rng),
         "kafka-acls" => acls::start(arguments, environment),
+        "kafka-delegation-tokens" => delegation_tokens::start(arguments, environment),
         "kafka-consumer-groups" => consumer_groups::start(arguments, environment),
         "kafka-streams-groups" => streams_groups::start(arguments, environment),
         "kafka-leader-election" => leader_election::start(arguments, environment),

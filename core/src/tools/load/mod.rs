@@ -2,7 +2,7 @@
 
 mod committer;
 pub mod consumer_performance;
-mod date_format;
+pub(super) mod date_format;
 pub mod end_to_end_latency;
 mod payload;
 pub mod producer_performance;
