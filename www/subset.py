@@ -1,10 +1,14 @@
-"""Cuts Pretendard down to what the page's own sentences need, and to what lessons may need besides, which is loaded with the first of them.
+"""Cuts Pretendard into three fonts, each loaded when the page first shows one of its letters.
+
+ottla-sans has the first screen, ottla-more all other texts of the page and its lessons, and
+ottla-lessons the syllables that visitors bring.
 
     python www/subset.py FOLDER   (npm's pretendard, dist/public/variable; needs fonttools and brotli)
 
 Teachers write lessons with other syllables: the 2,350 usual ones (KS X 1001) are there. The system's own face, next in the list of fonts, draws the rest.
 """
 
+import re
 import subprocess
 import sys
 import tempfile
@@ -16,20 +20,30 @@ from fontTools.varLib.instancer import instantiateVariableFont
 HERE = Path(__file__).parent / "fonts"
 SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
+SHELL = HERE.parent.parent / "core" / "src" / "sim" / "playground" / "shell"
+# The sentences of the first screen, by their keys.
+FIRST = re.compile(
+    r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|Groups"
+    r"|KillIt|Legend|Lessons|MarkTopic|More|Next|NextMoment|OpenLesson|PerSecond|Present|Replicas"
+    r"|Running|SaveProgress|Sharing|SoMany|SpaceTime|StartHere|Steps|Terminal|ToServer|Try|TypeHere"
+    r"|Actions|Partition|Records|Done|NoTopicWhy) => (.*)"
+)
 SOURCE = "PretendardVariable.ttf"
 # The lightest, the one that is written out, and the boldest.
 WEIGHTS = (400, 400, 600)
 
 
 def main() -> None:
-    lessons = letters(LESSONS, "*.json")
-    signs = {letter for letter in lessons if not "가" <= letter <= "힣"}
-    own = letters(SENTENCES, "*.rs") | signs | {chr(code) for code in range(0x20, 0x7F)}
+    own = letters(LESSONS, "*.json") | letters(SENTENCES, "*.rs") | letters(SHELL, "*.rs")
+    first = {letter for letter in own if not "가" <= letter <= "힣"} | set(map(chr, range(0x20, 0x7F)))
+    first |= set("".join(FIRST.findall((SENTENCES / "i18n" / "ko.rs").read_text())))
+    first |= letters(SENTENCES, "lessons.rs") | letters(SENTENCES, "header.rs")
     with tempfile.TemporaryDirectory() as folder:
         font = Path(folder) / SOURCE
         instantiateVariableFont(TTFont(Path(sys.argv[1]) / SOURCE), {"wght": WEIGHTS}).save(font)
-        cut(font, own, HERE / "ottla-sans.woff2")
-        cut(font, (lessons | usual()) - own, HERE / "ottla-lessons.woff2")
+        cut(font, first, HERE / "ottla-sans.woff2")
+        cut(font, own - first, HERE / "ottla-more.woff2")
+        cut(font, usual() - own, HERE / "ottla-lessons.woff2")
 
 
 def letters(folder: Path, pattern: str) -> set[str]:

@@ -11,7 +11,7 @@ const AXE = readFileSync(resolved("axe-core"), "utf8");
 /** What is wrong on all panes, one line for each element. */
 async function faults(page, where) {
   const found = [];
-  for (const pane of await page.locator(".panes button").all()) {
+  for (const pane of [...(await page.locator(".dock button").all()), ...(await page.locator(".panes button").all())]) {
     if (!(await pane.isVisible())) continue;
     await pane.click();
     await page.waitForTimeout(300);
@@ -24,22 +24,23 @@ async function faults(page, where) {
 
 async function check(browser, url, lang, viewport) {
   const { page } = await open(browser, url, { lang, viewport });
-  const tab = (at) => page.locator(".panes button:not(.pane)").nth(at).click();
+  const dock = (at) => viewport === PHONE && page.locator(".dock button").nth(at).click();
+  const tab = async (at) => (await dock(3), page.locator(".panes button").nth(at).click());
   await page.evaluate(AXE);
   await page.locator(".empty").first().waitFor({ state: "attached" });
   const found = await faults(page, `${lang} ${viewport.width}, at first`);
 
   // A lesson, a group that has read, and a record and then a frame that somebody looks at.
   await tab(0);
-  if (viewport === PHONE) await page.locator(".panes button").first().click();
-  await page.locator(".lessons button").nth(1).click();
+  await dock(0);
+  await page.locator(".lessons button").first().click();
   await page.locator(".topic:not(.internal)").waitFor({ state: "attached" });
-  if (viewport === PHONE) await page.locator(".panes button").last().click();
+  await dock(2);
   await produce(page, "exam-topic", ["one", "two", "three"]);
   await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic exam-topic --group exam-group --from-beginning`);
   await says(page, "three");
   await tab(0);
-  await page.locator(".topic:not(.internal) .cell").first().click();
+  await page.locator(".topic:not(.internal) .cell").last().click();
   await page.locator(".play").click();
   found.push(...(await faults(page, `${lang} ${viewport.width}, light`)));
   await page.evaluate(() => (document.documentElement.dataset.theme = "dark"));

@@ -20,7 +20,7 @@ async function replay(page, [number, name, end, recording]) {
   await page.goto(`${server.url}?lang=en&lesson=${number}#${recording}`);
   const isThere = (end) => Number(document.querySelector(".timeline input")?.value) >= end;
   await page.waitForFunction(isThere, Number(end), { timeout: 60_000 }).catch(() => assert.fail(`${what} does not come to its end`));
-  await page.locator(".goals li").first().waitFor({ timeout: 60_000 });
+  await page.locator(".goals li, .solved").first().waitFor({ timeout: 60_000 });
   if (name === "solution") await page.locator(".solved").waitFor({ timeout: 30_000 }).catch(() => assert.fail(`${what} does not solve it`));
   else await page.waitForTimeout(DRAWN_MS);
   assert.equal(await page.locator(".solved").count(), name === "solution" ? 1 : 0, what);

@@ -84,7 +84,7 @@ try {
   await type(attached, "zookeeper-shell.sh localhost:2181 ls /brokers/ids");
   await says(attached, "[1, 2, 3]");
   writer = spawn(PYTHON, ["-c", WRITER, `127.0.0.1:${brokers[0]}`], { stdio: "inherit" });
-  await topic(attached, "orders").locator(".row.leads .cell").nth(5).waitFor();
+  await topic(attached, "orders").locator(".row.leads .cell").nth(3).waitFor();
 
   await type(attached, `kafka-console-producer.sh ${at} --topic payments`);
   await attached.locator(".terminal.active .running").filter({ hasText: "kafka-console-producer" }).waitFor();
@@ -108,7 +108,6 @@ try {
   assert.deepEqual(complaints.filter((complaint) => !complaint.includes("WebSocket")), []);
 
   const phone = await open(browser, url, { lang: "ko", viewport: PHONE, query: "&attach" });
-  await phone.page.locator(".panes button").nth(1).click();
   await topic(phone.page, "orders").locator(".cell").first().waitFor();
   await phone.page.screenshot({ path: join(SHOTS, "attached-390-ko.png") });
   console.log("ok  attached");

@@ -16,11 +16,14 @@ async function writeReadAndLag(page, lang) {
   const prompt = (await page.locator(".terminal.active .entry .prompt").textContent()).trim();
   const backAtPrompt = () => page.waitForFunction((text) => document.querySelector(".terminal.active .entry .prompt")?.textContent.trim() === text, prompt, { timeout: 20_000 });
 
-  // A button types its command; Enter runs it.
-  await page.locator(".steps .types").first().click({ timeout: 2_000 }).catch(() => input(page).fill(
-    `kafka-topics.sh --create --bootstrap-server ${BROKER} --replication-factor 1 --partitions 3 --topic exam-topic`));
-  assert.match(await input(page).inputValue(), /^kafka-topics\.sh --create .*--topic exam-topic$/);
-  await input(page).press("Enter");
+  // A button types its command, and Enter runs it; on a phone the tap does.
+  await page.locator(".first-steps").click();
+  await page.locator(".steps .types").first().click();
+  if (page.viewportSize().width > PHONE.width) {
+    assert.match(await input(page).inputValue(), /^kafka-topics\.sh --create .*--topic exam-topic$/);
+    await input(page).press("Enter");
+  }
+  await page.locator(".back").click();
   await says(page, "Created topic exam-topic.");
   await backAtPrompt();
   await page.locator(".topic:not(.internal) .row").nth(2).waitFor({ state: "attached" });
@@ -43,11 +46,10 @@ async function writeReadAndLag(page, lang) {
   await type(page, `kafka-console-producer.sh --broker-list ${BROKER} --topic exam-topic --property parse.key=true --property key.separator=:`);
   await page.locator(".terminal.active .running").filter({ hasText: "kafka-console-producer" }).waitFor();
   for (const line of [`D:${third}`, `D:${first}`, `G:${first}`]) await type(page, line);
-  await page.waitForFunction(() => document.querySelectorAll(".topic:not(.internal) .cell").length === 8, null, { timeout: 20_000 });
+  await page.locator(".say h2").filter({ hasText: "8" }).waitFor({ state: "attached" });
   await input(page).press("Control+c");
   await backAtPrompt();
-  await page.waitForFunction(() => document.querySelector(".lag-total")?.textContent === "3", null, { timeout: 20_000 });
-  const lags = await page.locator(".flag .lag text").allTextContents();
+  const lags = await page.locator(".flag .lag").allTextContents();
   const sum = lags.reduce((sum, text) => sum + Number(text.replace("lag ", "")), 0);
   assert.equal(sum, 3, `brackets: ${lags}`);
 
@@ -66,6 +68,7 @@ async function survivesAKill(page, lang, name) {
   const press = async (broker, button) => {
     const commands = log(page).locator("p.in").filter({ hasText: /kill -9|kafka-server-start/ });
     const before = await commands.count();
+    await heads.nth(broker).locator("summary").click();
     await heads.nth(broker).getByRole("button", { name: button, exact: true }).click();
     // Whoever presses it learns what to type.
     await commands.nth(before).waitFor({ state: "attached" });
@@ -78,17 +81,18 @@ async function survivesAKill(page, lang, name) {
   const first = await leader();
   await press(first, kill);
   await isr("ISR 2/3");
-  await heads.nth(first).locator(".pill.fault").waitFor();
+  await heads.nth(first).locator(".state.fault").waitFor();
   await page.waitForFunction(() => document.querySelectorAll(".topic:not(.internal) .row.leads.gone").length === 0, null, { timeout: 30_000 });
   assert.notEqual(await leader(), first);
   await topic.scrollIntoViewIfNeeded();
   await page.screenshot({ path: join(SHOTS, `${name}-${lang}-killed.png`) });
   await press(first, start);
   await isr("ISR 3/3");
-  await page.waitForFunction(() => !document.querySelector(".broker-head .pill.fault"), null, { timeout: 30_000 });
+  await page.waitForFunction(() => !document.querySelector(".broker-head .state.fault"), null, { timeout: 30_000 });
   // Whoever stops the clock finds frames on their way, with their names.
   await page.locator(".play").click();
-  for (let steps = 0; (await page.locator(".wire > svg .flight .heading").count()) === 0; steps++) {
+  const hasWires = name !== "phone";
+  for (let steps = 0; hasWires && (await page.locator(".wire > svg .flight text").count()) === 0; steps++) {
     assert.ok(steps < 200, "no frame is on its way");
     await page.locator(".one-step").click();
   }
@@ -156,18 +160,19 @@ async function windsBack(page, url, browser) {
   assert.ok(Number(await scrubber.inputValue()) >= Number(now));
 
   await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
-  await page.locator("button.plain").click();
+  await page.locator(".copy").click();
   await page.waitForFunction(() => location.hash.length > 20, null, { timeout: 20_000 });
   const other = await browser.newPage();
   await other.goto(page.url());
   await other.waitForFunction((count) => document.querySelectorAll(".topic:not(.internal)").length === count, before, { timeout: 60_000 });
+  assert.equal(await other.locator(".branch").count(), 1, "the link carries the other branch");
   assert.equal(await other.locator(".transport .otherwise").count(), 0, "the link leads to the same world");
   await other.close();
 }
 
 /** The other pictures of the same world: what is chosen in one shows in the others. */
 async function looksAround(page, lang, name) {
-  const tab = (at) => page.locator(".panes button:not(.pane)").nth(at).click();
+  const tab = (at) => page.locator(".panes button").nth(at).click();
   const shoot = async (picture) => {
     await fits(page, page.viewportSize());
     await page.screenshot({ path: join(SHOTS, `${name}-${lang}-${picture}.png`) });
@@ -187,6 +192,7 @@ async function looksAround(page, lang, name) {
   await shoot("wire");
   await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic exam-topic --group exam-group`);
   await tab(2);
+  await page.locator(".inspector .close").click();
   await page.locator(".chosen tbody tr").first().waitFor({ timeout: 20_000 });
   await page.locator(".shares .share").first().waitFor({ state: "attached" });
   await page.locator(".why .fine").first().waitFor();
@@ -198,7 +204,7 @@ async function looksAround(page, lang, name) {
 
 /** Lesson 1: its goals tick as they come true. */
 async function learns(page, lang, name) {
-  await page.locator(".lessons button").nth(1).click();
+  await page.locator(".lessons button").first().click();
   await page.locator(".goals li").first().waitFor({ timeout: 20_000 });
   const done = (count) => page.waitForFunction((count) => document.querySelectorAll(".goals .done").length === count, count, { timeout: 30_000 });
   // The world before had more topics.
@@ -215,7 +221,6 @@ async function learns(page, lang, name) {
   await input(page).press("Control+c");
   await page.locator(".terminal.active .running:empty").waitFor({ state: "attached" });
   await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic exam-topic --from-beginning`);
-  await done(3);
   await page.locator(".solved").waitFor();
 }
 
@@ -235,16 +240,20 @@ async function begins(browser, url, lang) {
     const before = await written();
     await page.waitForFunction((before) => [...document.querySelectorAll(".topic:not(.internal) .cell .offset")].some((one) => Number(one.textContent) > before), before, { timeout: 30_000 });
   };
-  await page.locator(".dare button").waitFor({ timeout: 30_000 });
+  await page.locator(".dare").waitFor({ timeout: 30_000 });
   assert.ok(await input(page).evaluate((field) => field === document.activeElement), "somebody may type at once");
   await flows();
   await page.screenshot({ path: join(SHOTS, `first-${lang}.png`) });
-  await page.locator(".dare button").click();
+  await page.locator(".dare").click();
   await page.locator(".broker-head.unwell").waitFor();
   await page.waitForFunction(() => !document.querySelector(".topic:not(.internal) .row.leads.gone"), null, { timeout: 30_000 });
   await flows();
   await page.screenshot({ path: join(SHOTS, `first-${lang}-killed.png`) });
-  await page.locator(".dare button").click();
+  // The election again, slowly: the dead broker leads once more, and then no longer.
+  await page.locator(".slowly").click();
+  await page.locator(".app:has(.tempo) .row.leads.gone").waitFor();
+  await page.locator(".row.fresh").waitFor();
+  await page.locator(".dare").click();
   await page.locator(".broker-head.unwell").waitFor({ state: "detached" });
 
   await log(page).click();
@@ -252,6 +261,15 @@ async function begins(browser, url, lang) {
   assert.equal(await input(page).inputValue(), "jps");
   await page.keyboard.press("Enter");
   await says(page, "Kafka");
+
+  // A letter goes to the prompt from anywhere, and help speaks the page's language.
+  await page.locator(".panes button").first().click();
+  await page.keyboard.type("help topics\n");
+  await says(page, lang === "ko" ? "토픽 만들기" : "make a topic");
+  assert.equal(await log(page).locator(".said").count(), 3);
+  await page.locator(".away button").last().click();
+  await page.locator(".terminal.active .close").click();
+  await page.waitForFunction(() => document.querySelectorAll(".client").length === 2);
 
   // What is unseen takes the focus and moves nothing.
   await page.locator('.steps input[type="file"]').focus();
@@ -268,7 +286,7 @@ async function staysNear(browser, url) {
   await page.waitForTimeout(2_000);
   const before = await now();
   await page.locator(".moment-next").click();
-  await page.locator(".clock small").filter({ hasText: "nothing happened" }).waitFor();
+  await page.locator(".say h2").filter({ hasText: "Nothing happened" }).waitFor();
   assert.ok((await now()) - before < 15_000);
   await page.context().close();
 }
@@ -281,12 +299,12 @@ async function laptop(browser, url, lang) {
   if (lang === "en") await compacts(page);
   await survivesAKill(page, lang, "laptop");
   await page.locator(".topic:not(.internal) .cell").first().click();
-  await page.locator(".side .inspector dl").waitFor();
+  await page.locator(".inspector dl").waitFor();
   await page.waitForTimeout(400);
   await fits(page, LAPTOP);
   await page.screenshot({ path: join(SHOTS, `laptop-${lang}.png`) });
   await looksAround(page, lang, "laptop");
-  await page.locator(".segments.theme button").nth(1).click();
+  await page.locator(".theme").click();
   assert.equal(await page.locator("html").getAttribute("data-theme"), "dark");
   await page.screenshot({ path: join(SHOTS, `laptop-${lang}-dark.png`) });
   if (lang === "ko") {
@@ -301,18 +319,19 @@ async function laptop(browser, url, lang) {
 async function phone(browser, url, lang) {
   const { page, complaints } = await open(browser, url, { lang, viewport: PHONE, touch: true });
   await page.screenshot({ path: join(SHOTS, `phone-${lang}-steps.png`) });
-  await page.locator(".panes button").last().click();
+  await page.locator(".dock button").first().click();
   await writeReadAndLag(page, lang);
-  await page.locator(".panes button").nth(1).click();
+  await page.locator(".dock button").last().click();
   await survivesAKill(page, lang, "phone");
   const small = await page.evaluate(() => [...document.querySelectorAll("button:not(:disabled), input")]
     .filter((element) => element.checkVisibility())
-    .map((element) => [element.textContent || element.type, element.getBoundingClientRect()])
-    .filter(([, box]) => box.height < 40)
+    // Names in the picture and the strip of the terminal are dense: they keep to WCAG's 24.
+    .map((element) => [element.textContent || element.type, element.getBoundingClientRect(), element.closest(".topics, .terminals") ? 24 : 44])
+    .filter(([, box, least]) => box.height < least)
     .map(([name, box]) => `${name} ${box.height}`));
-  assert.deepEqual(small, [], "targets under 40");
-  for (const [index, pane] of ["steps", "cluster", "spacetime", "groups", "wire", "terminal"].entries()) {
-    await page.locator(".panes button").nth(index).click();
+  assert.deepEqual(small, [], "targets that are too small");
+  for (const [index, pane] of ["steps", "cluster", "terminal", "more"].entries()) {
+    await page.locator(".dock button").nth(index).click();
     await page.waitForTimeout(250);
     await fits(page, PHONE);
     const below = await log(page).evaluate((element) => element.scrollHeight - element.scrollTop - element.clientHeight);

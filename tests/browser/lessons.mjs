@@ -1,74 +1,96 @@
-// Every lesson is solved in the page by typing what its solution says: the same lines that the native test plays.
+// Every lesson is solved in the page by the lines of its solution, with three seconds of its clock
+// between them: by the keyboard alone, or with TOUCH=1 by tapping them on a phone.
 //
 //   node tests/browser/lessons.mjs [DIST] [NUMBER…]
 import assert from "node:assert/strict";
-import { readFileSync, readdirSync } from "node:fs";
-import { join } from "node:path";
-import { DIST, ROOT, launch, open } from "./page.mjs";
+import { DIST, HANGS, LAPTOP, LESSONS, PHONE, launch, open, reach, solutionOf } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
+const TOUCH = Boolean(process.env.TOUCH);
 /** Virtual seconds that a line has time for, as natively. */
 const LINE_S = 3;
 
+const keyboard = (page) => ({
+  async answer() {
+    await reach(page, page.locator(".answers button").first());
+    await page.keyboard.press("Enter");
+    await page.locator(".predict .go:focus").waitFor();
+    await page.keyboard.press("Enter");
+  },
+  async enter(line, terminal) {
+    const field = page.locator(".entry input").nth(terminal);
+    if ((await field.count()) === 0) {
+      await reach(page, page.locator(".terminals .more"));
+      await page.keyboard.press("Enter");
+    }
+    await reach(page, field);
+    if (line.startsWith("^")) return page.keyboard.press(`Control+${line[1].toLowerCase()}`);
+    await page.keyboard.insertText(line);
+    await page.keyboard.press("Enter");
+  },
+});
+
+const finger = (page) => ({
+  taps: 0,
+  async answer() {
+    await page.locator(".answers button").first().tap();
+    await page.locator(".predict .go").tap();
+  },
+  async enter() {
+    if (this.taps === 0) await page.locator(".reveal").tap();
+    await page.locator(".solution .types").nth(this.taps++).tap();
+    assert.ok(await page.locator(".steps").isVisible(), "a tapped command runs where the learner is");
+  },
+});
+
 async function solve(browser, url, number) {
-  const lesson = JSON.parse(readFileSync(join(ROOT, `www/lessons/${number}.json`), "utf8"));
-  const { page, complaints } = await open(browser, url, { lang: "ko", viewport: { width: 1440, height: 900 }, query: `&lesson=${number}` });
-  await page.locator(".goals li").first().waitFor({ timeout: 60_000 });
-  await page.waitForFunction(() => Number(document.querySelector(".timeline input").value) > 1_000);
-  assert.equal(await page.locator(".solved").count(), 0, `lesson ${number} begins solved`);
-  // Five times as fast as life, for typing takes time, too; where a consumer is to die before it commits, twice.
-  await page.locator(".speed input").fill(number === 6 ? "3" : "7");
-  const now = async () => Number(await page.locator(".timeline input").inputValue()) / 1_000;
+  const viewport = TOUCH ? PHONE : LAPTOP;
+  const { page, complaints } = await open(browser, url, { lang: "ko", viewport, touch: TOUCH, query: `&lesson=${number}` });
+  page.setDefaultTimeout(HANGS);
+  await page.locator(".app:not(.awaited) .goals li").first().waitFor();
+  const isSolved = async () => (await page.locator(".solved").count()) > 0;
+  assert.ok(!(await isSolved()), `lesson ${number} begins solved`);
+  const hand = TOUCH ? finger(page) : keyboard(page);
+
+  // The clock hurries only while the learner waits, so a busy machine does not change the pace.
   const pass = async (seconds) => {
-    const until = (await now()) + seconds;
-    const question = page.locator(".predict button:enabled").first();
-    for (;;) {
-      const isAsked = await page.waitForFunction((until) => {
-        if (document.querySelector(".predict button:enabled")) return "asked";
-        return Number(document.querySelector(".timeline input").value) >= until * 1_000 && "passed";
-      }, until, { timeout: 120_000 });
-      if ((await isAsked.jsonValue()) === "passed") return;
-      // The clock stands still until somebody has answered.
-      await question.click();
+    const until = Number(await page.locator(".timeline input").inputValue()) + seconds * 1_000;
+    const isAsked = () => page.evaluate(async (until) => {
+      const [speed, clock] = [".speed input", ".timeline input"].map((one) => document.querySelector(one));
+      const set = (value) => Object.assign(speed, { value }).dispatchEvent(new InputEvent("input", { bubbles: true }));
+      set(9);
+      while (clock.value < until && !document.querySelector(".predict, .broken")) await new Promise((done) => setTimeout(done, 20));
+      set(-10);
+      return Boolean(document.querySelector(".predict"));
+    }, until);
+    while (await isAsked()) {
+      await hand.answer();
+      await page.locator(".predict").waitFor({ state: "detached" });
     }
   };
-  let at = 0;
-  const field = () => page.locator(".terminal").nth(at).locator("input");
-  for (const line of lesson.solution) {
-    if (/^#\d$/.test(line)) {
-      at = Number(line.slice(1)) - 1;
-      while ((await page.locator(".terminal").count()) <= at) {
-        const count = await page.locator(".terminal").count();
-        await page.locator(".terminals .more").last().click();
-        await page.locator(".terminal").nth(count).waitFor();
-      }
-    } else if (/^\+\d+$/.test(line)) {
-      await pass(Number(line.slice(1)));
-    } else if (/^\^[CD]$/.test(line)) {
-      await field().press(`Control+${line[1].toLowerCase()}`);
-      await pass(LINE_S);
-    } else {
-      await field().fill(line);
-      await field().press("Enter");
-      await pass(LINE_S);
-    }
+
+  let terminal = 0;
+  for (const line of solutionOf(number)) {
+    if (await isSolved()) break;
+    if (/^#\d$/.test(line)) terminal = Number(line.slice(1)) - 1;
+    else if (/^\+\d+$/.test(line)) await pass(Number(line.slice(1)));
+    else await hand.enter(line, terminal).then(() => pass(LINE_S));
   }
-  const screens = async () => (await page.locator(".log").allInnerTexts()).join("\n---\n");
-  await page.locator(".solved").waitFor({ timeout: 10_000 }).catch(async () => {
-    throw new Error(`lesson ${number} is not solved: ${await page.locator(".goals").innerText()}\n${await screens()}`);
+  await page.locator(".solved").waitFor({ timeout: 30_000 }).catch(async () => {
+    const screens = (await page.locator(".log").allInnerTexts()).join("\n---\n");
+    throw new Error(`lesson ${number} is not solved: ${await page.locator(".goals").innerText()}\n${screens}`);
   });
   assert.deepEqual(complaints, []);
   await page.context().close();
 }
 
-const all = readdirSync(join(ROOT, "www/lessons")).map((name) => Number.parseInt(name, 10)).sort((a, b) => a - b);
 const wanted = process.argv.slice(3).map(Number);
 const faults = [];
 const server = await serve(DIST);
 const browser = await launch();
 try {
   // Two at a time: a lesson waits more than it works.
-  const waiting = wanted.length > 0 ? wanted : all;
+  const waiting = wanted.length > 0 ? wanted : [...LESSONS];
   const play = async () => {
     for (let number = waiting.shift(); number !== undefined; number = waiting.shift()) {
       const began = performance.now();

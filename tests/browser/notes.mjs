@@ -14,7 +14,8 @@ const ELSEWHERE = [
   [/^docker-compose .* up/, "Container kafka-1  Running"],
   [/zookeeper-server-start\.sh/, "There is no ZooKeeper to start or stop"],
   [/kafka-server-start\.sh/, "broker 1 is running"],
-  [/^(pip|python|scalac?|connect-\w+\.sh) /, "command not found"],
+  [/^(pip|python) /, "이 탭에는 Python이 없습니다"],
+  [/^(scalac?|connect-\w+\.sh) /, "command not found"],
   [/^exec 3<>/, "syntax error"],
 ];
 

@@ -68,6 +68,21 @@ function linkTo(lines, seconds) {
   return `#${Buffer.from(bytes).toString("base64url")}`;
 }
 
+/** From the page's address to a dead broker in the picture: one click. */
+async function firstKill(browser, url) {
+  const times = [];
+  for (let round = 0; round < VISITS; round++) {
+    const page = await browser.newPage({ viewport: LAPTOP });
+    const began = performance.now();
+    await page.goto(url, { waitUntil: "commit" });
+    await page.locator(".kill").click();
+    await page.locator(".broker-head.unwell").waitFor();
+    times.push(performance.now() - began);
+    await page.close();
+  }
+  row("first broker killed after the address was given", "≤ 3 s", ms(percentile(times, 0.5)));
+}
+
 async function frames(browser, url) {
   const page = await visit(browser, url);
   await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic crowd --partitions 104 --replication-factor 3`);
@@ -76,14 +91,6 @@ async function frames(browser, url) {
   await type(page, produce(3_000, -1, "all"));
   await says(page, "3000 records sent", 60_000);
   await page.locator('.topic [aria-expanded="false"]').first().click();
-  // What nobody has seen is not drawn.
-  await page.evaluate(async () => {
-    const stage = document.querySelector(".stage");
-    for (stage.scrollTop = 0; stage.scrollTop + stage.clientHeight < stage.scrollHeight - 1; stage.scrollTop += 300) {
-      await new Promise((done) => setTimeout(done, 100));
-    }
-    stage.scrollTop = 0;
-  });
   // All that is sent takes a while, so that much of it is on its way.
   for (const from of [1, 2, 3, "clients"]) {
     for (const to of [1, 2, 3, "clients"].filter((to) => to !== from)) await type(page, `sim delay --from ${from} --to ${to} --ms 300`);
@@ -95,6 +102,8 @@ async function frames(browser, url) {
     await field.fill(produce(1_000_000, 200, 0));
     await field.press("Enter");
   }
+  await page.locator(".util summary").click();
+  await page.locator(".util input").check();
   await page.waitForTimeout(5_000);
   const seen = await page.evaluate(async (seconds) => {
     const [times, moving] = [[], []];
@@ -193,7 +202,7 @@ const server = await serve(DIST);
 const browser = await launch();
 try {
   if (process.argv[3]) row("first load, brotli", "≤ 2,500,000 bytes", `${Number(process.argv[3]).toLocaleString("en")} bytes`);
-  for (const measure of [firstCommand, frames, throughput, longPlay]) await measure(browser, server.url);
+  for (const measure of [firstCommand, firstKill, frames, throughput, longPlay]) await measure(browser, server.url);
   const throttled = THROTTLE === 1 ? "not throttled" : `the page's thread ${THROTTLE} times slower`;
   console.log(`\nHeadless Chromium ${browser.version()} without a GPU, ${cpus().length} cores (${cpus()[0].model.trim()}) with a load of ${loadavg()[1].toFixed(1)}, ${throttled}.\n`);
   console.log("| what | wanted | measured |\n|---|---|---|");

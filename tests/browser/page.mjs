@@ -1,4 +1,6 @@
 // What every test of the page begins with: a browser, a page, and its terminals.
+import assert from "node:assert/strict";
+import { readFileSync, readdirSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -35,6 +37,29 @@ export const BROKER = "localhost:9092";
 export const LAPTOP = { width: 1440, height: 900 };
 export const PHONE = { width: 390, height: 844 };
 
+/** Only a hang reaches it: the page may be compiled without optimisation. */
+export const HANGS = 300_000;
+/** No learner presses Tab more often. */
+const TABS_MAX = 80;
+
+export const LESSONS = readdirSync(join(ROOT, "www/lessons")).map((name) => Number.parseInt(name, 10)).sort((a, b) => a - b);
+export const solutionOf = (number) => JSON.parse(readFileSync(join(ROOT, `www/lessons/${number}.json`), "utf8")).solution.flat();
+
+/** Moves the focus with Tab or Shift Tab; it has to be visible on the way. */
+export async function reach(page, wanted) {
+  for (let presses = 0; presses < TABS_MAX; presses++) {
+    const [isSeen, position] = await wanted.evaluate((wanted) => {
+      const { width, height } = document.activeElement.getBoundingClientRect();
+      return [width * height > 0, document.activeElement.compareDocumentPosition(wanted)];
+    });
+    assert.ok(isSeen, "the focus can be seen");
+    if (position === 0) return;
+    const PRECEDING = 2;
+    await page.keyboard.press(position & PRECEDING ? "Shift+Tab" : "Tab");
+  }
+  throw new Error(`${wanted} is more than ${TABS_MAX} presses away`);
+}
+
 export const input = (page) => page.locator(".terminal.active .entry input");
 export const log = (page) => page.locator(".terminal.active .log");
 
@@ -62,13 +87,13 @@ export async function produce(page, topic, lines) {
  * wrong.
  */
 export async function open(browser, url, { lang, viewport, theme = "light", touch = false, start = "empty", query = "" }) {
-  const context = await browser.newContext({ viewport, deviceScaleFactor: 1.5, hasTouch: touch });
+  const context = await browser.newContext({ viewport, hasTouch: touch });
   const page = await context.newPage();
   const complaints = [];
   page.on("pageerror", (error) => complaints.push(String(error)));
   page.on("console", (message) => message.type() === "error" && complaints.push(message.text()));
   page.on("request", (request) => request.url().startsWith(url) || request.url().startsWith("data:") || complaints.push(`leaves the host: ${request.url()}`));
   await page.goto(`${url}?lang=${lang}&theme=${theme}&seed=7&start=${start}${query}`);
-  await page.locator(".entry input").first().waitFor({ timeout: 60_000 });
+  await page.locator(".entry input").first().waitFor({ timeout: HANGS });
   return { page, complaints };
 }

@@ -24,7 +24,7 @@ async function teaches(browser, url) {
   const title = (page) => page.locator(".steps h2").filter({ hasText: TITLE });
   await choose({ solved: [3, 7] });
   await page.locator(".lessons .done").nth(1).waitFor();
-  assert.deepEqual(await page.locator(".lessons .done").allTextContents(), ["3", "7"]);
+  assert.deepEqual(await page.locator(".lessons .done i").allTextContents(), ["3", "7"]);
 
   // A slip in the file is named, and what runs goes on.
   await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic mine`);
@@ -37,7 +37,7 @@ async function teaches(browser, url) {
 
   await choose(LESSON);
   await title(page).waitFor();
-  await page.locator(".lessons button").first().click();
+  await page.locator(".back").click();
   await title(page).waitFor({ state: "detached" });
   await choose(LESSON);
   await title(page).waitFor();
@@ -47,9 +47,9 @@ async function teaches(browser, url) {
   await other.locator(".goals .next-goal").waitFor();
   await other.close();
 
-  await page.locator(".lessons button").first().click();
+  await page.locator(".back").click();
   await page.locator(".setups button").first().click();
-  await page.locator(".group h3").filter({ hasText: "order-group" }).waitFor({ timeout: 20_000 });
+  await page.locator(".wire .group").filter({ hasText: "order-group" }).waitFor({ timeout: 20_000 });
   // Its programs run in terminals that are put away until somebody wants them.
   assert.equal(await page.locator(".terminal").count(), 1);
   await page.locator(".away button").first().click();
@@ -68,8 +68,33 @@ async function remembers(browser, url) {
   const page = await browser.newPage({ viewport: LAPTOP });
   await page.goto(`${url}?lang=ko&theme=light&seed=1#${link.split(" ")[1]}~${lesson}`);
   await page.locator(".solved").waitFor({ timeout: 60_000 });
-  assert.equal(await page.locator(".goals .done").count(), 3);
+  assert.equal(await page.locator(".met .done").count(), 3);
   await page.close();
+}
+
+/** The second hints solve a lesson; its end has a link that plays the solution, and leads on. */
+async function shares(browser, url) {
+  const { page, complaints } = await open(browser, url, { lang: "en", viewport: LAPTOP, query: "&lesson=8" });
+  for (const goal of [0, 1]) {
+    await page.locator(".goals .done").nth(goal).waitFor();
+    for (const hint of [0, 1]) await page.locator(".hint-head").nth(hint).click();
+    await page.locator(".hints .go").click();
+  }
+  await page.locator(".solved .par").filter({ hasText: "commands: 2 (par 2)" }).waitFor();
+  await page.locator(".solved .share").click();
+  await page.waitForFunction(() => location.hash.length > 20);
+  const other = await browser.newPage({ viewport: LAPTOP });
+  await other.goto(page.url());
+  await other.locator(".tempo").filter({ hasText: "replaying" }).waitFor();
+  await other.locator(".solved").waitFor();
+  assert.equal(await other.locator(".lessons .done").count(), 0, "watching solves nothing");
+  await other.close();
+  await page.locator(".rerun").click();
+  await page.locator(".tempo").waitFor();
+  await page.locator(".solved .go").click();
+  await page.locator(".lesson h2").filter({ hasText: "9. acks" }).waitFor();
+  assert.deepEqual(complaints, []);
+  await page.context().close();
 }
 
 async function presents(browser, url, viewport) {
@@ -100,6 +125,7 @@ const browser = await launch();
 try {
   await teaches(browser, server.url);
   await remembers(browser, server.url);
+  await shares(browser, server.url);
   await presents(browser, server.url, { width: 1280, height: 720 });
   await presents(browser, server.url, { width: 1920, height: 1080 });
   console.log("ok  a teacher");

@@ -6,12 +6,10 @@
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { BROKER, DIST, LAPTOP, ROOT, launch, open, says, type } from "./page.mjs";
+import { BROKER, DIST, HANGS, LAPTOP, ROOT, launch, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
-/** Only a hang reaches it: the page may be compiled without optimisation. */
-const HANGS = 300_000;
 
 async function commandAndKill(browser, url) {
   const { page, complaints } = await open(browser, url, { lang: "ko", viewport: LAPTOP });
@@ -27,6 +25,7 @@ async function commandAndKill(browser, url) {
   await type(page, `docker kill kafka-${first + 1}`);
   await isr("ISR 2/3");
   while ([first, -1].includes(await leader())) await page.waitForTimeout(100);
+  await page.locator(".say h2").filter({ hasText: `broker ${(await leader()) + 1}` }).filter({ hasText: "잃은 레코드 0" }).waitFor();
   await page.screenshot({ path: join(SHOTS, "visit-killed.png") });
   assert.deepEqual(complaints, []);
   await page.context().close();

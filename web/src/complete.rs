@@ -176,6 +176,7 @@ const TOOLS: &[(&str, &[&str])] = &[
 const PLAIN: &[&str] = &[
     "cat",
     "clear",
+    "docker",
     "help",
     "jps",
     "kafka-dump-log.sh",
@@ -184,6 +185,7 @@ const PLAIN: &[&str] = &[
     "kafka-storage.sh",
     "kill",
     "nano",
+    "sim",
     "zookeeper-shell.sh",
 ];
 
@@ -242,14 +244,11 @@ fn options(tool: &str, line: &str) -> Vec<String> {
     let Some((_, own)) = TOOLS.iter().find(|(name, _)| name.strip_suffix(".sh") == Some(base)) else {
         return Vec::new();
     };
-    let mut options: Vec<String> = own
-        .iter()
+    own.iter()
         .chain(COMMON)
         .filter(|option| **option == "--property" || !line.split_whitespace().any(|word| word == **option))
         .map(|option| (*option).to_owned())
-        .collect();
-    options.sort();
-    options
+        .collect()
 }
 
 fn settle(before: &str, word: &str, candidates: Vec<String>) -> Completion {

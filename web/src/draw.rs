@@ -1,69 +1,94 @@
 //! What a lane of the drawing shows, computed apart from how it is drawn. Lengths are in drawing units.
 
-use crate::playground::{CellView, GroupView, PartitionView, ReplicaView, View};
+use std::fmt;
 
-/// A cell is 21 wide on a pitch of 23.
-pub const PITCH: f64 = 23.0;
-const STRIP_ROOM: f64 = 40.0;
+use crate::clients;
+use crate::playground::{CellView, LossView, PartitionView, ReplicaView, View};
+
+/// From one narrow cell to the next.
+pub const PITCH: f64 = CELL + BETWEEN;
+const CELL: f64 = 24.0;
+const BETWEEN: f64 = 2.5;
+const STRIP_ROOM: f64 = 36.0;
 /// A flag at the very first offset still hangs inside of its lane.
-const NO_STRIP_ROOM: f64 = 18.0;
-/// Room at the end of a lane for the caret and the tag of the high watermark.
-const END_ROOM: f64 = 18.0;
-const BARS_MAX: i64 = 24;
-const FLAGS_MAX: usize = 3;
+const NO_STRIP_ROOM: f64 = 15.0;
+/// Room at the end of a lane for the lag and the tag of the high watermark.
+const END_ROOM: f64 = 56.0;
+const BARS_MAX: i64 = 12;
 
-/// Where brokers stand beside each other; in pixels, but for the width of a lane.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Columns {
-    /// Brokers.
-    pub count: usize,
-    /// Too narrow for lanes beside each other: heads are, lanes are beneath.
-    pub is_stacked: bool,
-    /// Of a lane, in drawing units.
-    pub width: f64,
-    place: f64,
-    first: f64,
-    gap: f64,
+/// A number as text, to two decimals. Formatting an `f64` itself adds much code to the page's shell.
+#[derive(Clone, Copy, Debug)]
+pub struct Px(pub f64);
+
+impl fmt::Display for Px {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (sign, hundredths) = (if self.0 < 0.0 { "-" } else { "" }, (self.0.abs() * 100.0 + 0.5) as u64);
+        match (hundredths / 100, hundredths % 100) {
+            (whole, 0) => write!(f, "{sign}{whole}"),
+            (whole, part) if part % 10 == 0 => write!(f, "{sign}{whole}.{}", part / 10),
+            (whole, part) => write!(f, "{sign}{whole}.{part:02}"),
+        }
+    }
 }
 
-impl Columns {
-    /// Of the drawing's place on all sides, and between it and a column's edge.
-    const PADDING: f64 = 12.0;
-    const NARROW: f64 = 620.0;
-    const NAMES: f64 = 40.0;
-    const GAP: f64 = 28.0;
-    const HEADS_GAP: f64 = 8.0;
-    /// Of a lane in drawing units, where there is more room: it is drawn larger.
-    const UNITS: f64 = 240.0;
+/// Adds an item to a short, sorted list unless it is there. Each `sort` adds much code, too.
+pub fn insert_sorted<T: Ord>(list: &mut Vec<T>, item: T) {
+    if let Err(at) = list.binary_search(&item) {
+        list.insert(at, item);
+    }
+}
 
-    /// In a place of so many pixels. Style sheets say the same.
-    pub fn new(place: f64, count: usize) -> Self {
-        let (is_stacked, count) = (place < Self::NARROW, count.max(1));
-        let inner = place - 2.0 * Self::PADDING;
-        let (first, gap) = match is_stacked {
-            true => (0.0, Self::HEADS_GAP),
-            false => (Self::NAMES + Self::GAP, Self::GAP),
+/// A generous guess of a text's width at 13 px.
+pub fn text_width(text: &str) -> f64 {
+    let width = |letter: char| match letter {
+        ' ' | '.' | ':' | 'i' | 'l' | 'I' => 3.8,
+        'f' | 'r' | 't' | '-' => 5.6,
+        'm' | 'w' | 'M' | 'W' => 11.8,
+        'A'..='Z' => 9.2,
+        _ if letter.is_ascii() => 7.9,
+        _ => 12.5,
+    };
+    text.chars().map(width).sum()
+}
+
+/// The width of so many letters of a monospace at 12 px.
+pub fn mono_width(letters: usize) -> f64 {
+    7.3 * letters as f64
+}
+
+/// The start of a text that fits a width.
+pub fn fit(text: &str, width: f64) -> &str {
+    let mut ends = text.char_indices().map(|(at, letter)| (at, at + letter.len_utf8()));
+    ends.find(|(_, end)| text_width(&text[..*end]) > width).map_or(text, |(at, _)| &text[..at])
+}
+
+/// The stretches of a line of labels that are taken. Important labels ask first.
+#[derive(Clone, Debug)]
+pub struct Labels {
+    width: f64,
+    taken: Vec<(f64, f64)>,
+}
+
+impl Labels {
+    pub fn new(width: f64) -> Self {
+        Self { width, taken: Vec::new() }
+    }
+
+    /// Keeps labels away from a mark.
+    pub fn block(&mut self, from: f64, to: f64) {
+        self.taken.push((from, to));
+    }
+
+    /// Takes the first of these left edges at which a label of `width` is free.
+    pub fn place(&mut self, width: f64, edges: &[f64]) -> Option<f64> {
+        let is_free = |x: &f64| {
+            *x >= 0.0
+                && x + width <= self.width
+                && self.taken.iter().all(|(from, to)| x + width <= *from || x >= to)
         };
-        let mut columns = Self { count, is_stacked, width: 0.0, place: inner, first, gap };
-        columns.width = match is_stacked {
-            true => inner,
-            false => (columns.pitch() - gap) / ((columns.pitch() - gap) / Self::UNITS).clamp(0.9, 1.3),
-        };
-        columns
-    }
-
-    fn pitch(self) -> f64 {
-        (self.place - self.first + self.gap) / self.count as f64
-    }
-
-    /// The middle of a column, from the left end of the first.
-    pub fn middle(self, index: usize) -> f64 {
-        self.first + self.pitch() * index as f64 + (self.pitch() - self.gap) / 2.0
-    }
-
-    /// All of it.
-    pub fn whole(self) -> f64 {
-        self.place
+        let x = edges.iter().copied().find(is_free)?;
+        self.block(x - 4.0, x + width + 4.0);
+        Some(x)
     }
 }
 
@@ -84,17 +109,11 @@ impl Hues {
             .flat_map(|topic| &topic.partitions)
             .flat_map(|partition| &partition.replicas)
             .flat_map(|replica| &replica.cells);
-        let mut fresh: Vec<(i64, &String)> = Vec::new();
-        for cell in cells {
-            if let Some(key) = &cell.key
-                && !self.keys.contains(key)
-                && !fresh.iter().any(|(_, known)| *known == key)
-            {
-                fresh.push((cell.timestamp, key));
+        for key in cells.filter_map(|cell| cell.key.as_ref()) {
+            if !self.keys.contains(key) {
+                self.keys.push(key.clone());
             }
         }
-        fresh.sort();
-        self.keys.extend(fresh.into_iter().map(|(_, key)| key.clone()));
         self.keys.len() != before
     }
 
@@ -117,23 +136,57 @@ pub fn letters(key: Option<&str>) -> String {
     }
 }
 
-/// The number in a cell: from a thousand on the last three digits.
-pub fn cell_number(offset: i64) -> String {
-    if offset < 1_000 { offset.to_string() } else { format!("{:03}", offset % 1_000) }
-}
-
-/// A group's place on a lane.
-#[derive(Clone, Debug, PartialEq)]
+/// A reader's place in a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flag {
     pub name: String,
-    pub committed: i64,
+    /// Its group's offset.
+    pub committed: Option<i64>,
     pub lag: i64,
-    pub x: f64,
-    /// Of the next offset that its member hands out, where that is not what was committed.
-    pub position_x: Option<f64>,
+    /// The next offset that it hands out, while it runs.
+    pub position: Option<i64>,
+    /// Where it began, if it has no group.
+    pub first: Option<i64>,
 }
 
-/// What is older than the window: one bar per offset up to 24, then one per bucket.
+/// The groups that have committed in a partition, and the consumers that read it now.
+pub fn readers(view: &View, topic: &str, index: i32) -> Vec<Flag> {
+    let mut flags: Vec<(Option<&String>, Flag)> = Vec::new();
+    for group in &view.groups {
+        if let Some(at) =
+            group.offsets.iter().find(|at| at.topic == topic && at.partition == index && at.committed >= 0)
+        {
+            let flag = Flag {
+                name: shorten(&group.id, 14),
+                committed: Some(at.committed),
+                lag: at.lag,
+                ..Flag::default()
+            };
+            flags.push((Some(&group.id), flag));
+        }
+    }
+    for client in &view.clients {
+        let Some(at) = client.positions.iter().find(|at| at.topic == topic && at.partition == index) else {
+            continue;
+        };
+        let (name, position) = (clients::name(view, client), Some(at.next));
+        match flags.iter_mut().find(|(group, _)| group.is_some() && *group == client.group.as_ref()) {
+            Some((_, flag)) => (flag.name, flag.position) = (name, position),
+            None => flags.push((
+                None,
+                Flag {
+                    name,
+                    position,
+                    first: at.first.filter(|_| client.group.is_none()),
+                    ..Flag::default()
+                },
+            )),
+        }
+    }
+    flags.into_iter().map(|(_, flag)| flag).collect()
+}
+
+/// What is older than the window: a bar for each of its last twelve offsets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Strip {
     pub first: i64,
@@ -153,7 +206,10 @@ pub struct Missing {
 /// Where offsets lie: the same for all replicas of a partition, so that their lengths compare.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scale {
+    /// The width of a cell.
+    pub cell: f64,
     origin: f64,
+    losses: Vec<LossView>,
     /// The first offset of the whole, of the window, and behind it.
     start: i64,
     first: i64,
@@ -164,16 +220,29 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// On lanes of `width`.
-    pub fn new(partition: &PartitionView, width: f64) -> Self {
-        let fits = |room: f64| ((width - room - END_ROOM) / PITCH).floor().max(1.0) as usize;
+    /// On lanes of `width`, with room for the ghosts of the partition's `losses`.
+    pub fn new(partition: &PartitionView, losses: &[LossView], width: f64) -> Self {
         let replicas = || partition.replicas.iter().filter(|replica| replica.log_end_offset > 0);
         let start = replicas().map(|replica| replica.log_start_offset).min().unwrap_or(0);
         let end = replicas().map(|replica| replica.log_end_offset).max().unwrap_or(0);
-        let mut offsets: Vec<i64> =
-            replicas().flat_map(|replica| &replica.cells).map(|cell| cell.offset).collect();
-        offsets.sort_unstable();
-        offsets.dedup();
+        let cells = || replicas().flat_map(|replica| &replica.cells);
+        let mut offsets: Vec<i64> = Vec::new();
+        for cell in cells() {
+            insert_sorted(&mut offsets, cell.offset);
+        }
+        let ghosts = || losses.iter().flat_map(|loss| &loss.cells);
+        let count = |room: f64, cell: f64| {
+            (((width - room - END_ROOM.min(width / 4.0)) / (cell + BETWEEN)) as usize)
+                .saturating_sub(ghosts().count())
+        };
+        // Offsets are never shortened. Values are, unless the whole log fits in wider cells.
+        let values = cells().filter(|cell| cell.key.is_none()).chain(ghosts());
+        let wanted = values.map(|cell| text_width(&cell.value) + 4.0).fold(0.0, f64::max);
+        let wider = [(68.0, 44.0), (44.0, CELL)]
+            .into_iter()
+            .find(|(cell, above)| wanted > *above && offsets.len().max(1) <= count(NO_STRIP_ROOM, *cell));
+        let cell = wider.map_or(CELL, |(cell, _)| cell).max(8.0 * (end - 1).to_string().len() as f64);
+        let fits = |room: f64| count(room, cell).max(1);
         // What compaction took is not older: it is gone.
         let is_known = replicas().all(|replica| replica.cells_from <= replica.log_start_offset);
         let is_whole = is_known && offsets.len() <= fits(NO_STRIP_ROOM);
@@ -184,17 +253,19 @@ impl Scale {
         let first = offsets.first().copied().unwrap_or(end);
         let has_strip = !is_whole && first > start;
         let origin = if has_strip { STRIP_ROOM } else { NO_STRIP_ROOM };
-        Self { origin, start, first, end, has_strip, offsets }
+        // A former leader may have more than the leader: that is lost, and no replica misses it.
+        let end = partition.led().filter(|_| partition.leader >= 0).map_or(end, |led| led.log_end_offset);
+        Self { cell, losses: losses.to_vec(), origin, start, first, end, has_strip, offsets }
     }
 
     /// The left edge of an offset's cell, or the place where it would be.
-    fn boundary(&self, offset: i64) -> f64 {
+    pub fn boundary(&self, offset: i64) -> f64 {
         if self.has_strip && offset < self.first {
             let span = (self.first - self.start).max(1) as f64;
-            9.5 + 23.0 * (offset - self.start).max(0) as f64 / span
+            13.0 + 19.0 * (offset - self.start).max(0) as f64 / span
         } else {
             let before = self.offsets.partition_point(|own| *own < offset);
-            self.origin - 1.5 + PITCH * before as f64
+            self.origin - 1.5 + (self.cell + BETWEEN) * before as f64
         }
     }
 }
@@ -209,57 +280,45 @@ pub struct Lane {
     pub log_end_x: f64,
     /// Only where it differs from the high watermark.
     pub last_stable_x: Option<f64>,
-    /// Up to the end of the longest replica.
+    /// Up to the leader's end.
     pub missing: Option<Missing>,
-    pub flags: Vec<Flag>,
-    /// Groups that found no room.
-    pub flags_hidden: usize,
+    /// Lost records: in their place while the replica still has them, then behind its end.
+    pub ghosts: Vec<(f64, CellView)>,
 }
 
 impl Lane {
-    /// Without flags.
     pub fn new(replica: &ReplicaView, scale: &Scale, hues: &Hues) -> Self {
         let shown = replica.cells.iter().filter(|cell| cell.offset >= scale.first);
         let (log_end_x, behind) =
             (scale.boundary(replica.log_end_offset), scale.end - replica.log_end_offset);
+        let mut cells: Vec<_> = shown.map(|cell| (scale.boundary(cell.offset) + 1.5, cell.clone())).collect();
+        let (mut ghosts, mut free_x) = (Vec::new(), (log_end_x + 3.0).max(scale.origin));
+        for ghost in
+            scale.losses.iter().filter(|loss| loss.broker == replica.broker).flat_map(|loss| &loss.cells)
+        {
+            match cells.iter().position(|(_, cell)| cell == ghost) {
+                Some(at) => ghosts.push(cells.remove(at)),
+                None => {
+                    ghosts.push((free_x, ghost.clone()));
+                    free_x += scale.cell + BETWEEN;
+                }
+            }
+        }
         Self {
             strip: (scale.has_strip && replica.log_end_offset > replica.log_start_offset)
                 .then(|| strip(replica, scale.first, hues)),
-            cells: shown.map(|cell| (scale.boundary(cell.offset) + 1.5, cell.clone())).collect(),
+            cells,
             high_watermark_x: scale.boundary(replica.high_watermark),
             log_end_x,
             last_stable_x: (replica.last_stable_offset < replica.high_watermark)
                 .then(|| scale.boundary(replica.last_stable_offset)),
-            missing: (behind > 0).then(|| Missing {
+            missing: (behind > 0 && ghosts.is_empty()).then(|| Missing {
                 from_x: log_end_x,
                 to_x: scale.boundary(scale.end),
                 count: behind,
             }),
-            flags: Vec::new(),
-            flags_hidden: 0,
+            ghosts,
         }
-    }
-
-    /// With the flags of those who read it: on the leader's lane.
-    pub fn with_flags(mut self, groups: &[GroupView], topic: &str, index: i32, scale: &Scale) -> Self {
-        let flag = |group: &GroupView| {
-            let mut offsets = group.offsets.iter();
-            let offset = offsets.find(|o| o.topic == topic && o.partition == index && o.committed >= 0)?;
-            let (committed, lag) = (offset.committed, offset.lag.max(0));
-            let position = offset.position.filter(|position| *position != committed);
-            let position_x = position.map(|position| scale.boundary(position));
-            Some(Flag {
-                name: shorten(&group.id, 18),
-                committed,
-                lag,
-                x: scale.boundary(committed),
-                position_x,
-            })
-        };
-        self.flags = groups.iter().filter_map(flag).collect();
-        self.flags_hidden = self.flags.len().saturating_sub(FLAGS_MAX);
-        self.flags.truncate(FLAGS_MAX);
-        self
     }
 }
 
@@ -268,7 +327,8 @@ fn strip(replica: &ReplicaView, first: i64, hues: &Hues) -> Strip {
     let count = (end - start).clamp(1, BARS_MAX);
     let bars = (0..count)
         .map(|bar| {
-            let offset = start + (end - start) * bar / count;
+            // Only the keys of the newest records are known.
+            let offset = end - count + bar;
             let known = replica.cells.iter().find(|cell| cell.offset == offset);
             known.map_or(0, |cell| hues.hue(cell.key.as_deref()))
         })
@@ -292,7 +352,6 @@ pub fn shorten(text: &str, length: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::playground::OffsetView;
 
     fn partition(start: i64, end: i64, behind: i64) -> PartitionView {
         let cell = |offset: i64| CellView {
@@ -314,9 +373,9 @@ mod tests {
         PartitionView { leader: 1, replicas: vec![replica], isr: vec![1], ..PartitionView::default() }
     }
 
-    fn lane(partition: &PartitionView, groups: &[GroupView], width: f64) -> Lane {
-        let scale = Scale::new(partition, width);
-        Lane::new(&partition.replicas[0], &scale, &Hues::default()).with_flags(groups, "t", 0, &scale)
+    fn lane(partition: &PartitionView, width: f64) -> Lane {
+        let scale = Scale::new(partition, &[], width);
+        Lane::new(&partition.replicas[0], &scale, &Hues::default())
     }
 
     #[test]
@@ -325,7 +384,7 @@ mod tests {
         let mut follower = partition(0, 97, 0).replicas.remove(0);
         follower.broker = 2;
         all.replicas.push(follower);
-        let scale = Scale::new(&all, 300.0);
+        let scale = Scale::new(&all, &[], 300.0);
         let lanes: Vec<Lane> =
             all.replicas.iter().map(|replica| Lane::new(replica, &scale, &Hues::default())).collect();
         assert_eq!(lanes[0].missing, None);
@@ -337,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_short_log_is_whole() {
-        let lane = lane(&partition(0, 5, 2), &[], 300.0);
+        let lane = lane(&partition(0, 5, 2), 300.0);
         assert_eq!(lane.strip, None);
         assert_eq!(lane.cells.len(), 5);
         assert_eq!(lane.log_end_x - lane.high_watermark_x, 2.0 * PITCH);
@@ -347,7 +406,7 @@ mod tests {
     fn what_was_compacted_away_leaves_a_gap_and_no_strip() {
         let mut partition = partition(0, 6, 0);
         partition.replicas[0].cells.retain(|cell| ![0, 1, 4].contains(&cell.offset));
-        let lane = lane(&partition, &[], 300.0);
+        let lane = lane(&partition, 300.0);
         assert_eq!(lane.strip, None);
         assert_eq!(lane.cells.iter().map(|(_, cell)| cell.offset).collect::<Vec<_>>(), [2, 3, 5]);
         assert_eq!(lane.log_end_x - lane.cells[0].0, 3.0 * PITCH - 1.5);
@@ -355,39 +414,34 @@ mod tests {
 
     #[test]
     fn what_is_older_becomes_a_strip() {
-        let lane = lane(&partition(10, 100, 0), &[], 40.0 + 18.0 + 8.0 * PITCH);
-        assert_eq!(lane.cells.first().map(|(x, cell)| (*x, cell.offset)), Some((40.0, 92)));
+        let lane = lane(&partition(10, 100, 0), STRIP_ROOM + END_ROOM + 8.0 * PITCH);
+        assert_eq!(lane.cells.first().map(|(x, cell)| (*x, cell.offset)), Some((STRIP_ROOM, 92)));
         let strip = lane.strip.expect("a strip");
-        assert_eq!((strip.first, strip.last, strip.bars.len()), (10, 91, 24));
+        assert_eq!((strip.first, strip.last, strip.bars.len()), (10, 91, 12));
     }
 
     #[test]
     fn an_empty_log_has_its_lines_at_the_start() {
-        let lane = lane(&partition(0, 0, 0), &[], 300.0);
-        assert_eq!((lane.cells.len(), lane.high_watermark_x, lane.log_end_x), (0, 16.5, 16.5));
+        let lane = lane(&partition(0, 0, 0), 300.0);
+        assert_eq!((lane.cells.len(), lane.high_watermark_x, lane.log_end_x), (0, 13.5, 13.5));
     }
 
     #[test]
     fn a_flag_behind_the_window_stands_on_the_strip() {
-        let offset = OffsetView {
-            topic: "t".into(),
-            partition: 0,
-            committed: 20,
-            log_end: 100,
-            lag: 80,
-            position: None,
-        };
-        let group = GroupView {
-            id: "g".into(),
-            state: "Stable".into(),
-            generation: 1,
-            protocol: "range".into(),
-            members: Vec::new(),
-            offsets: vec![offset],
-        };
-        let lane = lane(&partition(0, 100, 0), &[group], 300.0);
-        assert!(lane.flags[0].x < 34.0 && lane.flags[0].x > 7.0);
-        assert_eq!(lane.flags[0].lag, 80);
+        let x = Scale::new(&partition(0, 100, 0), &[], 300.0).boundary(20);
+        assert!(x < STRIP_ROOM && x > 7.0);
+    }
+
+    #[test]
+    fn cells_widen_for_long_offsets_and_for_values_without_keys() {
+        assert_eq!(Scale::new(&partition(0, 2_214, 0), &[], 300.0).cell, 32.0);
+        let mut partition = partition(0, 5, 0);
+        partition.replicas[0].cells[0] = CellView { value: "커피 주문".into(), ..CellView::default() };
+        assert_eq!(
+            [430.0, 320.0, 240.0].map(|width| Scale::new(&partition, &[], width).cell),
+            [68.0, 44.0, CELL]
+        );
+        assert_eq!(fit("커피 주문", 20.0), "커");
     }
 
     #[test]

@@ -7,9 +7,10 @@ use std::rc::Rc;
 use web_sys::DedicatedWorkerGlobalScope;
 
 use crate::infra::scope::{Work, scope, serve, wall_ms};
-use crate::link::{Command, Look, Report};
-use crate::pace::Debt;
-use crate::playground::{Input, Lesson, Recorded, Recording, Session, type_lines};
+use crate::lessons::lesson_start_us;
+use crate::link::{Command, Look, Report, Tempo};
+use crate::pace::{Debt, ELECTION_US_MAX};
+use crate::playground::{Input, Lesson, MomentKind, Recorded, Session, type_lines};
 use crate::reporter::Reporter;
 
 /// How much of a tick the world may use, so that commands and reports keep flowing at any speed.
@@ -26,6 +27,11 @@ const ERRAND_SLICE_US: u64 = 200_000;
 /// on nobody finds the way back.
 const MOMENT_US_MAX: u64 = 10_000_000;
 
+/// In slow motion the fault is seen for so long, and then the new leader, real µs.
+const SLOW_STEP_US: f64 = 1_600_000.0;
+/// A longer solution is played faster, real µs.
+const RERUN_US: f64 = 20_000_000.0;
+
 /// Runs the engine in the worker's global scope; returns at once, the scope's events do the rest.
 pub fn run() {
     let scope = scope();
@@ -41,6 +47,14 @@ enum Errand {
     Moment(u64),
 }
 
+/// A stretch of time that is played at a speed of its own.
+#[derive(Clone, Copy)]
+struct Stretch {
+    until_us: u64,
+    speed: f64,
+    tempo: Tempo,
+}
+
 struct Engine {
     scope: DedicatedWorkerGlobalScope,
     /// Once the page has said which world it wants.
@@ -49,6 +63,9 @@ struct Engine {
     early: Vec<Input>,
     is_playing: bool,
     errand: Option<Errand>,
+    stretch: Option<Stretch>,
+    /// As the page knows it.
+    tempo: Option<Tempo>,
     /// Where the visitor has drawn the playhead since the last tick.
     sought_us: Option<u64>,
     speed: f64,
@@ -70,6 +87,8 @@ impl Engine {
             scope,
             is_playing: false,
             errand: None,
+            stretch: None,
+            tempo: None,
             sought_us: None,
             speed: 1.0,
             debt: Debt::default(),
@@ -88,10 +107,10 @@ impl Engine {
                 type_lines(&mut session, &setup);
                 self.begin(session);
             }
-            Command::Replay { recording, until_us } => match Recording::from_text(&recording) {
-                Some(recording) => {
-                    let until_us = until_us.unwrap_or(recording.at_us);
-                    self.begin(Session::replay(recording));
+            Command::Replay { recording, until_us } => match Session::from_link(&recording) {
+                Some(session) => {
+                    let until_us = until_us.unwrap_or(session.ends_us());
+                    self.begin(session);
                     self.errand = Some(Errand::Link(until_us));
                 }
                 None => self.reporter.post(&Report::Refused),
@@ -118,9 +137,22 @@ impl Engine {
             Command::NextMoment => self.errand = Some(Errand::Moment(session.now_us() + MOMENT_US_MAX)),
             Command::Switch(other) => {
                 session.switch(other);
+                self.stretch = None;
+                self.reporter.forget();
                 self.reporter.post(&Report::Began(session.inputs()));
             }
-            Command::Record => self.reporter.post(&Report::Recorded(session.record().to_text())),
+            Command::Record => self.reporter.post(&Report::Recorded(session.link())),
+            Command::Slowly(from_us) => {
+                session.seek(from_us);
+                self.slow_down();
+            }
+            Command::Rerun => {
+                let (from_us, until_us) = (lesson_start_us(&session.inputs()), session.ends_us());
+                self.errand = None;
+                session.seek(from_us);
+                let speed = ((until_us - from_us) as f64 / RERUN_US).max(1.0);
+                self.stretch = Some(Stretch { until_us, speed, tempo: Tempo::Replaying });
+            }
             _ => {}
         }
     }
@@ -130,7 +162,7 @@ impl Engine {
         self.session = Some(session);
         self.debt.forgive();
         self.ticked_at_ms = wall_ms(&self.scope);
-        (self.errand, self.sought_us) = (None, None);
+        (self.errand, self.sought_us, self.stretch) = (None, None, None);
         self.reporter.forget();
     }
 
@@ -145,6 +177,25 @@ impl Engine {
         let next = Recorded { at_us: session.now_us(), input: input.clone() };
         self.reporter.post(&Report::Next(session.position() as u32, next));
         session.input(input);
+        self.stretch = None;
+        let last = session.timeline().moments.pop();
+        let is_fault =
+            last.is_some_and(|last| (last.kind, last.at_us) == (MomentKind::Fault, session.now_us()));
+        // A visitor who has chosen a speed keeps it.
+        if is_fault && self.is_playing && self.speed == 1.0 {
+            self.slow_down();
+        }
+    }
+
+    /// Stretches the time up to the next election, and as much after it.
+    fn slow_down(&mut self) {
+        let Some(session) = &self.session else { return };
+        let now_us = session.now_us();
+        self.stretch = session.next_election(now_us + ELECTION_US_MAX).map(|elected_us| {
+            let speed = (elected_us - now_us) as f64 / SLOW_STEP_US;
+            Stretch { until_us: 2 * elected_us - now_us, speed, tempo: Tempo::Slow(speed) }
+        });
+        self.ticked_at_ms = wall_ms(&self.scope);
     }
 
     fn run(&mut self, errand: Errand, deadline_ms: f64) {
@@ -185,6 +236,14 @@ impl Engine {
     fn report(&mut self) {
         let Some(session) = &self.session else { return };
         let is_awaited = take(&mut self.is_dirty);
+        self.stretch.take_if(|stretch| session.now_us() >= stretch.until_us);
+        let tempo = match self.errand {
+            Some(Errand::Link(_)) => Some(Tempo::Replaying),
+            _ => self.stretch.map(|stretch| stretch.tempo),
+        };
+        if std::mem::replace(&mut self.tempo, tempo) != tempo {
+            self.reporter.post(&Report::Tempo(tempo));
+        }
         self.reporter.date(session.revision(), || session.timeline());
         self.reporter.show(session.view(), is_awaited);
     }
@@ -200,8 +259,8 @@ impl Work for Engine {
                 self.ticked_at_ms = wall_ms(&self.scope);
             }
             Command::Pause => (self.is_playing, self.errand) = (false, None),
-            Command::Seek(at_us) => self.sought_us = Some(at_us),
-            Command::Speed(speed) => self.speed = speed,
+            Command::Seek(at_us) => (self.sought_us, self.stretch) = (Some(at_us), None),
+            Command::Speed(speed) => (self.speed, self.stretch) = (speed, None),
             Command::Look(look) => self.look = look,
             Command::Input(input) => self.input(input),
             other => self.do_in_world(other),
@@ -221,7 +280,8 @@ impl Work for Engine {
             self.run(errand, now_ms + ERRAND_MS_MAX);
             self.is_dirty = true;
         } else if self.is_playing {
-            let owed_us = self.debt.accrue(now_ms - self.ticked_at_ms, self.speed);
+            let speed = self.stretch.map_or(self.speed, |stretch| stretch.speed);
+            let owed_us = self.debt.accrue(now_ms - self.ticked_at_ms, speed);
             self.advance(owed_us, now_ms + WORK_MS_MAX);
         }
         self.ticked_at_ms = now_ms;

@@ -1,41 +1,85 @@
-//! The lessons that the page comes with: files `lessons/N.json`, by their titles.
+//! The lessons that the page comes with: files `lessons/N.json`, in chapters.
 
-use crate::i18n::Lang;
+use crate::i18n::{Lang, Text};
+use crate::playground::{Input, Lesson, LessonText, Recording};
 
-/// Korean and English, as their files have them.
-const TITLES: [(&str, &str); 12] = [
-    ("log와 offset", "The log and its offsets"),
-    ("파티션과 순서", "Partitions and order"),
-    ("key와 partitioner", "Keys and the partitioner"),
-    ("consumer group", "Consumer groups"),
-    ("rebalance와 lag", "Rebalance and lag"),
-    ("적어도 한 번", "At least once"),
-    ("되감아 다시 읽기", "Reset and replay"),
-    ("복제와 ISR", "Replication and the ISR"),
-    ("acks", "acks"),
-    ("min.insync.replicas", "min.insync.replicas"),
-    ("leader 선출", "Electing a leader"),
-    ("unclean 선출", "Unclean election"),
+/// Number, chapter, and the Korean and English title, in the order in which they are taught.
+/// Links hold the numbers, so a lesson keeps its own and some are missing.
+const LESSONS: &[(u8, Text, &str, &str)] = &[
+    (1, Text::ChapterLog, "log와 offset", "The log and its offsets"),
+    (2, Text::ChapterLog, "파티션과 순서", "Partitions and order"),
+    (3, Text::ChapterLog, "key와 partitioner", "Keys and the partitioner"),
+    (4, Text::ChapterGroups, "consumer group", "Consumer groups"),
+    (5, Text::ChapterGroups, "rebalance와 lag", "Rebalance and lag"),
+    (6, Text::ChapterGroups, "적어도 한 번", "At least once"),
+    (7, Text::ChapterGroups, "되감아 다시 읽기", "Reset and replay"),
+    (8, Text::ChapterReplicas, "복제와 ISR", "Replication and the ISR"),
+    (9, Text::ChapterReplicas, "acks", "acks"),
+    (10, Text::ChapterReplicas, "min.insync.replicas", "min.insync.replicas"),
+    (11, Text::ChapterReplicas, "leader 선출", "Electing a leader"),
+    (12, Text::ChapterReplicas, "unclean 선출", "Unclean election"),
+    (13, Text::ChapterReplicas, "멱등 producer", "Idempotence"),
+    (15, Text::ChapterOperating, "compaction", "Compaction"),
+    (16, Text::ChapterOperating, "retention", "Retention"),
+    (21, Text::ChapterOperating, "advertised.listeners", "advertised.listeners"),
+    (22, Text::ChapterOperating, "max.poll.interval.ms", "max.poll.interval.ms"),
+    (23, Text::ChapterOperating, "토픽 비우기", "Emptying a topic"),
 ];
 
 /// Numbers and titles.
 pub fn all(lang: Lang) -> impl Iterator<Item = (u8, &'static str)> {
-    (1..).zip(TITLES).map(move |(number, (ko, en))| (number, if lang == Lang::Ko { ko } else { en }))
+    LESSONS.iter().map(move |(number, _, ko, en)| (*number, if lang == Lang::Ko { *ko } else { *en }))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::playground::Lesson;
+/// The chapter that begins with this lesson.
+pub fn chapter_from(number: u8) -> Option<Text> {
+    let mut firsts = LESSONS.chunk_by(|a, b| a.1 == b.1).map(|chapter| chapter[0]);
+    firsts.find(|first| first.0 == number).map(|first| first.1)
+}
 
-    #[test]
-    fn titles_are_those_of_the_files() {
-        for (lang, at) in [(Lang::Ko, 0), (Lang::En, 1)] {
-            for (number, title) in all(lang) {
-                let file = format!("{}/../www/lessons/{number}.json", env!("CARGO_MANIFEST_DIR"));
-                let lesson = Lesson::parse(&std::fs::read_to_string(file).unwrap()).unwrap();
-                assert_eq!(lesson.texts[at].1.title, title, "lesson {number}");
-            }
+/// The lesson that is taught next.
+pub fn after(lang: Lang, number: u8) -> Option<(u8, &'static str)> {
+    all(lang).skip_while(|(own, _)| *own != number).nth(1)
+}
+
+/// The prose in this language, or in the one that there is.
+pub fn spoken(lesson: &Lesson, lang: Lang) -> Option<&LessonText> {
+    let texts = &lesson.texts;
+    texts.iter().find(|(language, _)| language == lang.tag()).or(texts.first()).map(|(_, text)| text)
+}
+
+/// When the lesson of a recording began, virtual µs; 0 without one.
+pub fn lesson_start_us(recording: &Recording) -> u64 {
+    recording
+        .inputs
+        .iter()
+        .find(|recorded| matches!(recorded.input, Input::Learn { .. }))
+        .map_or(0, |learn| learn.at_us)
+}
+
+/// A line of a solution, and the terminal that it is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    pub terminal: u8,
+    pub line: String,
+}
+
+impl Step {
+    /// Seconds, if the step is a wait.
+    pub fn wait(&self) -> Option<u8> {
+        self.line.strip_prefix('+')?.parse().ok()
+    }
+}
+
+/// The whole solution, or its part for one goal; a file that has no parts gives none.
+pub fn steps(lesson: &Lesson, goal: Option<usize>) -> Vec<Step> {
+    let (mut steps, mut terminal) = (Vec::new(), 0);
+    for (at, line) in lesson.solution.iter().enumerate() {
+        if let Some(number) = line.strip_prefix('#').and_then(|number| number.parse::<u8>().ok()) {
+            terminal = number.saturating_sub(1);
+        } else if goal.is_none() || goal == lesson.parts.iter().position(|end| at < *end) {
+            steps.push(Step { terminal, line: line.clone() });
         }
     }
+    steps
 }

@@ -6,10 +6,13 @@
 //! engine reports and sends it what the visitor types; it is there before the engine is. They speak
 //! the messages of [`link`]. The page owns nothing but what it draws.
 
+pub mod caption;
+pub mod clients;
 pub mod complete;
 pub mod draw;
 pub mod history;
 pub mod i18n;
+pub mod layout;
 pub mod lessons;
 pub mod link;
 pub mod opening;

@@ -57,12 +57,25 @@ pub enum Command {
     Seek(u64),
     /// Goes on with another branch, by its place in [`TimelineView::others`].
     Switch(usize),
+    /// Plays the election that follows this instant in slow motion, virtual µs.
+    Slowly(u64),
+    /// Plays the visitor's inputs again, from the beginning of the lesson.
+    Rerun,
     /// Wants a [`Report::Recorded`].
     Record,
     /// Virtual seconds per second.
     Speed(f64),
     /// From now on wants a [`Report::Looked`] whenever there is news of this.
     Look(Look),
+}
+
+/// Why the clock does not run at the visitor's speed.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug)]
+pub enum Tempo {
+    /// An election, at this speed.
+    Slow(f64),
+    /// A link or a solution is played again.
+    Replaying,
 }
 
 /// From the engine to the page.
@@ -78,6 +91,7 @@ pub enum Report {
     /// The past is another one than was said before.
     Timeline(TimelineView),
     Looked(Box<Looked>),
+    Tempo(Option<Tempo>),
     /// The clock stands still: what it was to come to has come, or nothing has for a while.
     Paused {
         is_quiet: bool,
@@ -110,6 +124,8 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/src/sim/playground/moments.rs"),
     include_bytes!("../../core/src/sim/playground/recording.rs"),
     include_bytes!("../../core/src/sim/playground/session.rs"),
+    include_bytes!("../../core/src/sim/playground/clients.rs"),
+    include_bytes!("../../core/src/sim/playground/losses.rs"),
     include_bytes!("link.rs"),
 ]);
 

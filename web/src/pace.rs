@@ -1,8 +1,12 @@
 //! How fast virtual time runs: a logarithmic scale, and the debt of virtual time that real time builds up.
 
+use crate::draw::Px;
+
 /// The scale's ends, as powers of ten: 0.01× to 100×.
 pub const EXPONENT_MIN: f64 = -2.0;
 pub const EXPONENT_MAX: f64 = 2.0;
+/// An election that comes later after a fault needs no slow motion, virtual µs.
+pub const ELECTION_US_MAX: u64 = 1_500_000;
 
 /// The least share of a second that is worth showing.
 pub fn speed(exponent: f64) -> f64 {
@@ -11,15 +15,17 @@ pub fn speed(exponent: f64) -> f64 {
 
 /// `0.1×`, `2.5×`, `40×`: two digits that count.
 pub fn label(exponent: f64) -> String {
-    let speed = speed(exponent);
-    match speed {
-        s if s < 0.095 => format!("{s:.2}×"),
-        s if s < 9.95 => {
-            let text = format!("{s:.1}");
-            format!("{}×", text.strip_suffix(".0").unwrap_or(&text))
-        }
-        s => format!("{s:.0}×"),
-    }
+    times(speed(exponent))
+}
+
+/// The same of a speed itself.
+pub fn times(speed: f64) -> String {
+    let unit = match speed {
+        ..0.095 => 0.01,
+        0.095..9.95 => 0.1,
+        _ => 1.0,
+    };
+    format!("{}×", Px((speed / unit).round().max(1.0) * unit))
 }
 
 /// `52.340`: virtual seconds to the millisecond, with minutes from one on.

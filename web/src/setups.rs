@@ -46,10 +46,10 @@ impl Setup {
     pub fn lines(self) -> &'static [&'static str] {
         match self {
             Setup::Group => &[
-                "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 3 --partitions 3 --topic orders",
+                "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3,2:3:1,3:1:2 --topic orders",
                 "clear",
                 "#2",
-                "kafka-verifiable-producer.sh --bootstrap-server localhost:9092 --topic orders --throughput 2 --repeating-keys 5",
+                "sim producer --topic orders --rate 2",
                 "#3",
                 "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --group order-group",
                 "#4",

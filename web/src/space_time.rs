@@ -1,19 +1,22 @@
 //! Who said what to whom, laid out with time going down (after Lamport). Lengths are pixels.
 
+use std::cmp::Reverse;
+
+use crate::draw::insert_sorted;
 use crate::playground::{DeedKind, HistoryView, Place, SaidView};
 
 /// The first instant stands below the heads.
 const TOP: f64 = 44.0;
 /// Down from one instant to the next, by what happens then.
-const SENT: f64 = 19.0;
-const ARRIVED: f64 = 6.0;
-const DONE: f64 = 15.0;
+const SENT: u8 = 20;
+const ARRIVED: u8 = 6;
+const DONE: u8 = 16;
 /// Silence longer than that, µs, is cut ...
 const SILENCE_US: u64 = 1_000_000;
 /// ... to that.
 const CUT: f64 = 34.0;
 /// From the picture's edges to the outermost lifelines.
-const EDGE: f64 = 74.0;
+const EDGE: f64 = 110.0;
 
 /// Instants and their heights, in order.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,26 +29,26 @@ pub struct Axis {
 impl Axis {
     /// Of all that is told up to `now_us`.
     pub fn new(history: &HistoryView, now_us: u64) -> Self {
-        let mut instants: Vec<(u64, f64)> = Vec::new();
+        let mut instants = Vec::new();
+        let mut add = |at: u64, room: u8| insert_sorted(&mut instants, (at, Reverse(room)));
         for said in &history.frames {
-            instants.push((said.flight.sent_us, SENT));
+            add(said.flight.sent_us, SENT);
             if said.flight.arrives_us <= now_us {
-                instants.push((said.flight.arrives_us, ARRIVED));
+                add(said.flight.arrives_us, ARRIVED);
             }
         }
-        instants.extend(history.deeds.iter().map(|deed| (deed.at_us, DONE)));
-        instants.sort_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1)));
+        history.deeds.iter().for_each(|deed| add(deed.at_us, DONE));
         instants.dedup_by_key(|(at, _)| *at);
         let mut axis = Self::default();
         let mut y = TOP;
-        for (at, room) in instants {
+        for (at, Reverse(room)) in instants {
             if let Some((before, _)) = axis.instants.last() {
                 let silence = at - before;
                 if silence > SILENCE_US {
                     axis.cuts.push((y + CUT / 2.0, silence));
                     y += CUT;
                 }
-                y += room;
+                y += f64::from(room);
             }
             axis.instants.push((at, y));
         }
@@ -57,7 +60,7 @@ impl Axis {
         let after = self.instants.partition_point(|(at, _)| *at <= at_us);
         match after.checked_sub(1).and_then(|at| self.instants.get(at)) {
             Some((_, y)) => *y,
-            None => TOP - SENT / 2.0,
+            None => TOP - f64::from(SENT) / 2.0,
         }
     }
 
@@ -80,14 +83,10 @@ impl Axis {
 
 /// Lifelines from left to right: clients that write, brokers, the other clients.
 pub fn places(history: &HistoryView, brokers: impl Iterator<Item = i32>) -> Vec<Place> {
-    let mut clients: Vec<Place> = history
-        .frames
-        .iter()
-        .flat_map(|said| [said.flight.from, said.flight.to])
-        .filter(|place| matches!(place, Place::Terminal(_)))
-        .collect();
-    clients.sort_unstable();
-    clients.dedup();
+    let mut clients = Vec::new();
+    let ends = history.frames.iter().flat_map(|said| [said.flight.from, said.flight.to]);
+    ends.filter(|place| matches!(place, Place::Terminal(_)))
+        .for_each(|place| insert_sorted(&mut clients, place));
     let writes = |place: &Place| {
         let mut frames = history.frames.iter().map(|said| &said.flight);
         frames.any(|flight| flight.from == *place && flight.api == "Produce")
@@ -104,7 +103,7 @@ pub fn x(places: &[Place], place: Place, width: f64) -> Option<f64> {
 }
 
 /// A letter of a label, and a line of it.
-const LETTER: (f64, f64) = (6.4, 12.0);
+const LETTER: (f64, f64) = (7.4, 14.0);
 /// Where along a message its label may stand, its middle first.
 const ALONG: [f64; 4] = [0.5, 0.66, 0.36, 0.8];
 
@@ -139,11 +138,13 @@ pub fn causes(frames: &[SaidView], number: u64) -> Vec<u64> {
     let Some(chosen) = frames.iter().find(|said| said.flight.number == number) else { return Vec::new() };
     // Up to when each of them was heard.
     let mut heard: Vec<(Place, u64)> = vec![(chosen.flight.from, chosen.flight.sent_us)];
-    let mut earlier: Vec<&SaidView> = frames.iter().collect();
-    earlier.sort_by_key(|said| std::cmp::Reverse(said.flight.arrives_us));
+    let mut earlier = Vec::new();
+    for (at, said) in frames.iter().enumerate() {
+        insert_sorted(&mut earlier, (Reverse(said.flight.arrives_us), at));
+    }
     let mut causes = vec![number];
-    for said in earlier {
-        let flight = &said.flight;
+    for (_, at) in earlier {
+        let flight = &frames[at].flight;
         let is_heard = heard.iter().any(|(place, until)| *place == flight.to && flight.arrives_us <= *until);
         if !is_heard || flight.number == number {
             continue;
@@ -199,6 +200,8 @@ mod tests {
             sent_us,
             arrives_us: sent_us + 10,
             is_over: true,
+            is_routine: false,
+            partition: None,
         };
         SaidView { flight, says: String::new() }
     }

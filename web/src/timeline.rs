@@ -1,24 +1,28 @@
 //! Where moments stand on a timeline, and which of them have room for their names.
 
-use crate::playground::{Moment, MomentKind, TimelineView};
+use crate::draw::{Labels, shorten, text_width};
+use crate::i18n::{Lang, Text};
+use crate::playground::{Event, Moment, MomentKind, TimelineView};
 
 /// A timeline is at least that long, virtual µs: its first seconds do not rush by.
-const SPAN_US_MIN: u64 = 30_000_000;
-/// Half of what the playhead is wide, px: the ends of the scale.
+const SPAN_US_MIN: f64 = 30e6;
+/// Quiet time is folded to that length, and moments that crowd are drawn that far apart.
+const QUIET_US: u64 = 10_000_000;
+const APART_US: u64 = 1_500_000;
+/// Half of the playhead's width, px: the ends of the scale.
 pub const EDGE: f64 = 7.0;
 /// Marks that are nearer than this are one, px.
-const MARK_GAP: f64 = 6.0;
+const MARK_GAP: f64 = 8.0;
+/// A fold needs that much room for its length in words, px.
+const FOLD_MIN: f64 = 76.0;
 /// Letters of a name.
 const NAME_MAX: usize = 26;
-const LETTER: f64 = 6.4;
-const HANGUL: f64 = 11.0;
-const NAME_GAP: f64 = 10.0;
 
-/// Virtual time as a length.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// Virtual time as a length: even between two moments, and folded where nothing happens.
+#[derive(Clone, Debug, PartialEq)]
 pub struct Scale {
-    begins_us: u64,
-    span_us: u64,
+    /// Instants and their places, in order.
+    knots: Vec<(u64, f64)>,
     width: f64,
 }
 
@@ -27,92 +31,96 @@ pub struct Scale {
 pub struct Mark {
     pub x: f64,
     pub kind: MomentKind,
-    /// Where there is room for it.
-    pub name: Option<String>,
-    /// All of it.
-    pub what: String,
+    /// The middle of its name, and the name, if there is room for it.
+    pub name: Option<(f64, String)>,
 }
 
 impl Scale {
     /// Of a timeline that has come to `now_us`, for `width` px.
     pub fn new(timeline: &TimelineView, now_us: u64, width: f64) -> Self {
-        let begins_us = timeline.begins_us;
-        let span_us = timeline.ends_us.max(now_us).saturating_sub(begins_us);
-        // A tenth stays free for what is to come.
-        Self { begins_us, span_us: (span_us + span_us / 10).max(SPAN_US_MIN), width }
+        let (mut last_us, mut length) = (timeline.begins_us, 0.0);
+        let mut knots = vec![(last_us, length)];
+        let moments = timeline.moments.iter().map(|moment| (moment.at_us, APART_US));
+        for (at_us, apart_us) in moments.chain([(timeline.ends_us.max(now_us), 0)]) {
+            if at_us > last_us {
+                length += (at_us - last_us).clamp(apart_us, QUIET_US) as f64;
+                last_us = at_us;
+                knots.push((at_us, length));
+            }
+        }
+        // A tenth stays free for the future.
+        let pitch = (width - 2.0 * EDGE) / (length * 1.1).max(SPAN_US_MIN);
+        knots.iter_mut().for_each(|(_, x)| *x = EDGE + *x * pitch);
+        Self { knots, width }
     }
 
     pub fn x(&self, at_us: u64) -> f64 {
-        let share = at_us.saturating_sub(self.begins_us) as f64 / self.span_us as f64;
-        EDGE + share.min(1.0) * (self.width - 2.0 * EDGE)
+        let (from, to) = self.around(self.knots.partition_point(|knot| knot.0 <= at_us));
+        from.1 + (to.1 - from.1) * at_us.saturating_sub(from.0) as f64 / (to.0 - from.0).max(1) as f64
     }
 
-    /// What the right end stands for.
+    /// The instant at a place.
+    pub fn at_us(&self, x: f64) -> u64 {
+        let (from, to) = self.around(self.knots.partition_point(|knot| knot.1 <= x));
+        from.0 + ((to.0 - from.0) as f64 * (x - from.1) / (to.1 - from.1).max(f64::EPSILON)).round() as u64
+    }
+
+    fn around(&self, next: usize) -> ((u64, f64), (u64, f64)) {
+        (self.knots[next.saturating_sub(1)], self.knots[next.min(self.knots.len() - 1)])
+    }
+
+    /// How far the branch has run.
     pub fn ends_us(&self) -> u64 {
-        self.begins_us + self.span_us
+        self.knots.last().map_or(0, |last| last.0)
     }
 
-    /// Round instants, with some 90 px between them.
-    pub fn ticks(&self) -> impl Iterator<Item = u64> + use<> {
-        let wanted = self.span_us as f64 / (self.width / 90.0).max(1.0) / 1e6;
-        let steps = [1_u32, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1_800, 3_600];
-        let step = steps.into_iter().find(|step| f64::from(*step) >= wanted).unwrap_or(7_200);
-        let step_us = u64::from(step) * 1_000_000;
-        let (first, last) = (self.begins_us.div_ceil(step_us), (self.begins_us + self.span_us) / step_us);
-        (first..=last).map(move |tick| tick * step_us)
+    /// The middles of folded stretches, and their seconds.
+    pub fn folds(&self) -> impl Iterator<Item = (f64, u64)> {
+        let folded = self
+            .knots
+            .windows(2)
+            .filter(|two| two[1].0 - two[0].0 > QUIET_US && two[1].1 - two[0].1 > FOLD_MIN);
+        folded.map(|two| ((two[0].1 + two[1].1) / 2.0, (two[1].0 - two[0].0) / 1_000_000))
     }
 }
 
-/// The moments in order; of those that meet, the more important one stays, and of names, too.
-pub fn marks(moments: &[Moment], scale: Scale) -> Vec<Mark> {
-    let mut by_weight: Vec<&Moment> = moments.iter().collect();
-    by_weight.sort_by_key(|moment| (weight(moment.kind), moment.at_us));
-    let mut marks: Vec<Mark> = Vec::new();
-    let mut taken: Vec<(f64, f64)> = Vec::new();
-    for moment in by_weight {
-        let x = scale.x(moment.at_us);
-        if marks.iter().any(|other| (other.x - x).abs() < MARK_GAP) {
-            continue;
+/// The moments, important ones first. Where marks or names meet, the more important one stays.
+pub fn marks(lang: Lang, moments: &[Moment], scale: &Scale) -> Vec<Mark> {
+    use MomentKind::{Broken, Command, Election, Error, Fault, Healed, Isr, Rebalance};
+    let (mut marks, mut labels) = (Vec::<Mark>::new(), Labels::new(scale.width));
+    for kind in [Broken, Error, Fault, Election, Healed, Isr, Rebalance, Command] {
+        for moment in moments.iter().filter(|moment| moment.kind == kind) {
+            let x = scale.x(moment.at_us);
+            if marks.iter().all(|other| (other.x - x).abs() >= MARK_GAP) {
+                let name = name(lang, moment);
+                let width = text_width(&name) + 4.0;
+                // A fault's name ends at its mark, which leaves room for the election after it.
+                let first = if kind == Fault { x + EDGE - width } else { x - width / 2.0 };
+                let left = labels.place(width, &[first, x - EDGE, x + EDGE - width]);
+                marks.push(Mark { x, kind, name: left.map(|left| (left + width / 2.0, name)) });
+            }
         }
-        let name = name(moment);
-        let half =
-            name.chars().map(|letter| if letter < '\u{1100}' { LETTER } else { HANGUL }).sum::<f64>() / 2.0;
-        let (from, to) = (x - half, x + half);
-        let fits = from >= 0.0
-            && to <= scale.width
-            && taken.iter().all(|(begin, end)| to + NAME_GAP < *begin || from - NAME_GAP > *end);
-        if fits {
-            taken.push((from, to));
-        }
-        marks.push(Mark { x, kind: moment.kind, name: fits.then_some(name), what: moment.what.clone() });
     }
-    marks.sort_by(|a, b| a.x.total_cmp(&b.x));
     marks
 }
 
-fn weight(kind: MomentKind) -> u8 {
-    match kind {
-        MomentKind::Broken => 0,
-        MomentKind::Fault | MomentKind::Election | MomentKind::Error => 1,
-        MomentKind::Isr => 2,
-        MomentKind::Rebalance => 3,
-        MomentKind::Healed => 4,
-        MomentKind::Command => 5,
-    }
-}
-
-/// Of a command its first word, without what all of them end in.
-fn name(moment: &Moment) -> String {
-    let what = match moment.kind {
-        MomentKind::Command => {
-            let word = moment.what.split_whitespace().next().unwrap_or_default();
-            word.rsplit('/').next().unwrap_or(word).trim_end_matches(".sh")
+fn name(lang: Lang, moment: &Moment) -> String {
+    match &moment.event {
+        Some(Event::Lost(loss)) => lang.fill(Text::LostCount, &[&loss.count]),
+        Some(Event::Elected { leader: -1, .. }) => lang.fill(Text::NoLeader, &[]),
+        Some(Event::Elected { partition, .. }) => lang.fill(Text::MarkElected, &[partition]),
+        Some(Event::Unwell(id)) => lang.fill(Text::MarkUnwell, &[id]),
+        Some(Event::Healed(id)) => lang.fill(Text::MarkHealed, &[id]),
+        Some(Event::Isr { from, to, .. }) => format!("ISR {from} → {to}"),
+        Some(Event::Rebalanced { .. }) => "rebalance".to_owned(),
+        None if moment.what.contains("--create") => lang.fill(Text::MarkTopic, &[]),
+        None if moment.kind == MomentKind::Command => {
+            let command = moment.what.strip_prefix("sim ").unwrap_or(&moment.what);
+            let word = command.split_whitespace().next().unwrap_or_default();
+            let word = word.rsplit('/').next().unwrap_or(word);
+            shorten(&word.replace("kafka-", "").replace("console-", "").replace(".sh", ""), NAME_MAX)
         }
-        _ => &moment.what,
-    };
-    match what.chars().count() > NAME_MAX {
-        true => what.chars().take(NAME_MAX - 1).chain(['…']).collect(),
-        false => what.to_owned(),
+        Some(Event::Controls(_)) | None => shorten(&moment.what, NAME_MAX),
     }
 }
 
@@ -120,33 +128,34 @@ fn name(moment: &Moment) -> String {
 mod tests {
     use super::*;
 
-    fn moment(second: u64, kind: MomentKind, what: &str) -> Moment {
-        Moment { at_us: second * 1_000_000, kind, what: what.into() }
+    fn timeline(ends_s: u64) -> TimelineView {
+        let moment =
+            |ms: u64, kind, what: &str| Moment { at_us: ms * 1_000, kind, what: what.into(), event: None };
+        let moments = vec![
+            moment(5_000, MomentKind::Command, "/opt/kafka/bin/kafka-topics.sh --list"),
+            moment(20_000, MomentKind::Command, "docker kill kafka-1"),
+            moment(20_000, MomentKind::Fault, "broker 1"),
+            moment(20_200, MomentKind::Election, "t-0 → 2"),
+        ];
+        TimelineView { ends_us: ends_s * 1_000_000, moments, ..TimelineView::default() }
     }
 
     #[test]
     fn important_names_win_where_they_meet() {
-        let timeline = TimelineView { ends_us: 100_000_000, ..TimelineView::default() };
-        let scale = Scale::new(&timeline, 0, 614.0);
-        let moments = [
-            moment(10, MomentKind::Command, "/opt/kafka/bin/kafka-topics.sh --create"),
-            moment(50, MomentKind::Command, "kafka-console-producer.sh"),
-            moment(53, MomentKind::Election, "exam-topic-0 → 2"),
-            moment(53, MomentKind::Isr, "exam-topic-0 ISR 2,3"),
-            moment(90, MomentKind::Fault, "broker 1"),
-            moment(90, MomentKind::Broken, "lost t 1"),
-        ];
-        let marks = marks(&moments, scale);
-        let names: Vec<Option<&str>> = marks.iter().map(|mark| mark.name.as_deref()).collect();
-        assert_eq!(names, [Some("kafka-topics"), None, Some("exam-topic-0 → 2"), Some("lost t 1")]);
-        assert!(marks.iter().all(|mark| (0.0..614.0).contains(&mark.x)));
+        let timeline = timeline(30);
+        let marks = marks(Lang::En, &timeline.moments, &Scale::new(&timeline, 0, 614.0));
+        let names: Vec<String> = marks.into_iter().map(|mark| mark.name.unwrap().1).collect();
+        assert_eq!(names, ["broker 1", "t-0 → 2", "topics"]);
     }
 
     #[test]
-    fn ticks_are_round_and_apart() {
-        let timeline = TimelineView { begins_us: 1_300_000, ends_us: 52_000_000, ..TimelineView::default() };
-        let scale = Scale::new(&timeline, 0, 614.0);
-        let ticks: Vec<u64> = scale.ticks().map(|tick| tick / 1_000_000).collect();
-        assert_eq!(ticks, [10, 20, 30, 40, 50]);
+    fn quiet_time_is_folded_and_every_instant_can_be_reached() {
+        let [minute, hour] = [60, 3_600].map(|ends_s| Scale::new(&timeline(ends_s), 0, 614.0));
+        assert_eq!(minute.x(20_200_000), hour.x(20_200_000));
+        assert_eq!(hour.folds().map(|(_, seconds)| seconds).collect::<Vec<_>>(), [15, 3_579]);
+        for at_us in [0, 20_100_000, 1_000_000_000] {
+            assert_eq!(hour.at_us(hour.x(at_us)), at_us);
+        }
+        assert_eq!((hour.at_us(-5.0), hour.at_us(900.0)), (0, hour.ends_us()));
     }
 }

@@ -1,103 +1,179 @@
-//! Frames on their way between brokers and clients, laid out. Lengths are pixels; the drawing's foot stands on the brokers' heads.
+//! Clients, their wires, and the frames on them, laid out. Lengths are those of the [`Layout`].
 
-use std::collections::BTreeMap;
+use crate::clients;
+use crate::draw::{Px, text_width};
+use crate::i18n::Lang;
+use crate::layout::{HEAD, Layout, TOP};
+use crate::playground::{ClientView, FlightView, MessageKind, Place, View};
 
-use crate::draw::Columns;
-use crate::playground::{EdgeView, FlightView, MessageKind, Place};
-
-/// The drawing's height.
-pub const HEIGHT: f64 = 100.0;
-/// Of a client's chip at the top.
-pub const CHIP_HEIGHT: f64 = 24.0;
+/// Of a client's pill.
+pub const CHIP_HEIGHT: f64 = 26.0;
 /// A frame is shown for so long while the clock runs, virtual µs at speed 1, if its way takes less: else nobody would see it.
-const SHOWN_US: f64 = 320_000.0;
+const SHOWN_US: f64 = 400_000.0;
 /// From this speed on lines thicken and nothing moves on them.
-const SPEED_MAX: f64 = 1.2;
-/// A line without frames is drawn for so long, µs.
-const IDLE_US: u64 = 5_000_000;
+pub const SPEED_MAX: f64 = 1.2;
+
 /// More at the same place of the same line are one, with their number.
 const CROWD: f64 = 9.0;
-/// Between a line's end and a column's middle.
-const STUB: f64 = 7.0;
+/// The stretch of a wire that lights up behind a frame.
+const TRAIL: f64 = 56.0;
 
-/// Where lines end.
+/// A client in the picture: producers stand above the brokers, consumers below.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Ends {
-    /// Brokers and the middles of their columns.
-    pub brokers: Vec<(i32, f64)>,
-    /// Terminals with a program, and the middles of their chips.
-    pub clients: Vec<(u8, f64)>,
+pub struct Pill {
+    pub terminal: u8,
+    pub name: String,
+    pub doing: String,
+    pub is_below: bool,
+    /// The middle of its upper edge.
+    pub at: (f64, f64),
+    pub width: f64,
+    /// The leaders of its partitions, and their preferred leaders that are down.
+    pub brokers: Vec<i32>,
+    /// From −0.5 to 0.5: each client has a lane and a port of its own.
+    shift: f64,
 }
 
-/// A straight line with a direction.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Line {
-    pub from: (f64, f64),
-    pub to: (f64, f64),
+/// Where wires end.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Ends<'a> {
+    pub layout: &'a Layout,
+    pub clients: Vec<Pill>,
 }
+
+/// A way of right angles, by its corners.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Line(pub Vec<(f64, f64)>);
 
 impl Line {
-    /// A point of it, from 0 to 1.
-    fn at(self, share: f64) -> (f64, f64) {
-        let between = |from: f64, to: f64| from + (to - from) * share;
-        (between(self.from.0, self.to.0), between(self.from.1, self.to.1))
+    fn length(&self) -> f64 {
+        self.0.windows(2).map(|pair| distance(pair[0], pair[1])).sum()
     }
 
-    /// Between brokers.
-    pub fn is_rail(self) -> bool {
-        (self.from.1 - self.to.1).abs() < f64::EPSILON
+    /// The stretch between two distances from its start.
+    fn part(&self, from: f64, to: f64) -> Self {
+        let (mut corners, mut passed) = (Vec::new(), 0.0);
+        for pair in self.0.windows(2) {
+            let length = distance(pair[0], pair[1]);
+            if length > 0.0 && passed <= to && from <= passed + length {
+                corners.extend([from, to].map(|end| toward(pair[0], pair[1], end - passed)));
+            }
+            passed += length;
+        }
+        corners.dedup();
+        Self(corners)
     }
 
-    /// Degrees, clockwise from the right.
-    fn angle(self) -> f64 {
-        (self.to.1 - self.from.1).atan2(self.to.0 - self.from.0).to_degrees()
+    /// As an SVG path with round corners.
+    pub fn path(&self) -> String {
+        let point = |(x, y): (f64, f64)| format!("{} {}", Px(x), Px(y));
+        let [first, .., last] = self.0[..] else { return String::new() };
+        let corners = self.0.windows(3).map(|three| {
+            let [before, after] = [three[0], three[2]]
+                .map(|end| toward(three[1], end, (distance(three[1], end) / 2.0).min(5.0)));
+            format!("L{}Q{} {}", point(before), point(three[1]), point(after))
+        });
+        format!("M{}{}L{}", point(first), corners.collect::<String>(), point(last))
     }
 }
 
-impl Ends {
-    /// Clients share the width.
-    pub fn new(columns: Columns, brokers: impl Iterator<Item = i32>, clients: &[u8]) -> Self {
-        let pitch = columns.whole() / clients.len().max(1) as f64;
-        Self {
-            brokers: brokers.enumerate().map(|(index, id)| (id, columns.middle(index))).collect(),
-            clients: clients.iter().enumerate().map(|(i, id)| (*id, pitch * (i as f64 + 0.5))).collect(),
+fn distance(a: (f64, f64), b: (f64, f64)) -> f64 {
+    (a.0 - b.0).abs() + (a.1 - b.1).abs()
+}
+
+fn toward(from: (f64, f64), to: (f64, f64), length: f64) -> (f64, f64) {
+    let share = (length / distance(from, to).max(f64::EPSILON)).clamp(0.0, 1.0);
+    (from.0 + (to.0 - from.0) * share, from.1 + (to.1 - from.1) * share)
+}
+
+impl<'a> Ends<'a> {
+    /// Administrative tools end within moments and would only flicker, unless `shows_tools`.
+    pub fn new(lang: Lang, layout: &'a Layout, view: &View, shows_tools: bool) -> Self {
+        let left = layout.columns.first().map_or(0.0, |first| first.x);
+        let mut pills = Vec::new();
+        for is_below in [false, true] {
+            let is_here = |client: &&ClientView| {
+                clients::reads(client) == is_below && (is_below || shows_tools || clients::writes(client))
+            };
+            let count = view.clients.iter().filter(is_here).count() as f64;
+            for (at, client) in view.clients.iter().filter(is_here).enumerate() {
+                let (share, brokers) = ((at as f64 + 0.5) / count, brokers_of(view, client));
+                let (name, mut doing) = (clients::name(view, client), clients::doing(lang, client));
+                if text_width(&name) + text_width(&doing) + 48.0 > (layout.width - left) / count {
+                    doing.clear();
+                }
+                let width = text_width(&name) + text_width(&doing) + 44.0;
+                let only = brokers
+                    .first()
+                    .filter(|_| count == 1.0 && brokers.len() == 1)
+                    .and_then(|id| layout.column(*id));
+                let x = only.map_or(left + (layout.width - left) * share, |column| column.middle());
+                let at = (x.min(layout.width - width / 2.0), if is_below { layout.foot + 21.0 } else { 1.0 });
+                pills.push(Pill {
+                    terminal: client.terminal,
+                    name,
+                    doing,
+                    is_below,
+                    at,
+                    width,
+                    brokers,
+                    shift: share - 0.5,
+                });
+            }
         }
+        Self { layout, clients: pills }
     }
 
-    /// The way of a frame. Brokers that are neighbours share the lowest rail, others have one above; each direction has its own.
-    /// Clients meet a broker at its head.
-    pub fn line(&self, from: Place, to: Place) -> Option<Line> {
-        let broker = |id: i32| self.brokers.iter().position(|(own, _)| *own == id);
-        let client = |id: u8| self.clients.iter().find(|(own, _)| *own == id).map(|(_, x)| *x);
+    /// The way of a frame. Between brokers it is the rail of its partition, or without one the gap
+    /// between their heads.
+    pub fn line(&self, from: Place, to: Place, partition: Option<&str>) -> Option<Line> {
         match (from, to) {
-            (Place::Broker(from), Place::Broker(to)) => {
-                let (from, to) = (broker(from)?, broker(to)?);
-                // What a broker says to itself crosses nothing.
-                let span = from.abs_diff(to);
-                if span == 0 {
-                    return None;
-                }
-                let forward = if from < to { 1.0 } else { -1.0 };
-                let y = rail(span) - 6.0 * forward;
-                let x = |index: usize, side: f64| self.brokers[index].1 + side * STUB;
-                Some(Line { from: (x(from, forward), y), to: (x(to, -forward), y) })
+            (Place::Broker(from), Place::Broker(to)) if from != to => {
+                let (from, to) = (self.layout.column(from)?, self.layout.column(to)?);
+                let rail = self.layout.rails.iter().find(|rail| Some(rail.partition.as_str()) == partition);
+                let (a, b) = (from.middle(), to.middle());
+                let half = (b - a).signum() / 2.0;
+                let edges = (a + half * from.width, b - half * to.width);
+                let (y, (a, b)) = match rail {
+                    Some(rail) => (rail.y, (a, b)),
+                    None if (edges.0 - edges.1).abs() < HEAD => (TOP + HEAD / 2.0, edges),
+                    // Along the upper edge of the brokers between them.
+                    None => (TOP, edges),
+                };
+                Some(Line(vec![(a, y), (b, y)]))
             }
             (Place::Terminal(from), Place::Broker(to)) => {
-                let x = self.brokers[broker(to)?].1;
-                Some(Line { from: (client(from)? - 4.0, CHIP_HEIGHT + 6.0), to: (x - 4.0, HEIGHT - 7.0) })
+                let pill = self.clients.iter().find(|pill| pill.terminal == from)?;
+                let (x, y) = pill.at;
+                let (lip, edge) = if pill.is_below { (y, self.layout.foot) } else { (y + CHIP_HEIGHT, TOP) };
+                let (lane, port) = (
+                    (lip + edge) / 2.0 + 12.0 * pill.shift,
+                    self.layout.column(to)?.middle() + 40.0 * pill.shift,
+                );
+                Some(Line(vec![(x, lip), (x, lane), (port, lane), (port, edge)]))
             }
-            (Place::Broker(from), Place::Terminal(to)) => {
-                let x = self.brokers[broker(from)?].1;
-                Some(Line { from: (x + 4.0, HEIGHT - 7.0), to: (client(to)? + 4.0, CHIP_HEIGHT + 6.0) })
+            (Place::Broker(_), Place::Terminal(_)) => {
+                let mut line = self.line(to, from, None)?;
+                line.0.reverse();
+                Some(line)
             }
-            (Place::Terminal(_), Place::Terminal(_)) => None,
+            _ => None,
         }
     }
 }
 
-/// How high the rail between brokers so many columns apart is.
-pub fn rail(span: usize) -> f64 {
-    HEIGHT - 14.0 - 26.0 * (span.saturating_sub(1) as f64).min(1.0)
+fn brokers_of(view: &View, client: &ClientView) -> Vec<i32> {
+    let topic = view.topics.iter().find(|topic| client.topic.as_ref() == Some(&topic.name));
+    let partitions = topic.map_or(&[][..], |topic| &topic.partitions).iter();
+    let writes = clients::writes(client);
+    let used = partitions.filter(|one| writes || client.positions.iter().any(|at| at.partition == one.index));
+    let brokers = view.brokers.iter().filter(|broker| {
+        used.clone().any(|one| {
+            let is_preferred = one.replicas.first().is_some_and(|first| first.broker == broker.id);
+            one.leader == broker.id || (writes && is_preferred && !broker.is_running)
+        })
+    });
+    brokers.map(|broker| broker.id).collect()
 }
 
 /// What a frame's mark says beyond its shape.
@@ -117,20 +193,14 @@ pub struct Mark {
     /// Of the newest.
     pub number: u64,
     pub at: (f64, f64),
-    pub angle: f64,
+    /// The way just behind it, which shows its direction.
+    pub trail: Line,
     pub kind: MessageKind,
     pub is_response: bool,
     pub fate: Fate,
     pub count: u32,
     /// Kafka's name of what is asked.
     pub api: String,
-}
-
-impl Mark {
-    /// It goes to the left: what is said of it stands on its right.
-    pub fn is_leftward(&self) -> bool {
-        self.angle.abs() > 90.0
-    }
 }
 
 /// How time stands.
@@ -144,48 +214,17 @@ pub struct Clock {
     pub is_still: bool,
 }
 
-/// Lines that were used lately, by their ends in order: when last.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Lines {
-    used: BTreeMap<(Place, Place), u64>,
-}
-
-impl Lines {
-    /// Learns who speaks to whom.
-    pub fn learn(&mut self, now_us: u64, flights: &[FlightView], edges: &[EdgeView]) {
-        let ways = flights.iter().map(|flight| (flight.from, flight.to, flight.sent_us));
-        for (from, to, at) in ways.chain(edges.iter().map(|edge| (edge.from, edge.to, now_us))) {
-            let ends = if from <= to { (from, to) } else { (to, from) };
-            let used = self.used.entry(ends).or_default();
-            *used = at.max(*used);
-        }
-        self.used.retain(|_, at| *at <= now_us && now_us - *at < IDLE_US);
-    }
-
-    /// Each with how many frames were on it within the last moments.
-    pub fn all(&self, flights: &[FlightView], edges: &[EdgeView]) -> Vec<((Place, Place), u32)> {
-        let is_of =
-            |(a, b): (Place, Place), from: Place, to: Place| (a, b) == (from, to) || (a, b) == (to, from);
-        let count = |ends: (Place, Place)| {
-            let named = flights.iter().filter(|flight| is_of(ends, flight.from, flight.to)).count();
-            let others = edges.iter().filter(|edge| is_of(ends, edge.from, edge.to));
-            u32::try_from(named).unwrap_or(u32::MAX).saturating_add(others.map(|edge| edge.count).sum())
-        };
-        self.used.keys().map(|ends| (*ends, count(*ends))).collect()
-    }
-}
-
 /// Frames with their places. `is_cut_off` says which brokers nothing comes through to.
 pub fn marks(
-    flights: &[FlightView],
-    ends: &Ends,
+    flights: &[&FlightView],
+    ends: &Ends<'_>,
     clock: Clock,
     is_cut_off: impl Fn(Place) -> bool,
 ) -> Vec<Mark> {
     let mut marks: Vec<Mark> = Vec::new();
     let is_fast = clock.is_playing && clock.speed > SPEED_MAX;
     for flight in flights.iter().rev() {
-        let Some(line) = ends.line(flight.from, flight.to) else { continue };
+        let Some(line) = ends.line(flight.from, flight.to, flight.partition.as_deref()) else { continue };
         let waits = !flight.is_over && flight.arrives_us < clock.now_us;
         let fate = match waits {
             true if is_cut_off(flight.from) || is_cut_off(flight.to) => Fate::Stuck,
@@ -201,7 +240,9 @@ pub fn marks(
                 None => continue,
             },
         };
-        let at = line.at(share);
+        let flown = line.length() * share;
+        let trail = line.part(flown - TRAIL, flown);
+        let Some(&at) = trail.0.last() else { continue };
         let is_near = |mark: &&mut Mark| {
             let (x, y) = mark.at;
             let is_alike = mark.is_response == flight.is_response || fate != Fate::Moves;
@@ -212,7 +253,7 @@ pub fn marks(
             None => marks.push(Mark {
                 number: flight.number,
                 at,
-                angle: line.angle(),
+                trail,
                 kind: flight.kind,
                 is_response: flight.is_response,
                 fate,
@@ -239,28 +280,10 @@ fn share(flight: &FlightView, clock: Clock) -> Option<f64> {
     }
 }
 
-/// Labels that fit: a name each at its mark, the first come first.
-pub fn labels(marks: &[Mark]) -> Vec<bool> {
-    let width = |mark: &Mark| 6.6 * mark.api.chars().count() as f64 + 16.0;
-    let mut taken: Vec<(f64, f64, f64)> = Vec::new();
-    let fits = |mark: &Mark| {
-        let (x, y) = mark.at;
-        let (left, right) = match mark.is_leftward() {
-            true => (x - 8.0, x + width(mark)),
-            false => (x - width(mark), x + 8.0),
-        };
-        let is_free = taken.iter().all(|(from, to, at)| (at - y).abs() > 11.0 || right < *from || left > *to);
-        if is_free {
-            taken.push((left, right, y));
-        }
-        is_free
-    };
-    marks.iter().map(fits).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::Room;
 
     fn flight(from: Place, to: Place, sent_us: u64) -> FlightView {
         FlightView {
@@ -273,11 +296,18 @@ mod tests {
             sent_us,
             arrives_us: sent_us + 1_000,
             is_over: false,
+            is_routine: false,
+            partition: None,
         }
     }
 
-    fn ends() -> Ends {
-        Ends::new(Columns::new(900.0, 3), 1..=3, &[0])
+    fn laid_out(flights: &[FlightView], clock: Clock, is_cut_off: bool) -> Vec<Mark> {
+        let producer = ClientView { program: "kafka-console-producer".into(), ..ClientView::default() };
+        let view = View { clients: vec![producer], ..crate::opening::view() };
+        let layout = Layout::new(&view, &Room { width: 1_000.0, ..Room::default() });
+        marks(&flights.iter().collect::<Vec<_>>(), &Ends::new(Lang::En, &layout, &view, false), clock, |_| {
+            is_cut_off
+        })
     }
 
     fn clock(now_us: u64, is_playing: bool) -> Clock {
@@ -289,38 +319,28 @@ mod tests {
 
     #[test]
     fn distance_is_time() {
-        let line = ends().line(ONE, TWO).unwrap();
-        for (now_us, share) in [(0, 0.0), (250, 0.25), (1_000, 1.0)] {
-            let marks = marks(&[flight(ONE, TWO, 0)], &ends(), clock(now_us, false), |_| false);
-            assert_eq!(marks[0].at, line.at(share));
-        }
-        assert!(
-            marks(&[flight(ONE, TWO, 0)], &ends(), clock(2_000_000, true), |_| true)[0].fate == Fate::Stuck
-        );
-        assert!(marks(&[flight(ONE, TWO, 0)], &ends(), clock(2_000, true), |_| false)[0].fate == Fate::Waits);
+        let flights = [flight(ONE, TWO, 0)];
+        let [start, quarter, end] =
+            [0, 250, 1_000].map(|now_us| laid_out(&flights, clock(now_us, false), false)[0].at.0);
+        assert!(start < end && (quarter - start) * 4.0 == end - start);
+        assert_eq!(laid_out(&flights, clock(2_000_000, true), true)[0].fate, Fate::Stuck);
+        assert_eq!(laid_out(&flights, clock(2_000, true), false)[0].fate, Fate::Waits);
     }
 
     #[test]
-    fn directions_do_not_meet() {
-        let (there, back) = (ends().line(ONE, TWO).unwrap(), ends().line(TWO, ONE).unwrap());
-        assert_ne!(there.from.1, back.from.1);
-        assert_eq!((there.angle(), back.angle()), (0.0, 180.0));
-        assert_eq!(ends().line(Place::Terminal(1), ONE), None, "there is no such client");
+    fn a_wire_runs_in_right_angles_and_ends_at_its_broker() {
+        let flights = [0, 1].map(|terminal| flight(Place::Terminal(terminal), ONE, 0));
+        let [mark] = &laid_out(&flights, clock(1_000, false), false)[..] else {
+            panic!("only one client runs")
+        };
+        assert_eq!((mark.at.1, mark.trail.length().round()), (TOP, TRAIL));
+        assert!(mark.trail.0.windows(2).all(|pair| pair[0].0 == pair[1].0 || pair[0].1 == pair[1].1));
     }
 
     #[test]
-    fn what_is_at_one_place_is_one_mark_with_a_number() {
+    fn frames_at_one_place_are_one_mark_with_a_number() {
         let flights = [flight(ONE, TWO, 0), flight(ONE, TWO, 1), flight(TWO, ONE, 0)];
-        let marks = marks(&flights, &ends(), clock(500, false), |_| false);
+        let marks = laid_out(&flights, clock(100, false), false);
         assert_eq!(marks.iter().map(|mark| mark.count).collect::<Vec<_>>(), [1, 2]);
-    }
-
-    #[test]
-    fn lines_that_nobody_uses_go() {
-        let mut lines = Lines::default();
-        lines.learn(10, &[flight(ONE, TWO, 10), flight(TWO, ONE, 10)], &[]);
-        assert_eq!(lines.all(&[flight(TWO, ONE, 10)], &[]), [((ONE, TWO), 1)]);
-        lines.learn(6_000_000, &[], &[]);
-        assert_eq!(lines.all(&[], &[]), []);
     }
 }

@@ -6,9 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_web::components::terminal::{Terminal, TerminalProps};
-use ottla_web::components::{Cluster, ClusterProps, Groups, GroupsProps, Wire, WireProps};
+use ottla_web::components::{Cluster, ClusterProps, Lag, LagProps, Wire, WireProps};
 use ottla_web::draw::Hues;
 use ottla_web::i18n::Lang;
+use ottla_web::layout::{Layout, Room};
 use ottla_web::playground::{
     BrokerView, CellView, FlightView, GroupView, Input, LineKind, LineView, MessageKind, OffsetView,
     PartitionView, Place, ReplicaView, TerminalView, TopicView, View,
@@ -112,14 +113,19 @@ fn view() -> View {
     }
 }
 
+fn layout(view: &View) -> Rc<Layout> {
+    Rc::new(Layout::new(view, &Room { width: 1_100.0, ..Room::default() }))
+}
+
 fn cluster(view: View) -> ClusterProps {
     let mut hues = Hues::default();
     hues.learn(&view);
     ClusterProps {
         lang: Lang::Ko,
+        layout: layout(&view),
         view: Rc::new(view),
         hues: Rc::new(hues),
-        folded: Rc::default(),
+        event: None,
         selected: None,
         on_select: Callback::noop(),
         on_fold: Callback::noop(),
@@ -135,9 +141,9 @@ async fn a_partition_is_a_row_of_replicas_with_their_lines_and_flags() {
     assert_eq!(count(&place, ".row.leads .cell"), 6);
     assert_eq!(count(&place, ".row.leads .cell.uncommitted"), 1, "what lies past the high watermark");
     assert_eq!(text(&place, ".leads .hw-tag text"), "HW 5");
-    assert_eq!(text(&place, ".leads .flag .lag text"), "lag 3");
+    assert_eq!(text(&place, ".leads .flag .lag"), "lag 3");
     assert_eq!(text(&place, ".follows .gap text"), "−1");
-    assert_eq!(text(&place, ".out .badge text"), "ISR✕");
+    assert_eq!(text(&place, ".out .fault"), "ISR✕");
     assert_eq!(text(&place, ".out .gap text"), "−4");
     assert_eq!(count(&place, ".row.gone"), 1, "the log of a broker that is down");
     assert_eq!(count(&place, ".flag"), 1, "flags are on the leader's lane");
@@ -155,7 +161,7 @@ async fn the_buttons_of_a_broker_are_commands() {
     };
     let place = render::<Cluster>(ClusterProps { on_run, ..cluster(view()) }).await;
     assert_eq!(count(&place, ".broker-head"), 3);
-    assert!(text(&place, ".broker-head.unwell .pill.fault").contains("꺼짐"), "a word, not a colour");
+    assert!(text(&place, ".broker-head.unwell .fault").contains("꺼짐"), "a word, not a colour");
     for selector in [".operations button", ".unwell .operations button"] {
         let button = place.query_selector(selector).expect("a selector").expect("a button");
         button.unchecked_into::<web_sys::HtmlElement>().click();
@@ -176,25 +182,34 @@ async fn frames_are_shapes_on_lines_with_names_while_the_clock_stands() {
         sent_us: 1_000 * number,
         arrives_us: 10_000 * number + 10_000,
         is_over: false,
+        is_routine: is_response,
+        partition: (!is_response).then(|| "exam-topic-0".into()),
     };
     let flights = vec![
         flight(1, MessageKind::Fetch, "Fetch", false),
         flight(2, MessageKind::Control, "BrokerHeartbeat", true),
     ];
     let clock = Clock { now_us: 10_000, is_playing: false, speed: 1.0, is_still: false };
-    let props = WireProps {
+    let props = |shows_all| WireProps {
+        shows_all,
+        layout: layout(&view()),
         lang: Lang::Ko,
         view: Rc::new(view()),
-        flights: Rc::new(flights),
+        flights: Rc::new(flights.clone()),
         edges: Rc::default(),
         clock,
         on_select: Callback::noop(),
     };
-    let place = render::<Wire>(props).await;
+    assert_eq!(
+        count(&render::<Wire>(props(false)).await, ".flight"),
+        1,
+        "heartbeats are off unless asked for"
+    );
+    let place = render::<Wire>(props(true)).await;
     assert_eq!(count(&place, ".wire > svg .flight"), 2);
-    assert_eq!(count(&place, ".wire > svg .flight circle"), 1);
+    assert_eq!(count(&place, ".wire > svg .flight .fetch"), 1);
     assert_eq!(count(&place, ".wire > svg .flight.response"), 1);
-    assert_eq!(count(&place, ".wire > svg .flight .heading"), 2, "where it goes");
+
     assert_eq!(count(&place, ".rail"), 1);
     let svg = text(&place, ".wire > svg");
     assert!(svg.contains("Fetch") && svg.contains("BrokerHeartbeat"), "{svg}");
@@ -209,10 +224,18 @@ async fn an_empty_cluster_names_the_command_that_fills_it() {
 
 #[wasm_bindgen_test]
 async fn groups_show_their_lag_in_both_languages() {
-    for (lang, title) in [(Lang::Ko, "그룹과 lag"), (Lang::En, "Groups and lag")] {
-        let props = GroupsProps { lang, view: Rc::new(view()), on_type: Callback::noop() };
-        let place = render::<Groups>(props).await;
-        assert_eq!(text(&place, "h2"), title);
+    for (lang, title) in [(Lang::Ko, "누가 어느 파티션을 맡았나"), (Lang::En, "Who had which partition")]
+    {
+        let props = LagProps {
+            lang,
+            pasts: Rc::default(),
+            now_us: 1,
+            on_select: Callback::noop(),
+            view: Rc::new(view()),
+            on_type: Callback::noop(),
+        };
+        let place = render::<Lag>(props).await;
+        assert_eq!(text(&place, "h3"), title);
         assert_eq!(text(&place, ".lag-number"), "3");
     }
 }
@@ -235,8 +258,9 @@ async fn terminal() -> (Element, HtmlInputElement, Rc<RefCell<Vec<Input>>>) {
     };
     let props = TerminalProps {
         lang: Lang::Ko,
-        terminal,
-        view: Rc::new(view()),
+        id: 1,
+        ran: None,
+        view: Rc::new(View { terminals: vec![terminal], ..view() }),
         typed: None,
         note: None,
         is_running: true,

@@ -15,13 +15,15 @@ const BUILD_MAX: Duration = Duration::from_secs(20 * 60);
 const FIRST_LOAD_BYTES_MAX: u64 = 2_500_000;
 /// What of it is there first: texts, a terminal that takes what is typed, and a picture of the
 /// cluster.
-/// 300,000 are wanted.
-const SHELL_BYTES_MAX: u64 = 340_000;
+const SHELL_BYTES_MAX: u64 = 300_000;
 
 /// What a visit loads once the page can be used ...
-const BESIDE: [&str; 3] = ["engine", "offline.js", "icon.svg"];
+const BESIDE: [&str; 4] = ["engine", "fonts/ottla-more", "offline.js", "icon.svg"];
 /// ... and what it loads with a lesson, or never.
 const LATER: [&str; 3] = ["lessons/", "fonts/ottla-lessons", "fonts/OFL"];
+
+/// The program of the shell.
+const SHELL: &str = "page";
 
 /// What a build is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -133,12 +135,24 @@ fn compile(programs: &[Program], quality: Quality) -> Outcome {
     // Both packages are named wherever something is compiled for WebAssembly, so that it is compiled once.
     let build =
         "cargo build --target wasm32-unknown-unknown --package ottla-core --package ottla-web --profile";
+    let is_published = quality == Quality::Published;
     let mut compile = command(build.split(' '));
     compile.arg(quality.profile());
-    programs.iter().for_each(|program| {
+    for program in programs.iter().filter(|program| !is_published || program.name != SHELL) {
         compile.args(["--bin", &program.name]);
-    });
-    run(compile, BUILD_MAX)
+    }
+    if !is_published {
+        return run(compile, BUILD_MAX);
+    }
+    // The shell is optimised as a whole, from bitcode that its libraries keep. A profile could only
+    // ask that of the engine too, where it takes many minutes.
+    let mut shell = command("cargo rustc --target wasm32-unknown-unknown --package ottla-web".split(' '));
+    shell.args(["--profile", quality.profile(), "--bin", SHELL, "--", "-Clto=fat"]);
+    let flags = std::env::var("RUSTFLAGS").unwrap_or_default() + " -Cembed-bitcode=yes";
+    [compile, shell].into_iter().try_for_each(|mut step| {
+        step.env("RUSTFLAGS", &flags);
+        run(step, BUILD_MAX)
+    })
 }
 
 /// Makes a program one that JavaScript loads, and small.

@@ -1,49 +1,44 @@
 //! The whole page: its state, and what goes to the engine.
 
-use std::collections::BTreeSet;
-use std::mem::take;
-use std::rc::Rc;
-use std::time::Duration;
+mod caption;
+mod header;
+mod lessons;
+mod question;
+mod stage;
+mod terminals;
+mod transport;
+mod world;
 
-use web_sys::{DragEvent, File};
-use yew::platform::spawn_local;
-use yew::platform::time::sleep;
+use std::rc::Rc;
+
+use web_sys::File;
 use yew::prelude::*;
 
-use crate::attached;
-use crate::components::cluster::Cluster;
-use crate::components::dare::Dare;
-use crate::components::frames::Frames;
-use crate::components::groups::Groups;
-use crate::components::header::Header;
-use crate::components::inspector::Inspector;
-use crate::components::lag::Lag;
-use crate::components::scenes::Scene;
-use crate::components::space_time::SpaceTime;
-use crate::components::steps::Steps;
-use crate::components::terminal::{Terminals, Typed};
-use crate::components::transport::Transport;
-use crate::components::wire::{Legend, Wire};
+use self::lessons::{Help, Leaf};
+use self::question::Quiz;
+use super::parts::emits;
+use super::terminal::Typed;
 use crate::draw::Hues;
 use crate::i18n::Text;
 use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media, window};
-use crate::infra::frame::{after_frame, now_ms};
+use crate::infra::frame::now_ms;
+use crate::infra::resize::Watch;
 use crate::infra::worker::{Arrival, Engine};
-use crate::infra::{files, keys};
-use crate::link::{Command, Look, Looked, Report};
+use crate::infra::{document, files, keys};
+use crate::layout::Room;
+use crate::lessons::Step;
+use crate::link::{Command, Tempo};
+use crate::opening;
 use crate::pace::{self, Rest};
 use crate::playground::{
     Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording, Subject, TimelineView,
     View,
 };
 use crate::setups::Setup;
-use crate::wire::Clock;
-use crate::{opening, quorum};
 
+const PROMPT: &str = ".terminal.active .entry input";
 const PHONE: &str = "(max-width: 820px)";
-const TERMINALS_MAX: usize = 4;
-/// With more on its way nothing eases into its place.
-const EASED_MAX: usize = 50;
+
 const REDUCED_MOTION: &str = "(prefers-reduced-motion: reduce)";
 
 /// Starts the page in the document's `#page`.
@@ -61,6 +56,8 @@ pub enum Pane {
     /// One of the pictures.
     Stage,
     Terminal,
+    /// The pictures with their tabs, and the timeline.
+    More,
 }
 
 impl Pane {
@@ -69,16 +66,8 @@ impl Pane {
             Pane::Steps => "steps",
             Pane::Stage => "stage",
             Pane::Terminal => "terminal",
+            Pane::More => "more",
         }
-    }
-}
-
-fn tab_name(tab: Tab) -> Text {
-    match tab {
-        Tab::Cluster => Text::Cluster,
-        Tab::SpaceTime => Text::SpaceTime,
-        Tab::Groups => Text::Groups,
-        Tab::Wire => Text::Wire,
     }
 }
 
@@ -99,8 +88,25 @@ pub enum State {
     LoadFailed(String),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Msg {
+    /// The width and height that the picture may take.
+    Room(i32, i32),
+    ShowAll,
+    Leaf(Leaf),
+    Help(Help),
+    /// A step of a solution is typed; so many `steps` of the hint are done then.
+    Follow {
+        step: Step,
+        runs: bool,
+        steps: usize,
+    },
+    Answer(usize),
+    /// The question is closed.
+    Answered,
+    /// The election after this instant, in slow motion.
+    Slowly(u64),
+    Rerun,
     Arrived(Arrival),
     Settings(Settings),
     Pane(Pane),
@@ -120,12 +126,14 @@ pub enum Msg {
     Drawn(f64),
     /// A view has waited.
     Due,
-    /// A key, by its name, while nothing has the focus.
-    Key(String),
+    /// A key that no element uses, and whether it came after a pause.
+    Key((String, bool)),
     Seek(u64),
     Switch(usize),
     Speed(f64),
-    CopyLink,
+    CopyLink {
+        reruns: bool,
+    },
     Copied(bool),
     Select(Option<Subject>),
     Fold(String),
@@ -143,7 +151,7 @@ pub enum Msg {
     LessonFile(Option<String>, bool),
 }
 
-/// What the larger parts of the page call. They are drawn again when what they are given has changed, and a callback that is made anew has.
+/// Callbacks are made once: a new one would make its component draw again.
 #[derive(Clone, Debug)]
 struct Calls {
     on_type: Callback<String>,
@@ -151,10 +159,8 @@ struct Calls {
     on_run: Callback<String>,
     on_select: Callback<Option<Subject>>,
     on_fold: Callback<String>,
-    on_lesson: Callback<u8>,
-    on_setup: Callback<Setup>,
-    on_file: Callback<File>,
-    on_playing: Callback<bool>,
+    on_message: Callback<Msg>,
+    on_seek: Callback<u64>,
     on_active: Callback<u8>,
     on_input: Callback<Input>,
 }
@@ -184,7 +190,10 @@ pub struct App {
     has_copied: bool,
     lesson: Option<Rc<Lesson>>,
     /// Lessons that this browser has seen solved.
-    solved: Rc<Vec<u8>>,
+    solved: Vec<u8>,
+    leaf: Leaf,
+    help: Help,
+    quiz: Quiz,
     /// The file of a lesson that the page did not come with.
     own_lesson: Option<String>,
     /// A visitor's file, until it is known to be a lesson.
@@ -194,13 +203,23 @@ pub struct App {
     /// Nothing happened that was worth stopping at.
     is_quiet: bool,
     /// Terminals that are only names until somebody wants them.
-    put_away: Rc<BTreeSet<u8>>,
+    put_away: Vec<u8>,
     /// A world has begun whose programs run in terminals that nobody has opened yet.
     puts_away: bool,
     hues: Rc<Hues>,
     is_playing: bool,
     exponent: f64,
+    tempo: Option<Tempo>,
+    /// The clock is moved step by step, and each step is to show its frames.
+    is_stepping: bool,
+    /// Earlier events belong to the setup, and are not told.
+    begun_us: u64,
     typed: Option<Typed>,
+    serial: u64,
+    /// The last line that a button has run.
+    ran: Option<AttrValue>,
+    /// Done once the page is drawn anew.
+    afterwards: Option<fn()>,
     active: u8,
     /// A terminal that was asked for and has not been seen yet.
     opening: Option<u8>,
@@ -209,8 +228,9 @@ pub struct App {
     detail: Option<Rc<Detail>>,
     history: Rc<HistoryView>,
     group_pasts: Rc<Vec<(String, GroupPast)>>,
-    /// Topics that are not in the form which they have by themselves.
-    folded: Rc<BTreeSet<String>>,
+    room: Room,
+    room_place: NodeRef,
+    room_watch: Option<Watch>,
 }
 
 impl Component for App {
@@ -235,15 +255,17 @@ impl Component for App {
                 on_run: link.callback(Msg::Run),
                 on_select: link.callback(Msg::Select),
                 on_fold: link.callback(Msg::Fold),
-                on_lesson: link.callback(Msg::Lesson),
-                on_setup: link.callback(Msg::Setup),
-                on_file: link.callback(Msg::File),
-                on_playing: link.callback(Msg::Playing),
+                on_message: link.callback(|message: Msg| message),
+                on_seek: link.callback(Msg::Seek),
                 on_active: link.callback(Msg::Active),
                 on_input: link.callback(Msg::Input),
             },
             settings,
-            pane: if media(PHONE) { Pane::Steps } else { Pane::Stage },
+            pane: match (settings.lesson, settings.tab) {
+                (0, Tab::Cluster) => Pane::Stage,
+                (0, _) => Pane::More,
+                _ => Pane::Steps,
+            },
             state: State::Running,
             engine: None,
             view: Rc::new(view),
@@ -258,29 +280,35 @@ impl Component for App {
             kept: None,
             has_copied: false,
             lesson: None,
-            solved: Rc::new(address::solved()),
+            solved: address::solved(),
+            leaf: Leaf::default(),
+            help: Help::default(),
+            quiz: Quiz::default(),
             own_lesson,
             offered: None,
             no_lesson: None,
             is_quiet: false,
-            put_away: Rc::default(),
+            put_away: Vec::new(),
             puts_away: false,
             hues: Rc::default(),
             is_playing: !media(REDUCED_MOTION),
             exponent: 0.0,
-            // Somebody who sits at a desk may type at once.
-            typed: (!settings.is_presented && !media(PHONE)).then(|| Typed {
-                serial: 0,
-                terminal: 0,
-                text: AttrValue::default(),
-            }),
+            tempo: None,
+            is_stepping: false,
+            begun_us: 0,
+            typed: None,
+            serial: 0,
+            ran: None,
+            afterwards: None,
             active: 0,
             opening: None,
             selected: None,
             detail: None,
             history: Rc::default(),
             group_pasts: Rc::default(),
-            folded: Rc::default(),
+            room: Room { is_presented: settings.is_presented, ..Room::default() },
+            room_place: NodeRef::default(),
+            room_watch: None,
         };
         app.start(ctx);
         app.begin(ctx);
@@ -288,7 +316,7 @@ impl Component for App {
     }
 
     fn update(&mut self, ctx: &Context<Self>, msg: Msg) -> bool {
-        if !matches!(msg, Msg::Arrived(_) | Msg::Drawn(_) | Msg::Due) {
+        if !matches!(msg, Msg::Arrived(_) | Msg::Drawn(_) | Msg::Due | Msg::Room(..)) {
             self.rest.disturb(now_ms());
             self.is_quiet = false;
         }
@@ -296,60 +324,88 @@ impl Component for App {
             Msg::Arrived(arrival) => return self.arrived(ctx, arrival),
             Msg::Settings(settings) => {
                 settings.apply(settings.lang.text(Text::Title));
-                self.settings = settings;
+                if settings.is_presented {
+                    document::blur();
+                }
+                (self.settings, self.room.is_presented) = (settings, settings.is_presented);
             }
-            Msg::Pane(pane) => self.pane = pane,
+            // A pane that is not shown has no size.
+            Msg::Room(0, _) => return false,
+            Msg::Room(width, height) => (self.room.width, self.room.height) = (width.into(), height.into()),
+            Msg::ShowAll => self.room.shows_all ^= true,
+            Msg::Leaf(leaf) => self.leaf = leaf,
+            Msg::Help(help) => {
+                self.help = help;
+                self.afterwards = Some(|| document::reveal(".lesson .ways"));
+            }
+            Msg::Follow { step, runs, steps } => {
+                self.help.steps = steps;
+                self.follow(step, runs);
+            }
+            Msg::Answer(choice) => {
+                self.quiz.answer.get_or_insert(choice);
+                self.afterwards = Some(|| document::focus(".predict .go"));
+            }
+            Msg::Answered => {
+                self.quiz.open = None;
+                self.play(true);
+                self.focus_prompt();
+            }
+            Msg::Slowly(from_us) => {
+                self.send(&Command::Slowly(from_us));
+                self.play(true);
+            }
+            Msg::Rerun => {
+                self.send(&Command::Rerun);
+                self.play(true);
+            }
+            Msg::Pane(pane) => {
+                self.pane = pane;
+                if pane == Pane::Stage && media(PHONE) {
+                    ctx.link().send_message(Msg::Tab(Tab::Cluster));
+                }
+            }
             Msg::Tab(tab) => {
-                self.pane = Pane::Stage;
                 self.settings.tab = tab;
                 self.settings.apply(self.settings.lang.text(Text::Title));
                 self.look();
             }
             Msg::Command(text) => {
-                let terminal = self.prompting();
-                self.activate(terminal);
-                self.type_in(text);
+                self.activate_prompt();
+                self.type_in(text, false);
             }
             Msg::Run(text) => {
-                let terminal = self.prompting();
-                self.activate(terminal);
-                return Component::update(self, ctx, Msg::Input(Input::Line { terminal, text }));
+                self.activate_prompt();
+                self.type_in(text, true);
+                self.focus_prompt();
             }
             Msg::PutAway(terminal) => {
-                Rc::make_mut(&mut self.put_away).insert(terminal);
+                self.typed = None;
+                self.put_away.push(terminal);
                 let is_shown = |id: &u8| !self.put_away.contains(id);
                 let first = self.view.terminals.iter().map(|terminal| terminal.id).find(is_shown);
                 self.active = first.unwrap_or(self.active);
             }
-            Msg::Typed(text) => {
-                self.type_in(text);
-                if self.pane == Pane::Steps && media(PHONE) {
-                    self.pane = Pane::Terminal;
-                }
-            }
+            Msg::Typed(text) => self.type_in(text, false),
             Msg::Active(terminal) => {
                 let changed = self.active != terminal || self.put_away.contains(&terminal);
                 self.activate(terminal);
                 return changed;
             }
+            Msg::Input(Input::OpenTerminal { terminal }) => {
+                self.activate(terminal);
+                self.type_in(String::new(), false);
+            }
             Msg::Input(input) => {
-                if let Input::OpenTerminal { terminal } = &input {
-                    // Whoever opens one types in it next.
-                    (self.active, self.opening) = (*terminal, Some(*terminal));
-                    self.type_in(String::new());
-                }
-                if self.is_awaited {
-                    opening::note(Rc::make_mut(&mut self.view), &input);
-                }
-                self.send(&Command::Input(input));
+                (self.ran, self.typed) = (None, None);
+                self.input(input);
             }
-            // A question that a world passes on its way to somewhere has no clock to stop.
-            Msg::Playing(is_playing) if is_playing == self.is_playing => return false,
-            Msg::Playing(is_playing) => {
-                self.is_playing = is_playing;
-                self.send(if is_playing { &Command::Play } else { &Command::Pause });
+            Msg::Playing(is_playing) => self.play(is_playing),
+            Msg::Step => {
+                self.play(false);
+                self.is_stepping = true;
+                self.send(&Command::Step);
             }
-            Msg::Step => self.send(&Command::Step),
             Msg::Drawn(from_ms) => {
                 self.rest.drawn(from_ms, now_ms());
                 return false;
@@ -358,15 +414,8 @@ impl Component for App {
                 Some(view) => self.show(ctx, view),
                 None => return false,
             },
-            Msg::Key(key) => {
-                let before = self.timeline.moments.iter().rfind(|moment| moment.at_us < self.now_us);
-                let wanted = match key.as_str() {
-                    " " => Msg::Playing(!self.is_playing),
-                    "ArrowRight" => Msg::NextMoment,
-                    "ArrowLeft" => Msg::Seek(before.map_or(self.timeline.begins_us, |moment| moment.at_us)),
-                    _ => return false,
-                };
-                return Component::update(self, ctx, wanted);
+            Msg::Key((key, is_alone)) => {
+                return self.key(&key, is_alone).is_some_and(|wanted| Component::update(self, ctx, wanted));
             }
             Msg::NextMoment => self.send(&Command::NextMoment),
             Msg::Seek(at_us) => {
@@ -374,7 +423,11 @@ impl Component for App {
                 self.send(&Command::Seek(at_us));
             }
             Msg::Switch(other) => self.send(&Command::Switch(other)),
-            Msg::CopyLink => self.send(&Command::Record),
+            Msg::CopyLink { reruns } => {
+                (self.settings.reruns, self.has_copied) = (reruns, false);
+                self.settings.apply(self.text(Text::Title));
+                self.send(&Command::Record);
+            }
             Msg::Copied(has_copied) => self.has_copied = has_copied,
             Msg::Speed(exponent) => {
                 self.exponent = exponent;
@@ -385,12 +438,10 @@ impl Component for App {
                 self.detail = None;
                 self.look();
             }
-            Msg::Fold(topic) => {
-                let folded = Rc::make_mut(&mut self.folded);
-                if !folded.remove(&topic) {
-                    folded.insert(topic);
-                }
-            }
+            Msg::Fold(topic) => match self.room.toggled.iter().position(|toggled| *toggled == topic) {
+                Some(at) => _ = self.room.toggled.remove(at),
+                None => self.room.toggled.push(topic),
+            },
             Msg::Restart => {
                 self.recording = None;
                 self.start(ctx);
@@ -429,402 +480,76 @@ impl Component for App {
         true
     }
 
-    fn view(&self, ctx: &Context<Self>) -> Html {
-        let link = ctx.link();
-        let lang = self.settings.lang;
-        let is_eased =
-            self.is_playing && pace::speed(self.exponent) <= 4.0 && self.flights.len() <= EASED_MAX;
-        let Calls {
-            on_type,
-            on_command,
-            on_run,
-            on_select,
-            on_fold,
-            on_lesson,
-            on_setup,
-            on_file,
-            on_playing,
-            on_active,
-            on_input,
-        } = self.calls.clone();
-        let ondrop = {
-            let on_file = on_file.clone();
-            Callback::from(move |event: DragEvent| {
-                event.prevent_default();
-                let files = event.data_transfer().and_then(|data| data.files());
-                files.and_then(|files| files.get(0)).into_iter().for_each(|file| on_file.emit(file));
-            })
-        };
-        let is_reduced = media(REDUCED_MOTION);
-        let clock = Clock {
-            now_us: self.now_us,
-            is_playing: self.is_playing,
-            speed: pace::speed(self.exponent),
-            is_still: is_reduced,
-        };
-        let (view, selected) = (self.view.clone(), self.selected.clone());
-        let picture = match self.settings.tab {
-            Tab::Cluster => html! {
-                <>
-                <Wire {lang} view={view.clone()} flights={self.flights.clone()} edges={self.edges.clone()} {clock} on_select={on_select.clone()} />
-                <Cluster {lang} {view} hues={self.hues.clone()} folded={self.folded.clone()} {selected} {on_select}
-                    {on_fold} on_type={on_type.clone()} on_run={on_run.clone()} />
-                </>
-            },
-            Tab::SpaceTime => html! {
-                <SpaceTime {lang} {view} history={self.history.clone()} now_us={self.now_us} {selected} {on_select} />
-            },
-            Tab::Groups => html! {
-                <Lag {lang} {view} pasts={self.group_pasts.clone()} now_us={self.now_us} {on_select} on_type={on_type.clone()} />
-            },
-            Tab::Wire => html! {
-                <Frames {lang} history={self.history.clone()} detail={self.detail.clone()} {on_select} />
-            },
-        };
-        // A frame's details are in its picture, and what stands at the side of others is the picture of groups.
-        let is_wide = match self.settings.tab {
-            Tab::Wire => true,
-            Tab::Groups => self.detail.is_none(),
-            Tab::Cluster | Tab::SpaceTime => false,
-        };
-        let is_drawn = !self.view.brokers.is_empty();
-        // What is typed while the engine comes waits for it.
-        let is_running = is_drawn && matches!(self.state, State::Running | State::Loading { .. });
-        // A link leads to something else that is worth a look.
-        let is_dared = !self.is_awaited
-            && !self.settings.is_attached
-            && (self.settings.lesson, self.settings.setup) == (0, Setup::Group)
-            && self.recording.is_none();
-        let note = match self.state {
-            State::Loading { .. } if self.is_awaited => Some(Text::AwaitedHint),
-            _ if self.is_playing || self.settings.is_attached || !is_running => None,
-            _ => Some(Text::PausedHint),
-        };
-        let inspector = self.detail.clone().map(|detail| html! {
-            <Inspector {lang} {detail} on_close={link.callback(|()| Msg::Select(None))} on_command={on_command.clone()} />
-        });
-        let tab = |tab: Tab| {
-            let is_shown = self.pane == Pane::Stage && self.settings.tab == tab;
-            html! {
-                <button key={tab.tag()} aria-current={is_shown.then_some("page")} onclick={link.callback(move |_| Msg::Tab(tab))}>{ lang.text(tab_name(tab)) }</button>
-            }
-        };
-        let pane = |pane: Pane, text: Text| {
-            html! {
-                <button key={pane.name()} class="pane" aria-current={(self.pane == pane).then_some("page")} onclick={link.callback(move |_| Msg::Pane(pane))}>{ lang.text(text) }</button>
-            }
-        };
-        html! {
-            <main class={classes!("app", is_eased.then_some("eased"), is_wide.then_some("wide"), is_drawn.then_some("runs"), self.is_awaited.then_some("awaited"), self.settings.is_attached.then_some("attached"))} data-pane={self.pane.name()}
-                {ondrop} ondragover={Callback::from(|event: DragEvent| event.prevent_default())}>
-                <Header settings={self.settings} on_settings={link.callback(Msg::Settings)} on_lesson={on_lesson.clone()}
-                    has_copied={self.has_copied} on_copy={link.callback(|()| Msg::CopyLink)} />
-                <nav class="panes" aria-label={lang.text(Text::Panes)}>
-                    { pane(Pane::Steps, Text::Lessons) }
-                    { for Tab::ALL.into_iter().map(|(own, _)| tab(own)) }
-                    { pane(Pane::Terminal, Text::Terminal) }
-                    <Legend {lang} tab={self.settings.tab} />
-                </nav>
-                <Steps {lang} number={self.settings.lesson} lesson={self.lesson.clone()} progress={self.view.progress.clone()} solved={self.solved.clone()}
-                    on_type={on_type.clone()} on_playing={on_playing.clone()} {on_lesson} {on_setup} {on_file} />
-                <section class={classes!("stage", self.settings.tab.tag())} aria-label={lang.text(tab_name(self.settings.tab))}>
-                    if self.state != State::Running {
-                        <Scene {lang} state={self.state.clone()} on_restart={link.callback(|()| Msg::Restart)}
-                            on_rewind={link.callback(Msg::Rewind)} />
-                    }
-                    if let Some((well, all)) = quorum::lost(&self.view) {
-                        <p class="otherwise" role="status">{ lang.text(Text::NoMajority) }{ format!(" ({well}/{all})") }</p>
-                    }
-                    if is_dared {
-                        <Dare {lang} view={self.view.clone()} on_run={on_run} />
-                    }
-                    if let Some(reason) = &self.no_lesson {
-                        <p class="otherwise" role="alert">{ format!("{}: {reason}", lang.text(Text::NoLesson)) }</p>
-                    }
-                    if is_drawn { { picture } }
-                    // On a phone it stands under the picture that it was chosen in.
-                    { inspector.clone() }
-                </section>
-                <Transport {lang} now_us={self.now_us} is_playing={self.is_playing} exponent={self.exponent} is_quiet={self.is_quiet}
-                    is_running={is_running && !self.is_awaited}
-                    timeline={self.timeline.clone()}
-                    {on_playing} on_step={link.callback(|()| Msg::Step)}
-                    on_moment={link.callback(|()| Msg::NextMoment)} on_seek={link.callback(Msg::Seek)}
-                    on_switch={link.callback(Msg::Switch)}
-                    on_speed={link.callback(Msg::Speed)} />
-                <section class="side" aria-label={lang.text(Text::Inspector)}>
-                    if inspector.is_some() {
-                        { inspector }
-                    } else {
-                        <Groups {lang} view={self.view.clone()} on_type={on_type} />
-                        <p class="hint">{ lang.text(Text::NothingChosen) }</p>
-                    }
-                </section>
-                <Terminals {lang} view={self.view.clone()} typed={self.typed.clone()} active={self.active}
-                    {note} {is_running} put_away={self.put_away.clone()} on_put_away={link.callback(Msg::PutAway)} {on_active} {on_input} />
-            </main>
+    fn view(&self, _: &Context<Self>) -> Html {
+        self.page()
+    }
+
+    fn rendered(&mut self, _: &Context<Self>, is_first: bool) {
+        if is_first {
+            let on_message = self.calls.on_message.clone();
+            let measure = move |room: &web_sys::Element| {
+                on_message.emit(Msg::Room(room.client_width(), room.client_height()))
+            };
+            // Before the first frame, so that the picture does not jump.
+            self.room_place.cast().iter().for_each(&measure);
+            self.room_watch = Watch::new(&self.room_place, measure);
         }
+        if self.quiz.open.is_some() {
+            document::open_dialog();
+        }
+        self.afterwards.take().into_iter().for_each(|act| act());
     }
 }
 
 impl App {
-    /// A new worker; the one before it ends.
-    fn start(&mut self, ctx: &Context<Self>) {
-        self.state = State::Loading { received: 0, total: None };
-        let query = if self.settings.is_attached { attached::QUERY } else { "" };
-        match Engine::start(query, ctx.link().callback(Msg::Arrived)) {
-            Ok(engine) => self.engine = Some(engine),
-            Err(error) => self.state = State::LoadFailed(format!("{error:?}")),
+    fn text(&self, key: Text) -> &'static str {
+        self.settings.lang.text(key)
+    }
+
+    fn click(&self, message: Msg) -> Callback<MouseEvent> {
+        emits(&self.calls.on_message, message)
+    }
+
+    /// Virtual seconds per second.
+    fn speed(&self) -> f64 {
+        match self.tempo {
+            Some(Tempo::Slow(speed)) => speed,
+            _ => pace::speed(self.exponent),
         }
     }
 
-    fn solve(&mut self, lesson: u8) {
-        if lesson != OWN_LESSON && !self.solved.contains(&lesson) {
-            Rc::make_mut(&mut self.solved).push(lesson);
-            address::remember_solved(&self.solved);
+    /// At a desk the visitor can type at once. A phone would cover the picture with its keyboard,
+    /// and on a projector the keys work the clock.
+    fn focus_prompt(&mut self) {
+        if self.settings.is_presented {
+            self.afterwards = Some(document::blur);
+        } else if !media(PHONE) {
+            self.afterwards = Some(|| document::focus(PROMPT));
         }
     }
 
-    /// Another world, of a lesson or without one.
-    fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
-        self.settings.lesson = lesson;
-        (self.recording, self.lesson, self.no_lesson) = (None, None, None);
-        address::bring("", self.own_lesson.as_deref());
-        self.settings.apply(self.settings.lang.text(Text::Title));
-        self.begin(ctx);
-    }
-
-    /// The file of a lesson is of no use: there is a world all the same.
-    fn go_without_lesson(&mut self, reason: String) {
-        self.no_lesson = Some(reason);
-        if self.recording.is_none() {
-            self.start_world();
+    /// The message that a key stands for.
+    fn key(&self, key: &str, is_alone: bool) -> Option<Msg> {
+        if let Some(open) = self.quiz.open {
+            let choice = key.parse::<usize>().ok()?.checked_sub(1)?;
+            return (is_alone && choice < self.prediction(open)?.choices.len())
+                .then_some(Msg::Answer(choice));
         }
-    }
-
-    fn start_world(&mut self) {
-        self.puts_away = true;
-        let setup = self.settings.setup.lines().iter().copied().map(str::to_owned).collect();
-        self.send(&Command::Start { seed: self.settings.seed, setup });
-    }
-
-    fn type_in(&mut self, text: String) {
-        let serial = self.typed.as_ref().map_or(0, |typed| typed.serial) + 1;
-        self.typed = Some(Typed { serial, terminal: self.active, text: text.into() });
-    }
-
-    /// What is typed next goes there.
-    fn activate(&mut self, terminal: u8) {
-        self.active = terminal;
-        if self.put_away.contains(&terminal) {
-            Rc::make_mut(&mut self.put_away).remove(&terminal);
-        }
-    }
-
-    /// A terminal without a program: the active one if it is, or another, or a new one while there is room.
-    fn prompting(&mut self) -> u8 {
-        let terminals = &self.view.terminals;
-        let mut idle =
-            terminals.iter().filter(|terminal| terminal.running.is_none()).map(|terminal| terminal.id);
-        let is_active_idle = idle.clone().any(|id| id == self.active);
-        match idle.next() {
-            _ if is_active_idle => self.active,
-            Some(id) => id,
-            None if terminals.len() < TERMINALS_MAX => {
-                let next =
-                    terminals.iter().map(|terminal| terminal.id).max().map_or(0, |id| id.saturating_add(1));
-                self.send(&Command::Input(Input::OpenTerminal { terminal: next }));
-                self.opening = Some(next);
-                next
+        let before = self.timeline.moments.iter().rfind(|moment| moment.at_us < self.now_us);
+        match key {
+            " " => return Some(Msg::Playing(!self.is_playing)),
+            "ArrowRight" => return Some(Msg::NextMoment),
+            "ArrowLeft" => {
+                return Some(Msg::Seek(before.map_or(self.timeline.begins_us, |moment| moment.at_us)));
             }
-            None => self.active,
-        }
-    }
-
-    /// Says what this page looks at.
-    fn look(&self) {
-        let has_history = matches!(self.settings.tab, Tab::SpaceTime | Tab::Wire);
-        let has_groups = self.settings.tab == Tab::Groups;
-        self.send(&Command::Look(Look { has_history, has_groups, subject: self.selected.clone() }));
-    }
-
-    fn send(&self, command: &Command) {
-        if let Some(engine) = &self.engine {
-            engine.send(command);
-        }
-    }
-
-    /// True if something is to be drawn.
-    fn arrived(&mut self, ctx: &Context<Self>, arrival: Arrival) -> bool {
-        if self.engine.is_none() {
-            return false;
-        }
-        if matches!(arrival, Arrival::Report(_)) {
-            self.state = State::Running;
-        }
-        match arrival {
-            Arrival::Loading { received: so_far, total: all } => {
-                if let State::Loading { received, total, .. } = &mut self.state {
-                    (*received, *total) = (so_far, all);
-                }
+            "Escape" => {
+                document::close_menus(None);
+                document::blur();
             }
-            Arrival::Outdated => (self.engine, self.state) = (None, State::Outdated),
-            Arrival::Broken(reason) => {
-                // What has ended is not asked any more.
-                self.engine = None;
-                self.state = match self.kept.take() {
-                    Some(kept) if self.state == State::Running => {
-                        State::Failed { now_us: self.now_us, reason, recording: kept.to_text() }
-                    }
-                    _ => State::LoadFailed(reason),
-                };
-            }
-            Arrival::Report(Report::Traffic { now_us, flights, edges }) => self.pass(now_us, flights, edges),
-            Arrival::Report(Report::View(mut view)) => {
-                self.pass(view.now_us, take(&mut view.flights), take(&mut view.edges));
-                let left_ms = self.rest.left_ms(now_ms());
-                if left_ms == 0.0 {
-                    self.show(ctx, *view);
-                } else if self.waiting.replace(*view).is_none() {
-                    let rested = sleep(Duration::from_millis(left_ms as u64 + 1));
-                    ctx.link().send_future(async {
-                        rested.await;
-                        Msg::Due
-                    });
-                }
-            }
-            Arrival::Report(Report::Timeline(timeline)) => {
-                self.timeline = Rc::new(timeline);
-                self.has_copied = false;
-            }
-            Arrival::Report(Report::Began(recording)) => self.kept = Some(recording),
-            Arrival::Report(Report::Next(after, next)) => {
-                if let Some(kept) = &mut self.kept {
-                    kept.inputs.truncate(after as usize);
-                    kept.at_us = next.at_us;
-                    kept.inputs.push(next);
-                }
-                return false;
-            }
-            Arrival::Report(Report::Looked(looked)) => {
-                let Looked { history, groups, detail } = *looked;
-                (self.history, self.group_pasts) = (Rc::new(history), Rc::new(groups));
-                // What has gone since stays as it was, until something else is chosen.
-                if let Some(detail) = detail {
-                    self.detail = Some(Rc::new(detail));
-                }
-            }
-            Arrival::Report(Report::Paused { is_quiet }) => {
-                (self.is_playing, self.is_quiet) = (false, is_quiet)
-            }
-            Arrival::Report(Report::Recorded(recording)) => {
-                address::bring(&recording, self.own_lesson.as_deref());
-                let has_copied = ctx.link().callback(Msg::Copied);
-                spawn_local(async move { has_copied.emit(address::copy().await) });
-            }
-            // The link is of no use: the page begins as it would without one.
-            Arrival::Report(Report::Refused) => {
-                self.recording = None;
-                self.begin(ctx);
-            }
-            Arrival::Report(Report::Lesson(lesson)) => {
-                if let Some(offered) = self.offered.take() {
-                    address::bring("", Some(&offered));
-                    (self.own_lesson, self.recording, self.no_lesson) = (Some(offered), None, None);
-                    self.settings.lesson = OWN_LESSON;
-                    self.settings.apply(self.settings.lang.text(Text::Title));
-                    self.forget();
-                }
-                self.lesson = Some(Rc::new(*lesson));
-            }
-            Arrival::Report(Report::NoLesson(fault)) => {
-                let reason = self.settings.lang.lesson_fault(&fault);
-                // What runs goes on while a visitor mends the file.
-                match self.offered.take() {
-                    Some(_) => self.no_lesson = Some(reason),
-                    None => self.go_without_lesson(reason),
-                }
-            }
+            "l" | "L" if self.settings.is_presented => document::focus(".choose"),
+            key if keys::is_letter(key) => document::focus(PROMPT),
+            _ => {}
         }
-        true
-    }
-
-    /// Another world begins: what was chosen in the last one is not there.
-    fn forget(&mut self) {
-        (self.selected, self.detail, self.opening, self.waiting) = (None, None, None, None);
-        (self.hues, self.put_away, self.puts_away) = (Rc::default(), Rc::default(), false);
-    }
-
-    /// Gives the engine this page's world.
-    fn begin(&mut self, ctx: &Context<Self>) {
-        self.forget();
-        let is_begun = self.recording.is_some();
-        match self.recording.clone() {
-            _ if self.settings.is_attached => {}
-            Some((recording, until_us)) => {
-                self.is_playing = false;
-                self.send(&Command::Replay { recording, until_us });
-            }
-            None if self.settings.lesson == 0 => self.start_world(),
-            // Its file says which world it wants.
-            None => {}
-        }
-        if let Some(text) = self.own_lesson.clone() {
-            self.send(&Command::Lesson { text, is_begun });
-        } else if self.settings.lesson > 0 {
-            let path = format!("lessons/{}.json", self.settings.lesson);
-            ctx.link().send_future(async move { Msg::LessonFile(files::text(&path).await, is_begun) });
-        }
-        self.go_on();
-    }
-
-    /// The engine has its world: this is how it is looked at, and how fast it runs.
-    fn go_on(&self) {
-        self.look();
-        self.send(&Command::Speed(pace::speed(self.exponent)));
-        if self.is_playing {
-            self.send(&Command::Play);
-        }
-    }
-
-    fn pass(&mut self, now_us: u64, flights: Vec<FlightView>, edges: Vec<EdgeView>) {
-        self.now_us = now_us;
-        self.flights = Rc::new(flights);
-        self.edges = Rc::new(edges);
-    }
-
-    /// `view` is without frames.
-    fn show(&mut self, ctx: &Context<Self>, view: View) {
-        (self.waiting, self.is_awaited) = (None, false);
-        let mut hues = (*self.hues).clone();
-        if hues.learn(&view) {
-            self.hues = Rc::new(hues);
-        }
-        if std::mem::take(&mut self.puts_away) {
-            // One stays, and one without a program if there is any.
-            let stays = view.terminals.iter().find(|terminal| terminal.running.is_none());
-            let stays = stays.or(view.terminals.first()).map_or(0, |terminal| terminal.id);
-            let others = view.terminals.iter().map(|terminal| terminal.id).filter(|id| *id != stays);
-            (self.put_away, self.active) = (Rc::new(others.collect()), stays);
-        }
-        let is_there = |id: u8| view.terminals.iter().any(|terminal| terminal.id == id);
-        self.opening.take_if(|id| is_there(*id));
-        if let Some(first) =
-            view.terminals.first().filter(|_| self.opening.is_none() && !is_there(self.active))
-        {
-            self.active = first.id;
-        }
-        if let (Some(lesson), Some(progress)) = (&self.lesson, &view.progress)
-            && progress.done_us.len() == lesson.goals.len()
-            && progress.broken.is_none()
-        {
-            self.solve(self.settings.lesson);
-        }
-        let is_same = View { now_us: self.view.now_us, ..view.clone() } == *self.view;
-        if !is_same {
-            self.view = Rc::new(view);
-            let from_ms = now_ms();
-            after_frame(ctx.link().callback(move |()| Msg::Drawn(from_ms)));
-        }
+        None
     }
 }

@@ -2,55 +2,49 @@
 
 use yew::prelude::*;
 
-use crate::i18n::{Lang, Text};
+use super::ClusterProps;
+use super::parts::{button, element, emits, icon, words};
+use crate::i18n::Text;
 use crate::playground::{BrokerView, Operation, Subject};
 
-#[derive(Debug, Properties, PartialEq)]
-pub struct BrokerHeadProps {
-    pub lang: Lang,
-    pub broker: BrokerView,
-    /// The command of a button is typed into a terminal, and runs.
-    pub on_run: Callback<String>,
-    pub on_select: Callback<Option<Subject>>,
-}
-
-#[component]
-pub fn BrokerHead(props: &BrokerHeadProps) -> Html {
-    let BrokerHeadProps { lang, broker, on_run, .. } = props;
-    let id = broker.id;
-    let select = props.on_select.reform(move |_: MouseEvent| Some(Subject::Broker(id)));
-    let button = |operation: Operation| {
-        let command = command(broker, operation);
-        let onclick = {
-            let command = command.clone();
-            on_run.reform(move |_: MouseEvent| command.clone())
-        };
-        html! { <button title={command} {onclick}>{ lang.text(name(operation)) }</button> }
+pub fn head(props: &ClusterProps, broker: &BrokerView) -> Html {
+    let (lang, id) = (props.lang, broker.id);
+    let name =
+        button("broker-name", &format!("broker {id}"), emits(&props.on_select, Some(Subject::Broker(id))));
+    let state = match states(broker).next() {
+        Some(state) => words("span", "state fault", lang.text(state)),
+        None if broker.controller => element(
+            "span",
+            "state controller",
+            vec![icon("caret", "M8 3l5 5-5 5-5-5z"), words("span", "", "controller")],
+        ),
+        None => Html::default(),
     };
-    html! {
-        <section class={classes!("broker-head", is_unwell(broker).then_some("unwell"))} aria-label={format!("broker {}", broker.id)}>
-            <h2>
-                <button class="broker-name" onclick={select}>{ format!("broker {id}") }</button>
-                if broker.controller {
-                    <span class="pill" title={lang.text(Text::ActiveController)}>
-                        <svg viewBox="0 0 10 10" aria-hidden="true"><path d="M5 .5L9.5 5 5 9.5.5 5z" /></svg>
-                        <span>{ lang.text(Text::ActiveController) }</span>
-                    </span>
-                }
-                { for states(broker).map(|state| html! { <span class="pill fault">{ lang.text(state) }</span> }) }
-                <code>{ format!(":{}", broker.port) }</code>
-            </h2>
-            <div class="operations" role="group" aria-label={format!("broker {}", broker.id)}>{ for operations(broker).map(button) }</div>
-        </section>
-    }
+    let action = |name: Text, command: String| button("", lang.text(name), emits(&props.on_run, command));
+    let mut actions: Vec<Html> = operations(broker)
+        .map(|operation| action(self::name(operation), command(broker, operation)))
+        .collect();
+    actions.push(action(Text::Configure, format!("nano /opt/kafka/config/server-{id}.properties")));
+    let summary =
+        vec![icon("dots", "M3 8h0M8 8h0M13 8h0"), words("span", "unseen", &lang.fill(Text::Actions, &[&id]))];
+    let menu = element(
+        "details",
+        "menu operations",
+        vec![element("summary", "", summary), element("div", "", actions)],
+    );
+    element(
+        "div",
+        if is_unwell(broker) { "broker-head unwell" } else { "broker-head" },
+        vec![name, state, menu],
+    )
 }
 
-fn is_unwell(broker: &BrokerView) -> bool {
+pub fn is_unwell(broker: &BrokerView) -> bool {
     !broker.is_running || broker.is_paused || broker.is_cut_off
 }
 
 /// Words for what is not as it should be.
-pub fn states(broker: &BrokerView) -> impl Iterator<Item = Text> {
+fn states(broker: &BrokerView) -> impl Iterator<Item = Text> {
     let is_joining = broker.is_fenced && !is_unwell(broker);
     let all = [
         (!broker.is_running, Text::BrokerDown),
@@ -89,7 +83,7 @@ fn name(operation: Operation) -> Text {
 }
 
 /// What a person at a terminal would type.
-pub fn command(broker: &BrokerView, operation: Operation) -> String {
+fn command(broker: &BrokerView, operation: Operation) -> String {
     let (id, process) = (broker.id, broker.process_id);
     match operation {
         Operation::Kill => format!("kill -9 {process}"),

@@ -6,6 +6,7 @@ use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement};
 use yew::prelude::*;
 
+use crate::components::parts::{choice, drawing, element, emits, group, region, words};
 use crate::components::wire::outline;
 use crate::i18n::{Lang, Text};
 use crate::pace;
@@ -28,34 +29,46 @@ pub fn Frames(props: &FramesProps) -> Html {
     let lang = props.lang;
     let frame = props.detail.as_ref().and_then(|detail| detail.frame.as_ref());
     let chosen = frame.map(|frame| frame.said.flight.number);
-    html! {
-        <div class="frames">
-            <nav class="choices-of" aria-label={lang.text(Text::Messages)}>
-                { for props.history.frames.iter().rev().map(|said| {
-                    let flight = &said.flight;
-                    let number = flight.number;
-                    html! {
-                        <button key={number} aria-current={(chosen == Some(number)).then_some("true")} onclick={props.on_select.reform(move |_| Some(Subject::Frame(number)))}>
-                            <b><svg viewBox="-8 -8 16 16" aria-hidden="true"><g class={classes!("flight", flight.is_response.then_some("response"))}>{ outline(flight.kind) }</g></svg>{ &flight.api }</b>
-                            <span>{ format!("{} → {}", name(lang, flight.from), name(lang, flight.to)) }</span>
-                            <span class="mono">{ if said.says.is_empty() { pace::clock(flight.sent_us) } else { said.says.clone() } }</span>
-                        </button>
-                    }
-                }) }
-            </nav>
-            if let Some(frame) = frame {
-                <Frame key={frame.said.flight.number} {lang} frame={frame.clone()} />
-            } else {
-                <p class="hint">{ lang.text(if props.history.frames.is_empty() { Text::NothingSaid } else { Text::ChooseMessage }) }</p>
-            }
-        </div>
-    }
+    let choices = props.history.frames.iter().rev().map(|said| {
+        let flight = &said.flight;
+        let shape = group(
+            if flight.is_response { "flight response" } else { "flight" },
+            8.0,
+            8.0,
+            vec![outline(flight.kind)],
+        );
+        let parts = vec![
+            element(
+                "b",
+                "",
+                vec![drawing(Classes::new(), 16.0, 16.0, vec![shape]), flight.api.as_str().into()],
+            ),
+            words("span", "", &format!("{} → {}", name(lang, flight.from), name(lang, flight.to))),
+            words(
+                "span",
+                "mono",
+                &if said.says.is_empty() { pace::clock(flight.sent_us) } else { said.says.clone() },
+            ),
+        ];
+        let onclick = emits(&props.on_select, Some(Subject::Frame(flight.number)));
+        html! { <key={flight.number}>{ choice("", chosen == Some(flight.number), parts, onclick) }</> }
+    });
+    let frame = match frame {
+        Some(frame) => html! { <Frame key={frame.said.flight.number} {lang} frame={frame.clone()} /> },
+        None if props.history.frames.is_empty() => words("p", "hint", lang.text(Text::NothingSaid)),
+        None => words("p", "hint", lang.text(Text::ChooseMessage)),
+    };
+    element(
+        "div",
+        "frames",
+        vec![region("nav", "choices-of", lang.text(Text::Messages), choices.collect()), frame],
+    )
 }
 
 fn name(lang: Lang, place: Place) -> String {
     match place {
         Place::Broker(id) => format!("b{id}"),
-        Place::Terminal(id) => format!("{} {}", lang.text(Text::TerminalLabel), u16::from(id) + 1),
+        Place::Terminal(id) => lang.terminal(id),
     }
 }
 
@@ -99,43 +112,48 @@ fn Frame(props: &FrameProps) -> Html {
         }
     });
     let shown = frame.bytes.get(..BYTES_MAX).unwrap_or(&frame.bytes);
-    html! {
-        <>
-            <section class="bytes">
-                <h2>{ lang.text(Text::BytesOfMessage) }<small>{ format!("{} B", frame.bytes.len()) }</small></h2>
-                <div class="hex" onclick={on_byte} aria-hidden="true">
-                    { for shown.chunks(ROW).enumerate().map(|(row, bytes)| html! {
-                        <div key={row}>
-                            <span>{ format!("{:04x}", row * ROW) }</span>
-                            <code>{ for bytes.iter().enumerate().map(|(i, byte)| {
-                                let at = row * ROW + i;
-                                html! { <i data-at={at.to_string()} class={classes!(is_chosen(at).then_some("on"))}>{ format!("{byte:02x}") }</i> }
-                            }) }</code>
-                            <code class="letters">{ for bytes.iter().enumerate().map(|(i, byte)| {
-                                let at = row * ROW + i;
-                                let letter = if byte.is_ascii_graphic() { char::from(*byte) } else { '·' };
-                                html! { <i data-at={at.to_string()} class={classes!(is_chosen(at).then_some("on"))}>{ letter }</i> }
-                            }) }</code>
-                        </div>
-                    }) }
-                </div>
-                <p class="meaning"><code>{ &field.name }</code>{ " " }{ &field.value }</p>
-            </section>
-            <section class="fields">
-                <h2>{ lang.text(Text::Fields) }</h2>
-                <div ref={place}>
-                    { for frame.fields.iter().enumerate().map(|(at, field)| {
-                        let chosen = chosen.clone();
-                        html! {
-                            <button key={at} class={format!("d{}", field.depth.min(9))} aria-current={(*chosen == at).then_some("true")} onclick={move |_| chosen.set(at)}>
-                                <span>{ &field.name }</span><b>{ &field.value }</b><small>{ range(field) }</small>
-                            </button>
-                        }
-                    }) }
-                </div>
-            </section>
-        </>
-    }
+    let byte = |at: usize, text: String| html! { <i data-at={at.to_string()} class={classes!(is_chosen(at).then_some("on"))}>{ text }</i> };
+    let rows = shown.chunks(ROW).enumerate().map(|(row, bytes)| {
+        let column = |class, text: fn(u8) -> String| {
+            element(
+                "code",
+                class,
+                bytes.iter().zip(row * ROW..).map(|(one, at)| byte(at, text(*one))).collect(),
+            )
+        };
+        let letters =
+            column("letters", |one| if one.is_ascii_graphic() { char::from(one) } else { '·' }.to_string());
+        element(
+            "div",
+            "",
+            vec![
+                words("span", "", &format!("{:04x}", row * ROW)),
+                column("", |one| format!("{one:02x}")),
+                letters,
+            ],
+        )
+    });
+    let bytes = vec![
+        element(
+            "h2",
+            "",
+            vec![
+                lang.text(Text::BytesOfMessage).into(),
+                words("small", "", &format!("{} B", frame.bytes.len())),
+            ],
+        ),
+        html! { <div class="hex" onclick={on_byte} aria-hidden="true">{ for rows }</div> },
+        element("p", "meaning", vec![words("code", "", &field.name), format!(" {}", field.value).into()]),
+    ];
+    let fields = frame.fields.iter().enumerate().map(|(at, field)| {
+        let (chosen, name) = (chosen.clone(), " ".repeat(field.depth.into()) + &field.name);
+        let parts =
+            vec![words("span", "", &name), words("b", "", &field.value), words("small", "", &range(field))];
+        choice("", *chosen == at, parts, Callback::from(move |_| chosen.set(at)))
+    });
+    let fields =
+        vec![words("h2", "", lang.text(Text::Fields)), html! { <div ref={place}>{ for fields }</div> }];
+    [element("section", "bytes", bytes), element("section", "fields", fields)].into_iter().collect()
 }
 
 fn innermost(fields: &[FieldView], at: u32) -> Option<usize> {

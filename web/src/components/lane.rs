@@ -1,332 +1,301 @@
-//! One replica of a partition: its records as cells, the lines that matter, and who has read how far.
-
-use std::rc::Rc;
+//! One replica of a partition: its records as cells, its watermarks, and its readers.
 
 use yew::prelude::*;
 
-use crate::draw::{Flag, Hues, Lane, Missing, Scale, Strip, cell_number, letters};
-use crate::i18n::{Lang, Text};
-use crate::playground::{CellView, GroupView, PartitionView, ReplicaView, Subject};
+use super::cluster::Row;
+use super::parts::{drawing, element, emits, group, label, path, rect, target};
+use crate::draw::{Labels, Lane, Missing, Scale, Strip, fit, letters, mono_width, text_width};
+use crate::i18n::Text;
+use crate::playground::{CellView, ReplicaView, Subject};
 
 /// Room for the broker's name left of a lane, where replicas are stacked.
-const GUTTER: f64 = 40.0;
-const TITLE: f64 = 18.0;
+pub const GUTTER: f64 = 66.0;
+const TITLE: f64 = 19.0;
+const LANE: f64 = 72.0;
 const CELL_TOP: f64 = 17.0;
-const LANE: f64 = 74.0;
-const FLAG_PITCH: f64 = 20.0;
-/// A follower in a stack has neither titles nor flags.
-const STACKED: f64 = 54.0;
+/// The upper edge of the flags, and the base line of the labels beside them.
+const FLAG: f64 = 55.0;
+const FOOT: f64 = 64.5;
+const HUES: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7"];
+const LETTERS: [&str; 8] = [
+    "letter",
+    "letter on1",
+    "letter on2",
+    "letter on3",
+    "letter on4",
+    "letter on5",
+    "letter on6",
+    "letter on7",
+];
 
-#[derive(Debug, Properties, PartialEq)]
-pub struct LaneRowProps {
-    pub lang: Lang,
-    pub topic: AttrValue,
-    pub partition: Rc<PartitionView>,
-    /// Whose replica it is.
-    pub broker: i32,
-    /// Its process is gone.
-    pub is_down: bool,
-    pub groups: Rc<Vec<GroupView>>,
-    pub hues: Rc<Hues>,
-    /// In drawing units.
-    pub width: f64,
-    /// Replicas are beneath one another, not beside.
-    pub is_stacked: bool,
-    pub selected: Option<i64>,
-    pub on_select: Callback<Option<Subject>>,
+/// A replica while it is drawn.
+struct Replica<'a> {
+    row: &'a Row,
+    log: &'a ReplicaView,
+    scale: &'a Scale,
+    lane: Lane,
+    leads: bool,
+    is_out: bool,
 }
 
-/// What a replica is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    Leader,
-    InSync,
-    OutOfSync,
-}
-
-impl Standing {
-    fn of(partition: &PartitionView, broker: i32) -> Self {
-        match partition.leader == broker {
-            true => Self::Leader,
-            false if partition.isr.contains(&broker) => Self::InSync,
-            false => Self::OutOfSync,
-        }
-    }
-
-    fn class(self) -> &'static str {
-        match self {
-            Self::Leader => "leads",
-            Self::InSync => "follows",
-            Self::OutOfSync => "out",
-        }
-    }
-}
-
-#[component]
-pub fn LaneRow(props: &LaneRowProps) -> Html {
-    let LaneRowProps { partition, width, is_stacked, broker, .. } = props;
-    let Some(replica) = partition.replicas.iter().find(|replica| replica.broker == *broker) else {
-        return html! {};
+pub fn replica(row: &Row, log: &ReplicaView, scale: &Scale) -> Html {
+    let (leads, is_out) = (row.partition.leader == log.broker, !row.partition.isr.contains(&log.broker));
+    let replica = Replica { row, log, scale, lane: Lane::new(log, scale, &row.hues), leads, is_out };
+    let is_bar = row.is_stacked && !leads && row.partition.leader >= 0 && replica.lane.ghosts.is_empty();
+    let (height, shapes) =
+        if row.is_folded || is_bar { (21.0, replica.bar()) } else { (LANE + 2.0, replica.whole()) };
+    let (x, y, title) = match (row.is_stacked, row.is_folded) {
+        (true, _) => (GUTTER, 1.0, replica.name(height)),
+        (false, true) => (0.0, 4.0, Vec::new()),
+        (false, false) => (0.0, TITLE, replica.title()),
     };
-    let standing = Standing::of(partition, *broker);
-    let (gutter, title_height) = if *is_stacked { (GUTTER, 0.0) } else { (0.0, TITLE) };
-    let lane_width = (width - gutter - 1.0).max(120.0);
-    let scale = Scale::new(partition, lane_width);
-    let mut lane = Lane::new(replica, &scale, &props.hues);
-    if standing == Standing::Leader {
-        lane = lane.with_flags(&props.groups, &props.topic, partition.index, &scale);
-    }
-    let lane_height = match (*is_stacked, standing) {
-        (true, Standing::InSync | Standing::OutOfSync) => STACKED,
-        _ => LANE + FLAG_PITCH * lane.flags.len().saturating_sub(1) as f64,
+    let standing = if leads {
+        "leads"
+    } else if is_out {
+        "out"
+    } else {
+        "follows"
     };
-    let height = title_height + lane_height + if *is_stacked { 4.0 } else { 10.0 };
-    let cells = lane.cells.iter().map(|(x, cell)| {
-        let hue = props.hues.hue(cell.key.as_deref());
-        let onclick = {
-            let (topic, partition, offset) = (props.topic.to_string(), partition.index, cell.offset);
-            let subject = Subject::Record { topic, partition, offset };
-            props.on_select.reform(move |_: MouseEvent| Some(subject.clone()))
+    let is_fresh = leads && row.former_leader.is_some();
+    let class = classes!(
+        "row",
+        standing,
+        row.down.contains(&log.broker).then_some("gone"),
+        is_fresh.then_some("fresh")
+    );
+    drawing(class, x + row.width, y + height, vec![element("g", "", title), group("", x, y, shapes)])
+}
+
+fn badge(class: &'static str, x: f64, y: f64) -> Html {
+    group(class, x, y, vec![rect("", [0.5, 0.5, 14.0, 14.0], 3.0), label("", 7.5, 12.0, "L")])
+}
+
+impl Replica<'_> {
+    /// Above the lane. In a narrow one the words go before the signs and the number do.
+    fn title(&self) -> Vec<Html> {
+        let Row { lang, width, former_leader, ref partition, .. } = *self.row;
+        let end = format!("LEO {}", self.log.log_end_offset);
+        let has_led = former_leader == Some(self.log.broker);
+        let (mut shapes, mut x) = (vec![label("number end dim", width, 13.5, &end)], 0.0);
+        if self.leads || has_led {
+            shapes.push(badge(if self.leads { "badge" } else { "badge former" }, 0.0, 1.5));
+            x += 20.0;
+        }
+        let mut write = |class, text: &str| {
+            if x + text_width(text) <= width - mono_width(end.len()) {
+                shapes.push(label(class, x, 13.5, text));
+            }
+            x += text_width(text) + 3.0;
         };
-        let is_selected = props.selected == Some(cell.offset);
-        html! {
-            <g key={cell.offset} class="place" transform={format!("translate({x} {CELL_TOP})")} {onclick}>
-                { cell_marks(cell, hue, cell.offset >= replica.high_watermark, is_selected) }
-            </g>
+        if self.is_out {
+            write("fault", "ISR✕");
         }
-    });
-    let classes = classes!("row", standing.class(), props.is_down.then_some("gone"));
-    html! {
-        <svg class={classes} viewBox={format!("0 0 {width} {height}")} aria-hidden="true">
-            if *is_stacked { { label(*broker, standing) } } else { { title(props, replica, standing, &lane) } }
-            <g transform={format!("translate({gutter} {title_height})")}>
-                <rect class="lane" x="1" y="1" width={(lane_width - 2.0).to_string()} height={(lane_height - 2.0).to_string()} rx="4" />
-                if standing == Standing::OutOfSync { { hatching(lane_width, lane_height) } }
-                if let Some(strip) = &lane.strip { { density(strip) } }
-                <g>{ for cells }</g>
-                if let Some(missing) = lane.missing { { gap(missing) } }
-                { lines(replica, &lane, lane_width, lane_height, standing == Standing::Leader) }
-                { for lane.flags.iter().filter_map(|flag| Some(html! {
-                    <path class="hollow" d={format!("M{:.1} 64V50h11l-3 4 3 4h-11", flag.position_x?)} />
-                })) }
-                { for lane.flags.iter().enumerate().map(|(i, flag)| marks(flag, &lane, i as f64 * FLAG_PITCH, lane_width)) }
-                if lane.flags_hidden > 0 {
-                    <text class="group" x={(lane_width - 8.0).to_string()} y={(lane_height - 6.0).to_string()} text-anchor="end">{ format!("+{}", lane.flags_hidden) }</text>
-                }
-            </g>
-        </svg>
-    }
-}
-
-/// "L", or that it is not in sync.
-fn badge(standing: Standing, x: f64, y: f64) -> Html {
-    let (class, text, width) = match standing {
-        Standing::Leader => ("badge", "L", 14.0),
-        Standing::OutOfSync => ("badge fault", "ISR✕", 31.0),
-        Standing::InSync => return html! {},
-    };
-    html! {
-        <g {class} transform={format!("translate({x} {y})")}>
-            <rect x=".5" y=".5" width={(width - 1.0).to_string()} height="12.5" rx="2" /><text x={(width / 2.0).to_string()} y="10">{ text }</text>
-        </g>
-    }
-}
-
-/// Left of a lane in a stack.
-fn label(broker: i32, standing: Standing) -> Html {
-    html! {
-        <>
-            <text class="index small" x="2" y="20">{ format!("b{broker}") }</text>
-            { badge(standing, 1.0, 26.0) }
-        </>
-    }
-}
-
-/// Above a lane.
-fn title(props: &LaneRowProps, replica: &ReplicaView, standing: Standing, lane: &Lane) -> Html {
-    let partition = &props.partition;
-    let is_leader = standing == Standing::Leader;
-    let at = match standing {
-        Standing::Leader => 20.0,
-        Standing::OutOfSync => 37.0,
-        Standing::InSync => 2.0,
-    };
-    html! {
-        <>
-            { badge(standing, 1.0, 0.5) }
-            <text class={classes!("caption", (!is_leader).then_some("light"))} x={at.to_string()} y="11">
-                { props.lang.text(if is_leader { Text::Leader } else { Text::Follower }) }
-                if is_leader { <tspan class="dim">{ format!(" epoch {}", partition.leader_epoch) }</tspan> }
-            </text>
-            <text class="caption number" x={(props.width - 2.0).to_string()} y="11" text-anchor="end">
-                { format!("LEO {}", replica.log_end_offset) }
-                if let Some(missing) = lane.missing { <tspan class="behind">{ format!(" −{}", missing.count) }</tspan> }
-            </text>
-        </>
-    }
-}
-
-/// The whole lane of a replica that is out of sync.
-fn hatching(width: f64, height: f64) -> Html {
-    let lines = (1..((width + height) / 9.0) as u32).map(|i| {
-        let x = f64::from(i) * 9.0;
-        // From the upper edge down to the left, cut at the lane's ends.
-        let (top_x, top_y) = (x.min(width - 2.0), (x - width + 2.0).max(1.0));
-        let (low_x, low_y) = ((x - height).max(2.0), (x - 2.0).min(height - 2.0));
-        if low_y > top_y { format!("M{top_x:.1} {top_y:.1}L{low_x:.1} {low_y:.1}") } else { String::new() }
-    });
-    html! { <path class="hatch" d={lines.collect::<String>()} /> }
-}
-
-/// The stretch that a replica has not got yet, and how long it is.
-fn gap(missing: Missing) -> Html {
-    let (from, to, y) = (missing.from_x + 5.0, missing.to_x, CELL_TOP + 15.0);
-    let text = format!("−{}", missing.count);
-    let width = 9.0 + 6.3 * (text.chars().count() as f64);
-    // The number does not cover the line that says up to where the replica knows what is committed.
-    let x = ((from + to) / 2.0 - width / 2.0).max(from + 2.0);
-    html! {
-        <g class="gap">
-            <path d={format!("M{from} {y}H{to}M{to} {}v8", y - 4.0)} />
-            <g transform={format!("translate({x} {})", y - 7.5)}>
-                <rect width={width.to_string()} height="15" rx="2" /><text x={(width / 2.0).to_string()} y="11">{ text }</text>
-            </g>
-        </g>
-    }
-}
-
-fn cell_marks(cell: &CellView, hue: usize, is_uncommitted: bool, is_selected: bool) -> Html {
-    let (number, letters) = (cell_number(cell.offset), letters(cell.key.as_deref()));
-    let hue_class = format!("k{hue}");
-    html! {
-        <g class={classes!("cell", is_uncommitted.then_some("uncommitted"))}>
-            <rect class="box" x=".5" y=".5" width="20" height="29" rx="2" />
-            if is_uncommitted {
-                <rect class={hue_class} x="3" y="25" width="15" height="2.5" />
-                <text class="letter" x="10.5" y="22">{ letters }</text>
-            } else {
-                <path class={hue_class} d="M1 17h19v10.5q0 1.5-1.5 1.5h-16q-1.5 0-1.5-1.5z" />
-                <text class={classes!("letter", format!("on{hue}"))} x="10.5" y="26.4">{ letters }</text>
+        let epoch = partition.leader_epoch;
+        match (self.leads, former_leader) {
+            (true, Some(_)) => {
+                write("strong", "leader");
+                write("news", &format!("epoch {} → {epoch}", epoch - 1));
             }
-            <text class="offset" x="10.5" y="12.5">{ number }</text>
-            if is_selected { <rect class="ring" x="-1.5" y="-1.5" width="24" height="33" rx="3.5" /> }
-        </g>
-    }
-}
-
-fn density(strip: &Strip) -> Html {
-    let pitch = 23.0 / strip.bars.len() as f64;
-    html! {
-        <g class="strip">
-            <rect x="7.5" y={(CELL_TOP + 0.5).to_string()} width="27" height="29" rx="2" />
-            { for strip.bars.iter().enumerate().map(|(i, hue)| html! {
-                <rect class={format!("k{hue}")} x={format!("{:.2}", 9.5 + pitch * i as f64)} y="21"
-                    width={format!("{:.2}", (pitch - 0.7).max(0.5))} height="22" />
-            }) }
-            <text class="tiny" x="21" y="58">{ range(strip.first, strip.last) }</text>
-        </g>
-    }
-}
-
-fn range(first: i64, last: i64) -> String {
-    if first == last { first.to_string() } else { format!("{first}–{last}") }
-}
-
-/// High watermark, last stable offset, log end.
-fn lines(replica: &ReplicaView, lane: &Lane, lane_width: f64, lane_height: f64, is_leader: bool) -> Html {
-    // Followers show the number that they know.
-    let number = replica.high_watermark;
-    let label = if is_leader { format!("HW {number}") } else { number.to_string() };
-    let tag_width = 11.0 + 6.1 * label.chars().count() as f64;
-    let x = lane.high_watermark_x;
-    let is_flipped = x + tag_width > lane_width - 2.0;
-    let tag_x = if is_flipped { x - tag_width + 1.1 } else { x - 1.1 };
-    let caret_y = (lane_height - 25.5).min(48.5);
-    html! {
-        <>
-            if let Some(stable) = lane.last_stable_x {
-                <path class="lso" d={format!("M{stable} 1V{}", lane_height - 1.0)} />
-                <text class="tag lso-tag" x={(stable - 4.0).to_string()} y="11.5" text-anchor="end">{ format!("LSO {}", replica.last_stable_offset) }</text>
+            (true, None) => {
+                write("strong", "leader");
+                write("dim", &format!("epoch {epoch}"));
             }
-            <g class="place" transform={format!("translate({} 0)", lane.log_end_x)}><path class="caret" d={format!("M0 {caret_y}l4.5 7h-9z")} /></g>
-            <g class="place" transform={format!("translate({x} 0)")}>
-                <path class="hw" d={format!("M0 1V{}", lane_height - 1.0)} />
-                <g class={classes!("hw-tag", (!is_leader).then_some("known"))} transform={format!("translate({} 1)", tag_x - x)}>
-                    <rect x=".5" y=".5" width={(tag_width - 1.0).to_string()} height="13" rx="1.5" />
-                    <text x={(tag_width / 2.0).to_string()} y="10.3">{ label }</text>
-                </g>
-            </g>
-        </>
+            (false, _) => write("dim", lang.text(if has_led { Text::FormerLeader } else { Text::Follower })),
+        }
+        shapes
     }
-}
 
-/// A group's flag where it has committed, and the bracket of what it has not read.
-fn marks(flag: &Flag, lane: &Lane, down: f64, lane_width: f64) -> Html {
-    let (x, end) = (flag.x, lane.high_watermark_x.max(flag.x));
-    let lag = format!("lag {}", flag.lag);
-    let lag_width = 8.0 + 6.4 * lag.chars().count() as f64;
-    let name_width = 6.2 * flag.name.chars().count() as f64;
-    let (top, rail) = (50.0 + down, 65.0 + down);
-    let is_bracketed = flag.lag > 0;
-    let is_inside = is_bracketed && end - x > lag_width + 6.0;
-    // The name stands left of its flag, or right of it where the lane begins.
-    let is_left = x - 16.0 - name_width > 2.0;
-    let name_x = if is_left { x - 14.0 } else { x + 7.0 };
-    let lag_x = match (is_inside, is_left) {
-        (true, _) => (x + end) / 2.0 - lag_width / 2.0,
-        (false, _) if end + 6.0 + lag_width < lane_width => end + 6.0,
-        (false, _) => x - lag_width - 6.0,
-    };
-    html! {
-        <g class="flag" key={flag.name.clone()}>
-            <g class="place" transform={format!("translate({x} 0)")}>
-                <path class="pole" d={format!("M0 46V{}", rail + 3.0)} />
-                <path class="banner" d={format!("M0 {top}h-11l3 4-3 4h11z")} />
-            </g>
-            <text class="group" x={name_x.to_string()} y={(top + 8.0).to_string()} text-anchor={if is_left { "end" } else { "start" }}>{ &flag.name }</text>
-            if is_bracketed {
-                <path class="bracket" d={format!("M{x} {rail}H{end}M{end} {}v6", rail - 3.0)} />
-                <g class="lag" transform={format!("translate({lag_x} {})", rail - 6.5)}>
-                    <rect width={lag_width.to_string()} height="13" rx="6.5" /><text x={(lag_width / 2.0).to_string()} y="10">{ lag }</text>
-                </g>
+    /// Left of a lane in a stack.
+    fn name(&self, height: f64) -> Vec<Html> {
+        let mut shapes = vec![label("owner", 0.0, 15.0, &format!("broker {}", self.log.broker))];
+        if height > LANE {
+            shapes.extend(self.leads.then(|| badge("badge", 0.0, 24.0)));
+            shapes.extend(self.is_out.then(|| label("fault", 0.0, 36.0, "ISR✕")));
+        }
+        shapes
+    }
+
+    /// The lane's border, hatched outside of the ISR.
+    fn frame(&self, height: f64) -> Html {
+        let width = self.row.width;
+        let (mut data, mut numbers, mut x) = (String::new(), Vec::new(), 9.0);
+        while self.is_out && x < width + height - 6.0 {
+            let (top, low) = (f64::min(x - 1.0, width - 1.0), f64::max(x - height + 1.0, 1.0));
+            data.push_str("M# #L# #");
+            numbers.extend([top, x - top, low, x - low]);
+            x += 9.0;
+        }
+        element("g", "", vec![rect("lane", [0.0, 0.0, width, height], 5.0), path("hatch", &data, &numbers)])
+    }
+
+    /// At a glance: records without their numbers.
+    fn bar(&self) -> Vec<Html> {
+        let Row { lang, width, ref hues, ref down, .. } = *self.row;
+        let mut shapes = vec![self.frame(18.0), path("hw", "M# 0v18", &[self.lane.high_watermark_x])];
+        for (x, cell) in &self.lane.cells {
+            shapes.push(rect(HUES[hues.hue(cell.key.as_deref())], [*x, 5.0, self.scale.cell, 8.0], 1.5));
+        }
+        shapes.push(match down.contains(&self.log.broker) {
+            true => label("fault end halo", width - 6.0, 13.5, lang.text(Text::BrokerDown)),
+            false => label("number end dim halo", width - 6.0, 13.5, &self.log.log_end_offset.to_string()),
+        });
+        shapes.extend(self.leads.then(|| badge("badge", 0.0, 1.5)));
+        shapes
+    }
+
+    fn whole(&self) -> Vec<Html> {
+        let (lane, cell) = (&self.lane, self.scale.cell);
+        let cells = lane.cells.iter().map(|(x, record)| self.cell(*x, record)).collect();
+        let mut shapes = vec![self.frame(LANE), element("g", "", cells), self.lines()];
+        let mut labels = Labels::new(self.row.width - 3.0);
+        labels.block(lane.high_watermark_x - 2.0, lane.high_watermark_x + 2.0);
+
+        for (x, record) in &lane.ghosts {
+            shapes.push(group(
+                "ghost",
+                *x,
+                CELL_TOP,
+                vec![
+                    rect("", [0.0, 0.0, cell, 31.0], 3.0),
+                    path("", "M0 0L# 31M0 31L# 0", &[cell, cell]),
+                    label("offset", cell / 2.0, 12.5, &record.offset.to_string()),
+                    label("letter", cell / 2.0, 27.5, fit(&record.value, cell - 2.0)),
+                ],
+            ));
+        }
+        if let Some((x, _)) = lane.ghosts.first() {
+            let text = self.row.lang.text(Text::LostRecord);
+            let edges = [x + 5.0, lane.high_watermark_x + 8.0, x - 8.0 - text_width(text)];
+            shapes.extend(
+                labels.place(text_width(text), &edges).map(|x| label("fault halo", x, FOOT + 1.0, text)),
+            );
+        } else if self.leads && self.log.log_end_offset == 0 {
+            let outline = |at: f64| {
+                rect("outline", [lane.log_end_x + 4.0 + at * (cell + 2.5), CELL_TOP + 1.0, cell, 30.0], 3.0)
+            };
+            shapes.extend([0.0, 1.0, 2.0].map(outline));
+        }
+        if self.leads {
+            shapes.push(self.flags(&mut labels));
+        }
+        shapes.extend(lane.strip.as_ref().map(|strip| density(strip, &mut labels)));
+        shapes.extend(lane.missing.map(gap));
+        shapes
+    }
+
+    fn cell(&self, x: f64, record: &CellView) -> Html {
+        let (row, width, offset) = (self.row, self.scale.cell, record.offset);
+        let (hue, is_committed) = (row.hues.hue(record.key.as_deref()), offset < self.log.high_watermark);
+        let text = match &record.key {
+            None if !record.value.is_empty() => fit(&record.value, width - 2.0).to_owned(),
+            key => letters(key.as_deref()),
+        };
+        let subject =
+            Some(Subject::Record { topic: row.topic.clone(), partition: row.partition.index, offset });
+        let shapes = vec![
+            rect(if row.selected == subject { "box ring" } else { "box" }, [0.0, 0.0, width, 31.0], 3.0),
+            match is_committed {
+                true => path(HUES[hue], "M.5 15.5h#v12.5q0 2.5-2.5 2.5H3q-2.5 0-2.5-2.5z", &[width - 1.0]),
+                false => path(HUES[hue], "M2 28h#v2H2z", &[width - 4.0]),
+            },
+            label("offset", width / 2.0, 12.5, &offset.to_string()),
+            label(
+                LETTERS[if is_committed { hue } else { 0 }],
+                width / 2.0,
+                if is_committed { 27.5 } else { 26.0 },
+                &text,
+            ),
+        ];
+        let cell = element("g", if is_committed { "cell" } else { "cell uncommitted" }, shapes);
+        target(offset as u64, classes!("place"), (x, CELL_TOP), vec![cell], emits(&row.on_select, subject))
+    }
+
+    /// High watermark, log end, last stable offset. Followers show the watermark that they know.
+    fn lines(&self) -> Html {
+        let (number, x) = (self.log.high_watermark, self.lane.high_watermark_x);
+        let text = if self.leads { format!("HW {number}") } else { number.to_string() };
+        let width = 9.0 + mono_width(text.len());
+        let left = if x + width > self.row.width { 1.0 - width } else { -1.0 };
+        let tag = group(
+            "hw-tag",
+            left,
+            0.0,
+            vec![rect("", [0.0, 0.0, width, 15.0], 2.0), label("", width / 2.0, 12.0, &text)],
+        );
+        let mut shapes = vec![
+            group("place", x, 0.0, vec![path("hw", "M0 0V#", &[LANE]), tag]),
+            group("place", self.lane.log_end_x, 0.0, vec![path("caret", "M0 48l5 6h-10z", &[])]),
+        ];
+        if let Some(stable) = self.lane.last_stable_x {
+            let text = format!("LSO {}", self.log.last_stable_offset);
+            let at = (stable.min(x + left) - 4.0 - mono_width(text.len())).max(0.0);
+            let at = if at > 0.0 { at } else { x + width + 4.0 };
+            shapes.extend([path("lso", "M# 0V#", &[stable, LANE]), label("number dim", at, 12.5, &text)]);
+        }
+        element("g", "", shapes)
+    }
+
+    /// Committed offsets are filled and point left, positions are hollow and point right.
+    fn flags(&self, labels: &mut Labels) -> Html {
+        let x_of = |offset: Option<i64>| offset.map(|offset| self.scale.boundary(offset));
+        let mut shapes = Vec::new();
+        for flag in &self.row.readers {
+            if let Some(x) = x_of(flag.committed) {
+                shapes.push(path("banner", "M# #v13m0-13h-10l3 3.5-3 3.5h10", &[x, FLAG]));
+                shapes.push(path("bracket", "M# #H#", &[x, FLAG + 13.0, self.lane.high_watermark_x]));
+                labels.block(x - 11.0, x + 1.0);
             }
-        </g>
+            if let Some(x) = x_of(flag.position).filter(|_| flag.position != flag.committed) {
+                shapes.push(path("hollow", "M# #v13m0-13h10l-3 3.5 3 3.5h-10", &[x, FLAG]));
+                shapes.extend(x_of(flag.first).map(|first| path("bracket", "M# #v13H#", &[first, FLAG, x])));
+                labels.block(x - 1.0, x + 11.0);
+            }
+        }
+        for flag in &self.row.readers {
+            let Some(x) = x_of(flag.committed.or(flag.first).or(flag.position)) else { continue };
+            let (lag, end) = (format!("lag {}", flag.lag), self.lane.high_watermark_x);
+            if flag.lag > 0 {
+                let edges = [end + 13.0, end + 5.0, end - 5.0 - text_width(&lag)];
+                shapes.extend(
+                    labels.place(text_width(&lag), &edges).map(|x| label("group lag", x, FOOT, &lag)),
+                );
+            }
+            let width = text_width(&flag.name);
+            let at = labels.place(width, &[x - 13.0 - width, x + 5.0, x + 13.0]);
+            shapes.extend(at.map(|x| label("group", x, FOOT, &flag.name)));
+        }
+        element("g", "flag", shapes)
     }
 }
 
-#[derive(Debug, Properties, PartialEq)]
-pub struct FoldedLaneProps {
-    pub partition: Rc<PartitionView>,
-    pub broker: i32,
-    pub is_down: bool,
-    pub hues: Rc<Hues>,
-    pub width: f64,
-    pub is_stacked: bool,
+/// The stretch that a replica has not got yet, and its length.
+fn gap(Missing { from_x, to_x, count }: Missing) -> Html {
+    let text = format!("−{count}");
+    let (from, width) = (from_x + 5.0, 8.0 + mono_width(text.chars().count()));
+    let x = ((from + to_x - width) / 2.0).max(from);
+    group(
+        "gap",
+        0.0,
+        CELL_TOP + 15.0,
+        vec![
+            path("", "M# 0H#", &[from, to_x]),
+            rect("", [x, -9.0, width, 18.0], 3.0),
+            label("", x + width / 2.0, 4.5, &text),
+        ],
+    )
 }
 
-/// A replica at a glance, 30 high: its newest records without numbers, HW, log end.
-#[component]
-pub fn FoldedLane(props: &FoldedLaneProps) -> Html {
-    let FoldedLaneProps { partition, width, is_stacked, broker, .. } = props;
-    let Some(replica) = partition.replicas.iter().find(|replica| replica.broker == *broker) else {
-        return html! {};
+fn density(strip: &Strip, labels: &mut Labels) -> Html {
+    let pitch = 22.0 / strip.bars.len() as f64;
+    let mut shapes = vec![rect("well", [6.0, CELL_TOP, 26.0, 31.0], 3.0)];
+    for (at, hue) in strip.bars.iter().enumerate() {
+        shapes.push(rect(HUES[*hue], [8.0 + pitch * at as f64, CELL_TOP + 4.0, pitch - 0.7, 23.0], 0.0));
+    }
+    let range = if strip.first == strip.last {
+        strip.first.to_string()
+    } else {
+        format!("{}–{}", strip.first, strip.last)
     };
-    let standing = Standing::of(partition, *broker);
-    let gutter = if *is_stacked { GUTTER } else { 0.0 };
-    let text = format!("HW {} LEO {}", replica.high_watermark, replica.log_end_offset);
-    let end = width - 8.0;
-    let room = (end - gutter - 24.0 - 6.4 * text.len() as f64) / 5.0;
-    let shown = replica.cells.iter().rev().take(room.max(0.0) as usize).rev();
-    let classes = classes!("row", "thin", standing.class(), props.is_down.then_some("gone"));
-    html! {
-        <svg class={classes} viewBox={format!("0 0 {width} 30")} aria-hidden="true">
-            if *is_stacked { <text class="index small" x="2" y="19">{ format!("b{broker}") }</text> }
-            <rect class="lane" x={(gutter + 1.0).to_string()} y="3" width={(width - gutter - 3.0).max(1.0).to_string()} height="24" rx="4" />
-            { for shown.enumerate().map(|(i, cell)| html! {
-                <rect key={cell.offset} class={format!("k{}", props.hues.hue(cell.key.as_deref()))} x={(gutter + 24.0 + 5.0 * i as f64).to_string()} y="8" width="4" height="14" />
-            }) }
-            { badge(standing, gutter + 5.0, 8.5) }
-            <text class="caption number" x={end.to_string()} y="19" text-anchor="end">{ text }</text>
-        </svg>
-    }
+    shapes.extend(labels.place(text_width(&range), &[6.0]).map(|x| label("dim", x, FOOT, &range)));
+    element("g", "strip", shapes)
 }

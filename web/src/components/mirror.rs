@@ -7,10 +7,10 @@ use yew::platform::spawn_local;
 use yew::platform::time::sleep;
 use yew::prelude::*;
 
-use crate::components::broker::states;
+use crate::components::parts::{element, words};
 use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
-use crate::playground::{PartitionView, ReplicaView, View};
+use crate::playground::{CellView, PartitionView, ReplicaView, View};
 
 /// Between two tellings at least.
 const MOMENT: Duration = Duration::from_secs(1);
@@ -25,43 +25,34 @@ pub struct MirrorProps {
 
 #[component]
 pub fn Mirror(props: &MirrorProps) -> Html {
-    let lang = props.lang;
-    let view = &*use_now_and_then(&props.view);
+    let told = (props.lang, use_now_and_then(&props.view));
+    (*use_memo(told, |(lang, view)| table(*lang, view))).clone()
+}
+
+fn table(lang: Lang, view: &View) -> Html {
     let topics = view.topics.iter().filter(|topic| !topic.internal);
-    let rows = topics.flat_map(|topic| {
-        topic.partitions.iter().map(move |partition| html! {
-            <Replicas key={format!("{}-{}", topic.name, partition.index)} {lang} topic={topic.name.clone()} partition={partition.clone()} />
-        })
-    });
-    html! {
-        <div class="unseen">
-            <table>
-                <caption>{ lang.text(Text::Brokers) }</caption>
-                <tbody>
-                    { for view.brokers.iter().map(|broker| html! {
-                        <tr key={broker.id}>
-                            <th scope="row">{ format!("broker {}", broker.id) }</th>
-                            <td>{ if broker.controller { lang.text(Text::ActiveController) } else { "" } }</td>
-                            <td>{ for states(broker).map(|state| html! { <>{ lang.text(state) }{ " " }</> }) }</td>
-                        </tr>
-                    }) }
-                </tbody>
-            </table>
-            <table class="replicas">
-                <caption>{ lang.text(Text::Cluster) }</caption>
-                <thead><tr>
-                    <th scope="col">{ lang.text(Text::Partition) }</th>
-                    <th scope="col">{ "broker" }</th>
-                    <th scope="col">{ "ISR" }</th>
-                    <th scope="col">{ lang.text(Text::LogStart) }</th>
-                    <th scope="col">{ "high watermark" }</th>
-                    <th scope="col">{ lang.text(Text::LogEnd) }</th>
-                    <th scope="col">{ lang.text(Text::Records) }</th>
-                </tr></thead>
-                <tbody>{ for rows }</tbody>
-            </table>
-        </div>
+    let heads = [
+        lang.text(Text::Partition),
+        "broker",
+        "ISR",
+        lang.text(Text::LogStart),
+        "high watermark",
+        lang.text(Text::LogEnd),
+        lang.text(Text::Records),
+    ];
+    let heads = element("tr", "", heads.iter().map(|head| words("th", "", head)).collect());
+    let mut rows = Vec::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            rows.extend(partition.replicas.iter().map(|replica| row(lang, &topic.name, partition, replica)));
+        }
     }
+    let table = vec![
+        words("caption", "", lang.text(Text::Cluster)),
+        element("thead", "", vec![heads]),
+        element("tbody", "", rows),
+    ];
+    element("div", "unseen", vec![element("table", "replicas", table)])
 }
 
 /// The view as it was a moment ago at most: nobody reads faster.
@@ -86,35 +77,33 @@ fn use_now_and_then(view: &Rc<View>) -> Rc<View> {
     (*told).clone()
 }
 
-#[derive(Debug, Properties, PartialEq)]
-struct ReplicasProps {
-    lang: Lang,
-    topic: AttrValue,
-    partition: PartitionView,
-}
-
-/// A row for each replica of a partition.
-#[component]
-fn Replicas(props: &ReplicasProps) -> Html {
-    let ReplicasProps { lang, topic, partition } = props;
-    partition.replicas.iter().map(|replica| row(*lang, topic, partition, replica)).collect()
-}
-
 fn row(lang: Lang, topic: &str, partition: &PartitionView, replica: &ReplicaView) -> Html {
     let is_leader = replica.broker == partition.leader;
     let is_in_sync = partition.isr.contains(&replica.broker);
     let records = replica.cells.iter().rev().take(RECORDS).rev();
-    html! {
-        <tr key={replica.broker}>
-            <th scope="row">{ format!("{topic}-{}", partition.index) }</th>
-            <td>{ format!("broker {} ", replica.broker) }{ lang.text(if is_leader { Text::Leader } else { Text::Follower }) }</td>
-            <td>{ if is_in_sync { "ISR" } else { "ISR✕" } }</td>
-            <td>{ replica.log_start_offset }</td>
-            <td>{ replica.high_watermark }</td>
-            <td>{ replica.log_end_offset }</td>
-            <td>{ for records.map(|cell| {
-                format!("{}: {} {}; ", cell.offset, cell.key.as_deref().unwrap_or("–"), shorten(&cell.value, 40))
-            }) }</td>
-        </tr>
-    }
+    let record = |cell: &CellView| {
+        format!("{}: {} {}; ", cell.offset, cell.key.as_deref().unwrap_or("–"), shorten(&cell.value, 40))
+    };
+    let cells = [
+        format!("{topic}-{}", partition.index),
+        format!(
+            "broker {} {}",
+            replica.broker,
+            lang.text(if is_leader { Text::Leader } else { Text::Follower })
+        ),
+        if is_in_sync { "ISR" } else { "ISR✕" }.to_owned(),
+        replica.log_start_offset.to_string(),
+        replica.high_watermark.to_string(),
+        replica.log_end_offset.to_string(),
+        records.map(record).collect(),
+    ];
+    element(
+        "tr",
+        "",
+        cells
+            .iter()
+            .enumerate()
+            .map(|(at, text)| words(if at == 0 { "th" } else { "td" }, "", text))
+            .collect(),
+    )
 }

@@ -2,24 +2,14 @@
 
 use yew::prelude::*;
 
-use crate::components::app::State;
+use super::app::{Msg, State};
+use super::parts::{button, element, emits, words};
 use crate::i18n::{Lang, Text};
 use crate::infra::address::window;
 use crate::pace;
 
-#[derive(Debug, Properties, PartialEq)]
-pub struct SceneProps {
-    pub lang: Lang,
-    pub state: State,
-    pub on_restart: Callback<()>,
-    /// With a recording: to just before its end.
-    pub on_rewind: Callback<String>,
-}
-
-#[component]
-pub fn Scene(props: &SceneProps) -> Html {
-    let lang = props.lang;
-    let (title, why, detail, way_out) = match &props.state {
+pub fn scene(lang: Lang, state: &State, on_message: &Callback<Msg>) -> Html {
+    let (title, why, detail, way_out) = match state {
         State::Running => return html! {},
         State::Loading { received, total } => return loading(lang, *received, *total),
         State::Failed { now_us, reason, .. } => {
@@ -31,31 +21,26 @@ pub fn Scene(props: &SceneProps) -> Html {
             (Text::LoadFailed, lang.text(Text::LoadFailedWhy).to_owned(), Some(reason.clone()), Text::Reload)
         }
     };
-    let on_restart = props.on_restart.clone();
+    let on_restart = on_message.clone();
     let onclick = Callback::from(move |_: MouseEvent| match way_out {
-        Text::Restart => on_restart.emit(()),
+        Text::Restart => on_restart.emit(Msg::Restart),
         // Where the browser refuses, its own button remains.
         _ => drop(window().location().reload()),
     });
-    html! {
-        <div class="scene" role="alert">
-            <div class="broken">
-                <h2>{ lang.text(title) }</h2>
-                <p>{ why }</p>
-                if let Some(detail) = detail { <pre>{ detail }</pre> }
-                if let State::Failed { recording, .. } = &props.state {
-                    <button class="next" onclick={rewind(props, recording)}>{ lang.text(Text::RewindToBefore) }</button>
-                    <a class="next" href={format!("#{recording}")}>{ lang.text(Text::LinkToThis) }</a>
-                }
-                <button class="next" {onclick}>{ lang.text(way_out) }</button>
-            </div>
-        </div>
+    let mut parts = vec![words("h2", "", lang.text(title)), words("p", "", &why)];
+    parts.extend(detail.map(|detail| words("pre", "", &detail)));
+    if let State::Failed { recording, .. } = state {
+        parts.push(button(
+            "next",
+            lang.text(Text::RewindToBefore),
+            emits(on_message, Msg::Rewind(recording.clone())),
+        ));
+        parts.push(
+            html! { <a class="next" href={format!("#{recording}")}>{ lang.text(Text::LinkToThis) }</a> },
+        );
     }
-}
-
-fn rewind(props: &SceneProps, recording: &str) -> Callback<MouseEvent> {
-    let recording = recording.to_owned();
-    props.on_rewind.reform(move |_| recording.clone())
+    parts.push(button("next", lang.text(way_out), onclick));
+    html! { <div class="scene" role="alert">{ element("div", "broken", parts) }</div> }
 }
 
 fn loading(lang: Lang, received: u64, total: Option<u64>) -> Html {
@@ -64,14 +49,11 @@ fn loading(lang: Lang, received: u64, total: Option<u64>) -> Html {
         Some(total) => format!("{} / {} KB", kilobytes(received), kilobytes(total)),
         None => format!("{} KB", kilobytes(received)),
     };
-    html! {
-        <div class="scene" role="status">
-            <div>
-                <h2>{ lang.text(Text::Starting) }</h2>
-                <p>{ lang.text(Text::StartingWhy) }{ " · " }<span class="mono">{ amount }</span></p>
-                <progress aria-label={lang.text(Text::StartingWhy)} value={total.map(|_| received.to_string())}
-                    max={total.map(|total| total.to_string())} />
-            </div>
-        </div>
-    }
+    let (name, value, max) = (
+        lang.text(Text::StartingWhy),
+        total.map(|_| received.to_string()),
+        total.map(|total| total.to_string()),
+    );
+    let progress = html! { <progress aria-label={name} {value} {max} /> };
+    element("div", "scene loading", vec![words("p", "", &format!("{name} · {amount}")), progress])
 }

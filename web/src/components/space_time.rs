@@ -5,8 +5,9 @@ use std::rc::Rc;
 use web_sys::Element;
 use yew::prelude::*;
 
+use crate::components::parts::{drawing, element, emits, group, label, path, rect, target, words};
 use crate::components::wire::outline;
-use crate::draw::shorten;
+use crate::draw::{mono_width, shorten};
 use crate::i18n::{Lang, Text};
 use crate::infra::resize::use_width;
 use crate::pace;
@@ -64,43 +65,56 @@ pub fn SpaceTime(props: &SpaceTimeProps) -> Html {
         .filter(|(deed, _)| places.contains(&Place::Broker(deed.broker)))
         .map(|(deed, text)| {
             let (x, y, text) = (at(Place::Broker(deed.broker)), axis.y(deed.at_us), short(&text));
-            written.write(&text, x + 10.0, y + 4.0);
-            (deed, x, y, text)
+            // At the last lifeline the text stands on the left.
+            let length = mono_width(text.chars().count());
+            let left = if x + 10.0 + length > width { -10.0 - length } else { 10.0 };
+            written.write(&text, x + left, y + 4.0);
+            let mark = match deed.kind {
+                DeedKind::Unwell => path("cross", "M-6-6L6 6M6-6L-6 6", &[]),
+                _ => rect("", [-4.0, -4.0, 8.0, 8.0], 4.0),
+            };
+            group("deed", x, y, vec![mark, label("", left, 4.0, &text)])
         })
         .collect();
     let mut arrows: Vec<Arrow<'_>> =
         history.frames.iter().map(|said| Arrow::new(said, at, &axis, *now_us, short)).collect();
-    // What led to the chosen one has its label first.
-    arrows.sort_by_key(|arrow| !chosen.contains(&arrow.said.flight.number));
-    arrows.iter_mut().for_each(|arrow| arrow.label_at = written.along(&arrow.label, arrow.from, arrow.to));
+    let mut still: Vec<Html> = places
+        .iter()
+        .map(|place| life((props, history), *place, at(*place), &axis, focus.as_ref()))
+        .collect();
+    for (y, at) in axis.ticks() {
+        written.write(&pace::clock(at), 4.0, y + 3.0);
+        still.push(label("tick", 4.0, y + 3.0, &pace::clock(at)));
+    }
+    for (y, silence) in &axis.cuts {
+        let text =
+            format!("{}.{} s {}", silence / 1_000_000, silence / 100_000 % 10, lang.text(Text::LeftOut));
+        still.push(group(
+            "cut",
+            0.0,
+            *y,
+            vec![path("", "M50 0H#", &[width - 8.0]), label("", width / 2.0, 4.0, &text)],
+        ));
+    }
+    // The causes of the chosen message get their labels first.
+    let is_cause = |arrow: &Arrow<'_>| chosen.contains(&arrow.said.flight.number);
+    for is_first in [true, false] {
+        for arrow in arrows.iter_mut().filter(|arrow| is_cause(arrow) == is_first) {
+            arrow.label_at = written.along(&arrow.label, arrow.from, arrow.to);
+        }
+    }
+    let arrows = arrows.iter().map(|arrow| {
+        arrow.draw(is_cause(arrow), emits(&props.on_select, Some(Subject::Frame(arrow.said.flight.number))))
+    });
+    let heads = places.iter().map(|place| label("", at(*place), 21.0, &name(*lang, *place)));
+    let (class, hint) =
+        if history.frames.is_empty() { ("hint", Text::NothingSaid) } else { ("unseen", Text::SpaceTimeHint) };
+    let layers = vec![element("g", "", still), element("g", "", arrows.collect()), element("g", "", deeds)];
     html! {
         <div class="space-time" ref={place} role="group" tabindex="0" aria-label={lang.text(Text::SpaceTime)}>
-            if history.frames.is_empty() { <p class="hint">{ lang.text(Text::NothingSaid) }</p> }
-            <svg class="heads" width={width.to_string()} height="34" aria-hidden="true">
-                { for places.iter().map(|place| html! { <text x={format!("{:.0}", at(*place))} y="21">{ name(*lang, *place) }</text> }) }
-            </svg>
-            <svg class="said" width={width.to_string()} height={height.to_string()} viewBox={format!("0 0 {width} {height}")}>
-                { for axis.ticks().into_iter().map(|(y, at)| html! { <text class="tick" x="4" y={(y + 3.0).to_string()}>{ pace::clock(at) }</text> }) }
-                { for places.iter().map(|place| life((props, history), *place, at(*place), &axis, focus.as_ref())) }
-                { for axis.cuts.iter().map(|(y, silence)| html! {
-                    <g class="cut">
-                        <path d={format!("M50 {y}H{}", width - 8.0)} />
-                        <text x={(width / 2.0).to_string()} y={(y + 4.0).to_string()}>{ format!("{:.1} s {}", *silence as f64 / 1e6, lang.text(Text::LeftOut)) }</text>
-                    </g>
-                }) }
-                { for arrows.iter().map(|arrow| {
-                    let number = arrow.said.flight.number;
-                    let onclick = props.on_select.reform(move |_: MouseEvent| Some(Subject::Frame(number)));
-                    arrow.draw(chosen.contains(&number), onclick)
-                }) }
-                { for deeds.into_iter().map(|(deed, x, y, text)| html! {
-                    <g class={classes!("deed", (deed.kind == DeedKind::Unwell).then_some("fault"))} transform={format!("translate({x:.0} {y:.0})")}>
-                        if deed.kind == DeedKind::Unwell { <path d="M-6-6L6 6M6-6L-6 6" /> } else { <circle r="4" /> }
-                        <text x="10" y="4">{ text }</text>
-                    </g>
-                }) }
-            </svg>
-            <p class="unseen">{ lang.text(Text::SpaceTimeHint) }</p>
+            { words("p", class, lang.text(hint)) }
+            { drawing(classes!("names"), width, 34.0, heads.collect()) }
+            { drawing(Classes::new(), width, height, layers) }
         </div>
     }
 }
@@ -122,7 +136,7 @@ fn focus(props: &SpaceTimeProps) -> Option<(String, i32)> {
 fn name(lang: Lang, place: Place) -> String {
     match place {
         Place::Broker(id) => format!("broker {id}"),
-        Place::Terminal(id) => format!("{} {}", lang.text(Text::TerminalLabel), u16::from(id) + 1),
+        Place::Terminal(id) => lang.terminal(id),
     }
 }
 
@@ -138,7 +152,7 @@ fn life(
     let line = |class: &'static str, (from, to): (u64, u64)| {
         let (top, foot) =
             (if from == 0 { 0.0 } else { axis.y(from) }, if to == u64::MAX { end } else { axis.y(to) });
-        html! { <path {class} d={format!("M{x:.0} {top:.0}V{foot:.0}")} /> }
+        path(class, "M# #V#", &[x, top, foot])
     };
     let Place::Broker(id) = place else { return line("life", (0, u64::MAX)) };
     let is_unwell = props
@@ -158,13 +172,10 @@ fn life(
         DeedKind::Healed if broker == id => Some(false),
         _ => None,
     });
-    html! {
-        <>
-            { line("life", (0, u64::MAX)) }
-            { for leads.into_iter().flatten().map(|stretch| line("life leads", stretch)) }
-            { for unwell.into_iter().map(|stretch| line("life dead", stretch)) }
-        </>
-    }
+    let mut lines = vec![line("life", (0, u64::MAX))];
+    lines.extend(leads.into_iter().flatten().map(|stretch| line("life leads", stretch)));
+    lines.extend(unwell.into_iter().map(|stretch| line("life dead", stretch)));
+    element("g", "", lines)
 }
 
 /// A message, from where it was sent to where it is or has arrived.
@@ -203,7 +214,7 @@ impl<'a> Arrow<'a> {
     }
 
     fn draw(&self, is_cause: bool, onclick: Callback<MouseEvent>) -> Html {
-        let Self { said, from: (from, top), to: (x, y), label, label_at } = self;
+        let Self { said, from: (from, top), to: (x, y), label_at, .. } = *self;
         let flight = &said.flight;
         let is_right = if x > from { 1.0 } else { -1.0 };
         let classes = classes!(
@@ -212,14 +223,14 @@ impl<'a> Arrow<'a> {
             is_cause.then_some("cause"),
             (!flight.is_over).then_some("moving")
         );
-        html! {
-            <g class={classes} key={flight.number} {onclick}>
-                <path class="hit" d={format!("M{from:.0} {top:.0}L{x:.0} {y:.0}")} />
-                <path d={format!("M{from:.0} {top:.0}L{x:.0} {y:.0}m{} -4l{} 4l{} 4", -7.0 * is_right, 7.0 * is_right, -7.0 * is_right)} />
-                <g class={classes!("flight", flight.is_response.then_some("response"))} transform={format!("translate({:.0} {:.0})", from + 22.0 * is_right, top + (y - top) * 0.12)}>{ outline(flight.kind) }</g>
-                if let Some((x, y)) = label_at { <text x={format!("{x:.0}")} y={format!("{y:.0}")}>{ label }</text> }
-            </g>
-        }
+        let (head, class) = (7.0 * is_right, if flight.is_response { "flight response" } else { "flight" });
+        let mut shapes = vec![
+            path("hit", "M# #L# #", &[from, top, x, y]),
+            path("", "M# #L# #m# -4l# 4l# 4", &[from, top, x, y, -head, head, -head]),
+            group(class, from + 22.0 * is_right, top + (y - top) * 0.12, vec![outline(flight.kind)]),
+        ];
+        shapes.extend(label_at.map(|(x, y)| label("", x, y, &self.label)));
+        target(flight.number, classes, (0.0, 0.0), shapes, onclick)
     }
 }
 

@@ -1,13 +1,12 @@
 //! Terminals: a log of whole lines and a native input, in which Hangul is composed as everywhere else.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use wasm_bindgen::JsCast;
 use web_sys::{ClipboardEvent, Element, HtmlInputElement};
 use yew::prelude::*;
 
-use super::editor::Editor;
+use super::parts::{button, command, element, words};
 use crate::complete::{Completion, complete};
 use crate::history::History;
 use crate::i18n::{Lang, Text};
@@ -17,8 +16,7 @@ use crate::playground::{Input, LineKind, TerminalView, View};
 
 /// What browsers report for a key that an input method has taken.
 const KEY_CODE_COMPOSING: u32 = 229;
-/// Beside each other; others are put away.
-const TERMINALS_MAX: usize = 4;
+
 /// How far above the newest line a visitor still follows it.
 const FOLLOWS_PX: i32 = 40;
 
@@ -31,96 +29,26 @@ pub struct Typed {
 }
 
 #[derive(Debug, Properties, PartialEq)]
-pub struct TerminalsProps {
-    pub lang: Lang,
-    pub view: Rc<View>,
-    pub typed: Option<Typed>,
-    /// The terminal that buttons type into, and the one that a phone shows.
-    pub active: u8,
-    /// Why what is typed has to wait.
-    pub note: Option<Text>,
-    pub is_running: bool,
-    /// Terminals that are only names until somebody wants them.
-    pub put_away: Rc<BTreeSet<u8>>,
-    pub on_active: Callback<u8>,
-    pub on_put_away: Callback<u8>,
-    pub on_input: Callback<Input>,
-}
-
-#[component]
-pub fn Terminals(props: &TerminalsProps) -> Html {
-    let TerminalsProps { lang, active, .. } = *props;
-    let terminals = &props.view.terminals;
-    let next = terminals.iter().map(|terminal| terminal.id).max().map_or(0, |id| id.saturating_add(1));
-    let open = props.on_input.reform(move |_: MouseEvent| Input::OpenTerminal { terminal: next });
-    let (away, shown): (Vec<_>, Vec<_>) =
-        terminals.iter().partition(|terminal| props.put_away.contains(&terminal.id));
-    html! {
-        <section class="terminals" aria-label={lang.text(Text::Terminal)}>
-            { for shown.iter().enumerate().map(|(i, terminal)| {
-                let id = terminal.id;
-                let is_last = i + 1 == shown.len();
-                html! {
-                    <div class={classes!("terminal", (id == active).then_some("active"))} key={id}>
-                        <div class="terminal-head">
-                            <span class="tabs" role="group">
-                                { for terminals.iter().map(|other| {
-                                    let (other, is_own) = (other.id, other.id == id);
-                                    html! {
-                                        <button key={other} class={classes!(is_own.then_some("own"))} aria-pressed={(other == active).to_string()}
-                                            onclick={props.on_active.reform(move |_| other)}>
-                                            { name(lang, other) }
-                                        </button>
-                                    }
-                                }) }
-                            </span>
-                            <span class="running">{ terminal.running.clone().unwrap_or_default() }</span>
-                            if is_last {
-                                <span class="away">
-                                    { for away.iter().map(|other| {
-                                        let id = other.id;
-                                        let program = other.running.clone().unwrap_or_default();
-                                        html! { <button key={id} onclick={props.on_active.reform(move |_| id)}>{ name(lang, id) }{ " " }<code>{ program }</code></button> }
-                                    }) }
-                                </span>
-                            }
-                            if shown.len() > 1 {
-                                <button class="fold" onclick={props.on_put_away.reform(move |_: MouseEvent| id)} aria-label={format!("{} {}", lang.text(Text::Fold), name(lang, id))} title={lang.text(Text::Fold)}>{ "−" }</button>
-                            }
-                            if is_last && shown.len() < TERMINALS_MAX {
-                                <button class="more" onclick={open.clone()} aria-label={lang.text(Text::OpenTerminal)} title={lang.text(Text::OpenTerminal)}>{ "+" }</button>
-                            }
-                        </div>
-                        <Terminal {lang} terminal={(*terminal).clone()} view={props.view.clone()} note={props.note} is_running={props.is_running}
-                            typed={props.typed.clone().filter(|typed| typed.terminal == id)}
-                            on_active={props.on_active.reform(move |()| id)} on_input={props.on_input.clone()} />
-                        if let Some(file) = &terminal.editor {
-                            <Editor {lang} file={file.clone()} on_close={props.on_input.reform(move |text| Input::Save { terminal: id, text })} />
-                        }
-                    </div>
-                }
-            }) }
-        </section>
-    }
-}
-
-#[derive(Debug, Properties, PartialEq)]
 pub struct TerminalProps {
     pub lang: Lang,
-    pub terminal: TerminalView,
+    /// Of a terminal in the view.
+    pub id: u8,
+    /// The last line that a button has run.
+    pub ran: Option<AttrValue>,
     pub view: Rc<View>,
     pub typed: Option<Typed>,
     /// Why what is typed has to wait.
     pub note: Option<Text>,
     pub is_running: bool,
-    pub on_active: Callback<()>,
+    pub on_active: Callback<u8>,
     pub on_input: Callback<Input>,
 }
 
 #[component]
 pub fn Terminal(props: &TerminalProps) -> Html {
-    let TerminalProps { lang, terminal, .. } = props;
-    let (lang, id) = (*lang, terminal.id);
+    let TerminalProps { lang, id, .. } = *props;
+    let closed = TerminalView::default();
+    let terminal = props.view.terminals.iter().find(|terminal| terminal.id == id).unwrap_or(&closed);
     let field = use_node_ref();
     let log = use_node_ref();
     let line = use_state(String::new);
@@ -148,7 +76,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
         }
     };
     use_resize(&log, show_newest.clone());
-    use_effect_with(terminal.lines.clone(), {
+    use_effect_with((terminal.lines.clone(), choices.len()), {
         let log = log.clone();
         move |_| log.cast::<Element>().iter().for_each(show_newest)
     });
@@ -200,8 +128,7 @@ pub fn Terminal(props: &TerminalProps) -> Html {
             }
         })
     };
-    // Whoever clicks into a terminal, or types there, wants its line; who has selected a text wants
-    // to copy it.
+    // A click anywhere goes to the prompt, unless it has selected a text to copy.
     let onclick = {
         let keys = keys.clone();
         Callback::from(move |_: MouseEvent| {
@@ -210,67 +137,72 @@ pub fn Terminal(props: &TerminalProps) -> Html {
             }
         })
     };
-    let on_log_key = {
-        let keys = keys.clone();
-        Callback::from(move |event: KeyboardEvent| {
-            let is_letter = event.key().chars().count() == 1 && event.key() != " ";
-            if is_letter && !event.ctrl_key() && !event.meta_key() && !event.alt_key() {
-                keys.focus();
-            }
-        })
-    };
     // What a button has typed waits to be entered.
     let is_ready = props.typed.as_ref().is_some_and(|typed| !typed.text.is_empty() && *typed.text == **line);
-    let placeholder = terminal.lines.is_empty().then(|| lang.text(Text::TypeHere));
-    let on_focus = props.on_active.reform(|_: FocusEvent| ());
+    let placeholder = terminal.running.is_none().then(|| lang.text(Text::TypeHere));
+    let onfocus = props.on_active.reform(move |_: FocusEvent| id);
+    let input = html! {
+        <input ref={keys.field.clone()} type="text" value={(*line).clone()} disabled={!props.is_running}
+            {onkeydown} {onkeyup} {oninput} {onpaste} {onfocus} {placeholder} aria-label={lang.terminal(id)}
+            autocomplete="off" autocapitalize="off" autocorrect="off" spellcheck="false" enterkeyhint="send" />
+    };
+    let note = match if *is_composing { Some(Text::Composing) } else { props.note } {
+        _ if is_ready => button("interrupt enter", "Enter ⏎", keys.on(Keys::enter)),
+        note => words("span", "note", note.map_or("", |note| lang.text(note))),
+    };
+    let interrupt = terminal
+        .running
+        .as_ref()
+        .map(|_| button("interrupt", lang.text(Text::Interrupt), keys.on(Keys::interrupt)));
+    let entry =
+        vec![words("span", "prompt", terminal.prompt.trim_end()), input, note, interrupt.unwrap_or_default()];
+
+    let mut lines = text_lines(lang, terminal, props.ran.as_deref());
+    if !choices.is_empty() {
+        lines.push(element("p", "choices", choices.iter().map(|choice| words("span", "", choice)).collect()));
+    }
     html! {
-        <>
-            <div class="log" ref={log} {onscroll} {onclick} onkeydown={on_log_key} role="log" aria-live="polite" tabindex="0" aria-label={name(lang, id)}>
-                { for terminal.lines.iter().map(|line| text_line(line.kind, &line.text)) }
-                if !choices.is_empty() { <p class="choices">{ for choices.iter().map(|choice| html! { <span>{ choice }</span> }) }</p> }
+        <div class="screen" {onclick}>
+            <div class="log" ref={log} {onscroll} role="log" aria-live="polite" tabindex="0" aria-label={lang.terminal(id)}>
+                { for lines }
             </div>
-            <label class="entry">
-                <span class="prompt">{ terminal.prompt.trim_end() }</span>
-                <input ref={keys.field.clone()} type="text" value={(*line).clone()} disabled={!props.is_running} {onkeydown} {onkeyup} {oninput} {onpaste} onfocus={on_focus} {placeholder}
-                    aria-label={name(lang, id)}
-                    autocomplete="off" autocapitalize="off" autocorrect="off" spellcheck="false" enterkeyhint="send" />
-                if *is_composing {
-                    <span class="note">{ lang.text(Text::Composing) }</span>
-                } else if is_ready {
-                    <button class="interrupt enter" onclick={keys.on(Keys::enter)}>{ "Enter ⏎" }</button>
-                } else if let Some(note) = props.note {
-                    <span class="note">{ lang.text(note) }</span>
-                }
-                if terminal.running.is_some() {
-                    <button class="interrupt" onclick={keys.on(Keys::interrupt)}>{ lang.text(Text::Interrupt) }</button>
-                }
-            </label>
-            <div class="keys" role="group">
-                <button onclick={keys.on(|keys| { keys.complete(); })}>{ "Tab" }</button>
-                <button onclick={keys.on(Keys::older)} aria-label="↑">{ "↑" }</button>
-                <button onclick={keys.on(Keys::newer)} aria-label="↓">{ "↓" }</button>
-                { for ["--", "/", ":"].map(|text| html! { <button onclick={keys.on(move |keys| keys.set(format!("{}{text}", *keys.line)))}>{ text }</button> }) }
-                <button onclick={keys.on(Keys::interrupt)}>{ lang.text(Text::Interrupt) }</button>
-            </div>
-        </>
+            { element("div", "entry", entry) }
+            { element("div", "keys", TOUCH_KEYS.iter().map(|(name, act)| button("", name, keys.on(*act))).collect()) }
+        </div>
     }
 }
 
-/// The engine counts terminals from nought, people from one.
-fn name(lang: Lang, id: u8) -> String {
-    format!("{} {}", lang.text(Text::TerminalLabel), u16::from(id) + 1)
-}
+/// Keys that a phone's keyboard lacks or hides.
+const TOUCH_KEYS: [(&str, fn(&Keys)); 7] = [
+    ("Tab", |keys| _ = keys.complete()),
+    ("↑", Keys::older),
+    ("↓", Keys::newer),
+    ("--", |keys| keys.set(keys.value() + "--")),
+    (":", |keys| keys.set(keys.value() + ":")),
+    ("Ctrl C", Keys::interrupt),
+    ("Enter", Keys::enter),
+];
 
-/// Whole lines only; the words of a command keep together.
-fn text_line(kind: LineKind, text: &str) -> Html {
-    match kind {
-        LineKind::Prompt | LineKind::Input => {
-            let (prompt, rest) = split_prompt(text);
-            html! { <p class="in"><span class="prompt">{ prompt }</span>{ rest }</p> }
-        }
-        LineKind::Out => html! { <p class="out">{ text }</p> },
-        LineKind::Err => html! { <p class="err">{ text }</p> },
-    }
+/// The lines in the page's language. The last command says so if a button `ran` it.
+fn text_lines(lang: Lang, terminal: &TerminalView, ran: Option<&str>) -> Vec<Html> {
+    let last = terminal.lines.iter().rposition(|line| line.kind == LineKind::Prompt);
+    let lines = terminal.lines.iter().enumerate().filter_map(|(at, line)| {
+        let class = match (line.kind, lang) {
+            (LineKind::Prompt | LineKind::Input, _) => {
+                let (prompt, rest) = split_prompt(&line.text);
+                let is_by_button = Some(at) == last && Some(rest) == ran;
+                let mut parts = vec![words("span", "prompt", prompt), command(rest)];
+                parts.extend(is_by_button.then(|| words("em", "", lang.text(Text::ByButton))));
+                return Some(element("p", if is_by_button { "in ran" } else { "in" }, parts));
+            }
+            (LineKind::Out, _) => "out",
+            (LineKind::Err, _) => "err",
+            (LineKind::Korean, Lang::Ko) | (LineKind::English, Lang::En) => "said",
+            (LineKind::Korean | LineKind::English, _) => return None,
+        };
+        Some(words("p", class, &line.text))
+    });
+    lines.collect()
 }
 
 /// What a line starts with by itself: `broker1 bin$ ` or `>`.
@@ -333,7 +265,7 @@ impl Keys {
     }
 
     /// The same for a button beside the input, which keeps the focus.
-    fn on(&self, act: impl Fn(&Keys) + 'static) -> Callback<MouseEvent> {
+    fn on(&self, act: fn(&Keys)) -> Callback<MouseEvent> {
         let keys = self.clone();
         Callback::from(move |event: MouseEvent| {
             event.prevent_default();

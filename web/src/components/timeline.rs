@@ -2,22 +2,27 @@
 
 use std::rc::Rc;
 
-use wasm_bindgen::JsCast;
-use web_sys::HtmlInputElement;
+use web_sys::{Element, HtmlInputElement};
 use yew::prelude::*;
 
+use super::parts::{drawing, group, label, may_emit, path, rect};
 use crate::i18n::{Lang, Text};
 use crate::infra::resize::use_width;
 use crate::pace;
 use crate::playground::{MomentKind, TimelineView};
 use crate::timeline::{EDGE, Scale, marks};
 
+/// The height of the line.
+const Y: f64 = 28.0;
+/// The slider reaches past the present, for a browser clamps its value to the last maximum.
+const AHEAD_US: u64 = 3_000_000;
+
 #[derive(Debug, Properties, PartialEq)]
 pub struct TimelineProps {
     pub lang: Lang,
     pub now_us: u64,
     pub timeline: Rc<TimelineView>,
-    pub is_running: bool,
+
     pub on_seek: Callback<u64>,
 }
 
@@ -25,35 +30,49 @@ pub struct TimelineProps {
 pub fn Timeline(props: &TimelineProps) -> Html {
     let TimelineProps { lang, now_us, ref timeline, .. } = *props;
     let place = use_node_ref();
-    let scale = Scale::new(timeline, now_us, *use_width(&place));
-    let ends_us = timeline.ends_us.max(now_us);
-    let seek = props.on_seek.reform(|event: InputEvent| {
-        let input: Option<HtmlInputElement> = event.target().and_then(|target| target.dyn_into().ok());
-        input.map_or(0, |input| (input.value_as_number().max(0.0) * 1_000.0) as u64)
+    let width = *use_width(&place);
+    let scale = Scale::new(timeline, now_us, width);
+    let (ends_us, end) = (scale.ends_us(), scale.x(scale.ends_us()));
+
+    let mut shapes =
+        vec![path("to-come", "M# #H#", &[end, Y, width]), path("has-run", "M# #H#", &[EDGE, Y, end])];
+    shapes.extend(
+        timeline.others.iter().map(|(from, _)| path("fork", "M# #q0 12 8 12h14", &[scale.x(*from), Y])),
+    );
+    for (x, seconds) in scale.folds() {
+        let cut = path("", "M-28 5l4-10M24 5l4-10", &[]);
+        shapes.push(group(
+            "quiet",
+            x,
+            Y,
+            vec![rect("", [-26.0, -4.0, 52.0, 8.0], 0.0), cut, label("", 0.0, 4.5, &format!("{seconds} s"))],
+        ));
+    }
+    for mark in marks(lang, &timeline.moments, &scale) {
+        let mut parts = vec![path("", shape(mark.kind), &[])];
+        parts.extend(mark.name.map(|(x, name)| label("", x - mark.x, -11.0, &name)));
+        shapes.push(group(class(mark.kind), mark.x, Y, parts));
+    }
+    shapes.push(path("handle", "M# #v14l-4 4v4h8v-4l-4-4", &[scale.x(now_us), Y - 7.0]));
+
+    // The pointer works on the folded scale; the slider, which is even, serves the keyboard.
+    let drag = may_emit(&props.on_seek, move |event: PointerEvent| {
+        let line: Element = event.target_unchecked_into();
+        if event.type_() == "pointerdown" {
+            _ = line.set_pointer_capture(event.pointer_id());
+        }
+        line.has_pointer_capture(event.pointer_id()).then(|| scale.at_us(event.offset_x().into()))
     });
-    let end = scale.x(ends_us) + EDGE;
+    let oninput = props.on_seek.reform(|event: InputEvent| {
+        (event.target_unchecked_into::<HtmlInputElement>().value_as_number() * 1_000.0) as u64
+    });
+    let [min, max, value] =
+        [timeline.begins_us, ends_us + AHEAD_US, now_us].map(|us| (us / 1_000).to_string());
     html! {
-        <div class="timeline" ref={place}>
-            <svg aria-hidden="true">
-                <path class="to-come" d={format!("M{end:.0} 24H4000")} />
-                <path class="has-run" d={format!("M{EDGE} 24H{end:.0}")} />
-                { for scale.ticks().map(|tick| html! {
-                    <text class="tick" x={format!("{:.0}", scale.x(tick))} y="46">{ format!("{} s", tick / 1_000_000) }</text>
-                }) }
-                { for timeline.others.iter().map(|(from, _)| {
-                    let x = scale.x(*from);
-                    html! { <path class="fork" d={format!("M{x:.0} 24q0 10 8 10h14")} /> }
-                }) }
-                { for marks(&timeline.moments, scale).into_iter().map(|mark| html! {
-                    <g transform={format!("translate({:.1} 24)", mark.x)} class={class(mark.kind)}>
-                        <path d={shape(mark.kind)} />
-                        if let Some(name) = mark.name { <text y="-12">{ name }</text> }
-                    </g>
-                }) }
-            </svg>
-            <input type="range" aria-label={lang.text(Text::Timeline)} disabled={!props.is_running}
-                min={(timeline.begins_us / 1_000).to_string()} max={(scale.ends_us() / 1_000).to_string()} step="1"
-                value={(now_us / 1_000).to_string()} aria-valuetext={format!("{} s", pace::clock(now_us))} oninput={seek} />
+        <div class="timeline" ref={place} onpointerdown={drag.clone()} onpointermove={drag}>
+            { drawing(Classes::new(), width, 48.0, shapes) }
+            <input type="range" aria-label={lang.text(Text::Timeline)} {min} {max} step="1" {value}
+                aria-valuetext={format!("{} s", pace::clock(now_us))} {oninput} />
         </div>
     }
 }
@@ -61,7 +80,7 @@ pub fn Timeline(props: &TimelineProps) -> Html {
 fn class(kind: MomentKind) -> &'static str {
     match kind {
         MomentKind::Fault | MomentKind::Error | MomentKind::Broken => "moment fault",
-        MomentKind::Command => "moment command",
+        MomentKind::Election => "moment election",
         _ => "moment",
     }
 }

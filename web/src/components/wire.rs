@@ -1,174 +1,165 @@
-//! What is on its way between brokers and clients, above the brokers' heads.
+//! Clients, wires and the frames on them, drawn over the cluster.
 
 use std::rc::Rc;
 
 use yew::prelude::*;
 
-use crate::draw::{Columns, shorten};
+use super::parts::{drawing, element, emits, group, icon, label, path, rect, target, words};
+use crate::draw::{Labels, shorten, text_width};
 use crate::i18n::{Lang, Text};
-use crate::infra::address::Tab;
-use crate::infra::resize::use_width;
+use crate::layout::{Layout, Rail};
 use crate::playground::{EdgeView, FlightView, MessageKind, Place, Subject, View};
-use crate::wire::{CHIP_HEIGHT, Clock, Ends, Fate, HEIGHT, Line, Lines, Mark, labels, marks};
-
-/// More moving marks than this have no names.
-const NAMED_MAX: usize = 12;
+use crate::wire::{CHIP_HEIGHT, Clock, Ends, Fate, Line, Mark, Pill, SPEED_MAX, marks};
 
 #[derive(Debug, Properties, PartialEq)]
 pub struct WireProps {
     pub lang: Lang,
     pub view: Rc<View>,
+    pub layout: Rc<Layout>,
     pub flights: Rc<Vec<FlightView>>,
     pub edges: Rc<Vec<EdgeView>>,
     pub clock: Clock,
+    /// Heartbeats and empty fetches, too, and while the clock stands the names of frames.
+    pub shows_all: bool,
     pub on_select: Callback<Option<Subject>>,
 }
 
 #[component]
 pub fn Wire(props: &WireProps) -> Html {
-    let WireProps { lang, view, flights, edges, clock, on_select } = props;
-    let place = use_node_ref();
-    let columns = Columns::new(*use_width(&place), view.brokers.len());
-    let lines = use_mut_ref(Lines::default);
-    lines.borrow_mut().learn(clock.now_us, flights, edges);
-    let clients: Vec<(u8, String)> = view
-        .terminals
-        .iter()
-        .filter_map(|terminal| {
-            Some((terminal.id, chip(*lang, terminal.id, terminal.running.as_deref()?, columns)))
-        })
-        .collect();
-    let ids: Vec<u8> = clients.iter().map(|(id, _)| *id).collect();
-    let ends = Ends::new(columns, view.brokers.iter().map(|broker| broker.id), &ids);
+    let WireProps { lang, ref view, ref layout, clock, shows_all, .. } = *props;
+    let ends = Ends::new(lang, layout, view, !clock.is_playing || clock.speed < 0.5);
     let is_cut_off = |place: Place| view.brokers.iter().any(|b| place == Place::Broker(b.id) && b.is_cut_off);
-    let marks = marks(flights, &ends, *clock, is_cut_off);
-    let named = match !clock.is_playing && marks.len() <= NAMED_MAX {
-        true => labels(&marks),
-        false => vec![false; marks.len()],
-    };
-    let width = columns.whole();
-    html! {
-        <div class={classes!("wire", format!("n{}", columns.count))} ref={place}>
-            <Legend lang={*lang} tab={Tab::Cluster} />
-            <svg viewBox={format!("0 0 {width} {HEIGHT}")} height={HEIGHT.to_string()} width={width.to_string()} aria-hidden="true">
-                { for lines.borrow().all(flights, edges).into_iter().filter_map(|((from, to), count)| {
-                    // Both directions are one line, between them.
-                    let (there, back) = (ends.line(from, to)?, ends.line(to, from)?);
-                    Some(rail(&there, &back, count, !clock.is_playing || clock.speed <= 1.2))
-                }) }
-                { for ends.clients.iter().zip(&clients).map(|((id, x), (_, name))| client(*id, *x, name)) }
-                { for marks.iter().zip(named).map(|(mark, is_named)| shape(mark, is_named, !clock.is_playing, on_select)) }
-            </svg>
-        </div>
+    let flights: Vec<_> = props.flights.iter().filter(|flight| shows_all || !flight.is_routine).collect();
+
+    let mut still: Vec<Html> = layout.rails.iter().map(|one| rail(layout, one)).collect();
+    for pill in &ends.clients {
+        still.extend(pill.brokers.iter().filter_map(|broker| wire(props, &ends, &flights, pill, *broker)));
+        still.push(client(pill));
     }
+    still.extend(group_name(props, &ends));
+
+    let marks = marks(&flights, &ends, clock, is_cut_off);
+    let trails = marks.iter().filter(|mark| mark.fate == Fate::Moves).map(|mark| mark.trail.path());
+    let mut names = Labels::new(layout.width);
+    let shapes = marks.iter().map(|mark| shape(props, mark, &mut names)).collect();
+    let layers = vec![
+        element("g", "", still),
+        path("trail", &trails.collect::<String>(), &[]),
+        element("g", "", shapes),
+    ];
+    element("div", "wire", vec![drawing(Classes::new(), layout.width, layout.height, layers)])
 }
 
-/// `console-producer · 터미널 1`, as far as there is room.
-fn chip(lang: Lang, terminal: u8, program: &str, columns: Columns) -> String {
-    let name = program.strip_prefix("kafka-").unwrap_or(program);
-    match columns.is_stacked {
-        true => shorten(name.strip_prefix("console-").unwrap_or(name), 12),
-        false => format!("{name} · {} {}", lang.text(Text::TerminalLabel), u16::from(terminal) + 1),
+fn rail(layout: &Layout, rail: &Rail) -> Html {
+    let columns = layout.columns.iter().filter(|column| rail.brokers.contains(&column.broker));
+    let (middles, y): (Vec<f64>, _) = (columns.map(|column| column.middle()).collect(), rail.y);
+    let ways = middles.windows(2).map(|two| {
+        Line(vec![(two[0], y - 4.0), (two[0], y + 1.0), (two[1], y + 1.0), (two[1], y - 4.0)]).path()
+    });
+    path("rail", &ways.collect::<String>(), &[])
+}
+
+/// Faint; crossed out where its broker is gone; thick where frames are too fast or too many.
+fn wire(props: &WireProps, ends: &Ends<'_>, flights: &[&FlightView], pill: &Pill, id: i32) -> Option<Html> {
+    let way = (Place::Broker(id), Place::Terminal(pill.terminal));
+    let line = ends.line(way.0, way.1, None)?;
+    if props.view.brokers.iter().any(|broker| broker.id == id && (!broker.is_running || broker.is_cut_off)) {
+        let (x, y) = line.0[1];
+        return Some(element(
+            "g",
+            "severed",
+            vec![path("", &line.path(), &[]), path("cross", "M# #m-5-5l10 10m0-10l-10 10", &[x, y])],
+        ));
     }
+    let is_fast = props.clock.is_playing && props.clock.speed > SPEED_MAX;
+    let is_busy = (is_fast && flights.iter().any(|flight| (flight.from, flight.to) == way))
+        || props.edges.iter().any(|edge| (edge.to, edge.from) == way);
+    Some(path(if is_busy { "rail busy" } else { "rail" }, &line.path(), &[]))
 }
 
-fn client(id: u8, x: f64, name: &str) -> Html {
-    let width = 18.0 + name.chars().map(|letter| if letter.is_ascii() { 6.1 } else { 10.6 }).sum::<f64>();
-    html! {
-        <g class="client" key={format!("client {id}")} transform={format!("translate({x} 0)")}>
-            <rect x={(-width / 2.0).to_string()} y=".5" width={width.to_string()} height={(CHIP_HEIGHT - 1.0).to_string()} rx="11.5" />
-            <text y="16" text-anchor="middle">{ name }</text>
-        </g>
+fn client(pill: &Pill) -> Html {
+    let (class, kind) =
+        if pill.is_below { ("reads", MessageKind::Fetch) } else { ("writes", MessageKind::Produce) };
+    group(
+        "client",
+        pill.at.0 - pill.width / 2.0,
+        pill.at.1,
+        vec![
+            rect("", [0.0, 0.0, pill.width, CHIP_HEIGHT], CHIP_HEIGHT / 2.0),
+            group(class, 16.0, CHIP_HEIGHT / 2.0, vec![outline(kind)]),
+            label("strong", 28.0, 17.5, &pill.name),
+            label("dim", 33.0 + text_width(&pill.name), 17.5, &pill.doing),
+        ],
+    )
+}
+
+/// The name of the consumers' group, if they share one and leave room for it.
+fn group_name(props: &WireProps, ends: &Ends<'_>) -> Option<Html> {
+    let groups: Vec<&String> = props.view.clients.iter().filter_map(|client| client.group.as_ref()).collect();
+    let name = shorten(groups.first().filter(|first| groups.iter().all(|other| other == *first))?, 24);
+    let mut labels = Labels::new(props.layout.width);
+    for pill in ends.clients.iter().filter(|pill| pill.is_below) {
+        labels.block(pill.at.0 - pill.width / 2.0 - 8.0, pill.at.0 + pill.width / 2.0 + 8.0);
     }
+    let count = props.lang.fill(Text::Sharing, &[&groups.len()]);
+    let (left, width) = (props.layout.columns.first()?.x, text_width(&name) + text_width(&count));
+    let x = labels.place(width + 6.0, &[(left + props.layout.width - width) / 2.0, left])?;
+    let shapes = vec![label("group", 0.0, 0.0, &name), label("dim", text_width(&name) + 6.0, 0.0, &count)];
+    Some(group("", x, props.layout.foot + 38.5, shapes))
 }
 
-fn rail(there: &Line, back: &Line, count: u32, is_thin: bool) -> Html {
-    let middle = |a: (f64, f64), b: (f64, f64)| ((a.0 + b.0) / 2.0, (a.1 + b.1) / 2.0);
-    let (from, to) = (middle(there.from, back.to), middle(there.to, back.from));
-    // A pixel and a half, and up to five as frames become many.
-    let width = if is_thin { 1.4 } else { 1.4 + f64::from(count).ln_1p().min(3.6) };
-    // Between brokers it rises from one head and comes down on the other.
-    let way = match there.is_rail() {
-        true => format!("M{:.1} {HEIGHT}V{:.1}H{:.1}V{HEIGHT}", from.0, from.1, to.0),
-        false => format!("M{:.1} {:.1}L{:.1} {:.1}", from.0, from.1, to.0, to.1),
-    };
-    html! { <path class={classes!("rail", (!is_thin && count > 0).then_some("busy"))} stroke-width={format!("{width:.1}")} d={way} /> }
-}
-
-fn shape(mark: &Mark, is_named: bool, has_arrow: bool, on_select: &Callback<Option<Subject>>) -> Html {
-    let number = mark.number;
-    let onclick = on_select.reform(move |_: MouseEvent| Some(Subject::Frame(number)));
-    let (x, y) = mark.at;
+fn shape(props: &WireProps, mark: &Mark, names: &mut Labels) -> Html {
+    let mut shapes = vec![outline(mark.kind)];
+    let name = if props.clock.is_playing { "" } else { &mark.api };
+    let text = if mark.count > 1 { format!("{name} ×{}", mark.count) } else { name.to_owned() };
+    let (x, width) = (mark.at.0, text_width(&text));
+    if props.shows_all && !text.is_empty() {
+        shapes.extend(
+            names.place(width, &[x + 10.0, x - 10.0 - width]).map(|left| label("", left - x, 4.0, &text)),
+        );
+    }
     let fate = match mark.fate {
         Fate::Moves => None,
         Fate::Waits => Some("waits"),
         Fate::Stuck => Some("stuck"),
     };
-    // The name stands behind it, where it does not go.
-    let is_leftward = mark.is_leftward();
-    let (anchor, text_x) = if is_leftward { ("start", "11") } else { ("end", "-11") };
-    let text = match (is_named, mark.count) {
-        (true, 1) => mark.api.clone(),
-        (true, count) => format!("{} ×{count}", mark.api),
-        (false, 1) => String::new(),
-        (false, count) => format!("×{count}"),
-    };
-    html! {
-        <g class={classes!("flight", fate, mark.is_response.then_some("response"))} key={mark.number} transform={format!("translate({x:.1} {y:.1})")} {onclick}>
-            { outline(mark.kind) }
-            if mark.fate == Fate::Stuck { <path class="cross" d="M-6 -6L6 6M6 -6L-6 6" /> }
-            if has_arrow && mark.fate == Fate::Moves { <path class="heading" transform={format!("rotate({:.0})", mark.angle)} d="M8 -3l3.5 3-3.5 3" /> }
-            if !text.is_empty() { <text x={text_x} y="4" text-anchor={anchor}>{ text }</text> }
-        </g>
-    }
+    shapes.extend((mark.fate == Fate::Stuck).then(|| path("cross", "M-6-6L6 6M6-6L-6 6", &[])));
+    let class = classes!("flight", fate, mark.is_response.then_some("response"));
+    target(mark.number, class, mark.at, shapes, emits(&props.on_select, Some(Subject::Frame(mark.number))))
 }
 
 /// ○ fetch, □ produce, ◇ control.
 pub fn outline(kind: MessageKind) -> Html {
     match kind {
-        MessageKind::Produce => html! { <rect x="-5" y="-5" width="10" height="10" /> },
-        MessageKind::Fetch => html! { <circle r="5.2" /> },
-        MessageKind::Control => html! { <path d="M0 -6.6L6.6 0 0 6.6-6.6 0z" /> },
+        MessageKind::Produce => rect("produce", [-5.0, -5.0, 10.0, 10.0], 1.0),
+        MessageKind::Fetch => rect("fetch", [-5.0, -5.0, 10.0, 10.0], 5.0),
+        MessageKind::Control => path("control", "M0-6.6L6.6 0 0 6.6-6.6 0z", &[]),
     }
 }
 
-#[derive(Debug, Properties, PartialEq)]
-pub struct LegendProps {
-    pub lang: Lang,
-    pub tab: Tab,
-}
-
-/// What shapes mean, in each of the pictures.
-#[component]
-pub fn Legend(props: &LegendProps) -> Html {
-    let lang = props.lang;
+/// Every mark of the pictures, and its meaning.
+pub fn legend(lang: Lang) -> Html {
+    const ROUND: &str = "M3 8a5 5 0 1 0 10 0A5 5 0 1 0 3 8";
     let marks = [
-        ("banner", "M4-6h-8l2 3-2 3h8zv7", Text::Committed),
-        ("hollow", "M-4-6h8l-2 3 2 3h-8zv7", Text::Position),
-        ("end", "M0-7v14", Text::LogEnd),
+        ("", "M1 1h14v14H1zM6 4v8h5", lang.text(Text::LegendLeader)),
+        ("hatch", "M1 3h14v10H1zM1 9l6-6M3 13L13 3M9 13l6-6", lang.text(Text::LegendOut)),
+        ("hw", "M8 0v16", lang.text(Text::LegendWatermark)),
+        ("caret", "M8 5l5 6H3z", lang.text(Text::LegendEnd)),
+        ("outline", "M2 1h12v14H2z", lang.text(Text::LegendUncommitted)),
+        ("cross", "M2 1h12v14H2zl12 14M14 1L2 15", lang.text(Text::LostRecord)),
+        ("banner", "M13 2v13m0-13H3l3 3.5L3 9h10", lang.text(Text::Committed)),
+        ("hollow", "M3 2v13M3 2h10l-3 3.5L13 9H3", lang.text(Text::Position)),
+        ("trail", "M3 3h10v10H3z", "produce"),
+        ("trail", ROUND, "fetch"),
+        ("trail", "M8 2l6 6-6 6-6-6z", "control"),
+        ("trail filled", ROUND, lang.text(Text::Response)),
     ];
-    match props.tab {
-        Tab::Groups => {
-            return html! {
-                <p class="legend">{ for marks.map(|(class, path, text)| html! {
-                    <span class="bar"><svg viewBox="-8 -8 16 16" aria-hidden="true"><path {class} d={path} /></svg>{ lang.text(text) }</span>
-                }) }</p>
-            };
-        }
-        Tab::Wire => return html! {},
-        Tab::Cluster | Tab::SpaceTime => {}
-    }
-    let kinds =
-        [(MessageKind::Produce, "produce"), (MessageKind::Fetch, "fetch"), (MessageKind::Control, "control")];
-    let directions = [("flight", Text::Request), ("flight response", Text::Response)];
-    html! {
-        <p class="legend">
-            { for kinds.into_iter().map(|(kind, name)| html! {
-                <span><svg viewBox="-8 -8 16 16" aria-hidden="true"><g class="flight">{ outline(kind) }</g></svg>{ name }</span>
-            }) }
-            { for directions.into_iter().map(|(class, text)| html! {
-                <span><svg viewBox="-8 -8 16 16" aria-hidden="true"><g {class}>{ outline(MessageKind::Fetch) }</g></svg>{ lang.text(text) }</span>
-            }) }
-        </p>
-    }
+    element(
+        "ul",
+        "legend",
+        marks
+            .iter()
+            .map(|(class, data, text)| element("li", "", vec![icon(class, data), words("span", "", text)]))
+            .collect(),
+    )
 }

@@ -4,6 +4,9 @@ mod en;
 mod ko;
 pub mod particle;
 
+use std::fmt::Display;
+
+use self::particle::Particle;
 use crate::playground::LessonFault;
 
 /// Korean is written first; English says the same.
@@ -36,6 +39,29 @@ impl Lang {
         }
     }
 
+    /// A sentence with values in the places `{0}`, `{1}`. `{0이}`, `{0을}` and `{0은}` add the form
+    /// of that particle which fits the value.
+    pub fn fill(self, key: Text, values: &[&dyn Display]) -> String {
+        let mut parts = self.text(key).split('{');
+        let mut sentence = parts.next().unwrap_or_default().to_owned();
+        for (place, rest) in parts.filter_map(|part| part.split_once('}')) {
+            let value = values[usize::from(place.as_bytes()[0] - b'0')].to_string();
+            sentence += &match &place[1..] {
+                "이" => particle::with(&value, Particle::Subject),
+                "을" => particle::with(&value, Particle::Object),
+                "은" => particle::with(&value, Particle::Topic),
+                _ => value,
+            };
+            sentence += rest;
+        }
+        sentence
+    }
+
+    /// A terminal's name. The engine counts from nought, people from one.
+    pub fn terminal(self, id: u8) -> String {
+        format!("{} {}", self.text(Text::TerminalLabel), u16::from(id) + 1)
+    }
+
     /// What is done to a broker.
     pub fn about_broker(self, verb: Text, id: i32) -> String {
         match self {
@@ -62,18 +88,14 @@ pub enum Text {
     CrumbAttached,
     ToPlayground,
     ToServer,
-    Seed,
     CopyLink,
     CopiedLink,
-    Language,
-    Theme,
     Light,
     Dark,
     Panes,
     Steps,
     Cluster,
     Groups,
-    GroupsAndLag,
     Terminal,
     Lessons,
     Goals,
@@ -88,16 +110,12 @@ pub enum Text {
     StepTopicWhy,
     StepProduce,
     StepProduceWhy,
-    StepProduceLines,
     StepConsume,
     StepConsumeWhy,
     StepLag,
     StepLagWhy,
-    TypeIt,
     StepsFoot,
-    ActiveController,
     BrokerDown,
-    Brokers,
     BrokerPaused,
     BrokerCutOff,
     BrokerJoining,
@@ -111,13 +129,10 @@ pub enum Text {
     Follower,
     Replicas,
     NoLeader,
-    Request,
     Response,
     StepReplicas,
     StepReplicasWhy,
     Internal,
-    Partitions,
-    Unfold,
     Fold,
     NoTopic,
     NoTopicWhy,
@@ -128,10 +143,6 @@ pub enum Text {
     Committed,
     LogEnd,
     Lag,
-    Generation,
-    Assignor,
-    Members,
-    Unassigned,
     Records,
     Leader,
     LogStart,
@@ -151,7 +162,6 @@ pub enum Text {
     Composing,
     Interrupt,
     Dare,
-    DareDone,
     KillIt,
     Revive,
     NoMajority,
@@ -175,7 +185,6 @@ pub enum Text {
     Inspector,
     Close,
     Save,
-    NothingChosen,
     Files,
     Messages,
     NothingSaid,
@@ -197,7 +206,6 @@ pub enum Text {
     LoadWhy,
     Rate,
     Keys,
-    Lines,
     Par,
     Pace,
     PaceWhy,
@@ -213,4 +221,79 @@ pub enum Text {
     SetupMore,
     Foreseen,
     Otherwise,
+    Legend,
+    Present,
+    PresentEnd,
+    More,
+    ShowsAll,
+    LegendLeader,
+    LegendWatermark,
+    LegendEnd,
+    LegendUncommitted,
+    LegendOut,
+    ChapterLog,
+    ChapterGroups,
+    ChapterReplicas,
+    ChapterOperating,
+    AllLessons,
+    SoMany,
+    StartHere,
+    Next,
+    Done,
+    NextLesson,
+    OwnSolved,
+    Rerun,
+    CopySolution,
+    TypeAndRun,
+    Wait,
+    ChooseAnswer,
+    GoOn,
+    Alive,
+    Slowly,
+    SlowMotion,
+    Replaying,
+    StillEmpty,
+    FirstRecord,
+    Holds,
+    BeginsAt,
+    WasRead,
+    StillHolds,
+    NoElection,
+    LostOne,
+    LostMany,
+    LostRecord,
+    LostCount,
+    RecordsLost,
+    Offline,
+    OfflineWhy,
+    Elected,
+    ElectedMany,
+    Controls,
+    Fenced,
+    Died,
+    Froze,
+    WasCutOff,
+    NoWrites,
+    IsBack,
+    ToCatchUp,
+    LeftIsr,
+    JoinedIsr,
+    Rebalanced,
+    QuietWhy,
+    MarkTopic,
+    MarkUnwell,
+    MarkHealed,
+    MarkElected,
+    FormerLeader,
+    NoReplica,
+    Configure,
+    Actions,
+    PerSecond,
+    WithoutGroup,
+    Idle,
+    Sharing,
+    Running,
+    TerminalHeight,
+    ByButton,
+    Try,
 }

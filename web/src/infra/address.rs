@@ -1,4 +1,4 @@
-//! `?lang=ko|en&theme=light|dark&seed=N&start=NAME&lesson=N&tab=NAME&attach&present#RECORDING~LESSON`:
+//! `?lang=ko|en&theme=light|dark&seed=N&start=NAME&lesson=N&tab=NAME&attach&present&replay#RECORDING~LESSON`:
 //! what the address says, and what is remembered of it.
 
 use wasm_bindgen::JsValue;
@@ -71,6 +71,8 @@ pub struct Settings {
     pub is_attached: bool,
     /// Large, for those who sit at the back.
     pub is_presented: bool,
+    /// The link's recording is played from the beginning of its lesson.
+    pub reruns: bool,
 }
 
 impl Settings {
@@ -89,7 +91,17 @@ impl Settings {
         let is_attached = parameters().has("attach");
         let is_presented = parameters().has("present");
         let lesson = if is_attached { 0 } else { lesson };
-        Self { lang, theme, seed, setup, lesson, tab, is_attached, is_presented }
+        Self {
+            lang,
+            theme,
+            seed,
+            setup,
+            lesson,
+            tab,
+            is_attached,
+            is_presented,
+            reruns: parameters().has("replay"),
+        }
     }
 
     /// Puts them on the document, so that styles and screen readers follow, into the address and into memory.
@@ -124,9 +136,10 @@ impl Settings {
         };
         let tab = if self.tab == Tab::Cluster { String::new() } else { format!("&tab={}", self.tab.tag()) };
         let attach = if self.is_attached { "&attach" } else { "" };
+        let replay = if self.reruns { "&replay" } else { "" };
         let present = if self.is_presented { "&present" } else { "" };
         format!(
-            "?lang={}&theme={}&seed={}{start}{lesson}{tab}{attach}{present}",
+            "?lang={}&theme={}&seed={}{start}{lesson}{tab}{attach}{present}{replay}",
             self.lang.tag(),
             self.theme.tag(),
             self.seed
@@ -154,6 +167,10 @@ pub fn bring(recording: &str, lesson: Option<&str>) {
 
 /// Puts the address into the clipboard; false where the browser refuses.
 pub async fn copy() -> bool {
+    // A page that came by plain HTTP from another machine has no clipboard.
+    if !window().is_secure_context() {
+        return false;
+    }
     let address = window().location().href().unwrap_or_default();
     JsFuture::from(window().navigator().clipboard().write_text(&address)).await.is_ok()
 }

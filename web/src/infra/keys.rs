@@ -1,4 +1,4 @@
-//! Keys that nothing on the page has asked for.
+//! Keys that no element of the page uses.
 
 use wasm_bindgen::prelude::*;
 use web_sys::KeyboardEvent;
@@ -6,18 +6,33 @@ use yew::Callback;
 
 use super::address::window;
 
-/// Calls `pressed` with the names of keys that are pressed while nothing has the focus, as long as the page is open.
-pub fn listen(pressed: Callback<String>) {
+/// A key so soon after another is part of a line that the visitor is typing, ms.
+const TYPING_MS: f64 = 600.0;
+
+/// Calls `pressed` with the name of each such key, and whether it came after a pause, as long as
+/// the page is open. Fields keep all their keys; other elements keep all but letters and Escape.
+pub fn listen(pressed: Callback<(String, bool)>) {
     let Some(document) = window().document() else { return };
-    let has_focus = {
+    let mut last_ms = 0.0;
+    let on_key = Closure::<dyn FnMut(KeyboardEvent)>::new({
         let document = document.clone();
-        move || document.active_element().is_some_and(|element| element.tag_name() != "BODY")
-    };
-    let on_key = Closure::<dyn FnMut(KeyboardEvent)>::new(move |event: KeyboardEvent| {
-        if !has_focus() && !event.ctrl_key() && !event.meta_key() && !event.alt_key() {
-            pressed.emit(event.key());
+        move |event: KeyboardEvent| {
+            let (key, now_ms) = (event.key(), event.time_stamp());
+            let is_alone = now_ms - std::mem::replace(&mut last_ms, now_ms) > TYPING_MS;
+            let is_free = match document.active_element().map(|element| element.tag_name()).as_deref() {
+                None | Some("BODY") => true,
+                Some("INPUT" | "TEXTAREA" | "SELECT") => key == "Escape",
+                Some(_) => is_letter(&key) || key == "Escape",
+            };
+            if is_free && !event.ctrl_key() && !event.meta_key() && !event.alt_key() {
+                pressed.emit((key, is_alone));
+            }
         }
     });
     let _ = document.add_event_listener_with_callback("keydown", on_key.as_ref().unchecked_ref());
     on_key.forget();
+}
+
+pub fn is_letter(key: &str) -> bool {
+    key.chars().count() == 1 && key != " "
 }

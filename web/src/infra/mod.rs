@@ -1,6 +1,7 @@
 //! The browser's side of the page: the worker, the address, the document.
 
 pub mod address;
+pub mod document;
 pub mod files;
 pub mod frame;
 pub mod keys;

@@ -12,20 +12,33 @@ use super::address::window;
 pub fn use_resize(place: &NodeRef, on_resize: impl Fn(&Element) + 'static) {
     let place = place.clone();
     use_effect_with((), move |()| {
-        let element = place.cast::<Element>();
-        let measured = element.clone();
-        let on_resize = Closure::<dyn FnMut()>::new(move || measured.iter().for_each(&on_resize));
-        let observer = ResizeObserver::new(on_resize.as_ref().unchecked_ref()).ok();
-        if let (Some(observer), Some(element)) = (&observer, &element) {
-            observer.observe(element);
-        }
-        move || {
-            if let Some(observer) = observer {
-                observer.disconnect();
-            }
-            drop(on_resize);
-        }
+        let watch = Watch::new(&place, on_resize);
+        move || drop(watch)
     });
+}
+
+/// Follows the size of an element until it is dropped.
+#[derive(Debug)]
+pub struct Watch {
+    observer: ResizeObserver,
+    _on_resize: Closure<dyn FnMut()>,
+}
+
+impl Watch {
+    pub fn new(place: &NodeRef, on_resize: impl Fn(&Element) + 'static) -> Option<Self> {
+        let element = place.cast::<Element>()?;
+        let measured = element.clone();
+        let on_resize = Closure::<dyn FnMut()>::new(move || on_resize(&measured));
+        let observer = ResizeObserver::new(on_resize.as_ref().unchecked_ref()).ok()?;
+        observer.observe(&element);
+        Some(Self { observer, _on_resize: on_resize })
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.observer.disconnect();
+    }
 }
 
 /// The width of an element, followed as it changes.

@@ -66,6 +66,25 @@ pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
     Some(if others.is_empty() { first.clone() } else { format!("{first} +{}", others.len()) })
 }
 
+/// Whether a frame is routine, and the first partition that a Produce or Fetch is about.
+pub fn cargo(flight: &Flight, names: Names<'_>) -> (bool, Option<String>) {
+    let partition = |said: &String| said.split_once(' ').map(|(partition, _)| partition.to_owned());
+    match (flight.question.map(|question| question.api), flight.is_response) {
+        (Some(ApiKey::Fetch), true) => match fetched(flight, names) {
+            Some(said) => {
+                let records = said.iter().find(|said| !said.contains(" HW "));
+                (records.is_none(), records.or(said.first()).and_then(partition))
+            }
+            // Only records make an answer too long to be read again.
+            None => (false, None),
+        },
+        (Some(api @ (ApiKey::Fetch | ApiKey::Produce)), _) => {
+            (api == ApiKey::Fetch, news(flight, names).as_ref().and_then(partition))
+        }
+        _ => (news(flight, names).is_none(), None),
+    }
+}
+
 /// Names of topics by their ids.
 pub type Names<'a> = &'a dyn Fn(Uuid) -> Option<String>;
 

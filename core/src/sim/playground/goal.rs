@@ -6,7 +6,8 @@ use std::str::{FromStr, SplitWhitespace};
 use serde::{Deserialize, Serialize};
 
 use super::receipts::{Reading, Receipts};
-use super::view::{CellView, GroupView, OffsetView, TopicView};
+use super::shell::Terminal;
+use super::view::{CellView, GroupView, LineKind, OffsetView, TopicView};
 use crate::small_map::SmallMap;
 use crate::tools::FIRST_READ_MAX;
 use crate::tree::IntoTree as _;
@@ -62,6 +63,16 @@ pub enum Goal {
     Refused { topic: String, error: String },
     /// `preferred TOPIC`: each partition is led by its first replica.
     Preferred { topic: String },
+    /// `resent TOPIC COPIES`: a record was sent again and acknowledged, and is there so often.
+    Resent { topic: String, copies: usize },
+    /// `key-count TOPIC KEY RECORDS`: exactly so many of its newest records have that key.
+    KeyCount { topic: String, key: String, records: usize },
+    /// `log-start TOPIC OFFSET`: each of its partitions begins there, or later.
+    LogStart { topic: String, offset: i64 },
+    /// `warned WORD`: a terminal shows a warning or an error with that word.
+    Warned { word: String },
+    /// `host-read TOPIC`: a console consumer outside of the containers has printed a record.
+    HostRead { topic: String },
 }
 
 /// What a goal looks at.
@@ -75,6 +86,8 @@ pub struct Sight<'a> {
     pub readings: Vec<&'a Reading>,
     /// What producers were told.
     pub receipts: &'a Receipts,
+    /// All, closed ones too.
+    pub terminals: &'a [Terminal],
 }
 
 impl Goal {
@@ -161,6 +174,31 @@ impl Goal {
             }
             Self::Kept { topic: name, records } => {
                 topic(name).is_some_and(|topic| sight.receipts.kept(topic) >= *records)
+            }
+            Self::Resent { topic: name, copies } => topic(name).is_some_and(|topic| {
+                cells(topic).filter(|(_, cell)| sight.receipts.is_resent(name, cell)).any(|(_, resent)| {
+                    let is_copy =
+                        |cell: &CellView| (cell.timestamp, &cell.value) == (resent.timestamp, &resent.value);
+                    cells(topic).filter(|(_, cell)| is_copy(cell)).count() == *copies
+                })
+            }),
+            Self::KeyCount { topic: name, key, records } => topic(name).is_some_and(|topic| {
+                ends(topic) > 0
+                    && cells(topic).filter(|(_, cell)| cell.key.as_ref() == Some(key)).count() == *records
+            }),
+            Self::LogStart { topic: name, offset } => topic(name).is_some_and(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .all(|one| one.led().is_some_and(|led| led.log_start_offset >= *offset))
+            }),
+            Self::Warned { word } => {
+                let mut lines = sight.terminals.iter().flat_map(Terminal::lines);
+                lines.any(|line| line.kind == LineKind::Err && line.text.contains(word))
+            }
+            Self::HostRead { topic } => {
+                let on_host = sight.readings.iter().filter(|reading| reading.is_on_host);
+                on_host.flat_map(|reading| &reading.records).any(|(of, ..)| of == topic)
             }
             Self::Accepted { topic, isr } => sight.receipts.is_accepted_by(topic, *isr),
             Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
@@ -260,6 +298,11 @@ impl fmt::Display for Goal {
             Self::Accepted { topic, isr } => ("accepted", topic, isr.to_string()),
             Self::Refused { topic, error } => ("refused", topic, error.clone()),
             Self::Preferred { topic } => ("preferred", topic, String::new()),
+            Self::Resent { topic, copies } => ("resent", topic, copies.to_string()),
+            Self::KeyCount { topic, key, records } => ("key-count", topic, format!("{key} {records}")),
+            Self::LogStart { topic, offset } => ("log-start", topic, offset.to_string()),
+            Self::Warned { word } => ("warned", word, String::new()),
+            Self::HostRead { topic } => ("host-read", topic, String::new()),
         };
         f.write_str(format!("{verb} {name} {rest}").trim_end())
     }
@@ -301,6 +344,14 @@ impl FromStr for Goal {
                 Self::Refused { topic: name, error: error.to_owned() }
             }
             "preferred" => Self::Preferred { topic: name },
+            "resent" => Self::Resent { topic: name, copies: number(text, &mut words)? },
+            "key-count" => {
+                let key = words.next().ok_or_else(|| format!("{text}: of which key?"))?.to_owned();
+                Self::KeyCount { topic: name, key, records: number(text, &mut words)? }
+            }
+            "log-start" => Self::LogStart { topic: name, offset: number(text, &mut words)? },
+            "warned" => Self::Warned { word: name },
+            "host-read" => Self::HostRead { topic: name },
             _ => return Err(format!("{text}: there is no goal `{verb}`")),
         };
         words.next().map_or(Ok(goal), |surplus| Err(format!("{text}: what is `{surplus}`?")))

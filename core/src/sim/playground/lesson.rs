@@ -1,14 +1,16 @@
 //! [`Lesson`]: a level as data, and how far a playground has come with it.
 //!
-//! A lesson is one JSON file, which CONTRIBUTING.md describes. Its commands are lines as a visitor types them; `#2` goes on in terminal 2, `^C` and
-//! `^D` are those keys, and `+5` waits for five virtual seconds.
+//! A lesson is one JSON file, which `docs/playground.md` describes. Its commands are lines as a
+//! visitor types them; `#2` goes on in terminal 2, `^C` and `^D` are those keys, and `+5` waits for
+//! five virtual seconds.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::goal::{Goal, Sight};
-use super::receipts::{Reading, Receipts};
+use super::receipts::Receipts;
+use super::shell::Terminal;
 use super::{Input, Session, View};
 use crate::tools::json::{Json, Unread};
 
@@ -36,6 +38,8 @@ pub struct Lesson {
     pub solution: Vec<String>,
     /// ... and what somebody may try who has not understood.
     pub wrong: Vec<String>,
+    /// For each goal, how many lines of the solution lead to it. Empty if the file does not say.
+    pub parts: Vec<usize>,
     /// What it is about, drawn: a name and cells in each row, `P0: 0 1 2`. `|HW` is a line with its name, `^c1` a flag, `~3` not committed, `x3` lost,
     /// and `_` nothing.
     pub picture: Vec<String>,
@@ -112,7 +116,8 @@ impl Lesson {
             setup: strings(json, "setup")?,
             goals: goals("goals")?,
             forbid: goals("forbid")?,
-            solution: strings(json, "solution")?,
+            solution: Vec::new(),
+            parts: Vec::new(),
             wrong: strings(json, "wrong")?,
             picture: strings(json, "picture")?,
             texts: Vec::new(),
@@ -120,6 +125,7 @@ impl Lesson {
         if lesson.goals.is_empty() {
             return Err("goals: there is none".to_owned());
         }
+        lesson.read_solution(json)?;
         if let Some(row) = lesson.picture.iter().find(|row| !row.contains(": ")) {
             return Err(format!("picture: {row}: a name is missing, as in `P0: 0 1 2`"));
         }
@@ -133,6 +139,23 @@ impl Lesson {
             true => Err("it says nothing, neither in `ko` nor in `en`".to_owned()),
             false => Ok(lesson),
         }
+    }
+
+    /// A solution is a list of lines, or one such list for each goal.
+    fn read_solution(&mut self, json: &Json) -> Result<(), String> {
+        match json.get("solution") {
+            Some(Json::List(parts)) if matches!(parts.first(), Some(Json::List(_))) => {
+                if parts.len() != self.goals.len() {
+                    return Err(format!("solution: {} lists for {} goals", parts.len(), self.goals.len()));
+                }
+                for part in parts {
+                    self.solution.extend(texts(part, "solution")?);
+                    self.parts.push(self.solution.len());
+                }
+            }
+            _ => self.solution = strings(json, "solution")?,
+        }
+        Ok(())
     }
 
     /// How many lines its solution types.
@@ -223,12 +246,12 @@ impl Prediction {
 
 /// A list of texts; one that is not there is empty.
 fn strings(json: &Json, name: &str) -> Result<Vec<String>, String> {
+    json.get(name).map_or(Ok(Vec::new()), |list| texts(list, name))
+}
+
+fn texts(list: &Json, name: &str) -> Result<Vec<String>, String> {
     let error = || format!("{name}: a list of texts is wanted");
-    let items = match json.get(name) {
-        None => return Ok(Vec::new()),
-        Some(Json::List(items)) => items,
-        Some(_) => return Err(error()),
-    };
+    let Json::List(items) = list else { return Err(error()) };
     let text = |item: &Json| match item {
         Json::Text(text) => Ok(text.clone()),
         _ => Err(error()),
@@ -242,7 +265,7 @@ pub fn type_lines(session: &mut Session, lines: &[String]) {
 }
 
 /// The same with a pause after each line, virtual µs.
-fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
+pub fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
     let mut terminal = 0;
     for line in lines {
         let mut wait_us = LINE_US;
@@ -313,8 +336,15 @@ impl Progress {
     }
 
     /// Looks at the cluster. What is forbidden and has come true is returned.
-    pub fn look(&mut self, now_us: u64, view: &View, readings: Vec<&Reading>) -> Option<&Goal> {
-        let sight = &Sight { topics: &view.topics, groups: &view.groups, readings, receipts: &self.receipts };
+    pub fn look(&mut self, now_us: u64, view: &View, terminals: &[Terminal]) -> Option<&Goal> {
+        let readings = terminals.iter().flat_map(Terminal::readings).collect();
+        let sight = &Sight {
+            topics: &view.topics,
+            groups: &view.groups,
+            readings,
+            receipts: &self.receipts,
+            terminals,
+        };
         if let Some(broken) = self.forbid.iter().position(|goal| goal.holds(sight)) {
             self.reached.broken = Some((broken, now_us));
             return self.forbid.get(broken);

@@ -3,6 +3,7 @@
 //! Everything a user does is an [`Input`] at an instant, so that a session is its seed and its inputs.
 
 mod attached;
+mod clients;
 mod files;
 mod frames;
 mod goal;
@@ -10,6 +11,7 @@ mod groups;
 mod history;
 mod inspect;
 mod lesson;
+mod losses;
 mod moments;
 mod nodes;
 mod operation;
@@ -28,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use self::files::Files;
 use self::groups::GroupPasts;
 use self::lesson::Progress;
+use self::losses::Losses;
 use self::moments::Watcher;
 use self::program::ToolProgram;
 use self::shell::Terminal;
@@ -35,15 +38,18 @@ use super::{Network, World, WorldConfig};
 use crate::broker::cluster_view::is_internal;
 use crate::log::MemoryStore;
 use crate::time::{Instant, Timestamp};
+use crate::trace::TraceEvent;
 
 pub use attached::{Attached, Line};
+pub use clients::{ClientView, PositionView};
 pub use frames::FieldView;
 pub use goal::Goal;
 pub use groups::{GroupPast, ShareView};
 pub use history::{HistoryView, SaidView};
 pub use inspect::{Detail, FileView, FrameView, Subject};
-pub use lesson::{Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines};
-pub use moments::{DeedKind, DeedView, Moment, MomentKind};
+pub use lesson::{Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines, type_slowly};
+pub use losses::LossView;
+pub use moments::{DeedKind, DeedView, Event, Moment, MomentKind};
 pub use operation::Operation;
 pub use recording::{Recorded, Recording, from_base64url, to_base64url};
 pub use session::{Session, TimelineView};
@@ -81,6 +87,8 @@ pub enum Input {
     Learn { goals: Vec<Goal>, forbid: Vec<Goal> },
     /// The editor in a terminal is closed, and its file holds this; without a text it stays as it was.
     Save { terminal: u8, text: Option<String> },
+    /// A terminal is closed, and its program interrupted. The last one stays open.
+    CloseTerminal { terminal: u8 },
 }
 
 /// The machines of a playground and what runs on them.
@@ -93,6 +101,7 @@ pub struct Playground {
     terminals: Vec<Terminal>,
     files: Files,
     watcher: Watcher,
+    losses: Losses,
     progress: Option<Progress>,
     group_pasts: GroupPasts,
     /// How the cluster stands, if it is elsewhere.
@@ -127,6 +136,7 @@ impl Playground {
             terminals: vec![Terminal::new(0)],
             files: Files::default(),
             watcher: Watcher::default(),
+            losses: Losses::default(),
             progress: None,
             group_pasts: GroupPasts::default(),
             elsewhere,
@@ -144,6 +154,12 @@ impl Playground {
             Input::OpenTerminal { terminal } => {
                 if usize::from(terminal) < TERMINALS_MAX && self.terminal(terminal).is_none() {
                     self.terminals.push(Terminal::new(terminal));
+                }
+                self.with_terminal(terminal, |shell, world, _| shell.reopen(world));
+            }
+            Input::CloseTerminal { terminal } => {
+                if self.terminals.iter().any(|other| other.is_open() && other.id() != terminal) {
+                    self.with_terminal(terminal, |shell, world, _| shell.hang_up(world));
                 }
             }
             Input::Line { terminal, text } => {
@@ -174,7 +190,7 @@ impl Playground {
     /// A terminal's shell or program reads a line.
     fn line(&mut self, terminal: u8, text: &str) {
         let is_command = self.terminal(terminal).is_some_and(|terminal| terminal.running().is_none());
-        if is_command && !text.trim().is_empty() {
+        if is_command && !["", "clear"].contains(&text.trim()) {
             let command = text.chars().take(COMMAND_MAX).collect();
             self.watcher.note(self.now_us(), MomentKind::Command, command);
         }
@@ -212,15 +228,20 @@ impl Playground {
             self.line(terminal, &text);
         }
         let traces = self.world.take_traces();
+        let has_new_metadata =
+            traces.iter().any(|(.., event)| matches!(event, TraceEvent::MetadataPublished { .. }));
         self.watcher.hear(&self.world, traces);
         let now_us = self.now_us();
+        if let Some(loss) = self.losses.look(&self.world, has_new_metadata) {
+            self.watcher.tell(now_us, format!("lost {} {}", loss.topic, loss.count), Event::Lost(loss));
+        }
         if let Some(progress) = &mut self.progress
             && progress.is_due(now_us)
         {
             let view = view::of_cluster(&self.world, |topic| !is_internal(topic));
             progress.receipts.gather(&self.world, &view.topics);
-            let readings = self.terminals.iter().flat_map(Terminal::readings).collect();
-            if let Some(broken) = progress.look(now_us, &view, readings) {
+
+            if let Some(broken) = progress.look(now_us, &view, &self.terminals) {
                 self.watcher.note(now_us, MomentKind::Broken, broken.to_string());
             }
         }
@@ -297,7 +318,7 @@ impl Playground {
             Some(view) => View { now_us: self.now_us(), ..view.clone() },
             None => view::of_cluster(&self.world, |_| true),
         };
-        View { progress, ..view::of(cluster, &self.world, &self.terminals) }
+        View { progress, losses: self.losses.view(), ..view::of(cluster, &self.world, &self.terminals) }
     }
 }
 

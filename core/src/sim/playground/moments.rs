@@ -6,7 +6,7 @@ use std::mem::take;
 use ottla_protocol::Str;
 use serde::{Deserialize, Serialize};
 
-use super::{Machines, View};
+use super::{LossView, Machines, View};
 use crate::broker::cluster_view::is_internal;
 use crate::small_map::SmallMap;
 use crate::time::Instant;
@@ -42,6 +42,27 @@ pub struct Moment {
     pub kind: MomentKind,
     /// To whom, in Kafka's words: `exam-topic-0 → 2`.
     pub what: String,
+    /// The same as facts, for a sentence in the page's language.
+    pub event: Option<Event>,
+}
+
+/// A change of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Event {
+    /// Acknowledged records are gone.
+    Lost(LossView),
+    /// A partition has another leader, or none (−1). `count` partitions changed at this instant.
+    Elected { topic: String, partition: i32, leader: i32, before: i32, epoch: i32, count: usize },
+    /// Another broker is the active controller.
+    Controls(i32),
+    /// A broker's process is gone or stands still, or nothing reaches it.
+    Unwell(i32),
+    /// A broker is well again.
+    Healed(i32),
+    /// A broker has left or joined the ISR of a partition, whose size went `from` → `to`.
+    Isr { topic: String, partition: i32, broker: i32, from: usize, to: usize },
+    /// A group has shared its partitions out.
+    Rebalanced { group: String, generation: i32 },
 }
 
 /// Deeds that are remembered; the oldest go first.
@@ -110,10 +131,33 @@ impl Watcher {
 
     /// Something happened that no trace tells of.
     pub fn note(&mut self, at_us: u64, kind: MomentKind, what: String) {
-        // One move of the cluster is one moment, however many partitions it is of.
-        let is_same = |last: &Moment| last.at_us == at_us && last.kind == kind && kind != MomentKind::Command;
-        if !self.found.last().is_some_and(is_same) {
-            self.found.push(Moment { at_us, kind, what });
+        self.add(Moment { at_us, kind, what, event: None });
+    }
+
+    /// The cluster has changed.
+    pub fn tell(&mut self, at_us: u64, what: String, event: Event) {
+        let kind = match event {
+            Event::Lost(_) => MomentKind::Error,
+            Event::Elected { .. } | Event::Controls(_) => MomentKind::Election,
+            Event::Unwell(_) => MomentKind::Fault,
+            Event::Healed(_) => MomentKind::Healed,
+            Event::Isr { .. } => MomentKind::Isr,
+            Event::Rebalanced { .. } => MomentKind::Rebalance,
+        };
+        self.add(Moment { at_us, kind, what, event: Some(event) });
+    }
+
+    /// One move of the cluster is one moment, however many partitions it is of.
+    fn add(&mut self, moment: Moment) {
+        let sort = |moment: &Moment| {
+            let is_offline = matches!(moment.event, Some(Event::Elected { leader: -1, .. }));
+            (moment.kind, moment.event.as_ref().map(std::mem::discriminant), is_offline)
+        };
+        let mut at_once = self.found.iter_mut().rev().take_while(|found| found.at_us == moment.at_us);
+        match at_once.find(|found| sort(found) == sort(&moment) && moment.kind != MomentKind::Command) {
+            Some(Moment { event: Some(Event::Elected { count, .. }), .. }) => *count += 1,
+            Some(_) => {}
+            None => self.found.push(moment),
         }
     }
 
@@ -132,7 +176,11 @@ impl Watcher {
                         && self.generations.insert(group.clone(), generation_id) != Some(generation_id) =>
                 {
                     let what = format!("{group} · generation {generation_id}");
-                    self.note(at.0, MomentKind::Rebalance, what);
+                    self.tell(
+                        at.0,
+                        what,
+                        Event::Rebalanced { group: group.to_string(), generation: generation_id },
+                    );
                 }
                 TraceEvent::RecordsAppended { partition, last_offset, .. }
                     if !is_internal(&partition.topic) =>
@@ -166,11 +214,11 @@ impl Watcher {
         let before = std::mem::replace(&mut self.unwell, unwell.clone());
         for id in unwell.iter().filter(|id| !before.contains(id)) {
             self.did(at, *id, DeedKind::Unwell, String::new());
-            self.note(at, MomentKind::Fault, format!("broker {id}"));
+            self.tell(at, format!("broker {id}"), Event::Unwell(*id));
         }
         for id in before.iter().filter(|id| !unwell.contains(id)) {
             self.did(at, *id, DeedKind::Healed, String::new());
-            self.note(at, MomentKind::Healed, format!("broker {id}"));
+            self.tell(at, format!("broker {id}"), Event::Healed(*id));
         }
     }
 
@@ -205,7 +253,7 @@ impl Watcher {
 
     fn controls(&mut self, at: u64, id: i32) {
         if id >= 0 && self.controller.replace(id).is_some_and(|before| before != id) {
-            self.note(at, MomentKind::Election, format!("controller → {id}"));
+            self.tell(at, format!("controller → {id}"), Event::Controls(id));
         }
     }
 
@@ -223,10 +271,27 @@ impl Watcher {
         let Some((before, isr)) = self.partitions.insert((topic.clone(), index), now.clone()) else { return };
         if before != leader {
             self.did(at, leader, DeedKind::Leads { epoch, before }, format!("{topic}-{index}"));
-            self.note(at, MomentKind::Election, format!("{topic}-{index} → {leader}"));
-        } else if isr != now.1 {
+            let event = Event::Elected {
+                topic: topic.to_string(),
+                partition: index,
+                leader,
+                before,
+                epoch,
+                count: 1,
+            };
+            self.tell(at, format!("{topic}-{index} → {leader}"), event);
+        } else if let Some(&broker) =
+            isr.iter().chain(&now.1).find(|id| isr.contains(id) != now.1.contains(id))
+        {
+            let event = Event::Isr {
+                topic: topic.to_string(),
+                partition: index,
+                broker,
+                from: isr.len(),
+                to: now.1.len(),
+            };
             let isr: Vec<String> = now.1.iter().map(i32::to_string).collect();
-            self.note(at, MomentKind::Isr, format!("{topic}-{index} ISR {}", isr.join(",")));
+            self.tell(at, format!("{topic}-{index} ISR {}", isr.join(",")), event);
         }
     }
 }

@@ -5,7 +5,7 @@ use ottla_protocol::messages::produce_request::ProduceRequest;
 use ottla_protocol::messages::produce_response::ProduceResponse;
 use ottla_protocol::{ApiKey, ErrorCode, Records, Str};
 
-use super::view::{self, TopicView};
+use super::view::{self, CellView, TopicView};
 use super::{Machines, frames};
 use crate::record::{Compressors, batches};
 use crate::sim::ProcessId;
@@ -32,6 +32,8 @@ pub struct Receipt {
 #[derive(Clone, Debug, Default)]
 pub struct Receipts {
     records: Vec<Receipt>,
+    /// Timestamp and value of the first record of each batch that was sent.
+    sent: Vec<(i64, String)>,
     /// Topics, and why something was not written to them.
     refusals: SmallSet<(String, &'static str)>,
     /// Answers that were read, of those that are remembered.
@@ -41,29 +43,51 @@ pub struct Receipts {
 impl Receipts {
     /// Reads what has reached producers since the last time.
     pub fn gather(&mut self, world: &Machines, topics: &[TopicView]) {
-        let is_answer = |flight: &Flight| {
-            let is_produce = flight.question.is_some_and(|question| question.api == ApiKey::Produce);
-            is_produce && flight.is_response && flight.is_over && matches!(flight.to, Party::Process(_))
-        };
         let oldest = world.flights().next().map_or(0, |(number, _)| number);
         self.read.retain(|number| *number >= oldest);
-        for (number, answer) in world.flights().filter(|(_, flight)| is_answer(flight)) {
+        for (number, answer) in world.flights().filter(|(_, flight)| is_produce_answer(flight)) {
             if self.read.insert(number) {
                 self.take(world, answer, topics);
             }
         }
+        for (number, request) in world
+            .flights()
+            .filter(|(_, flight)| is_produce(flight) && matches!(flight.from, Party::Process(_)))
+        {
+            if self.read.insert(number) {
+                self.note_sent(request);
+            }
+        }
+        self.sent.drain(..self.sent.len().saturating_sub(RECORDS_MAX));
         let surplus = self.records.len().saturating_sub(RECORDS_MAX);
         self.records.drain(..surplus);
     }
 
+    fn note_sent(&mut self, request: &Flight) {
+        let topics =
+            frames::body::<ProduceRequest>(request).into_iter().flat_map(|request| request.topic_data);
+        for partition in topics.flat_map(|topic| topic.partition_data) {
+            let mut cells = Vec::new();
+            if let Records::Bytes(records) = &partition.records {
+                view::read_cells(records, 0, &mut cells);
+            }
+            self.sent.extend(cells.into_iter().take(1).map(|cell| (cell.timestamp, cell.value)));
+        }
+    }
+
+    /// Whether a record was sent more than once, and acknowledged.
+    pub fn is_resent(&self, topic: &str, cell: &CellView) -> bool {
+        let sent = self
+            .sent
+            .iter()
+            .filter(|(timestamp, value)| (*timestamp, value) == (cell.timestamp, &cell.value));
+        sent.count() > 1
+            && self.records.iter().any(|receipt| receipt.topic == topic && receipt.offset == cell.offset)
+    }
+
     fn take(&mut self, world: &Machines, answer: &Flight, topics: &[TopicView]) -> Option<()> {
         let names = |id| view::name_of_topic(world, id);
-        let is_asked = |flight: &Flight| {
-            !flight.is_response
-                && (flight.connection, flight.question) == (answer.connection, answer.question)
-        };
-        let (_, asked) = world.flights().find(|(_, flight)| is_asked(flight))?;
-        let request: ProduceRequest = frames::body(asked)?;
+        let request: ProduceRequest = frames::body(request_of(world, answer)?)?;
         let response: ProduceResponse = frames::body(answer)?;
         for topic in &response.responses {
             let name = frames::name_of(&names, &topic.name, topic.topic_id);
@@ -135,6 +159,21 @@ impl Receipts {
     }
 }
 
+fn is_produce(flight: &Flight) -> bool {
+    flight.is_over && flight.question.is_some_and(|question| question.api == ApiKey::Produce)
+}
+
+/// Whether a frame is an answer that has reached a producer.
+pub fn is_produce_answer(flight: &Flight) -> bool {
+    is_produce(flight) && matches!(flight.to, Party::Process(_))
+}
+
+/// The request of an answer, while the world remembers it.
+pub fn request_of<'a>(world: &'a Machines, answer: &Flight) -> Option<&'a Flight> {
+    let mut requests = world.flights().map(|(_, flight)| flight).filter(|flight| !flight.is_response);
+    requests.rfind(|flight| (flight.connection, flight.question) == (answer.connection, answer.question))
+}
+
 /// The leader epoch of a record in the log of the broker that answered: one that is cut off leads
 /// for itself for a while.
 fn written_in(world: &Machines, broker: Party, topic: &str, index: i32, offset: i64) -> Option<i32> {
@@ -155,6 +194,8 @@ fn values(records: &Bytes) -> Vec<String> {
 pub struct Reading {
     /// Whose.
     pub process: ProcessId,
+    /// It ran on Docker's host, outside of the containers.
+    pub is_on_host: bool,
     /// The group that it was in; empty without one.
     pub group: Str,
     /// Topic, partition and offset, in order.

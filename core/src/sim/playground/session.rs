@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Input, Moment, MomentKind, Playground, Recorded, Recording, View};
+use super::{Event, Input, Moment, MomentKind, Playground, Recorded, Recording, View};
 
 /// Checkpoints of a branch at most; from then on every other one goes, and they come half as often.
 const CHECKPOINTS_MAX: usize = 64;
@@ -93,6 +93,47 @@ impl Session {
         session
     }
 
+    /// All branches as the text of a link: the recording up to now, then `.FORK.RECORDING` for each
+    /// other branch. Inputs that lie ahead after a rewind are such a branch, too.
+    pub fn link(&mut self) -> String {
+        let mut text = self.record().to_text();
+        let ahead = (self.position < self.branch.inputs.len()).then_some((self.now_us(), &self.branch));
+        for (forked_us, branch) in self.others.iter().map(|other| (other.forked_us, other)).chain(ahead) {
+            let recording = Recording {
+                seed: self.seed,
+                inputs: branch.inputs.clone(),
+                at_us: branch.ends_us,
+                hash: None,
+            };
+            text.push_str(&format!(".{forked_us}.{}", recording.to_text()));
+        }
+        text
+    }
+
+    /// The session of a [`link`](Self::link), at its beginning. Other branches run when chosen.
+    pub fn from_link(text: &str) -> Option<Self> {
+        let mut parts = text.split('.');
+        let mut session = Self::replay(Recording::from_text(parts.next()?)?);
+        while let Some(fork) = parts.next().filter(|_| session.others.len() <= BRANCHES_MAX) {
+            let Recording { inputs, at_us, .. } = Recording::from_text(parts.next()?)?;
+            let (forked_us, ends_us) = (fork.parse().ok()?, at_us.max(session.now_us()));
+            session.others.push(Branch { inputs, forked_us, ends_us, ..session.branch.clone() });
+        }
+        Some(session)
+    }
+
+    /// When a partition gets another leader, if one does up to `until_us`. A copy runs ahead.
+    pub fn next_election(&self, until_us: u64) -> Option<u64> {
+        let mut ahead = self.clone();
+        while ahead.advance_to_moment(until_us) {
+            let mut news = ahead.branch.moments.iter().filter(|moment| moment.at_us == ahead.now_us());
+            if news.any(|moment| matches!(moment.event, Some(Event::Elected { .. }))) {
+                return Some(ahead.now_us());
+            }
+        }
+        None
+    }
+
     /// All that was done in this branch, after a rewind also what is ahead.
     pub fn inputs(&self) -> Recording {
         Recording { seed: self.seed, inputs: self.branch.inputs.clone(), at_us: self.ends_us(), hash: None }
@@ -165,7 +206,7 @@ impl Session {
         }
         let has_more = |moment: &Moment| moment.at_us > now_us;
         if self.position < self.branch.inputs.len() || self.branch.moments.iter().any(has_more) {
-            if self.others.len() == BRANCHES_MAX {
+            if self.others.len() >= BRANCHES_MAX {
                 self.others.remove(0);
             }
             self.others.push(Branch { forked_us: now_us, ..self.branch.clone() });
@@ -184,6 +225,7 @@ impl Session {
         let forked_us = other.forked_us;
         std::mem::swap(&mut self.branch, other);
         other.forked_us = forked_us;
+        self.promised = None;
         self.restore(self.branch.ends_us);
         self.seek(self.branch.ends_us);
     }

@@ -1,7 +1,9 @@
 //! A terminal on a broker's machine: a small shell around the tools, with the commands of lecture notes.
 
+mod applications;
 mod disks;
 mod files;
+mod help;
 mod processes;
 mod servers;
 mod words;
@@ -31,18 +33,7 @@ const BIN: &str = "/opt/kafka/bin";
 const HOME: &str = "/";
 /// Records that a producer has waiting at most: the past is kept with all that waited.
 const WAITING_MAX: usize = 5_000;
-/// How long a record takes a consumer of `sim consumer` that was not told.
-const WORK_MS: u32 = 1_000;
-/// What such a consumer is besides: one that commits by itself, and that its group gives up soon.
-const CONSUMER: [&str; 7] = [
-    "--bootstrap-server",
-    "localhost:9092",
-    "--from-beginning",
-    "--command-property",
-    "enable.auto.commit=false",
-    "--command-property",
-    "session.timeout.ms=6000",
-];
+
 /// Tools that read disks, and the one that talks to ZooKeeper.
 const MORE_TOOLS: [&str; 3] = [DUMP_LOG, STORAGE, ZOOKEEPER_SHELL];
 const SERVER_SCRIPTS: [&str; 2] = ["kafka-server-start", "kafka-server-stop"];
@@ -68,6 +59,10 @@ pub struct Terminal {
     ran: Vec<ProcessId>,
     /// The file that standard output goes to, and what is to be in it.
     redirected: Option<(String, String)>,
+    /// The arguments of its last tool.
+    arguments: Vec<String>,
+    /// It is out of sight. Its readings still count for a lesson.
+    is_closed: bool,
 }
 
 impl Terminal {
@@ -86,6 +81,8 @@ impl Terminal {
             readings: Vec::new(),
             ran: Vec::new(),
             redirected: None,
+            arguments: Vec::new(),
+            is_closed: false,
         }
     }
 
@@ -105,8 +102,34 @@ impl Terminal {
     }
 
     /// That program's process.
-    fn process(&self) -> Option<ProcessId> {
+    pub fn process(&self) -> Option<ProcessId> {
         self.running.as_ref().map(|(id, _)| *id)
+    }
+
+    /// The value that its last tool was given as `NAME VALUE` or `NAME=VALUE`.
+    pub fn option(&self, name: &str) -> Option<String> {
+        let joined = || self.arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+        let next = self.arguments.iter().skip_while(|word| *word != name).nth(1);
+        next.map(String::as_str).or_else(joined).map(str::to_owned)
+    }
+
+    /// Whether the page shows it.
+    pub fn is_open(&self) -> bool {
+        !self.is_closed
+    }
+
+    /// Closes its window, which interrupts its program.
+    pub fn hang_up(&mut self, world: &mut Machines) {
+        self.interrupt(world);
+        (self.is_closed, self.editor) = (true, None);
+    }
+
+    /// Makes a closed terminal a fresh one.
+    pub fn reopen(&mut self, world: &mut Machines) {
+        if self.is_closed {
+            self.process().into_iter().for_each(|id| world.reap(id));
+            *self = Self { readings: std::mem::take(&mut self.readings), ..Self::new(self.id) };
+        }
     }
 
     /// Whether that process was its program lately.
@@ -206,7 +229,8 @@ impl Terminal {
                     None => return self.fail(1, &format!("{path}: No such file or directory")),
                 },
                 '+' => {
-                    self.redirected = Some((path.clone(), files.read(&path).unwrap_or_default().to_owned()));
+                    self.redirected =
+                        Some((path.clone(), self.read(world, files, &path).unwrap_or_default()));
                 }
                 _ => self.redirected = Some((path, String::new())),
             }
@@ -250,7 +274,8 @@ impl Terminal {
             _ => {}
         }
         match name {
-            "help" => self.help(),
+            "help" | "도움말" => self.help(arguments.first().map_or("", String::as_str)),
+            "python" | "python3" | "pip" | "pip3" => self.python(world, files, arguments),
             "clear" => self.lines.clear(),
             "pwd" => {
                 let directory = self.directory.clone();
@@ -288,13 +313,16 @@ impl Terminal {
             "sim" if arguments.first().is_some_and(|word| word == "consumer") => {
                 self.consumer(world, files, &arguments[1..]);
             }
+            "sim" if arguments.first().is_some_and(|word| word == "producer") => {
+                self.producer(world, files, &arguments[1..]);
+            }
             "sim" => {
                 if let Err(reason) = sim_command::run(world, files, arguments) {
                     self.fail(2, &reason);
                 }
             }
             "exit" => (self.inside, self.directory) = (false, HOME.to_owned()),
-            _ => self.fail(127, &format!("{command}: command not found")),
+            _ => self.not_found(command, tool),
         }
     }
 
@@ -320,7 +348,10 @@ impl Terminal {
         match tools::start(tool, arguments, &environment, world.rng()) {
             None => self.end(Exit::not_found(tool)),
             Some(Ok(tool_machine)) => {
-                let id = world.spawn(ToolProgram { tool: tool_machine, output: Output::default() });
+                // A real cluster has no hosts in this world, and its own names.
+                let is_on_host = !self.inside && world.hosts().next().is_some();
+                let id = world.spawn(ToolProgram::new(tool_machine, is_on_host));
+                self.arguments = arguments.to_vec();
                 if self.ran.len() == PROGRAMS_MAX {
                     self.ran.remove(0);
                 }
@@ -337,50 +368,6 @@ impl Terminal {
         self.print(LineKind::Out, &stdout);
         self.print(LineKind::Err, &stderr);
         self.exit_code = Some(code);
-    }
-
-    /// `sim consumer`: a console consumer for which each record takes its time.
-    fn consumer(&mut self, world: &mut Machines, files: &Files, options: &[String]) {
-        let mut arguments: Vec<String> = CONSUMER.iter().copied().map(str::to_owned).collect();
-        let (mut record_ms, mut commits_first) = (Some(WORK_MS), false);
-        let mut words = options.iter();
-        while let Some(word) = words.next() {
-            match word.as_str() {
-                "--work-ms" => record_ms = words.next().and_then(|ms| ms.parse::<u32>().ok()),
-                "--commit" => match words.next().map(String::as_str) {
-                    Some(when @ ("before" | "after")) => commits_first = when == "before",
-                    _ => return self.fail(2, "--commit: before or after"),
-                },
-                _ => arguments.push(word.clone()),
-            }
-        }
-        let Some(record_ms) = record_ms else { return self.fail(2, "--work-ms: a number is missing") };
-        self.run(world, files, "kafka-console-consumer", &arguments);
-        let program = self.process().and_then(|id| world.program_mut(id));
-        if let Some(ToolProgram { tool: Tool::ConsoleConsumer(consumer), .. }) = program {
-            consumer.takes_time(record_ms.into(), commits_first);
-        }
-    }
-
-    fn help(&mut self) {
-        let tools: Vec<String> = TOOLS.iter().map(|tool| format!("  {tool}.sh")).collect();
-        self.print(LineKind::Out, &tools.join("\n"));
-        self.print(LineKind::Out, "  kafka-server-stop.sh --node-id=1");
-        self.print(LineKind::Out, "  kafka-server-start.sh -daemon /opt/kafka/config/server-1.properties");
-        self.print(
-            LineKind::Out,
-            "  jps -m  kill -9 PID  kill -STOP PID  kill -CONT PID  pkill -9 -n -f ConsoleConsumer",
-        );
-        self.print(
-            LineKind::Out,
-            "  docker network disconnect kafka kafka-1  docker network connect kafka kafka-1",
-        );
-        self.print(
-            LineKind::Out,
-            "  ls  cd  pwd  cat  cp  rm  nano FILE  echo TEXT > FILE  clear  help  docker ps  docker exec -it kafka /bin/bash",
-        );
-        self.print(LineKind::Out, sim_command::HELP);
-        self.print(LineKind::Out, "Each tool explains itself with --help.");
     }
 
     /// Ctrl-C.
@@ -412,13 +399,17 @@ impl Terminal {
     pub fn listen(&mut self, world: &mut Machines, files: &mut Files) -> Option<(String, i32)> {
         let id = self.process()?;
         let Some(program) = world.program_mut(id) else { return self.killed(files) };
-        let ended = program.tool.exit_code();
+        let ended = program.exit_code();
         if ended.is_none() && program.output.stdout.is_empty() && program.output.stderr.is_empty() {
             return None;
         }
         if let Tool::ConsoleConsumer(consumer) = &program.tool {
-            let reading =
-                Reading { process: id, group: consumer.group(), records: consumer.first_read().to_vec() };
+            let reading = Reading {
+                process: id,
+                is_on_host: program.is_on_host,
+                group: consumer.group(),
+                records: consumer.first_read().to_vec(),
+            };
             match self.readings.last_mut().filter(|last| last.process == id) {
                 Some(last) => *last = reading,
                 None => self.readings.push(reading),

@@ -6,7 +6,7 @@ use super::{Machines, NETWORK, nodes};
 use crate::sim::Network;
 use crate::sim::world::CLIENTS;
 
-pub const HELP: &str = "\
+const HELP: &str = "\
 sim kill|stop|start|pause|resume|cut|heal broker N
 sim add broker                  another machine joins the cluster
 sim unplug broker N             its machine loses power: what was not synced is gone
@@ -17,6 +17,7 @@ sim heal [--from N --to N]      all links are whole and fast
 sim drop message N              a frame on its way is lost, and its connection with it
 sim delay message N --ms MS     it takes longer, and all behind it
 sim clock broker N --seconds S  its wall clock jumps, back with -S
+sim producer --topic T --rate N   writes N records with keys a second
 sim consumer --topic T --group G --work-ms MS --commit before|after   reads records that take their time";
 
 /// Slower links than that are no links.

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use ottla_protocol::{ApiKey, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::Machines;
+use super::clients::{self, ClientView};
 use super::lesson::ProgressView;
+use super::losses::LossView;
 use super::operation::process_id;
 use super::program::ToolProgram;
 use super::shell::Terminal;
+use super::{Machines, frames};
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::client::assigned_partitions;
 use crate::coordinator::Runtime;
@@ -55,6 +57,10 @@ pub struct View {
     pub edges: Vec<EdgeView>,
     /// Of the lesson, if there is one.
     pub progress: Option<ProgressView>,
+    /// The programs that run in terminals.
+    pub clients: Vec<ClientView>,
+    /// Acknowledged records that are gone.
+    pub losses: Vec<LossView>,
 }
 
 /// A broker.
@@ -242,6 +248,10 @@ pub enum LineKind {
     Err,
     /// Typed into a program.
     Input,
+    /// A sentence of the playground itself, for the Korean page.
+    Korean,
+    /// The same for the English page.
+    English,
 }
 
 /// An end of a frame's way.
@@ -285,6 +295,10 @@ pub struct FlightView {
     pub arrives_us: u64,
     /// It has, or was lost.
     pub is_over: bool,
+    /// A heartbeat, or a Fetch without records. Only [`View::flights`] tells.
+    pub is_routine: bool,
+    /// The first partition that a Produce or Fetch is about: `orders-0`. As `is_routine`.
+    pub partition: Option<String>,
 }
 
 /// Frames that are not named.
@@ -300,7 +314,9 @@ pub struct EdgeView {
 
 /// What there is to be seen of a cluster and its terminals.
 pub fn of(mut view: View, world: &Machines, terminals: &[Terminal]) -> View {
-    view.terminals = terminals.iter().map(|terminal| view_terminal(world, terminal)).collect();
+    let open = terminals.iter().filter(|terminal| terminal.is_open());
+    view.clients = open.clone().filter_map(|terminal| clients::of(world, terminal)).collect();
+    view.terminals = open.map(|terminal| view_terminal(world, terminal)).collect();
     view_flights(&mut view, world, terminals);
     view_positions(&mut view, world.programs());
     view
@@ -376,16 +392,25 @@ pub fn of_flight(number: u64, flight: &Flight, terminals: &[Terminal]) -> Option
         sent_us: flight.sent.0,
         arrives_us: flight.arrives.0,
         is_over: flight.is_over,
+        is_routine: false,
+        partition: None,
     })
 }
 
 fn view_flights(view: &mut View, world: &Machines, terminals: &[Terminal]) {
     let mut counts: SmallMap<(Place, Place), u32> = SmallMap::new();
-    for (number, flight) in world.present_flights().rev() {
-        let Some(flight) = of_flight(number, flight, terminals) else { continue };
+    let names = |id: Uuid| {
+        let id = id.to_string();
+        view.topics.iter().find(|topic| topic.id == id).map(|topic| topic.name.clone())
+    };
+    for (number, frame) in world.present_flights().rev() {
+        let Some(flight) = of_flight(number, frame, terminals) else { continue };
         match view.flights.len() {
             FLIGHTS_MAX => *counts.or_default((flight.from, flight.to)) += 1,
-            _ => view.flights.push(flight),
+            _ => {
+                let (is_routine, partition) = frames::cargo(frame, &names);
+                view.flights.push(FlightView { is_routine, partition, ..flight });
+            }
         }
     }
     view.flights.reverse();

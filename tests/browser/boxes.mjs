@@ -1,0 +1,178 @@
+// In every state of the page, at five sizes and in both languages, no text is too small, cut off or
+// written over another, and axe finds nothing. Each look leaves a screenshot.
+//
+//   node tests/browser/boxes.mjs [DIST] [SCREENSHOTS] [SCENE…]
+import assert from "node:assert/strict";
+import { mkdirSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { BROKER, DIST, HANGS, LAPTOP, ROOT, input, launch, open, produce, resolved, says, type } from "./page.mjs";
+import { serve } from "./serve.mjs";
+
+const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
+const SIZES = [[390, 844], [1280, 720], [1366, 768], [1920, 1080], [1440, 900]];
+const AXE = readFileSync(resolved("axe-core"), "utf8");
+
+/** Runs in the page. Text that can be scrolled to, or ends in an ellipsis, is not cut off. */
+function walk() {
+  const [faults, boxes] = [new Set(), []];
+  const texts = document.createTreeWalker(document.querySelector(".app"), NodeFilter.SHOW_TEXT);
+  for (let node; (node = texts.nextNode()); ) {
+    const [text, element] = [node.data.trim(), node.parentElement];
+    if (!text || element.closest(".unseen, select") || !element.checkVisibility({ visibilityProperty: true, opacityProperty: true })) continue;
+    const size = parseFloat(getComputedStyle(element).fontSize) * element.currentCSSZoom;
+    if (size < (/[ㄱ-힣]/.test(text) ? 12.99 : 11.99)) faults.add(`${size} px: ${text}`);
+    const layer = element.closest("dialog, .inspector, .menu > div, .names");
+    const range = document.createRange();
+    range.selectNodeContents(node);
+    for (const { left, right, top, bottom, height } of range.getClientRects()) {
+      // Letters fill only the middle of their line.
+      const box = { text, layer, x: [left + 1, right - 1], y: [top + height * 0.24, bottom - height * 0.22] };
+      const isSeen = () => box.x[0] < box.x[1] && box.y[0] < box.y[1];
+      for (let around = element; around && isSeen(); around = around.parentElement) {
+        const [style, edge] = [getComputedStyle(around), around.getBoundingClientRect()];
+        if (style.overflow === "visible" && around.tagName !== "svg") continue;
+        for (const [axis, from, to] of [["x", edge.left, edge.right], ["y", edge.top, edge.bottom]]) {
+          const isMeant = style.overflow.includes("auto") || style.textOverflow === "ellipsis";
+          if (!isMeant && (box[axis][0] < from - 1 || box[axis][1] > to + 1)) faults.add(`cut off: ${text}`);
+          box[axis] = [Math.max(box[axis][0], from), Math.min(box[axis][1], to)];
+        }
+      }
+      if (!isSeen()) continue;
+      const meets = (other) => other.layer === layer && ["x", "y"].every((axis) => box[axis][0] < other[axis][1] && other[axis][0] < box[axis][1]);
+      for (const other of boxes.filter(meets)) faults.add(`overlap: ${text} / ${other.text}`);
+      boxes.push(box);
+    }
+  }
+  if (boxes.length < 10) faults.add("the page is blank");
+  for (const part of document.querySelectorAll("html, .steps, .stage:has(.picture)")) {
+    if (part.scrollWidth > part.clientWidth + 1) faults.add(`scrolls sideways: ${part.className}`);
+  }
+  const stage = document.querySelector(".stage:has(.cluster:not(.stacked))");
+  const hasFew = document.querySelectorAll(".partition").length <= 3;
+  if (stage && hasFew && stage.scrollHeight > stage.clientHeight + 1) faults.add("the picture does not fit its stage");
+  return [...faults];
+}
+
+const faults = [];
+
+/** Looks at the page as it stands, with its clock stopped. */
+async function look(page, state) {
+  const press = (selector) => page.evaluate((selector) => document.querySelector(selector)?.click(), selector);
+  const wasPlaying = (await page.locator(".paused").count()) === 0;
+  await press(".app:not(.paused) .play");
+  for (const lang of ["en", "ko"]) {
+    await press(".language:not([aria-current])");
+    for (const [width, height] of SIZES) {
+      await page.setViewportSize({ width, height });
+      await page.evaluate(async () => {
+        for (let frames = 0; frames < 3; frames++) await new Promise(requestAnimationFrame);
+        await document.fonts.ready;
+      });
+      const found = await page.evaluate(walk);
+      if (width === (lang === "ko" ? 1440 : 390)) {
+        const { violations } = await page.evaluate(() => axe.run());
+        found.push(...violations.flatMap(({ id, nodes }) => nodes.map((node) => `axe: ${id}: ${node.target}`)));
+      }
+      faults.push(...found.map((fault) => `${state} ${width} ${lang}: ${fault}`));
+      await page.screenshot({ path: join(SHOTS, `${state}-${width}-${lang}.png`), scale: "css" });
+    }
+  }
+  if (wasPlaying) await press(".play");
+}
+
+const caption = (page, text) => page.locator(".say h2").filter({ hasText: text }).waitFor();
+const reached = (page, goals) => page.locator(".goals .done").nth(goals - 1).waitFor();
+
+/** How each scene is opened, and what the visitor does in it. */
+const SCENES = {
+  first: [{ start: "group" }, async (page) => {
+    await page.locator(".kill").waitFor();
+    await look(page, "first");
+    await page.locator(".kill").click();
+    await page.locator(".slowly").waitFor();
+    await page.locator(".gone .gap").first().waitFor();
+    await look(page, "killed");
+  }],
+  tabs: [{ start: "group", query: "&tab=groups", theme: "dark" }, async (page) => {
+    await page.locator(".chosen tbody tr").first().waitFor();
+    await look(page, "groups");
+    await page.locator(".panes button").nth(1).click();
+    await page.locator(".arrow").first().waitFor({ state: "attached" });
+    await look(page, "space-time");
+    await page.locator(".play").click();
+    await page.locator(".panes button").nth(3).click();
+    await page.locator(".frames .choices-of button").filter({ hasText: "×" }).first().click();
+    await page.locator(".fields button").first().waitFor();
+    await look(page, "wire");
+    await page.locator(".panes button").first().click();
+    await page.locator(".row-name button").first().click();
+    await page.locator(".inspector table").waitFor();
+    await look(page, "inspector");
+  }],
+  empty: [{}, async (page) => {
+    await page.locator(".say .go").waitFor();
+    await look(page, "nothing");
+    await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic exam-topic --partitions 3 --replication-factor 3`);
+    await says(page, "Created topic", HANGS);
+    await look(page, "empty");
+  }],
+  five: [{ start: "five" }, (page) => look(page, "five")],
+  lesson: [{ query: "&lesson=1" }, async (page) => {
+    await produce(page, "exam-topic", ["커피 주문", "결제 완료", "배송 시작", "배송 완료", "후기 작성"]);
+    await page.locator(".more").click();
+    await page.locator(".terminal").nth(1).waitFor();
+    await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic exam-topic --partition 0 --offset 3`);
+    await reached(page, 2);
+    for (const hint of [0, 1]) await page.locator(".hint-head").nth(hint).click();
+    await look(page, "lesson");
+  }],
+  question: [{ query: "&lesson=12" }, async (page) => {
+    await produce(page, "exam-topic", ["cart", "cart"]);
+    await type(page, "docker kill kafka-4");
+    await reached(page, 1);
+    await produce(page, "exam-topic", ["paid"]);
+    await type(page, "docker kill kafka-1");
+    await page.locator(".predict").waitFor();
+    await look(page, "question");
+    await page.keyboard.press("2");
+    await page.locator(".predict .go").click();
+    await type(page, "docker start kafka-4");
+    await page.locator(".broker-head").nth(3).locator(".fault").waitFor({ state: "detached" });
+    await type(page, "kafka-leader-election.sh --bootstrap-server localhost:9093 --election-type unclean --topic exam-topic --partition 0");
+    await page.locator(".solved").waitFor();
+    await page.locator(".ghost").filter({ hasText: "paid" }).waitFor();
+    await look(page, "done");
+  }],
+  present: [{ start: "group", query: "&present" }, async (page) => {
+    await look(page, "present-first");
+    await page.locator(".choose").selectOption("8");
+    await reached(page, 1);
+    await produce(page, "exam-topic", ["a", "b", "c"]);
+    await type(page, "docker pause kafka-3");
+    await caption(page, "ISR 3 → 2");
+    await reached(page, 2);
+    await input(page).press("Escape");
+    await look(page, "present");
+  }],
+};
+
+mkdirSync(SHOTS, { recursive: true });
+const server = await serve(DIST);
+const browser = await launch();
+try {
+  for (const name of process.argv.length > 4 ? process.argv.slice(4) : Object.keys(SCENES)) {
+    const [options, play] = SCENES[name];
+    const { page, complaints } = await open(browser, server.url, { lang: "ko", viewport: LAPTOP, ...options });
+    page.setDefaultTimeout(120_000);
+    await page.evaluate(AXE);
+    await page.locator(".app:not(.awaited)").waitFor();
+    await play(page).catch((error) => faults.push(`${name}: ${error.stack}`));
+    faults.push(...complaints);
+    await page.context().close();
+  }
+  assert.equal(faults.length, 0, `\n${faults.join("\n")}`);
+  console.log("ok  boxes");
+} finally {
+  await browser.close();
+  server.close();
+}

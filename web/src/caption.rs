@@ -1,0 +1,184 @@
+//! The sentence over the picture: the last event, or how the cluster stands.
+
+use crate::clients;
+use crate::draw::shorten;
+use crate::i18n::{Lang, Text};
+use crate::playground::{Event, Moment, MomentKind, PartitionView, TopicView, View};
+use crate::quorum;
+
+/// An event is told for so long before a lesser one takes its place, virtual µs.
+const STAYS_US: u64 = 4_000_000;
+
+/// A sentence, and its numbers behind it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caption {
+    pub sentence: String,
+    pub numbers: String,
+}
+
+/// The event to tell at `now_us`, of those from `since_us` on.
+pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
+    let mut told: Option<(u64, &Event)> = None;
+    for moment in moments.iter().filter(|moment| (since_us..=now_us).contains(&moment.at_us)) {
+        let Some(event) = &moment.event else {
+            // The visitor has moved on.
+            told.take_if(|(at_us, _)| moment.kind == MomentKind::Command && moment.at_us > *at_us + STAYS_US);
+            continue;
+        };
+        let wins = told.is_none_or(|(at_us, last)| match (last, event) {
+            (_, Event::Unwell(_) | Event::Healed(_)) => true,
+            _ if moment.at_us == at_us => rank(event) < rank(last),
+            (Event::Healed(_), Event::Isr { .. }) => now_us >= at_us + STAYS_US,
+            (Event::Elected { .. }, Event::Elected { .. }) => true,
+            // A lesser event soon after is only a consequence.
+            _ => rank(event) <= rank(last) || moment.at_us >= at_us + STAYS_US,
+        });
+        if wins {
+            told = Some((moment.at_us, event));
+        }
+    }
+    told.map(|(_, event)| event)
+}
+
+/// The lower, the more important.
+fn rank(event: &Event) -> u8 {
+    match event {
+        Event::Lost(_) => 0,
+        Event::Elected { leader: -1, .. } => 1,
+        Event::Elected { .. } => 2,
+        Event::Isr { .. } => 3,
+        Event::Controls(_) => 4,
+        Event::Unwell(_) | Event::Healed(_) => 5,
+        Event::Rebalanced { .. } => 6,
+    }
+}
+
+impl Caption {
+    /// Tells the event, or without one how the topics stand. A lost majority comes before both.
+    pub fn new(lang: Lang, view: &View, event: Option<&Event>) -> Self {
+        let (sentence, numbers) = match (quorum::lost(view), event) {
+            (Some((well, all)), _) => {
+                (lang.fill(Text::NoMajority, &[]), lang.fill(Text::NoElection, &[&well, &all]))
+            }
+            (None, Some(event)) => of_event(lang, view, event),
+            (None, None) => of_topics(lang, view),
+        };
+        Self { sentence, numbers }
+    }
+}
+
+fn of_event(lang: Lang, view: &View, event: &Event) -> (String, String) {
+    let name = |topic: &str, index: i32| match own_topics(view).count() {
+        1 => format!("P{index}"),
+        _ => format!("{} P{index}", shorten(topic, 20)),
+    };
+    let broker = |id: i32| view.brokers.iter().find(|broker| broker.id == id).cloned().unwrap_or_default();
+    match event {
+        Event::Lost(loss) => {
+            let first = loss.cells.first().cloned().unwrap_or_default();
+            let acks = loss.acks.map_or("", |acks| if acks == 1 { " · acks=1" } else { " · acks=all" });
+            let (place, value) = (name(&loss.topic, loss.partition), shorten(&first.value, 16));
+            let text = if loss.count == 1 { Text::LostOne } else { Text::LostMany };
+            (lang.fill(text, &[&loss.count]), format!("{place} offset {} \"{value}\"{acks}", first.offset))
+        }
+        Event::Elected { topic, partition, leader: -1, .. } => {
+            (lang.fill(Text::Offline, &[&name(topic, *partition)]), lang.fill(Text::OfflineWhy, &[]))
+        }
+        Event::Elected { topic, partition, leader, epoch, count, .. } => {
+            let losses = view
+                .losses
+                .iter()
+                .filter(|loss| *count > 1 || (&loss.topic, loss.partition) == (topic, *partition));
+            let lost = lang.fill(Text::RecordsLost, &[&losses.map(|loss| loss.count).sum::<usize>()]);
+            // The producers of a real cluster are out of sight, and so are their losses.
+            let is_simulated = broker(*leader).process_id > 0;
+            let numbers = [(*count == 1).then(|| format!("epoch {epoch}")), is_simulated.then_some(lost)];
+            let sentence = match count {
+                1 => lang.fill(Text::Elected, &[leader, &name(topic, *partition)]),
+                _ => lang.fill(Text::ElectedMany, &[count]),
+            };
+            (sentence, numbers.into_iter().flatten().collect::<Vec<_>>().join(" · "))
+        }
+        Event::Controls(id) => (lang.fill(Text::Controls, &[id]), String::new()),
+        Event::Unwell(id) => {
+            let text = match broker(*id) {
+                broker if broker.is_paused => Text::Froze,
+                broker if broker.is_cut_off && broker.is_running => Text::WasCutOff,
+                _ => Text::Died,
+            };
+            let led = partitions(view).find(|(_, partition)| partition.leader == *id);
+            let led =
+                led.map(|(topic, partition)| lang.fill(Text::NoWrites, &[&name(topic, partition.index)]));
+            (lang.fill(text, &[id]), led.unwrap_or_default())
+        }
+        Event::Healed(id) => {
+            let behind = partitions(view).filter_map(|(_, partition)| {
+                let own = partition.replicas.iter().find(|replica| replica.broker == *id)?;
+                Some((partition.led()?.high_watermark - own.log_end_offset).max(0))
+            });
+            (lang.fill(Text::IsBack, &[id]), lang.fill(Text::ToCatchUp, &[&behind.sum::<i64>()]))
+        }
+        Event::Isr { topic, partition, broker: id, from, to } => {
+            let text = match to > from {
+                true => Text::JoinedIsr,
+                false if broker(*id).is_fenced => Text::Fenced,
+                false => Text::LeftIsr,
+            };
+            (lang.fill(text, &[id, &name(topic, *partition)]), format!("ISR {from} → {to}"))
+        }
+        Event::Rebalanced { group, .. } => {
+            let members = view.clients.iter().filter(|client| client.group.as_ref() == Some(group));
+            let shares: Vec<_> = members
+                .map(|one| format!("{} {}", clients::name(view, one), clients::doing(lang, one)))
+                .collect();
+            match shares.is_empty() {
+                // The group of a console consumer without `--group` is not worth a sentence.
+                true if group.starts_with("console-consumer-") => of_topics(lang, view),
+                _ => (lang.fill(Text::Rebalanced, &[&shorten(group, 24)]), shares.join(" · ")),
+            }
+        }
+    }
+}
+
+fn of_topics(lang: Lang, view: &View) -> (String, String) {
+    if let Some(reading) = of_reader(lang, view) {
+        return reading;
+    }
+    let is_used =
+        |topic: &&TopicView| view.clients.iter().any(|client| client.topic.as_ref() == Some(&topic.name));
+    let Some(topic) = own_topics(view).find(is_used).or(own_topics(view).next()) else {
+        return (lang.fill(Text::NoTopic, &[]), String::new());
+    };
+    let start = topic.partitions.iter().filter_map(|one| Some(one.led()?.log_start_offset)).min();
+    let start = start.filter(|start| *start > 0).map(|start| lang.fill(Text::BeginsAt, &[&start]));
+    let text = if written(topic) == 0 { Text::StillEmpty } else { Text::Holds };
+    (lang.fill(text, &[&shorten(&topic.name, 24), &written(topic)]), start.unwrap_or_default())
+}
+
+/// A consumer of one partition without a group shows that reading removes nothing.
+fn of_reader(lang: Lang, view: &View) -> Option<(String, String)> {
+    let reader = view.clients.iter().find(|client| client.group.is_none() && client.positions.len() == 1)?;
+    let at = &reader.positions[0];
+    let log =
+        partitions(view).find(|(topic, one)| (*topic, one.index) == (&at.topic, at.partition))?.1.led()?;
+    let (first, held) = (at.first?, log.log_end_offset - log.log_start_offset);
+    // Offsets count records only where compaction has left no gap.
+    (held == log.cells.len() as i64).then(|| {
+        (lang.fill(Text::WasRead, &[&first, &(at.next - first)]), lang.fill(Text::StillHolds, &[&held]))
+    })
+}
+
+/// The topics that are not the brokers' own.
+pub fn own_topics(view: &View) -> impl Iterator<Item = &TopicView> {
+    view.topics.iter().filter(|topic| !topic.internal)
+}
+
+/// The sum of a topic's log ends.
+pub fn written(topic: &TopicView) -> i64 {
+    topic.partitions.iter().filter_map(|partition| Some(partition.led()?.log_end_offset)).sum()
+}
+
+fn partitions(view: &View) -> impl Iterator<Item = (&str, &PartitionView)> {
+    own_topics(view)
+        .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)))
+}

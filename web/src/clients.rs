@@ -1,0 +1,36 @@
+//! The names of clients, which are the same in the picture, the caption and the list of programs.
+
+use crate::draw::shorten;
+use crate::i18n::{Lang, Text};
+use crate::playground::{ClientView, View};
+
+pub fn writes(client: &ClientView) -> bool {
+    client.program.contains("producer")
+}
+
+pub fn reads(client: &ClientView) -> bool {
+    client.program.contains("consumer") && client.program != "kafka-consumer-groups"
+}
+
+/// Members of groups are `c1`, `c2` in the order of their terminals.
+pub fn name(view: &View, client: &ClientView) -> String {
+    let mut members = view.clients.iter().filter(|other| reads(other) && other.group.is_some());
+    match members.position(|other| other.terminal == client.terminal) {
+        Some(at) => format!("c{}", at + 1),
+        None if writes(client) => "producer".to_owned(),
+        None if reads(client) => "consumer".to_owned(),
+        None => client.program.strip_prefix("kafka-").unwrap_or(&client.program).to_owned(),
+    }
+}
+
+/// The few words behind its name: its rate, its partitions, or its terminal.
+pub fn doing(lang: Lang, client: &ClientView) -> String {
+    let partitions: Vec<_> = client.positions.iter().map(|at| format!("P{}", at.partition)).collect();
+    match (client.rate, &client.group) {
+        (Some(rate), _) => lang.fill(Text::PerSecond, &[&rate]),
+        _ if client.program != "kafka-console-consumer" => lang.terminal(client.terminal),
+        (_, None) => lang.fill(Text::WithoutGroup, &[]),
+        _ if partitions.is_empty() => lang.fill(Text::Idle, &[]),
+        _ => shorten(&partitions.join(" "), 13),
+    }
+}

@@ -1,0 +1,129 @@
+//! The line over the picture: a sentence, and the one thing to do next.
+
+use yew::prelude::*;
+
+use super::{App, Msg};
+use crate::caption::{Caption, own_topics, written};
+use crate::components::parts::{button, element, prose, words};
+use crate::components::steps::CREATE_TOPIC;
+use crate::i18n::Text;
+use crate::infra::address::OWN_LESSON;
+use crate::lessons;
+use crate::link::Tempo;
+use crate::pace::ELECTION_US_MAX;
+use crate::playground::{Event, Lesson, MomentKind};
+use crate::setups::{Setup, victim};
+
+/// Bars for the commands of a solution.
+const BARS_MAX: usize = 24;
+
+impl App {
+    pub(super) fn caption(&self, event: Option<&Event>) -> Html {
+        if let Some(lesson) = self.lesson.as_ref().filter(|_| self.is_solved()) {
+            return self.ending(lesson);
+        }
+        let (lang, view) = (self.settings.lang, &*self.view);
+        let is_free = self.settings.lesson == 0 && !self.settings.is_attached && !self.is_awaited;
+        let is_first = is_free && self.settings.setup == Setup::Group && self.recording.is_none();
+        let dead = view.brokers.iter().find(|broker| !broker.is_running);
+        let plain = |sentence: Text, numbers: Text| Caption {
+            sentence: lang.fill(sentence, &[&view.brokers.len()]),
+            numbers: lang.fill(numbers, &[]),
+        };
+        let mut caption = match event {
+            _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
+            _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
+            None if is_first && dead.is_none() => plain(Text::Alive, Text::Dare),
+            _ => Caption::new(lang, view, event),
+        };
+        if self.settings.is_attached && event.is_none() {
+            caption.numbers = lang.fill(Text::CrumbAttached, &[]);
+        }
+
+        let run = |class, name: &str, command: String| button(class, name, self.click(Msg::Run(command)));
+        let next = match (dead, own_topics(view).next(), victim(view)) {
+            _ if !is_free => None,
+            (Some(dead), ..) => Some(run(
+                "next go dare",
+                &lang.about_broker(Text::Revive, dead.id),
+                format!("docker start kafka-{}", dead.id),
+            )),
+            (_, None, _) => Some(run("next go", lang.text(Text::StepTopic), CREATE_TOPIC.to_owned())),
+            (.., Some(id)) if is_first => Some(run(
+                "next kill dare",
+                &lang.about_broker(Text::KillIt, id),
+                format!("docker kill kafka-{id}"),
+            )),
+            (_, Some(topic), _) => (written(topic) == 0 && view.clients.is_empty()).then(|| {
+                let command = format!(
+                    "kafka-console-producer.sh --bootstrap-server localhost:9092 --topic {}",
+                    topic.name
+                );
+                run("next go", lang.text(Text::FirstRecord), command)
+            }),
+        };
+        let actions = match self.tempo {
+            Some(Tempo::Slow(_)) => vec![words("span", "tempo", lang.text(Text::SlowMotion))],
+            Some(Tempo::Replaying) => vec![words("span", "tempo", lang.text(Text::Replaying))],
+            None => self.slowly(event).into_iter().chain(next).collect(),
+        };
+        // Counts of records change all the time: only events are read aloud.
+        element(
+            "div",
+            "say",
+            vec![sentence(&caption, event.is_some() || self.is_quiet), element("div", "actions", actions)],
+        )
+    }
+
+    /// The button that plays an election again, from the fault that led to it.
+    fn slowly(&self, event: Option<&Event>) -> Option<Html> {
+        let event =
+            event.filter(|event| matches!(event, Event::Elected { .. }) && !self.settings.is_attached)?;
+        let mut moments = self.timeline.moments.iter();
+        let elected_us = moments.rfind(|moment| moment.event.as_ref() == Some(event))?.at_us;
+        let fault = moments.rfind(|moment| {
+            moment.kind == MomentKind::Fault && elected_us - moment.at_us <= ELECTION_US_MAX
+        })?;
+        Some(button("next slowly", self.text(Text::Slowly), self.click(Msg::Slowly(fault.at_us))))
+    }
+
+    /// The end of a lesson: its goals, the commands that it took, and the ways on.
+    fn ending(&self, lesson: &Lesson) -> Html {
+        let (lang, number) = (self.settings.lang, self.settings.lesson);
+        let title = lang.fill(if number == OWN_LESSON { Text::OwnSolved } else { Text::Solved }, &[&number]);
+        let (next, name) = match lessons::after(lang, number) {
+            Some((next, title)) => (next, lang.fill(Text::NextLesson, &[&title])),
+            None => (0, lang.fill(Text::AllLessons, &[])),
+        };
+        let actions = vec![
+            button("next rerun", lang.text(Text::Rerun), self.click(Msg::Rerun)),
+            self.copy_button("next share", Text::CopySolution, true),
+            button("next go", &name, self.click(Msg::Lesson(next))),
+        ];
+        let goals = lessons::spoken(lesson, lang).map_or(&[][..], |text| &text.goals);
+        let mut met: Vec<Html> =
+            goals.iter().map(|goal| element("li", "done", vec![prose("span", goal)])).collect();
+        let (lines, par) = (self.view.progress.as_ref().map_or(0, |progress| progress.lines), lesson.par());
+        if par > 0 {
+            let mut bars: Vec<Html> = (0..lines.min(BARS_MAX))
+                .map(|at| words("i", if at < par { "" } else { "over" }, ""))
+                .collect();
+            bars.push(words("span", "", &lang.fill(Text::Par, &[&lines, &par])));
+            met.push(element("li", "par", bars));
+        }
+        let title = sentence(&Caption { sentence: title, numbers: String::new() }, true);
+        element(
+            "div",
+            "say solved",
+            vec![title, element("div", "actions", actions), element("ul", "met", met)],
+        )
+    }
+}
+
+fn sentence(caption: &Caption, is_announced: bool) -> Html {
+    html! {
+        <h2 aria-live={if is_announced { "polite" } else { "off" }} aria-atomic="true">
+            { words("b", "", &caption.sentence) }{ " " }{ words("span", "", &caption.numbers) }
+        </h2>
+    }
+}

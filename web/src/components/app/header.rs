@@ -1,0 +1,144 @@
+//! The bars around the page: its name, the pictures, the settings, and the panes of a phone.
+
+use web_sys::HtmlSelectElement;
+use yew::prelude::*;
+
+use super::{App, Msg, Pane};
+use crate::components::parts::{button, choice, element, icon, region, sign_button, words};
+use crate::components::wire::legend;
+use crate::i18n::{Lang, Text};
+use crate::infra::address::{OWN_LESSON, Settings, Tab, Theme};
+use crate::lessons;
+use crate::setups::Setup;
+
+pub fn tab_name(tab: Tab) -> Text {
+    match tab {
+        Tab::Cluster => Text::Cluster,
+        Tab::SpaceTime => Text::SpaceTime,
+        Tab::Groups => Text::Groups,
+        Tab::Wire => Text::Wire,
+    }
+}
+
+impl App {
+    pub(super) fn header(&self) -> Html {
+        let name = element(
+            "h1",
+            "name",
+            vec![icon("", "M1 3h14M1 8h9M1 13h12"), icon("mast", "M13 0v8"), "Ottla".into()],
+        );
+        let other = if self.pane == Pane::Steps { Pane::Stage } else { Pane::Steps };
+        let lessons = match self.settings.is_presented {
+            true => self.chooser(),
+            false => button("next sheet", self.text(Text::Lessons), self.click(Msg::Pane(other))),
+        };
+        element("header", "top", vec![name, lessons])
+    }
+
+    /// On a projector one menu holds the starts and the lessons.
+    fn chooser(&self) -> Html {
+        let Settings { lang, lesson, setup, .. } = self.settings;
+        let option = |value: String, text: &str, selected: bool| html! { <option {value} {selected}>{ text }</option> };
+        let mut options: Vec<Html> = Setup::ALL
+            .iter()
+            .map(|own| option(own.tag().into(), lang.text(own.name()), (0, *own) == (lesson, setup)))
+            .collect();
+        let own =
+            (lesson == OWN_LESSON).then(|| option(lesson.to_string(), lang.text(Text::OwnLesson), true));
+        options.extend(
+            lessons::all(lang)
+                .map(|(own, title)| option(own.to_string(), &format!("{own}. {title}"), own == lesson)),
+        );
+        options.extend(own);
+        let onchange = self.calls.on_message.reform(|event: Event| {
+            let value = event.target_unchecked_into::<HtmlSelectElement>().value();
+            Setup::from_tag(&value).map_or(Msg::Lesson(value.parse().unwrap_or(0)), Msg::Setup)
+        });
+        // A new element for each lesson: one that the visitor has used ignores `selected`.
+        html! { <select key={lesson} class="choose" aria-label={lang.text(Text::Lessons)} {onchange}>{ for options }</select> }
+    }
+
+    pub(super) fn tabs(&self) -> Html {
+        let tab = |(tab, _): &(Tab, _)| {
+            choice(
+                "",
+                *tab == self.settings.tab,
+                vec![self.text(tab_name(*tab)).into()],
+                self.click(Msg::Tab(*tab)),
+            )
+        };
+        region("nav", "panes", self.text(Text::Panes), Tab::ALL.iter().map(tab).collect())
+    }
+
+    pub(super) fn dock(&self) -> Html {
+        let panes = [
+            (Pane::Steps, Text::Lessons),
+            (Pane::Stage, Text::Cluster),
+            (Pane::Terminal, Text::Terminal),
+            (Pane::More, Text::More),
+        ];
+        let pane = |(pane, name): &(Pane, Text)| {
+            choice("", *pane == self.pane, vec![self.text(*name).into()], self.click(Msg::Pane(*pane)))
+        };
+        region("nav", "dock", "Ottla", panes.iter().map(pane).collect())
+    }
+
+    pub(super) fn utilities(&self) -> Html {
+        let settings = self.settings;
+        let Settings { lang, is_attached, is_presented, .. } = settings;
+        let set = |changed: Settings| self.click(Msg::Settings(changed));
+        let language = |own: Lang, name: &str| {
+            choice("language", own == lang, vec![name.into()], set(Settings { lang: own, ..settings }))
+        };
+        let (theme, theme_name) = if settings.theme == Theme::Dark {
+            (Theme::Light, Text::Light)
+        } else {
+            (Theme::Dark, Text::Dark)
+        };
+        let shows_all = html! { <input type="checkbox" checked={self.room.shows_all} onclick={self.click(Msg::ShowAll)} /> };
+        let legend =
+            vec![legend(lang), element("label", "", vec![shows_all, lang.text(Text::ShowsAll).into()])];
+        let other = Settings { is_attached: !is_attached, ..settings }.query();
+        element(
+            "div",
+            "util",
+            vec![
+                element(
+                    "div",
+                    "links",
+                    vec![
+                        html! { <a class="other-cluster" href={other}>{ lang.text(if is_attached { Text::ToPlayground } else { Text::ToServer }) }</a> },
+                        element(
+                            "details",
+                            "menu",
+                            vec![words("summary", "", lang.text(Text::Legend)), element("div", "", legend)],
+                        ),
+                        self.copy_button("copy", Text::CopyLink, false),
+                    ],
+                ),
+                button(
+                    "present",
+                    lang.text(if is_presented { Text::PresentEnd } else { Text::Present }),
+                    set(Settings { is_presented: !is_presented, ..settings }),
+                ),
+                language(Lang::Ko, "한국어"),
+                language(Lang::En, "EN"),
+                sign_button(
+                    "theme",
+                    lang.text(theme_name),
+                    "M8 2a6 6 0 0 0 0 12A6 6 0 0 0 8 2v12M9.5 3v10M11 3v10M12.5 5v6",
+                    set(Settings { theme, ..settings }),
+                ),
+            ],
+        )
+    }
+
+    pub(super) fn copy_button(&self, class: &'static str, name: Text, reruns: bool) -> Html {
+        let has_copied = self.has_copied && self.settings.reruns == reruns;
+        button(
+            class,
+            self.text(if has_copied { Text::CopiedLink } else { name }),
+            self.click(Msg::CopyLink { reruns }),
+        )
+    }
+}

@@ -1,0 +1,238 @@
+//! The left of the page: the list of lessons, or a lesson with its goals and hints.
+
+use web_sys::HtmlInputElement;
+use yew::prelude::*;
+
+use super::{App, Msg};
+use crate::components::figure::figure;
+use crate::components::parts::{button, choice, command, element, may_emit, prose, region, words};
+use crate::components::steps::FirstSteps;
+use crate::i18n::Text;
+use crate::infra::address::{OWN_LESSON, progress};
+use crate::lessons::{self, Step};
+use crate::playground::{Lesson, LessonText, ProgressView};
+use crate::setups::Setup;
+
+/// The page that the left column shows. Turning it leaves the world as it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Leaf {
+    /// The lesson while one is unsolved, else the list.
+    #[default]
+    Current,
+    Lesson,
+    List,
+    FirstSteps,
+}
+
+/// The help that the learner has asked for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Help {
+    /// The goal that the hints are about.
+    pub goal: usize,
+    /// 0 to 2.
+    pub hints: u8,
+    /// Steps of the second hint that are done.
+    pub steps: usize,
+    pub shows_solution: bool,
+}
+
+impl App {
+    pub(super) fn steps(&self) -> Html {
+        let lang = self.settings.lang;
+        let back = button("back", lang.text(Text::AllLessons), self.click(Msg::Leaf(Leaf::List)));
+        let first_steps = html! { <FirstSteps {lang} on_type={self.calls.on_type.clone()} /> };
+        let is_open = self.settings.is_presented
+            || self.leaf == Leaf::Lesson
+            || (self.leaf == Leaf::Current && !self.is_solved());
+        let lesson = self
+            .lesson
+            .as_ref()
+            .filter(|_| is_open)
+            .and_then(|lesson| Some((lesson, lessons::spoken(lesson, lang)?)));
+        let children = match lesson {
+            _ if self.settings.is_attached => vec![first_steps],
+            Some((lesson, text)) => vec![back, self.lesson_page(lesson, text)],
+            None if self.leaf == Leaf::FirstSteps => vec![back, first_steps],
+            None => vec![self.contents(), self.starts()],
+        };
+        region("section", "steps", lang.text(Text::Lessons), children)
+    }
+
+    fn contents(&self) -> Html {
+        let (lang, open) = (self.settings.lang, self.settings.lesson);
+        let numbers = || lessons::all(lang).map(|(number, _)| number);
+        let solved = numbers().filter(|number| self.solved.contains(number)).count();
+        let next = numbers()
+            .skip_while(|number| open != 0 && *number != open)
+            .find(|number| !self.solved.contains(number));
+        let count = words("span", "", &lang.fill(Text::SoMany, &[&solved, &numbers().count()]));
+        let mut rows = vec![element("h2", "", vec![lang.text(Text::Lessons).into(), count])];
+        for (number, title) in lessons::all(lang) {
+            rows.extend(lessons::chapter_from(number).map(|chapter| words("h3", "", lang.text(chapter))));
+            let (is_done, is_next) = (self.solved.contains(&number), next == Some(number));
+            let mut parts = vec![words("i", "", &number.to_string()), words("span", "", title)];
+            parts.extend(is_done.then(|| words("span", "unseen", lang.text(Text::Done))));
+            parts.extend(
+                is_next.then(|| {
+                    words("em", "", lang.text(if solved == 0 { Text::StartHere } else { Text::Next }))
+                }),
+            );
+            let message = if number == open && self.lesson.is_some() {
+                Msg::Leaf(Leaf::Lesson)
+            } else {
+                Msg::Lesson(number)
+            };
+            rows.push(choice(if is_done { "done" } else { "" }, is_next, parts, self.click(message)));
+        }
+        if open == OWN_LESSON {
+            rows.push(button("", lang.text(Text::OwnLesson), self.click(Msg::Leaf(Leaf::Lesson))));
+        }
+        element("div", "lessons", rows)
+    }
+
+    fn starts(&self) -> Html {
+        let onchange = may_emit(&self.calls.on_message, |event: Event| {
+            let input: HtmlInputElement = event.target_unchecked_into();
+            let file = input.files()?.get(0);
+            // The same file may be chosen again once it is mended.
+            input.set_value("");
+            file.map(Msg::File)
+        });
+        let file = html! { <input class="unseen" type="file" accept=".json" {onchange} /> };
+        let saved = format!("data:application/json,{}", progress(&self.solved));
+        let setups = Setup::ALL
+            .iter()
+            .map(|setup| button("", self.text(setup.name()), self.click(Msg::Setup(*setup))));
+        element(
+            "div",
+            "other",
+            vec![
+                words("h3", "", self.text(Text::Setups)),
+                element("div", "setups", setups.collect()),
+                element(
+                    "div",
+                    "ways",
+                    vec![
+                        button(
+                            "first-steps",
+                            self.text(Text::Steps),
+                            self.click(Msg::Leaf(Leaf::FirstSteps)),
+                        ),
+                        element("label", "", vec![self.text(Text::OpenLesson).into(), file]),
+                        html! { <a download="ottla.json" href={saved}>{ self.text(Text::SaveProgress) }</a> },
+                    ],
+                ),
+            ],
+        )
+    }
+
+    fn lesson_page(&self, lesson: &Lesson, text: &LessonText) -> Html {
+        let (lang, number) = (self.settings.lang, self.settings.lesson);
+        let progress = self.view.progress.clone().unwrap_or_default();
+        let title =
+            if number == OWN_LESSON { text.title.clone() } else { format!("{number}. {}", text.title) };
+        let count =
+            words("span", "", &lang.fill(Text::SoMany, &[&progress.done_us.len(), &lesson.goals.len()]));
+        let mut ways = vec![button("", lang.text(Text::Again), self.click(Msg::Lesson(number)))];
+        if !lesson.solution.is_empty() {
+            let toggled = Help { shows_solution: !self.help.shows_solution, ..self.help };
+            ways.push(button("reveal", lang.text(Text::Solution), self.click(Msg::Help(toggled))));
+            ways.push(words("span", "", &lang.fill(Text::Par, &[&progress.lines, &lesson.par()])));
+        }
+        let solution = if self.help.shows_solution {
+            self.script(&lessons::steps(lesson, None), false)
+        } else {
+            Vec::new()
+        };
+        element(
+            "article",
+            "lesson",
+            vec![
+                words("h2", "", &title),
+                element("div", "intro", text.intro.iter().map(|paragraph| prose("p", paragraph)).collect()),
+                figure(&lesson.picture),
+                element("h3", "", vec![lang.text(Text::Goals).into(), count]),
+                self.goals(text, &progress),
+                element("div", "hints", self.hints(lesson, text, &progress)),
+                element("div", "solution", solution),
+                element("div", "ways", ways),
+            ],
+        )
+    }
+
+    fn goals(&self, text: &LessonText, progress: &ProgressView) -> Html {
+        let (reached, mut items) = (progress.done_us.len(), Vec::new());
+        for (at, goal) in text.goals.iter().enumerate() {
+            let class = if at < reached {
+                "done"
+            } else if at == reached {
+                "next-goal"
+            } else {
+                ""
+            };
+            let state = words("span", "unseen", if at < reached { self.text(Text::Done) } else { "" });
+            items.push(element("li", class, vec![prose("span", goal), state]));
+        }
+        for (at, rule) in text.forbid.iter().enumerate() {
+            let is_broken = progress.broken.is_some_and(|(broken, _)| broken == at);
+            items.push(element(
+                "li",
+                if is_broken { "broken-rule" } else { "rule" },
+                vec![prose("span", rule)],
+            ));
+        }
+        items.extend(progress.broken.map(|_| words("li", "advice", self.text(Text::RuleBroken))));
+        html! { <ul class="goals" aria-live="polite">{ for items }</ul> }
+    }
+
+    /// The first hint is a thought, the second the commands for the next goal.
+    fn hints(&self, lesson: &Lesson, text: &LessonText, progress: &ProgressView) -> Vec<Html> {
+        let help = self.help;
+        let Some(thought) = text.hints.get(help.goal).filter(|_| progress.broken.is_none()) else {
+            return Vec::new();
+        };
+        let head = |level: u8| {
+            let is_open = help.hints >= level;
+            let onclick = self.click(Msg::Help(Help { hints: level - u8::from(is_open), ..help }));
+            html! { <button class="hint-head" aria-expanded={is_open.to_string()} {onclick}>{ format!("{} {level}", self.text(Text::Hint)) }</button> }
+        };
+        let steps = lessons::steps(lesson, Some(help.goal));
+        let (mut first, mut second) = (vec![head(1)], Vec::new());
+        if help.hints >= 1 {
+            first.push(prose("p", thought));
+            second.extend((!steps.is_empty()).then(|| head(2)));
+        }
+        if help.hints >= 2 {
+            second.push(element("div", "script", self.script(&steps, true)));
+            if let Some((at, step)) =
+                steps.iter().enumerate().skip(help.steps).find(|(_, step)| step.wait().is_none())
+            {
+                let message = Msg::Follow { step: step.clone(), runs: true, steps: at + 1 };
+                second.push(button("next go", self.text(Text::TypeAndRun), self.click(message)));
+            }
+        }
+        vec![element("div", "", first), element("div", "", second)]
+    }
+
+    /// Steps as buttons that type into their terminals. A hint keeps its place among them.
+    fn script(&self, steps: &[Step], is_hint: bool) -> Vec<Html> {
+        let (lang, done) = (self.settings.lang, self.help.steps);
+        let next = steps.iter().skip(done).position(|step| step.wait().is_none()).map(|at| done + at);
+        let (mut parts, mut terminal) = (Vec::new(), 0);
+        for (at, step) in steps.iter().enumerate() {
+            if std::mem::replace(&mut terminal, step.terminal) != step.terminal {
+                parts.push(words("p", "note", &lang.terminal(terminal)));
+            }
+            let shown = step.line.strip_prefix('^').map_or(step.line.clone(), |key| format!("Ctrl {key}"));
+            let message =
+                Msg::Follow { step: step.clone(), runs: false, steps: if is_hint { at + 1 } else { done } };
+            parts.push(match step.wait() {
+                Some(seconds) => words("p", "note", &lang.fill(Text::Wait, &[&seconds])),
+                None => {
+                    choice("types", is_hint && next == Some(at), vec![command(&shown)], self.click(message))
+                }
+            });
+        }
+        parts
+    }
+}

@@ -1,0 +1,76 @@
+//! A lesson's question: it stands over the stage, and the clock waits for the answer.
+
+use yew::prelude::*;
+
+use super::{App, Msg};
+use crate::components::parts::{button, choice, element, prose, words};
+use crate::i18n::Text;
+use crate::lessons;
+use crate::link::Tempo;
+use crate::playground::Prediction;
+
+/// The questions of a lesson, each known by the number of goals that come before it.
+#[derive(Clone, Debug, Default)]
+pub struct Quiz {
+    pub open: Option<usize>,
+    pub answer: Option<usize>,
+    asked: Vec<usize>,
+}
+
+impl App {
+    pub(super) fn prediction(&self, after: usize) -> Option<&Prediction> {
+        lessons::spoken(self.lesson.as_ref()?, self.settings.lang)?
+            .predictions
+            .iter()
+            .find(|one| one.after == after)
+    }
+
+    /// Opens the question that is due. A replay passes its questions by.
+    pub(super) fn ask(&mut self) {
+        let Some(reached) = self.view.progress.as_ref().map(|progress| progress.done_us.len()) else {
+            return;
+        };
+        let is_live = self.tempo != Some(Tempo::Replaying) && self.now_us >= self.timeline.ends_us;
+        if is_live && !self.quiz.asked.contains(&reached) && self.prediction(reached).is_some() {
+            self.quiz.asked.push(reached);
+            (self.quiz.open, self.quiz.answer) = (Some(reached), None);
+            self.play(false);
+        }
+    }
+
+    pub(super) fn question(&self) -> Option<Html> {
+        let (prediction, answer) = (self.prediction(self.quiz.open?)?, self.quiz.answer);
+        let choices = prediction.choices.iter().enumerate().map(|(at, text)| {
+            let (class, mark) = match answer {
+                Some(_) if at == prediction.right => ("right", "✓".to_owned()),
+                Some(own) if at == own => ("wrong", "✕".to_owned()),
+                _ => ("", (at + 1).to_string()),
+            };
+            choice(
+                class,
+                answer == Some(at),
+                vec![words("i", "", &mark), prose("span", text)],
+                self.click(Msg::Answer(at)),
+            )
+        });
+        let verdict = match answer {
+            None => vec![words("p", "", self.text(Text::ChooseAnswer))],
+            Some(own) => {
+                let verdict =
+                    self.text(if own == prediction.right { Text::Foreseen } else { Text::Otherwise });
+                vec![
+                    prose("p", &format!("**{verdict}** {}", prediction.why)),
+                    button("next go", self.text(Text::GoOn), self.click(Msg::Answered)),
+                ]
+            }
+        };
+        let onclose = self.calls.on_message.reform(|_| Msg::Answered);
+        Some(html! {
+            <dialog class="predict" aria-label={prediction.question.clone()} tabindex="-1" {onclose}>
+                { prose("h2", &prediction.question) }
+                { element("div", "answers", choices.collect()) }
+                <div class="verdict" role="status">{ for verdict }</div>
+            </dialog>
+        })
+    }
+}

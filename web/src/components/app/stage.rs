@@ -1,0 +1,114 @@
+//! The page put together, around the picture that the visitor has chosen.
+
+use std::rc::Rc;
+
+use yew::prelude::*;
+
+use super::header::tab_name;
+use super::{App, Msg, REDUCED_MOTION};
+use crate::caption::told;
+use crate::components::inspector::inspector;
+use crate::components::parts::{element, may_emit, region};
+use crate::components::scenes::scene;
+use crate::components::{Cluster, Frames, Lag, SpaceTime, Wire};
+use crate::i18n::Text;
+use crate::infra::address::{Tab, media};
+use crate::infra::document::close_menus;
+use crate::layout::Layout;
+use crate::playground::Event;
+use crate::wire::Clock;
+
+/// With more frames on their way nothing eases into its place.
+const EASED_MAX: usize = 100;
+
+impl App {
+    pub(super) fn page(&self) -> Html {
+        let (lang, tab) = (self.settings.lang, self.settings.tab);
+        let event = told(&self.timeline.moments, self.begun_us, self.now_us);
+        let alert = self.no_lesson.as_ref().map(|reason| {
+            html! { <p class="otherwise" role="alert">{ format!("{}: {reason}", lang.text(Text::NoLesson)) }</p> }
+        });
+        let is_drawn = !self.view.brokers.is_empty();
+        let stage = vec![
+            scene(lang, &self.state, &self.calls.on_message),
+            alert.unwrap_or_default(),
+            if is_drawn { self.picture(event) } else { Html::default() },
+        ];
+        // The picture of frames has the details of a frame itself.
+        let detail = self.detail.as_ref().filter(|_| tab != Tab::Wire);
+        let side = detail
+            .map(|detail| inspector(lang, detail, self.click(Msg::Select(None)), &self.calls.on_command));
+        let main = element(
+            "div",
+            "main",
+            vec![
+                html! { <div class="room" ref={self.room_place.clone()} /> },
+                self.caption(event),
+                region("section", "stage", lang.text(tab_name(tab)), stage),
+                side.unwrap_or_default(),
+                self.transport(),
+                self.terminals(),
+            ],
+        );
+        let parts = [
+            self.header(),
+            self.tabs(),
+            self.utilities(),
+            self.steps(),
+            main,
+            self.dock(),
+            self.question().unwrap_or_default(),
+        ];
+
+        let states = [
+            ("app", true),
+            ("eased", self.is_playing && self.speed() <= 4.0 && self.flights.len() <= EASED_MAX),
+            ("paused", !self.is_playing),
+            ("runs", is_drawn),
+            ("awaited", self.is_awaited),
+            ("attached", self.settings.is_attached),
+        ];
+        let class: Classes = states.iter().filter(|(_, holds)| *holds).map(|(name, _)| *name).collect();
+        let ondrop = may_emit(&self.calls.on_message, |event: DragEvent| {
+            event.prevent_default();
+            event.data_transfer()?.files()?.get(0).map(Msg::File)
+        });
+        html! {
+            <main {class} data-pane={self.pane.name()} data-tab={tab.tag()} {ondrop}
+                ondragover={|event: DragEvent| event.prevent_default()}
+                onclick={|event: MouseEvent| close_menus(event.target_dyn_into())}>{ for parts }</main>
+        }
+    }
+
+    fn picture(&self, event: Option<&Event>) -> Html {
+        let (lang, view, now_us) = (self.settings.lang, self.view.clone(), self.now_us);
+        let (on_select, on_type) = (self.calls.on_select.clone(), self.calls.on_type.clone());
+        let (selected, history) = (self.selected.clone(), self.history.clone());
+        match self.settings.tab {
+            Tab::Cluster => {
+                let layout = Rc::new(Layout::new(&view, &self.room));
+                let clock = Clock {
+                    now_us,
+                    is_playing: self.is_playing,
+                    speed: self.speed(),
+                    is_still: media(REDUCED_MOTION),
+                };
+                let cluster = html! {
+                    <Cluster {lang} view={view.clone()} layout={layout.clone()} hues={self.hues.clone()}
+                        event={event.cloned()} {selected} on_select={on_select.clone()} {on_type}
+                        on_fold={self.calls.on_fold.clone()} on_run={self.calls.on_run.clone()} />
+                };
+                let wire = (!layout.is_stacked).then(|| html! {
+                    <Wire {lang} {view} {layout} flights={self.flights.clone()} edges={self.edges.clone()} {clock}
+                        shows_all={self.room.shows_all || self.is_stepping} {on_select} />
+                });
+                element("div", "picture", vec![cluster, wire.unwrap_or_default()])
+            }
+            Tab::SpaceTime => html! { <SpaceTime {lang} {view} {history} {now_us} {selected} {on_select} /> },
+            Tab::Groups => {
+                html! { <Lag {lang} {view} pasts={self.group_pasts.clone()} {now_us} {on_select} {on_type} /> }
+            }
+            Tab::Wire => html! { <Frames {lang} {history} detail={self.detail.clone()} {on_select} /> },
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The terminals side by side, the list of those that are put away, and what buttons type.
+
+use web_sys::Element;
+use yew::prelude::*;
+
+use super::{App, Msg, PHONE, State};
+use crate::components::editor::Editor;
+use crate::components::parts::{CROSS, button, choice, element, region, sign_button, types, words};
+use crate::components::terminal::{Terminal, Typed};
+use crate::i18n::Text;
+use crate::infra::address::{media, window};
+use crate::infra::document::set_variable;
+use crate::lessons::Step;
+use crate::link::Command;
+use crate::playground::{Input, TerminalView};
+use crate::{clients, opening};
+
+/// Beside each other.
+const SHOWN_MAX: usize = 4;
+/// As many as the engine opens.
+const TERMINALS_MAX: u8 = 8;
+/// Commands are suggested until a terminal has more lines.
+const SUGGESTS_LINES: usize = 2;
+
+impl App {
+    pub(super) fn terminals(&self) -> Html {
+        let all = &self.view.terminals;
+        let shown: Vec<_> = all.iter().filter(|terminal| !self.put_away.contains(&terminal.id)).collect();
+        let more = self.free_terminal().filter(|_| shown.len() < SHOWN_MAX).map(|terminal| {
+            sign_button(
+                "more",
+                self.text(Text::OpenTerminal),
+                "M8 3v10M3 8h10",
+                self.click(Msg::Input(Input::OpenTerminal { terminal })),
+            )
+        });
+        let mut parts = vec![
+            grip(self.text(Text::TerminalHeight)),
+            element(
+                "div",
+                "shown",
+                shown.iter().map(|terminal| self.terminal(terminal, shown.len())).collect(),
+            ),
+        ];
+        parts.push(if shown.len() < all.len() { self.programs() } else { Html::default() });
+        parts.extend(more);
+        region("section", "terminals", self.text(Text::Terminal), parts)
+    }
+
+    fn terminal(&self, terminal: &TerminalView, shown: usize) -> Html {
+        let (lang, id, all) = (self.settings.lang, terminal.id, &self.view.terminals);
+        let tab = |other: &TerminalView| {
+            let name = if other.id == id { lang.terminal(id) } else { (other.id + 1).to_string() };
+            choice("", other.id == id, vec![name.into()], self.click(Msg::Active(other.id)))
+        };
+        let named = |verb: Text| format!("{}: {}", lang.terminal(id), lang.text(verb));
+        let mut head = vec![
+            element("span", "tabs", all.iter().map(tab).collect()),
+            words("span", "running", terminal.running.as_deref().unwrap_or_default()),
+        ];
+        head.extend(
+            (shown > 1)
+                .then(|| sign_button("fold", &named(Text::Fold), "M3 8h10", self.click(Msg::PutAway(id)))),
+        );
+        head.extend((shown > 1).then(|| {
+            sign_button(
+                "close",
+                &named(Text::Close),
+                CROSS,
+                self.click(Msg::Input(Input::CloseTerminal { terminal: id })),
+            )
+        }));
+
+        // Lines that are typed while the engine loads wait for it.
+        let is_running =
+            !self.view.brokers.is_empty() && matches!(self.state, State::Running | State::Loading { .. });
+        let note = match self.state {
+            _ if id != self.active => None,
+            State::Loading { .. } if self.is_awaited => Some(Text::AwaitedHint),
+            _ if self.is_playing || self.settings.is_attached || !is_running => None,
+            _ => Some(Text::PausedHint),
+        };
+        let on_input = self.calls.on_input.clone();
+        let editor = terminal.editor.clone().map(|file| {
+            html! { <Editor {lang} {file} on_close={on_input.reform(move |text| Input::Save { terminal: id, text })} /> }
+        });
+        let typed = self.typed.clone().filter(|typed| typed.terminal == id);
+        html! {
+            <div class={classes!("terminal", (id == self.active).then_some("active"))} key={id}>
+                { element("div", "terminal-head", head) }
+                <Terminal {lang} {id} view={self.view.clone()} {note} {is_running} {typed} ran={self.ran.clone()}
+                    on_active={self.calls.on_active.clone()} {on_input} />
+                { self.suggestions(terminal).filter(|_| shown == 1) }
+                { editor }
+            </div>
+        }
+    }
+
+    fn suggestions(&self, terminal: &TerminalView) -> Option<Html> {
+        let is_fresh =
+            self.settings.lesson == 0 && terminal.running.is_none() && terminal.lines.len() <= SUGGESTS_LINES;
+        let port = self.view.brokers.iter().find(|broker| broker.is_running && is_fresh)?.port;
+        let describe = types(
+            &format!("kafka-topics.sh --describe --bootstrap-server localhost:{port}"),
+            &self.calls.on_run,
+        );
+        Some(element(
+            "div",
+            "try",
+            vec![words("span", "", self.text(Text::Try)), describe, types("help", &self.calls.on_run)],
+        ))
+    }
+
+    /// One line for each terminal that is put away.
+    fn programs(&self) -> Html {
+        let mut rows = vec![words("b", "", self.text(Text::Running))];
+        for id in
+            self.view.terminals.iter().map(|terminal| terminal.id).filter(|id| self.put_away.contains(id))
+        {
+            let open = self.click(Msg::Active(id));
+            rows.push(match self.view.clients.iter().find(|client| client.terminal == id) {
+                None => button("", &self.settings.lang.terminal(id), open),
+                Some(client) => {
+                    let topic = client.topic.as_ref().map(|topic| format!("{topic} · ")).unwrap_or_default();
+                    let doing = words("span", "", &(topic + &clients::doing(self.settings.lang, client)));
+                    choice(
+                        "",
+                        false,
+                        vec![
+                            words("i", "", &(id + 1).to_string()),
+                            words("b", "", &clients::name(&self.view, client)),
+                            doing,
+                        ],
+                        open,
+                    )
+                }
+            });
+        }
+        element("div", "away", rows)
+    }
+
+    pub(super) fn has_terminal(&self, id: u8) -> bool {
+        self.view.terminals.iter().any(|terminal| terminal.id == id)
+    }
+
+    fn free_terminal(&self) -> Option<u8> {
+        (0..TERMINALS_MAX).find(|id| !self.has_terminal(*id))
+    }
+
+    /// Passes an input on to the engine.
+    pub(super) fn input(&mut self, input: Input) {
+        if self.is_awaited {
+            opening::note(std::rc::Rc::make_mut(&mut self.view), &input);
+        }
+        self.send(&Command::Input(input));
+    }
+
+    /// Buttons type into this terminal from now on. It is opened if need be.
+    pub(super) fn activate(&mut self, terminal: u8) {
+        self.active = terminal;
+        self.put_away.retain(|id| *id != terminal);
+        if !self.has_terminal(terminal) {
+            self.opening = Some(terminal);
+            self.input(Input::OpenTerminal { terminal });
+        }
+    }
+
+    /// Activates a terminal without a program: the active one, another, or a new one.
+    pub(super) fn activate_prompt(&mut self) {
+        let mut idle = self
+            .view
+            .terminals
+            .iter()
+            .filter(|terminal| terminal.running.is_none())
+            .map(|terminal| terminal.id);
+        let found = idle.clone().find(|id| *id == self.active).or(idle.next()).or(self.free_terminal());
+        self.activate(found.unwrap_or(self.active));
+    }
+
+    /// Puts a line at the active prompt, where it waits for Enter. On a phone a tap runs it.
+    pub(super) fn type_in(&mut self, text: String, runs: bool) {
+        if runs || (media(PHONE) && !text.is_empty()) {
+            self.ran = Some(text.clone().into());
+            return self.input(Input::Line { terminal: self.active, text });
+        }
+        self.serial += 1;
+        self.typed = Some(Typed { serial: self.serial, terminal: self.active, text: text.into() });
+    }
+
+    /// Types a step of a lesson's solution.
+    pub(super) fn follow(&mut self, Step { terminal, line }: Step, runs: bool) {
+        self.activate(terminal);
+        match line.as_str() {
+            "^C" => self.input(Input::Interrupt { terminal }),
+            "^D" => self.input(Input::EndOfInput { terminal }),
+            _ => self.type_in(line, runs),
+        }
+    }
+}
+
+/// The border above the terminals, which can be dragged.
+fn grip(title: &'static str) -> Html {
+    let onpointerdown = |event: PointerEvent| {
+        _ = event.target_unchecked_into::<Element>().set_pointer_capture(event.pointer_id())
+    };
+    let onpointermove = |event: PointerEvent| {
+        if event.target_unchecked_into::<Element>().has_pointer_capture(event.pointer_id()) {
+            let height = window().inner_height().ok().and_then(|height| height.as_f64()).unwrap_or(0.0);
+            set_variable("--dragged", &format!("{}px", height as i32 - event.client_y()));
+        }
+    };
+    html! { <div class="grip" {title} {onpointerdown} {onpointermove} /> }
+}

@@ -1,0 +1,293 @@
+//! The page's side of the engine: worlds are begun, and reports taken in.
+
+use std::mem::take;
+use std::rc::Rc;
+use std::time::Duration;
+
+use yew::platform::spawn_local;
+use yew::platform::time::sleep;
+use yew::prelude::*;
+
+use super::{App, Help, Msg, Pane, REDUCED_MOTION, State};
+use crate::i18n::Text;
+use crate::infra::address::{self, OWN_LESSON, Tab, media};
+use crate::infra::files;
+use crate::infra::frame::{after_frame, now_ms};
+use crate::infra::worker::{Arrival, Engine};
+use crate::lessons::lesson_start_us;
+use crate::link::{Command, Look, Looked, Report};
+use crate::playground::{EdgeView, FlightView, View};
+use crate::{attached, pace};
+
+impl App {
+    /// A new worker; the one before it ends.
+    pub(super) fn start(&mut self, ctx: &Context<Self>) {
+        self.state = State::Loading { received: 0, total: None };
+        let query = if self.settings.is_attached { attached::QUERY } else { "" };
+        match Engine::start(query, ctx.link().callback(Msg::Arrived)) {
+            Ok(engine) => self.engine = Some(engine),
+            Err(error) => self.state = State::LoadFailed(format!("{error:?}")),
+        }
+    }
+
+    pub(super) fn solve(&mut self, lesson: u8) {
+        if lesson != OWN_LESSON && !self.solved.contains(&lesson) {
+            self.solved.push(lesson);
+            address::remember_solved(&self.solved);
+        }
+    }
+
+    /// Another world, of a lesson or without one.
+    pub(super) fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
+        (self.settings.lesson, self.settings.reruns) = (lesson, false);
+        self.pane = if lesson == 0 { Pane::Stage } else { Pane::Steps };
+        self.is_playing |= !media(REDUCED_MOTION);
+        (self.recording, self.lesson, self.no_lesson) = (None, None, None);
+        address::bring("", self.own_lesson.as_deref());
+        self.settings.apply(self.settings.lang.text(Text::Title));
+        self.begin(ctx);
+    }
+
+    /// The file of a lesson is of no use: there is a world all the same.
+    pub(super) fn go_without_lesson(&mut self, reason: String) {
+        self.no_lesson = Some(reason);
+        if self.recording.is_none() {
+            self.start_world();
+        }
+    }
+
+    fn start_world(&mut self) {
+        self.puts_away = true;
+        let setup = self.settings.setup.lines().iter().copied().map(str::to_owned).collect();
+        self.send(&Command::Start { seed: self.settings.seed, setup });
+    }
+
+    pub(super) fn play(&mut self, is_playing: bool) {
+        (self.is_playing, self.is_stepping) = (is_playing, false);
+        self.send(if is_playing { &Command::Play } else { &Command::Pause });
+    }
+
+    pub(super) fn is_solved(&self) -> bool {
+        let both = self.lesson.as_ref().zip(self.view.progress.as_ref());
+        both.is_some_and(|(lesson, progress)| {
+            progress.done_us.len() == lesson.goals.len() && progress.broken.is_none()
+        })
+    }
+
+    /// Says what this page looks at.
+    pub(super) fn look(&self) {
+        let has_history = matches!(self.settings.tab, Tab::SpaceTime | Tab::Wire);
+        let has_groups = self.settings.tab == Tab::Groups;
+        self.send(&Command::Look(Look { has_history, has_groups, subject: self.selected.clone() }));
+    }
+
+    pub(super) fn send(&self, command: &Command) {
+        if let Some(engine) = &self.engine {
+            engine.send(command);
+        }
+    }
+
+    /// True if something is to be drawn.
+    pub(super) fn arrived(&mut self, ctx: &Context<Self>, arrival: Arrival) -> bool {
+        if self.engine.is_none() {
+            return false;
+        }
+        if matches!(arrival, Arrival::Report(_)) {
+            self.state = State::Running;
+        }
+        match arrival {
+            Arrival::Loading { received: so_far, total: all } => {
+                if let State::Loading { received, total, .. } = &mut self.state {
+                    (*received, *total) = (so_far, all);
+                }
+            }
+            Arrival::Outdated => (self.engine, self.state) = (None, State::Outdated),
+            Arrival::Broken(reason) => {
+                // What has ended is not asked any more.
+                self.engine = None;
+                self.state = match self.kept.take() {
+                    Some(kept) if self.state == State::Running => {
+                        State::Failed { now_us: self.now_us, reason, recording: kept.to_text() }
+                    }
+                    _ => State::LoadFailed(reason),
+                };
+            }
+            Arrival::Report(Report::Traffic { now_us, flights, edges }) => {
+                self.pass(now_us, flights, edges);
+                if self.waiting.is_none() {
+                    self.ask();
+                }
+            }
+            Arrival::Report(Report::View(mut view)) => {
+                self.pass(view.now_us, take(&mut view.flights), take(&mut view.edges));
+                let left_ms = self.rest.left_ms(now_ms());
+                if left_ms == 0.0 {
+                    self.show(ctx, *view);
+                } else if self.waiting.replace(*view).is_none() {
+                    let rested = sleep(Duration::from_millis(left_ms as u64 + 1));
+                    ctx.link().send_future(async {
+                        rested.await;
+                        Msg::Due
+                    });
+                }
+            }
+            Arrival::Report(Report::Timeline(timeline)) => {
+                self.timeline = Rc::new(timeline);
+                self.has_copied = false;
+            }
+            Arrival::Report(Report::Tempo(tempo)) => {
+                self.tempo = tempo;
+                self.rest.disturb(now_ms());
+            }
+            Arrival::Report(Report::Began(recording)) => {
+                // Another branch of the same world has the same setup.
+                if self.begun_us == u64::MAX {
+                    self.begun_us =
+                        if self.recording.is_some() { lesson_start_us(&recording) } else { recording.at_us };
+                }
+                // The goals that the last world has reached are not those of this one.
+                (Rc::make_mut(&mut self.view).progress, self.waiting) = (None, None);
+                self.kept = Some(recording);
+            }
+            Arrival::Report(Report::Next(after, next)) => {
+                if let Some(kept) = &mut self.kept {
+                    kept.inputs.truncate(after as usize);
+                    kept.at_us = next.at_us;
+                    kept.inputs.push(next);
+                }
+                return false;
+            }
+            Arrival::Report(Report::Looked(looked)) => {
+                let Looked { history, groups, detail } = *looked;
+                (self.history, self.group_pasts) = (Rc::new(history), Rc::new(groups));
+                // What has gone since stays as it was, until something else is chosen.
+                if let Some(detail) = detail {
+                    self.detail = Some(Rc::new(detail));
+                }
+            }
+            Arrival::Report(Report::Paused { is_quiet }) => {
+                (self.is_playing, self.is_quiet) = (false, is_quiet)
+            }
+            Arrival::Report(Report::Recorded(recording)) => {
+                address::bring(&recording, self.own_lesson.as_deref());
+                let has_copied = ctx.link().callback(Msg::Copied);
+                spawn_local(async move { has_copied.emit(address::copy().await) });
+            }
+            // The link is of no use: the page begins as it would without one.
+            Arrival::Report(Report::Refused) => {
+                self.recording = None;
+                self.begin(ctx);
+            }
+            Arrival::Report(Report::Lesson(lesson)) => {
+                if let Some(offered) = self.offered.take() {
+                    address::bring("", Some(&offered));
+                    (self.own_lesson, self.recording, self.no_lesson) = (Some(offered), None, None);
+                    self.settings.lesson = OWN_LESSON;
+                    self.settings.apply(self.settings.lang.text(Text::Title));
+                    self.forget();
+                    self.begun_us = self.kept.as_ref().map_or(0, lesson_start_us);
+                }
+                self.lesson = Some(Rc::new(*lesson));
+            }
+            Arrival::Report(Report::NoLesson(fault)) => {
+                let reason = self.settings.lang.lesson_fault(&fault);
+                // What runs goes on while a visitor mends the file.
+                match self.offered.take() {
+                    Some(_) => self.no_lesson = Some(reason),
+                    None => self.go_without_lesson(reason),
+                }
+            }
+        }
+        true
+    }
+
+    /// Another world begins: what was chosen in the last one is not there.
+    fn forget(&mut self) {
+        (self.selected, self.detail, self.opening, self.waiting) = (None, None, None, None);
+        (self.hues, self.put_away, self.puts_away, self.active) = (Rc::default(), Vec::new(), false, 0);
+        (self.leaf, self.help, self.quiz, self.ran, self.typed) = Default::default();
+        self.begun_us = u64::MAX;
+        self.focus_prompt();
+    }
+
+    /// Gives the engine this page's world.
+    pub(super) fn begin(&mut self, ctx: &Context<Self>) {
+        self.forget();
+        let is_begun = self.recording.is_some();
+        match self.recording.clone() {
+            _ if self.settings.is_attached => {}
+            Some((recording, until_us)) => {
+                self.is_playing = false;
+                self.send(&Command::Replay { recording, until_us });
+                if self.settings.reruns && until_us.is_none() {
+                    self.send(&Command::Rerun);
+                    self.is_playing = true;
+                }
+            }
+            None if self.settings.lesson == 0 => self.start_world(),
+            // Its file says which world it wants.
+            None => {}
+        }
+        if let Some(text) = self.own_lesson.clone() {
+            self.send(&Command::Lesson { text, is_begun });
+        } else if self.settings.lesson > 0 {
+            let path = format!("lessons/{}.json", self.settings.lesson);
+            ctx.link().send_future(async move { Msg::LessonFile(files::text(&path).await, is_begun) });
+        }
+        self.go_on();
+    }
+
+    /// The engine has its world: this is how it is looked at, and how fast it runs.
+    fn go_on(&self) {
+        self.look();
+        self.send(&Command::Speed(pace::speed(self.exponent)));
+        if self.is_playing {
+            self.send(&Command::Play);
+        }
+    }
+
+    fn pass(&mut self, now_us: u64, flights: Vec<FlightView>, edges: Vec<EdgeView>) {
+        self.now_us = now_us;
+        self.flights = Rc::new(flights);
+        self.edges = Rc::new(edges);
+    }
+
+    /// `view` is without frames.
+    pub(super) fn show(&mut self, ctx: &Context<Self>, view: View) {
+        (self.waiting, self.is_awaited) = (None, false);
+        let mut hues = (*self.hues).clone();
+        if hues.learn(&view) {
+            self.hues = Rc::new(hues);
+        }
+        if std::mem::take(&mut self.puts_away) {
+            // One stays, and one without a program if there is any.
+            let stays = view.terminals.iter().find(|terminal| terminal.running.is_none());
+            let stays = stays.or(view.terminals.first()).map_or(0, |terminal| terminal.id);
+            let others = view.terminals.iter().map(|terminal| terminal.id).filter(|id| *id != stays);
+            (self.put_away, self.active) = (others.collect(), stays);
+        }
+        let is_there = |id: u8| view.terminals.iter().any(|terminal| terminal.id == id);
+        self.opening.take_if(|id| is_there(*id));
+        if let Some(first) =
+            view.terminals.first().filter(|_| self.opening.is_none() && !is_there(self.active))
+        {
+            self.active = first.id;
+            self.put_away.retain(|id| *id != first.id);
+        }
+        let goal = view.progress.as_ref().map_or(0, |progress| progress.done_us.len());
+        if goal != self.help.goal {
+            self.help = Help { goal, hints: 0, steps: 0, ..self.help };
+        }
+        let is_same = View { now_us: self.view.now_us, ..view.clone() } == *self.view;
+        if !is_same {
+            self.view = Rc::new(view);
+            let from_ms = now_ms();
+            after_frame(ctx.link().callback(move |()| Msg::Drawn(from_ms)));
+        }
+        // Watching the solution of another learner solves nothing.
+        if self.is_solved() && !self.settings.reruns {
+            self.solve(self.settings.lesson);
+        }
+        self.ask();
+    }
+}

@@ -1,0 +1,143 @@
+//! Elements that the page has many of. Each `html!` element is much code, and the shell has a
+//! budget, so they are written out once, here.
+
+use std::fmt::Write as _;
+
+use yew::prelude::*;
+
+use crate::draw::Px;
+
+/// Any element with a class and children.
+pub fn element(tag: &'static str, class: &'static str, children: Vec<Html>) -> Html {
+    html! { <@{tag} class={classes!((!class.is_empty()).then_some(class))}>{ for children }</@> }
+}
+
+/// Any element with a class and a text.
+pub fn words(tag: &'static str, class: &'static str, text: &str) -> Html {
+    element(tag, class, vec![text.into()])
+}
+
+pub fn button(class: &'static str, text: &str, onclick: Callback<MouseEvent>) -> Html {
+    html! { <button {class} {onclick}>{ text }</button> }
+}
+
+/// One of several buttons, of which one is current.
+pub fn choice(
+    class: &'static str,
+    is_current: bool,
+    children: Vec<Html>,
+    onclick: Callback<MouseEvent>,
+) -> Html {
+    html! { <button {class} aria-current={is_current.then_some("true")} {onclick}>{ for children }</button> }
+}
+
+/// A button that shows a sign, and has its name for screen readers and tooltips.
+pub fn sign_button(class: &'static str, name: &str, sign: &str, onclick: Callback<MouseEvent>) -> Html {
+    html! { <button {class} aria-label={name.to_owned()} title={name.to_owned()} {onclick}>{ icon("", sign) }</button> }
+}
+
+/// A landmark with a name.
+pub fn region(tag: &'static str, class: &'static str, name: &str, children: Vec<Html>) -> Html {
+    html! { <@{tag} {class} aria-label={name.to_owned()}>{ for children }</@> }
+}
+
+/// A click that emits a value.
+pub fn emits<T: Clone + 'static>(callback: &Callback<T>, value: T) -> Callback<MouseEvent> {
+    callback.reform(move |_| value.clone())
+}
+
+/// An event that emits a value, if it holds one.
+pub fn may_emit<E, T: 'static>(
+    callback: &Callback<T>,
+    value: impl Fn(E) -> Option<T> + 'static,
+) -> Callback<E> {
+    let callback = callback.clone();
+    Callback::from(move |event| value(event).into_iter().for_each(|value| callback.emit(value)))
+}
+
+pub const CROSS: &str = "M4 4l8 8M12 4l-8 8";
+
+/// A path in a square of 16.
+pub fn icon(class: &'static str, data: &str) -> Html {
+    html! { <svg class="icon" viewBox="0 0 16 16" aria-hidden="true">{ path(class, data, &[]) }</svg> }
+}
+
+/// A drawing that screen readers skip.
+pub fn drawing(class: Classes, width: f64, height: f64, children: Vec<Html>) -> Html {
+    html! { <svg {class} width={px(width)} height={px(height)} aria-hidden="true">{ for children }</svg> }
+}
+
+/// A path whose data has a `#` for each of the numbers.
+pub fn path(class: &'static str, data: &str, numbers: &[f64]) -> Html {
+    let mut d = String::new();
+    for (at, part) in data.split('#').enumerate() {
+        d.push_str(part);
+        numbers.get(at).into_iter().for_each(|number| _ = write!(d, "{}", Px(*number)));
+    }
+    html! { <path {class} {d} /> }
+}
+
+pub fn rect(class: &'static str, [x, y, width, height]: [f64; 4], radius: f64) -> Html {
+    html! { <rect {class} x={px(x)} y={px(y)} width={px(width.max(0.0))} height={px(height)} rx={px(radius)} /> }
+}
+
+pub fn label(class: &'static str, x: f64, y: f64, text: &str) -> Html {
+    html! { <text {class} x={px(x)} y={px(y)}>{ text }</text> }
+}
+
+/// Shapes that move together.
+pub fn group(class: &'static str, x: f64, y: f64, children: Vec<Html>) -> Html {
+    html! { <g {class} transform={translate(x, y)}>{ for children }</g> }
+}
+
+/// Shapes that can be chosen, and keep their identity while their neighbours come and go.
+pub fn target(
+    key: u64,
+    class: Classes,
+    (x, y): (f64, f64),
+    children: Vec<Html>,
+    onclick: Callback<MouseEvent>,
+) -> Html {
+    html! { <g {key} {class} transform={translate(x, y)} {onclick}>{ for children }</g> }
+}
+
+fn translate(x: f64, y: f64) -> String {
+    format!("translate({} {})", Px(x), Px(y))
+}
+
+pub fn px(number: f64) -> String {
+    Px(number).to_string()
+}
+
+/// A command in which an option stays with its value where the line breaks.
+pub fn command(text: &str) -> Html {
+    let mut parts: Vec<String> = Vec::new();
+    for word in text.split_inclusive(' ') {
+        match parts.last_mut() {
+            Some(option)
+                if option.starts_with("--") && !option.trim().contains(' ') && !word.starts_with("--") =>
+            {
+                option.push_str(word)
+            }
+            _ => parts.push(word.to_owned()),
+        }
+    }
+    element("code", "command", parts.iter().map(|part| words("span", "", part)).collect())
+}
+
+/// A button that types the command that it shows.
+pub fn types(text: &str, on_type: &Callback<String>) -> Html {
+    choice("types", false, vec![command(text)], emits(on_type, text.to_owned()))
+}
+
+/// `**strong**` and code between backquotes; nothing else is marked up.
+pub fn prose(tag: &'static str, text: &str) -> Html {
+    let parts = text.split("**").enumerate().map(|(at, part)| {
+        let parts = part
+            .split('`')
+            .enumerate()
+            .map(|(at, part)| if at % 2 == 0 { part.into() } else { words("code", "", part) });
+        element(if at % 2 == 0 { "span" } else { "b" }, "", parts.collect())
+    });
+    element(tag, "", parts.collect())
+}

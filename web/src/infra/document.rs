@@ -1,0 +1,47 @@
+//! The few things that the page does to the document directly.
+
+use wasm_bindgen::JsCast;
+use web_sys::{Element, HtmlDialogElement, HtmlElement};
+
+use super::address::window;
+
+fn find(selector: &str) -> Option<HtmlElement> {
+    window().document()?.query_selector(selector).ok()??.dyn_into().ok()
+}
+
+/// Hands a value to the style sheets. The page's security policy allows no `style` attribute.
+pub fn set_variable(name: &str, value: &str) {
+    find("html").inspect(|root| _ = root.style().set_property(name, value));
+}
+
+pub fn focus(selector: &str) {
+    find(selector).inspect(|element| _ = element.focus());
+}
+
+/// Takes the focus away, so that Space and the arrows work the clock.
+pub fn blur() {
+    find(":focus").inspect(|element| _ = element.blur());
+}
+
+/// Scrolls an element into sight.
+pub fn reveal(selector: &str) {
+    find(selector).inspect(|element| element.scroll_into_view_with_bool(false));
+}
+
+/// Opens a dialog that was just drawn. It takes the focus itself, so that a learner who is typing
+/// presses none of its buttons.
+pub fn open_dialog() {
+    if let Some(dialog) = find("dialog:not([open], [data-shown])") {
+        _ = dialog.set_attribute("data-shown", "");
+        _ = dialog.unchecked_ref::<HtmlDialogElement>().show_modal();
+        _ = dialog.focus();
+    }
+}
+
+/// Closes the open menu, unless the click was on a part of it that is no button.
+pub fn close_menus(clicked: Option<Element>) {
+    let inside = clicked.and_then(|clicked| clicked.closest("button, .menu").ok()?);
+    if let Some(menu) = find(".menu[open]").filter(|menu| inside.as_ref() != Some(menu)) {
+        _ = menu.remove_attribute("open");
+    }
+}

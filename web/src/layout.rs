@@ -1,0 +1,160 @@
+//! The places of brokers and partitions in the picture, and its scale.
+//!
+//! Lengths are pixels at scale 1. `drawing.css` gives the rows the same heights.
+
+use crate::draw::mono_width;
+use crate::playground::{TopicView, View};
+
+/// The band of the producers, above the brokers.
+pub const TOP: f64 = 46.0;
+/// A broker's head, and the name of each topic but the first, which stands beside the heads.
+pub const HEAD: f64 = 34.0;
+/// Letters of a topic's name.
+pub const NAME_MAX: usize = 20;
+/// The band of the consumers.
+const FOOT: f64 = 52.0;
+const ROW: f64 = 102.0;
+const FOLDED_ROW: f64 = 30.0;
+/// The outline that stands in for the first topic.
+const EMPTY: f64 = 190.0;
+const LEFT: f64 = 20.0;
+const GAP: f64 = 24.0;
+/// Kept free on the right, so that a vertical scroll bar brings no horizontal one.
+const RIGHT: f64 = 24.0;
+/// A column holds six cells; the picture grows only while they keep that.
+const COLUMN: f64 = 262.0;
+/// Rather than narrower, the picture scrolls sideways.
+const COLUMN_MIN: f64 = 150.0;
+/// A broker without a replica.
+const FOLDED_COLUMN: f64 = 116.0;
+/// In a narrower room replicas are stacked.
+const NARROW: f64 = 620.0;
+/// A topic with more partitions begins folded.
+const OPEN_PARTITIONS_MAX: usize = 6;
+
+/// The visitor's choices, and the room that there is.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Room {
+    pub width: f64,
+    pub height: f64,
+    pub is_presented: bool,
+    /// Internal topics and heartbeats are drawn, too.
+    pub shows_all: bool,
+    /// Topics that the visitor has folded or unfolded.
+    pub toggled: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Column {
+    pub broker: i32,
+    pub x: f64,
+    pub width: f64,
+    pub is_folded: bool,
+}
+
+impl Column {
+    pub fn middle(self) -> f64 {
+        self.x + self.width / 2.0
+    }
+}
+
+/// The line under a partition, on which its replicas fetch.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Rail {
+    /// `orders-0`.
+    pub partition: String,
+    pub y: f64,
+    /// Its running replicas.
+    pub brokers: Vec<i32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Layout {
+    pub zoom: f64,
+    pub width: f64,
+    pub height: f64,
+    pub is_stacked: bool,
+    /// The width of a replica's drawing.
+    pub lane: f64,
+    pub columns: Vec<Column>,
+    /// Indexes into the view's topics, from top to bottom, and whether each is folded.
+    pub topics: Vec<(usize, bool)>,
+    pub rails: Vec<Rail>,
+    /// The lower edge of the brokers.
+    pub foot: f64,
+}
+
+impl Layout {
+    pub fn new(view: &View, room: &Room) -> Self {
+        let mut layout = Self { is_stacked: room.width < NARROW, foot: TOP, ..Self::default() };
+        for internal in [false, true].into_iter().take(1 + usize::from(room.shows_all)) {
+            for (at, topic) in view.topics.iter().enumerate().filter(|(_, topic)| topic.internal == internal)
+            {
+                let begins_folded = internal || topic.partitions.len() > OPEN_PARTITIONS_MAX;
+                layout.add_rows(view, at, begins_folded != room.toggled.contains(&topic.name));
+            }
+        }
+        if layout.topics.is_empty() {
+            layout.foot += HEAD + EMPTY;
+        }
+        layout.height = layout.foot + FOOT;
+        layout.add_columns(view, room);
+        if layout.is_stacked {
+            (layout.zoom, layout.width, layout.lane) = (1.0, room.width, room.width - 32.0);
+        }
+        layout
+    }
+
+    fn add_rows(&mut self, view: &View, at: usize, is_folded: bool) {
+        let topic = &view.topics[at];
+        let runs = |id: &i32| view.brokers.iter().any(|broker| broker.id == *id && broker.is_running);
+        self.topics.push((at, is_folded));
+        self.foot += HEAD;
+        for partition in &topic.partitions {
+            self.foot += if is_folded { FOLDED_ROW } else { ROW };
+            if !is_folded {
+                let brokers = partition.replicas.iter().map(|replica| replica.broker).filter(runs).collect();
+                let partition = format!("{}-{}", topic.name, partition.index);
+                self.rails.push(Rail { partition, y: self.foot - 6.0, brokers });
+            }
+        }
+    }
+
+    fn add_columns(&mut self, view: &View, room: &Room) {
+        let topics: Vec<&TopicView> = self.topics.iter().map(|(at, _)| &view.topics[*at]).collect();
+        let is_folded = |id: i32| {
+            let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+            !topics.is_empty()
+                && !partitions.any(|one| one.replicas.iter().any(|replica| replica.broker == id))
+        };
+        let letters = topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0).clamp(10, NAME_MAX);
+        let mut x = (LEFT + mono_width(letters) * 13.0 / 12.0 + 12.0).ceil();
+        let all = view.brokers.len() as f64;
+        let folded = view.brokers.iter().filter(|broker| is_folded(broker.id)).count() as f64;
+        let (open, fixed) = ((all - folded).max(1.0), x + GAP * (all - 1.0) + FOLDED_COLUMN * folded);
+
+        let zoom_max = if room.is_presented { 2.4 } else { 1.4 };
+        let width = room.width - RIGHT;
+        let zoom = (width / (fixed + COLUMN * open)).min(room.height / self.height);
+        self.zoom = (zoom.clamp(1.0, zoom_max) * 50.0).floor() / 50.0;
+        let column = ((width / self.zoom - fixed) / open).max(COLUMN_MIN).floor();
+        for broker in &view.brokers {
+            let is_folded = is_folded(broker.id);
+            let width = if is_folded { FOLDED_COLUMN } else { column };
+            self.columns.push(Column { broker: broker.id, x, width, is_folded });
+            x += width + GAP;
+        }
+        (self.width, self.lane) = (x - GAP, column - 20.0);
+    }
+
+    pub fn column(&self, broker: i32) -> Option<Column> {
+        self.columns.iter().find(|column| column.broker == broker).copied()
+    }
+
+    /// The value of `grid-template-columns`: the names, then the brokers.
+    pub fn tracks(&self) -> String {
+        let names = self.columns.first().map_or(0.0, |first| first.x - GAP);
+        let widths = [names].into_iter().chain(self.columns.iter().map(|column| column.width));
+        widths.map(|width| format!("{}px ", width as i32)).collect()
+    }
+}
