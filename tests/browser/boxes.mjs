@@ -26,7 +26,7 @@ function walk() {
     range.selectNodeContents(node);
     for (const { left, right, top, bottom, height } of range.getClientRects()) {
       // Letters fill only the middle of their line.
-      const box = { text, layer, x: [left + 1, right - 1], y: [top + height * 0.24, bottom - height * 0.22] };
+      const box = { node, text, layer, x: [left + 1, right - 1], y: [top + height * 0.24, bottom - height * 0.22] };
       const isSeen = () => box.x[0] < box.x[1] && box.y[0] < box.y[1];
       for (let around = element; around && isSeen(); around = around.parentElement) {
         const [style, edge] = [getComputedStyle(around), around.getBoundingClientRect()];
@@ -38,7 +38,7 @@ function walk() {
         }
       }
       if (!isSeen()) continue;
-      const meets = (other) => other.layer === layer && ["x", "y"].every((axis) => box[axis][0] < other[axis][1] && other[axis][0] < box[axis][1]);
+      const meets = (other) => other.node !== node && other.layer === layer && ["x", "y"].every((axis) => box[axis][0] < other[axis][1] && other[axis][0] < box[axis][1]);
       for (const other of boxes.filter(meets)) faults.add(`overlap: ${text} / ${other.text}`);
       boxes.push(box);
     }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { DIST, HANGS } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
-/** Opens the page with `probe(tell, given)` running in it, and returns the first text that it tells. */
+/** Opens the page with `probe(tell, given)` running in it, and returns the text that it tells. */
 export async function inFirefox(address, probe, given) {
   let tell;
   const said = new Promise((resolve) => (tell = resolve));

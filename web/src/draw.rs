@@ -13,10 +13,10 @@ const STRIP_ROOM: f64 = 36.0;
 /// A flag at the very first offset still hangs inside of its lane.
 const NO_STRIP_ROOM: f64 = 15.0;
 /// Room at the end of a lane for the lag and the tag of the high watermark.
-const END_ROOM: f64 = 56.0;
+const END_ROOM: f64 = 54.0;
 const BARS_MAX: i64 = 12;
 
-/// A number as text, to two decimals. Formatting an `f64` itself adds much code to the page's shell.
+/// A number as text, to two decimals. Formatting an `f64` itself adds much code to the shell.
 #[derive(Clone, Copy, Debug)]
 pub struct Px(pub f64);
 
@@ -231,17 +231,19 @@ impl Scale {
             insert_sorted(&mut offsets, cell.offset);
         }
         let ghosts = || losses.iter().flat_map(|loss| &loss.cells);
+        let behind = ghosts().filter(|ghost| cells().all(|cell| cell != *ghost)).count();
         let count = |room: f64, cell: f64| {
-            (((width - room - END_ROOM.min(width / 4.0)) / (cell + BETWEEN)) as usize)
-                .saturating_sub(ghosts().count())
+            (((width - room - END_ROOM.min(width / 4.0)) / (cell + BETWEEN)) as usize).saturating_sub(behind)
         };
         // Offsets are never shortened. Values are, unless the whole log fits in wider cells.
         let values = cells().filter(|cell| cell.key.is_none()).chain(ghosts());
         let wanted = values.map(|cell| text_width(&cell.value) + 4.0).fold(0.0, f64::max);
-        let wider = [(68.0, 44.0), (44.0, CELL)]
+        let wider = [(58.0, 44.0), (44.0, CELL)]
             .into_iter()
             .find(|(cell, above)| wanted > *above && offsets.len().max(1) <= count(NO_STRIP_ROOM, *cell));
-        let cell = wider.map_or(CELL, |(cell, _)| cell).max(8.0 * (end - 1).to_string().len() as f64);
+        // A ghost is there for its value.
+        let narrow = if losses.is_empty() { CELL } else { 44.0 };
+        let cell = wider.map_or(narrow, |(cell, _)| cell).max(8.0 * (end - 1).to_string().len() as f64);
         let fits = |room: f64| count(room, cell).max(1);
         // What compaction took is not older: it is gone.
         let is_known = replicas().all(|replica| replica.cells_from <= replica.log_start_offset);
@@ -439,7 +441,7 @@ mod tests {
         partition.replicas[0].cells[0] = CellView { value: "커피 주문".into(), ..CellView::default() };
         assert_eq!(
             [430.0, 320.0, 240.0].map(|width| Scale::new(&partition, &[], width).cell),
-            [68.0, 44.0, CELL]
+            [58.0, 44.0, CELL]
         );
         assert_eq!(fit("커피 주문", 20.0), "커");
     }

@@ -21,8 +21,10 @@ const LEFT: f64 = 20.0;
 const GAP: f64 = 24.0;
 /// Kept free on the right, so that a vertical scroll bar brings no horizontal one.
 const RIGHT: f64 = 24.0;
-/// A column holds six cells; the picture grows only while they keep that.
+/// A column holds five cells or more; the picture grows only while they keep that.
 const COLUMN: f64 = 262.0;
+/// A single log keeps room for five whole values.
+const ONLY_COLUMN: f64 = 400.0;
 /// Rather than narrower, the picture scrolls sideways.
 const COLUMN_MIN: f64 = 150.0;
 /// A broker without a replica.
@@ -135,7 +137,7 @@ impl Layout {
 
         let zoom_max = if room.is_presented { 2.4 } else { 1.4 };
         let width = room.width - RIGHT;
-        let zoom = (width / (fixed + COLUMN * open)).min(room.height / self.height);
+        let zoom = (width / (fixed + (COLUMN * open).max(ONLY_COLUMN))).min(room.height / self.height);
         self.zoom = (zoom.clamp(1.0, zoom_max) * 50.0).floor() / 50.0;
         let column = ((width / self.zoom - fixed) / open).max(COLUMN_MIN).floor();
         for broker in &view.brokers {

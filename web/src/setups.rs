@@ -51,9 +51,9 @@ impl Setup {
                 "#2",
                 "sim producer --topic orders --rate 2",
                 "#3",
-                "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --group order-group",
+                "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --group order-group --command-property client.id=c1",
                 "#4",
-                "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --group order-group",
+                "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --group order-group --command-property client.id=c2",
             ],
             Setup::Nothing => &[],
             Setup::Slow => &[
@@ -64,14 +64,18 @@ impl Setup {
             ],
             Setup::Down => &[
                 "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 3 --partitions 3 --topic exam-topic",
-                "kafka-producer-perf-test.sh --bootstrap-server localhost:9092 --topic exam-topic --num-records 12 --record-size 10 --throughput 6",
+                "sim producer --topic exam-topic --rate 6",
+                "^C",
+                "clear",
                 "docker kill kafka-2",
             ],
             Setup::More => &[
                 "sim add broker",
                 "sim add broker",
                 "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 3 --partitions 5 --topic exam-topic",
-                "kafka-producer-perf-test.sh --bootstrap-server localhost:9092 --topic exam-topic --num-records 20 --record-size 10 --throughput 10",
+                "sim producer --topic exam-topic --rate 6",
+                "^C",
+                "clear",
             ],
         }
     }

@@ -335,8 +335,11 @@ impl Component for App {
             Msg::ShowAll => self.room.shows_all ^= true,
             Msg::Leaf(leaf) => self.leaf = leaf,
             Msg::Help(help) => {
+                self.afterwards = match help.shows_solution && !self.help.shows_solution {
+                    true => Some(|| document::reveal(".solution")),
+                    false => Some(|| document::reveal(".hints")),
+                };
                 self.help = help;
-                self.afterwards = Some(|| document::reveal(".lesson .ways"));
             }
             Msg::Follow { step, runs, steps } => {
                 self.help.steps = steps;
@@ -470,7 +473,9 @@ impl Component for App {
                 }
             }
             Msg::LessonFile(Some(text), is_begun) => self.send(&Command::Lesson { text, is_begun }),
-            Msg::LessonFile(None, _) => self.go_without_lesson(String::new()),
+            Msg::LessonFile(None, _) => {
+                self.go_without_lesson(format!("lessons/{}.json", self.settings.lesson))
+            }
             Msg::Rewind(recording) => {
                 self.recording = Some((recording, Some(self.now_us)));
                 self.start(ctx);
@@ -488,7 +493,7 @@ impl Component for App {
         if is_first {
             let on_message = self.calls.on_message.clone();
             let measure = move |room: &web_sys::Element| {
-                on_message.emit(Msg::Room(room.client_width(), room.client_height()))
+                on_message.emit(Msg::Room(room.client_width(), room.client_height()));
             };
             // Before the first frame, so that the picture does not jump.
             self.room_place.cast().iter().for_each(&measure);

@@ -108,7 +108,7 @@ fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
         </button>
     };
     let class = if topic.internal { "topic internal" } else { "topic" };
-    element("section", class, vec![element("h3", "", vec![name]), element("div", "", rows.collect())])
+    element("section", class, vec![element("h2", "", vec![name]), element("div", "", rows.collect())])
 }
 
 /// All that the drawing of a partition depends on.

@@ -24,7 +24,9 @@ pub fn inspector(
             element(
                 "tr",
                 class,
-                row.iter().map(|cell| words(if at == 0 { "th" } else { "td" }, "", cell)).collect(),
+                row.iter()
+                    .map(|cell| words(if at == 0 && !cell.is_empty() { "th" } else { "td" }, "", cell))
+                    .collect(),
             )
         });
         parts.push(element("table", "", rows.collect()));

@@ -117,12 +117,17 @@ pub fn command(text: &str) -> Html {
             Some(option)
                 if option.starts_with("--") && !option.trim().contains(' ') && !word.starts_with("--") =>
             {
-                option.push_str(word)
+                option.push_str(word);
             }
             _ => parts.push(word.to_owned()),
         }
     }
-    element("code", "command", parts.iter().map(|part| words("span", "", part)).collect())
+    // Hangul needs a larger size.
+    element(
+        "code",
+        if text.is_ascii() { "command ascii" } else { "command" },
+        parts.iter().map(|part| words("span", "", part)).collect(),
+    )
 }
 
 /// A button that types the command that it shows.

@@ -97,7 +97,7 @@ fn use_number(first: usize) -> UseStateHandle<usize> {
 fn slider(name: &'static str, state: &UseStateHandle<usize>, [min, max, step]: [&'static str; 3]) -> Html {
     let (value, state) = (state.to_string(), state.clone());
     let oninput = move |event: InputEvent| {
-        state.set(event.target_unchecked_into::<HtmlInputElement>().value_as_number() as usize)
+        state.set(event.target_unchecked_into::<HtmlInputElement>().value_as_number() as usize);
     };
     let input = html! { <input type="range" {min} {max} {step} value={value.clone()} {oninput} /> };
     element("label", "", vec![words("span", "", name), input, words("code", "", &value)])

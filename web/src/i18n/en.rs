@@ -185,7 +185,7 @@ pub fn text(key: Text) -> &'static str {
         Text::Wait => "wait some {0} s",
         Text::ChooseAnswer => "The clock waits for your answer.",
         Text::GoOn => "See for yourself",
-        Text::Alive => "{0} Kafka brokers are running in this tab",
+        Text::Alive => "Three Kafka brokers are running in this tab",
         Text::Slowly => "Replay slowly",
         Text::SlowMotion => "slow motion",
         Text::Replaying => "replaying",

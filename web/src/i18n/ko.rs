@@ -181,7 +181,7 @@ pub fn text(key: Text) -> &'static str {
         Text::Wait => "{0}초쯤 기다립니다",
         Text::ChooseAnswer => "답을 고를 때까지 시계가 멈춥니다.",
         Text::GoOn => "직접 확인하기",
-        Text::Alive => "이 탭에서 Kafka broker {0}대가 돌고 있습니다",
+        Text::Alive => "이 탭에서 Kafka broker 세 대가 돌고 있습니다",
         Text::Slowly => "다시 천천히 보기",
         Text::SlowMotion => "느린 화면",
         Text::Replaying => "기록을 재생하는 중",

@@ -1,5 +1,5 @@
-//! `?lang=ko|en&theme=light|dark&seed=N&start=NAME&lesson=N&tab=NAME&attach&present&replay#RECORDING~LESSON`:
-//! what the address says, and what is remembered of it.
+//! The address, and the settings that are remembered. `docs/playground.md` lists its parameters;
+//! behind them stands `#RECORDING~LESSON`.
 
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;

@@ -25,7 +25,7 @@ pub fn blur() {
 
 /// Scrolls an element into sight.
 pub fn reveal(selector: &str) {
-    find(selector).inspect(|element| element.scroll_into_view_with_bool(false));
+    find(selector).inspect(|element| element.scroll_into_view());
 }
 
 /// Opens a dialog that was just drawn. It takes the focus itself, so that a learner who is typing

@@ -33,6 +33,7 @@ pub fn listen(pressed: Callback<(String, bool)>) {
     on_key.forget();
 }
 
+/// `Process` is a key that an input method has taken, as for Hangul.
 pub fn is_letter(key: &str) -> bool {
-    key.chars().count() == 1 && key != " "
+    (key.chars().count() == 1 && key != " ") || key == "Process"
 }

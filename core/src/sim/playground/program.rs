@@ -7,7 +7,7 @@ use crate::time::{Instant, Now};
 use crate::tools::{Output, Tool, ToolCx, ToolEvent};
 
 /// Keys of `sim producer`. Letters cannot be taken for offsets, and these fill three partitions.
-const KEYS: [char; 7] = ['D', 'H', 'A', 'G', 'I', 'F', 'M'];
+const KEYS: [char; 7] = ['D', 'H', 'A', 'G', 'F', 'B', 'M'];
 const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means the time between subsequent \
     calls to poll() was longer than the configured max.poll.interval.ms\n";
 const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \

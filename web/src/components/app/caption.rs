@@ -27,13 +27,13 @@ impl App {
         let is_first = is_free && self.settings.setup == Setup::Group && self.recording.is_none();
         let dead = view.brokers.iter().find(|broker| !broker.is_running);
         let plain = |sentence: Text, numbers: Text| Caption {
-            sentence: lang.fill(sentence, &[&view.brokers.len()]),
+            sentence: lang.fill(sentence, &[]),
             numbers: lang.fill(numbers, &[]),
         };
         let mut caption = match event {
             _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
             _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
-            None if is_first && dead.is_none() => plain(Text::Alive, Text::Dare),
+            None if is_first && dead.is_none() && view.brokers.len() == 3 => plain(Text::Alive, Text::Dare),
             _ => Caption::new(lang, view, event),
         };
         if self.settings.is_attached && event.is_none() {

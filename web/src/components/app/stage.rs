@@ -5,7 +5,7 @@ use std::rc::Rc;
 use yew::prelude::*;
 
 use super::header::tab_name;
-use super::{App, Msg, REDUCED_MOTION};
+use super::{App, Msg, Pane, REDUCED_MOTION};
 use crate::caption::told;
 use crate::components::inspector::inspector;
 use crate::components::parts::{element, may_emit, region};
@@ -68,13 +68,15 @@ impl App {
             ("awaited", self.is_awaited),
             ("attached", self.settings.is_attached),
         ];
+        // On a phone a question brings its picture into sight.
+        let pane = if self.quiz.open.is_some() { Pane::Stage } else { self.pane };
         let class: Classes = states.iter().filter(|(_, holds)| *holds).map(|(name, _)| *name).collect();
         let ondrop = may_emit(&self.calls.on_message, |event: DragEvent| {
             event.prevent_default();
             event.data_transfer()?.files()?.get(0).map(Msg::File)
         });
         html! {
-            <main {class} data-pane={self.pane.name()} data-tab={tab.tag()} {ondrop}
+            <main {class} data-pane={pane.name()} data-tab={tab.tag()} {ondrop}
                 ondragover={|event: DragEvent| event.prevent_default()}
                 onclick={|event: MouseEvent| close_menus(event.target_dyn_into())}>{ for parts }</main>
         }

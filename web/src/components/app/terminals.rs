@@ -201,7 +201,7 @@ impl App {
 /// The border above the terminals, which can be dragged.
 fn grip(title: &'static str) -> Html {
     let onpointerdown = |event: PointerEvent| {
-        _ = event.target_unchecked_into::<Element>().set_pointer_capture(event.pointer_id())
+        _ = event.target_unchecked_into::<Element>().set_pointer_capture(event.pointer_id());
     };
     let onpointermove = |event: PointerEvent| {
         if event.target_unchecked_into::<Element>().has_pointer_capture(event.pointer_id()) {

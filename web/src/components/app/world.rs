@@ -166,7 +166,7 @@ impl App {
                 }
             }
             Arrival::Report(Report::Paused { is_quiet }) => {
-                (self.is_playing, self.is_quiet) = (false, is_quiet)
+                (self.is_playing, self.is_quiet) = (false, is_quiet);
             }
             Arrival::Report(Report::Recorded(recording)) => {
                 address::bring(&recording, self.own_lesson.as_deref());
@@ -206,7 +206,8 @@ impl App {
         (self.selected, self.detail, self.opening, self.waiting) = (None, None, None, None);
         (self.hues, self.put_away, self.puts_away, self.active) = (Rc::default(), Vec::new(), false, 0);
         (self.leaf, self.help, self.quiz, self.ran, self.typed) = Default::default();
-        self.begun_us = u64::MAX;
+        // The engine says when the setup has ended; a real cluster has none.
+        self.begun_us = if self.settings.is_attached { 0 } else { u64::MAX };
         self.focus_prompt();
     }
 

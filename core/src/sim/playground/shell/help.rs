@@ -103,7 +103,7 @@ impl Terminal {
                 &format!("Did you mean {meant}{suffix}?"),
             ),
             None => {
-                self.explain("help를 입력하면 쓸 수 있는 명령이 나옵니다.", "Type help to see the commands.")
+                self.explain("help를 입력하면 쓸 수 있는 명령이 나옵니다.", "Type help to see the commands.");
             }
         }
     }
