@@ -38,6 +38,7 @@ const CLASSES: &[(&str, &str)] = &[
     ("QuorumPeerMain", ZOOKEEPER_START),
     ("ReassignPartitionsCommand", "kafka-reassign-partitions"),
     ("StorageTool", STORAGE),
+    ("StreamsGroupCommand", "kafka-streams-groups"),
     ("TopicCommand", "kafka-topics"),
     ("VerifiableConsumer", "kafka-verifiable-consumer"),
     ("VerifiableProducer", "kafka-verifiable-producer"),
@@ -116,7 +117,7 @@ mod tests {
         for tool in tools::names() {
             assert!(CLASSES.iter().any(|(_, script)| *script == tool), "{tool}");
         }
-        for (class, script) in CLASSES {
+        for &(class, script) in CLASSES {
             assert!(tools::is_tool(script) || scripts::SCRIPTS.contains(&script), "{class}");
         }
     }
