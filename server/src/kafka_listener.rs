@@ -222,7 +222,7 @@ async fn dismissed(stranger: Option<&(Stranger, usize)>, session: &dyn Session) 
         }
         stranger.leave();
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 fn never_leaves_the_machine(stream: &TcpStream) -> bool {

@@ -171,7 +171,7 @@ impl Writer {
         loop {
             match attempt() {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    ready!(self.socket().poll_write_ready(cx))?
+                    ready!(self.socket().poll_write_ready(cx))?;
                 }
                 done => return Poll::Ready(done),
             }

@@ -62,6 +62,7 @@ pub fn handle<S: LogStore>(
     match passage {
         Passage::Open => env.handle_with_acls(request, body),
         Passage::Refused(Frame { chunks, len }) => {
+            #[expect(clippy::map_identity, reason = "the chunks change their type")]
             let chunks = chunks.into_iter().map(|Chunk::Bytes(bytes)| Chunk::Bytes(bytes)).collect();
             Ok(Outcome::Reply(Frame { chunks, len }))
         }

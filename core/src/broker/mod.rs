@@ -25,6 +25,7 @@ pub mod node;
 mod openings;
 pub mod quotas;
 mod request;
+pub mod router;
 pub mod shard;
 pub mod telemetry;
 mod watches;

@@ -9,18 +9,18 @@ use std::sync::Arc;
 
 use super::lifecycle::Myself;
 use super::loggers::Levels;
+use super::router::closed;
+pub use super::router::{announcements, linked, synced};
 use super::{
-    Connection, ConnectionEvent, Lifecycle, LifecycleEvent, Message, Peer, Quotas, QuotasEvent, Shard,
-    ShardEvent,
+    Connection, ConnectionEvent, Lifecycle, LifecycleEvent, Message, Peer, Quotas, Shard, ShardEvent,
 };
 use crate::config::BrokerConfig;
 use crate::controller::{self, Controller, ControllerEvent};
 use crate::ids::{ConnectionId, ShardId};
 use crate::log::log_dirs::{LogDirs, LogDirsEvent};
 use crate::log::{LogStore, reserve};
-use crate::machine::{Cx, Effect, LinkOwner, Machine, SyncCompletion, SyncOutcome, Waiter};
+use crate::machine::{Cx, Effect, Machine};
 use crate::metadata::Published;
-use crate::network::LinkEvent;
 use crate::quorum::OpenError;
 use crate::rng::Rng;
 use crate::time::Instant;
@@ -134,14 +134,8 @@ impl<S: LogStore> Node<S> {
 
     /// A client went.
     pub fn disconnect(&mut self, cx: &mut Cx<'_, S>, id: ConnectionId) -> Vec<Effect<S>> {
-        if self.connections.remove(&id).is_some() {
-            for shard in &mut self.shards {
-                shard.handle(cx, ShardEvent::ConnectionClosed(id));
-            }
-            self.controller.handle(cx, ControllerEvent::ConnectionClosed(id));
-            self.quotas.handle(cx, QuotasEvent::Forget(id));
-        }
-        self.settle(cx)
+        let was_open = self.connections.remove(&id).is_some();
+        self.run(cx, closed(self.shards.len(), id).filter(|_| was_open).collect())
     }
 
     /// Hands a message to its machine, and all that follows from it to theirs; what concerns the outside is returned, in order.
@@ -200,10 +194,7 @@ impl<S: LogStore> Node<S> {
                 }
                 Effect::Close { connection, reason } => {
                     self.connections.remove(&connection);
-                    let closed = |id| Message::Shard(ShardId(id), ShardEvent::ConnectionClosed(connection));
-                    queue.extend((0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX)).map(closed));
-                    queue.push_back(Message::Controller(ControllerEvent::ConnectionClosed(connection)));
-                    queue.push_back(Message::Quotas(QuotasEvent::Forget(connection)));
+                    queue.extend(closed(self.shards.len(), connection));
                     outside.push(Effect::Close { connection, reason });
                 }
                 Effect::SetLevels(changes) => self.levels.apply(&changes),
@@ -268,47 +259,5 @@ impl<S: LogStore> Node<S> {
     /// The message that begins a clean stop; it has ended when [`Effect::Stopped`] appears.
     pub fn stop_message() -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Stop)
-    }
-}
-
-/// Who is told of new metadata: shards before connections, so that a partition is there when a client hears of it.
-/// The keeper of the log directories comes first: it knows what the shards may take.
-pub fn announcements<'a, S: LogStore>(
-    shards: usize,
-    connections: impl Iterator<Item = &'a ConnectionId>,
-    published: &Arc<Published>,
-) -> Vec<Message<S>> {
-    let others = [
-        Message::LogDirs(LogDirsEvent::Metadata(published.clone())),
-        Message::Lifecycle(LifecycleEvent::Metadata(published.clone())),
-        #[cfg(feature = "zookeeper")]
-        Message::ZooKeeper(ZooKeeperEvent::Metadata(published.clone())),
-    ];
-    let shards = (0..u16::try_from(shards).unwrap_or(u16::MAX))
-        .map(|id| Message::Shard(ShardId(id), ShardEvent::Metadata(published.clone())));
-    let connections =
-        connections.map(|id| Message::Connection(*id, ConnectionEvent::Metadata(published.clone())));
-    others.into_iter().chain(shards).chain(connections).collect()
-}
-
-/// The message that tells a machine what happened to one of its links.
-pub fn linked<S: LogStore>(owner: LinkOwner, event: LinkEvent) -> Message<S> {
-    match owner {
-        LinkOwner::Controller => Message::Controller(ControllerEvent::Link(event)),
-        LinkOwner::Shard(id) => Message::Shard(id, ShardEvent::Link(event)),
-        #[cfg(feature = "zookeeper")]
-        LinkOwner::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Link(event)),
-    }
-}
-
-/// The message that tells a machine how its sync ended.
-pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> Message<S> {
-    let token = completion.token;
-    match completion.waiter {
-        Waiter::Controller => Message::Controller(ControllerEvent::Synced { token, outcome }),
-        Waiter::Shard(id) => Message::Shard(id, ShardEvent::Synced { token, outcome }),
-        Waiter::LogDirs => Message::LogDirs(LogDirsEvent::Synced { token, outcome }),
-        #[cfg(feature = "zookeeper")]
-        Waiter::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Synced { token, outcome }),
     }
 }

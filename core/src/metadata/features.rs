@@ -24,7 +24,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 pub const OTTLA_VERSION: &str = "ottla.version";
 
 /// The features this build supports besides `metadata.version`: (name, lowest, highest), as registrations and ApiVersions state
-/// them. What Kafka 4.3 supports and this build has not built is not in here: a finalized level of it stops the node.
+/// them. A finalized level outside of these stops the node.
 pub const SUPPORTED: [(&str, i16, i16); 6] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     (GROUP_VERSION, 0, 1),

@@ -198,7 +198,7 @@ fn what_kafkas_log_says() {
     let broker = image.broker(1).expect("it is registered");
     assert!(broker.fenced && broker.in_controlled_shutdown && broker.directories.len() == 2);
     assert_eq!(broker.rack.as_deref(), Some("r1"));
-    assert!(image.features.unsupported().is_some(), "Kafka finalizes what is not built here");
+    assert!(image.features.unsupported().is_none());
 }
 
 fn opened(store: &mut MemoryStore, config: &BrokerConfig) -> Result<Quorum<MemoryStore>, OpenError> {

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
-use ottla_core::broker::{Message, node};
+use ottla_core::broker::{Message, router};
 use ottla_core::config::SecurityProtocol::{SaslSsl, Ssl};
 use ottla_core::controller::ControllerEvent;
 use ottla_core::machine::LinkOwner;
@@ -67,7 +67,7 @@ impl Links {
 
 fn tell<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent) {
     if let Some(driver) = driver.upgrade() {
-        driver.tell(node::linked(owner, event));
+        driver.tell(router::linked(owner, event));
     }
 }
 

@@ -21,18 +21,18 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use ottla_core::broker::{
-    ConnectionEvent, Identity, Lifecycle, LifecycleEvent, Message, Node, Quotas, QuotasEvent, Shard,
-    ShardEvent, node,
+    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, Shard,
+    ShardEvent, router,
 };
 use ottla_core::config::BrokerConfig;
 use ottla_core::controller::Controller;
 use ottla_core::ids::ShardId;
-use ottla_core::log::log_dirs::{LogDirs, LogDirsEvent};
+use ottla_core::log::log_dirs::LogDirs;
 use ottla_core::machine::{Cx, Effect, Effects, Machine, Waiter};
 use ottla_core::metadata::Published;
 use ottla_core::record::compression::Compressors;
 use ottla_core::trace::Traces;
-use ottla_core::zookeeper::{ZooKeeper, ZooKeeperEvent};
+use ottla_core::zookeeper::ZooKeeper;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -165,7 +165,7 @@ impl<S: Durable> Driver<S> {
         }
         let outcomes = syncer::sync_all(&driver.store, &syncs);
         for ((_, then), outcome) in syncs.iter().zip(outcomes) {
-            driver.post(node::synced(*then, outcome), &mut ready);
+            driver.post(router::synced(*then, outcome), &mut ready);
         }
         for storage in driver.all_storage() {
             driver.tick(storage, &mut ready);
@@ -370,14 +370,10 @@ impl<S: Durable> Driver<S> {
 
     fn publish(&self, published: &Arc<Published>, ready: &mut Ready<S>) {
         self.security.publish(published);
-        self.post(Message::LogDirs(LogDirsEvent::Metadata(Arc::clone(published))), ready);
-        self.post(Message::Lifecycle(LifecycleEvent::Metadata(Arc::clone(published))), ready);
-        self.post(Message::ZooKeeper(ZooKeeperEvent::Metadata(Arc::clone(published))), ready);
-        for (index, slot) in self.shards.iter().enumerate() {
-            if slot.mailbox.post(ShardEvent::Metadata(Arc::clone(published))) {
-                ready.storage(Storage::Shard(index));
-            }
+        for message in router::announcements(self.shards.len(), [].iter(), published) {
+            self.post(message, ready);
         }
+        // Under the lock of their list, so that a new connection misses no metadata.
         self.connections.publish(published, |client| {
             if client.slot.mailbox.post(ConnectionEvent::Metadata(Arc::clone(published))) {
                 ready.client(Arc::clone(client));

@@ -82,7 +82,7 @@ impl Session for Arc<Porter> {
         let stage = *self.stage();
         match (stage, operation) {
             (Stage::LoggedIn, _) | (Stage::Connected, Some(PING | CLOSE_SESSION)) => {
-                self.session.received(frame)
+                self.session.received(frame);
             }
             (Stage::New, _) if operation.is_some() || HARMLESS_WORDS.contains(&&frame[..]) => {
                 *self.stage() = Stage::Connected;

@@ -6,16 +6,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use ottla_core::broker::quotas::ConnectionLimits;
-use ottla_core::broker::{
-    Connection, ConnectionEvent, Message, Peer as ConnectionPeer, QuotasEvent, ShardEvent, cluster_view,
-};
-use ottla_core::controller::ControllerEvent;
+use ottla_core::broker::{Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router};
 use ottla_core::network::Target;
 use tokio::sync::Notify;
 
 use super::Driver;
 use super::connections::Client;
-use super::ready::{Ready, Storage};
+use super::ready::Ready;
 use super::slot::Slot;
 use crate::outbox::Outbox;
 use crate::security::{Security, nonce};
@@ -25,8 +22,6 @@ use crate::store::Durable;
 struct ClientSession<S: Durable> {
     driver: Arc<Driver<S>>,
     client: Arc<Client<S>>,
-    /// Brokers send their heartbeats by it.
-    is_to_controller: bool,
 }
 
 impl<S: Durable> Service for Driver<S> {
@@ -77,7 +72,6 @@ impl<S: Durable> Driver<S> {
             .flatten();
         let mut is_logged_in = false;
         let shards = u16::try_from(self.shards.len()).unwrap_or(u16::MAX);
-        let is_to_controller = self.config.is_controller_listener(&peer.listener);
         let client = self.connections.add(outbox, |id, published, seed| {
             let peer = ConnectionPeer {
                 id,
@@ -96,7 +90,7 @@ impl<S: Durable> Driver<S> {
         });
         client.is_logged_in.store(is_logged_in, Ordering::Release);
         tracing::debug!(target: "kafka.network", connection = client.id.0, host = %peer.host, listener = %peer.listener, "connected");
-        Box::new(ClientSession { driver: self, client, is_to_controller })
+        Box::new(ClientSession { driver: self, client })
     }
 }
 
@@ -132,15 +126,9 @@ impl<S: Durable> Drop for ClientSession<S> {
         self.driver.connections.remove(id);
         self.driver.meters.clients().forget(id.0);
         let mut ready = Ready::default();
-        for (index, slot) in self.driver.shards.iter().enumerate() {
-            if slot.mailbox.post(ShardEvent::ConnectionClosed(id)) {
-                ready.storage(Storage::Shard(index));
-            }
+        for message in router::closed(self.driver.shards.len(), id) {
+            self.driver.post(message, &mut ready);
         }
-        if self.is_to_controller {
-            self.driver.post(Message::Controller(ControllerEvent::ConnectionClosed(id)), &mut ready);
-        }
-        self.driver.post(Message::Quotas(QuotasEvent::Forget(id)), &mut ready);
         self.driver.run(ready);
     }
 }

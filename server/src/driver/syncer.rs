@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ottla_core::broker::node;
+use ottla_core::broker::router;
 use ottla_core::log::StoreError;
 use ottla_core::machine::{SyncCompletion, SyncOutcome, SyncTarget};
 use tokio::runtime::Handle;
@@ -53,7 +53,7 @@ impl<S: Durable> Syncer<S> {
             let outcomes = sync_all(&driver.store, &group);
             let mut ready = Ready::default();
             for ((_, then), outcome) in group.iter().zip(outcomes) {
-                driver.post(node::synced(*then, outcome), &mut ready);
+                driver.post(router::synced(*then, outcome), &mut ready);
             }
             driver.run(ready);
         }

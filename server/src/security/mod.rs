@@ -107,7 +107,7 @@ impl Security {
                 tracing::info!(target: "kafka.server", "certificates and logins were read again");
             }
             Err(sentence) => {
-                logging::warn_once(&format!("certificates and logins stay as they were: {sentence}"))
+                logging::warn_once(&format!("certificates and logins stay as they were: {sentence}"));
             }
         }
     }

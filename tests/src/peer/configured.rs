@@ -7,7 +7,6 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub use super::kafka::FEATURES_OFF;
 use super::process::Supervised;
 use super::{COMMON, Kind, START_MAX, binary, kafka, new_directory, ottla};
 use crate::program::{java, run};

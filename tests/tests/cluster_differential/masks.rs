@@ -39,12 +39,7 @@ pub fn mask(cluster: &Cluster, ended: &Ended) -> String {
         let is_trace = |line: &str| line.starts_with("\tat ") || line.starts_with("\t... ");
         // Keys that Apache Kafka does not have.
         let is_own = |line: &str| line.starts_with("  ottla.");
-        // And features that are not built yet.
-        let is_to_come = |line: &str| {
-            let named = |feature: &str| line.starts_with(&format!("Feature: {feature}.version"));
-            ["share", "transaction"].iter().any(|feature| named(feature))
-        };
-        let said = text.lines().filter(|line| !is_trace(line) && !is_own(line) && !is_to_come(line));
+        let said = text.lines().filter(|line| !is_trace(line) && !is_own(line));
         let mut masked: Vec<String> =
             said.map(|line| format!("{name}: {}", mask_quorum(&mask_line(cluster, line)))).collect();
         // Who leads comes first.

@@ -11,7 +11,7 @@ use crate::compare::Differences;
 use crate::session::advertised;
 
 /// How often this test program calls [`ended`].
-const FAMILIES: usize = 42;
+const FAMILIES: usize = 45;
 
 struct Coverage {
     families: usize,

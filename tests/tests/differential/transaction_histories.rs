@@ -245,12 +245,12 @@ fn history(session: &mut Session) {
                 _ = session.ask(
                     &label,
                     &InitProducerIdRequest { producer_id: it.id, producer_epoch: it.epoch, ..it.init() },
-                )
+                );
             }
             1..=3 => {
                 _ = session
                     .ask(&label, &it.add(&place))
-                    .or_else(|| session.ask(&label, &it.add_as_broker(&place, flag)))
+                    .or_else(|| session.ask(&label, &it.add_as_broker(&place, flag)));
             }
             // A log takes a newer epoch as it comes, and Apache Kafka keeps it in mind even if refused.
             4..=7 | 9 | 10 if epoch_off > 0 => {}

@@ -225,6 +225,7 @@ fn frame(request: &GroupRequest) -> (ApiKey, i16, Bytes) {
         GroupRequest::ListGroups(request) => of(5, request),
         GroupRequest::DeleteGroups { groups } => of(2, &DeleteGroupsRequest { groups_names: groups.clone() }),
         GroupRequest::OffsetDelete(request) => of(0, request),
+        other => panic!("no seed draws {other:?}"),
     }
 }
 
@@ -281,6 +282,7 @@ fn written(answer: GroupResponse, version: i16) -> Decoder {
             body(&DeleteGroupsResponse { results, ..DeleteGroupsResponse::default() }, version)
         }
         GroupResponse::OffsetDelete(answer) => body(&answer, version),
+        other => panic!("no seed asks for {other:?}"),
     }
 }
 

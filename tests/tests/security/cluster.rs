@@ -41,11 +41,7 @@ fn clients_work_through_kills_and_changes() {
             super.users=User:node",
             brokers[id], controllers[id], pages[id], voters.join(","), files.path("server.pem"), trusting(&files)
         );
-        let mut options = vec!["--add-scram", "SCRAM-SHA-512=[name=node,password=secret]"];
-        if kind == Kind::Kafka {
-            ottla_tests::peer::configured::FEATURES_OFF.iter().for_each(|it| options.extend(["--feature", it]));
-        }
-        Node::format(kind, &lines, &options)
+        Node::format(kind, &lines, &["--add-scram", "SCRAM-SHA-512=[name=node,password=secret]"])
     });
     nodes.iter_mut().for_each(|node| _ = node.start());
     nodes.iter().zip(brokers).for_each(|(node, port)| node.until_listening(port));

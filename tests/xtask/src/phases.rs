@@ -68,10 +68,13 @@ const GATE: &[Phase] = &[
                 tools::kafka()?;
                 tools::kafka_3()?;
             }
+            let kafka = if given.record { "record" } else { "recorded" };
+            // Two messages of each version keep the recordings small.
             suites(RECORDED, given, |test| {
-                test.env("OTTLA_TEST_KAFKA", if given.record { "record" } else { "recorded" });
-                // Messages of each version: recordings are kept small.
-                test.env("OTTLA_CODEC_COUNT", "2");
+                _ = test.env("OTTLA_TEST_KAFKA", kafka).env("OTTLA_CODEC_COUNT", "2");
+            })?;
+            suites(&["security"], given, |test| {
+                _ = test.env("OTTLA_TEST_KAFKA", kafka).args(["--", "acls::"]);
             })
         },
     },
@@ -186,6 +189,19 @@ const DEEP: &[Phase] = &[
         },
     },
     Phase {
+        name: "security",
+        budget_s: 600,
+        about: "TLS and every login with real clients, random ACLs beside Apache Kafka, a secured cluster through kills",
+        advice: "run `cargo test -p ottla-tests --test security NAME`; with OTTLA_TEST_PEERS=kafka the clients ask Apache Kafka",
+        run: |given| {
+            tools::debian(&[("kcat", "kcat"), ("openssl", "openssl"), ("curl", "curl")])?;
+            tools::kafka()?;
+            tools::python()?;
+            tools::npm()?;
+            live(&["security"], given)
+        },
+    },
+    Phase {
         name: "zookeeper",
         budget_s: 180,
         about: "kazoo, Curator with old and new clients, Apache ZooKeeper and Ottla asked the same, Apache Kafka's old tools and consumer, three nodes and kill -9",
@@ -289,6 +305,7 @@ const DEEP: &[Phase] = &[
                 "first_page",
                 "tools",
                 "accessible",
+                "boxes",
                 "keyboard",
                 "teacher",
                 "offline",
@@ -300,6 +317,7 @@ const DEEP: &[Phase] = &[
             }
             run(command(["node", "tests/browser/answers.mjs", "dist", &sim::lessons()?]), given.limit)?;
             tools::debian(&[("firefox-esr", "firefox-esr")])?;
+            run(command(["node", "tests/browser/firefox_lessons.mjs"]), given.limit)?;
             let link = sim::failing_link()?;
             for test in ["seed", "firefox"] {
                 run(command(["node", &format!("tests/browser/{test}.mjs"), "dist", &link]), given.limit)?;
@@ -350,6 +368,7 @@ fn live(names: &[&str], given: &Given) -> Outcome {
             test.env("OTTLA_TEST_PEERS", "kafka,ottla")
                 .env("OTTLA_CODEC_COUNT", "60")
                 .env("OTTLA_KILL9_ROUNDS", "100")
+                .env("OTTLA_TEST_ACL_SETS", "2000")
                 .env("OTTLA_JEPSEN_SECONDS", "600");
         }
     })

@@ -203,7 +203,8 @@ fn told(
     else {
         panic!("no answer: {effects:?}")
     };
-    let request = Request { id: 0, api, version: 0, correlation_id: 7, context: context.clone() };
+    let request =
+        Request { id: 0, api, version: 0, correlation_id: 7, context: context.clone(), amendment: None };
     let node = world.host.node().expect("it runs");
     (throttle_time(&request, frame), node.connections[connection].wants_more())
 }

@@ -75,7 +75,7 @@ impl<S: LogStore> Shard<S> {
         match address(&self.published.image, broker, &self.config.inter_broker_listener_name) {
             Some(target) => calls(&mut self.replicas.courier).add(target, token, call),
             None => {
-                cx.effects.tell(Message::answer(token, call.answer(Err(ErrorCode::CoordinatorNotAvailable))))
+                cx.effects.tell(Message::answer(token, call.answer(Err(ErrorCode::CoordinatorNotAvailable))));
             }
         }
     }
@@ -169,10 +169,10 @@ impl<S: LogStore> Shard<S> {
                 self.verified(cx, producer_id, errors);
             }
             (Errand::Persist(persisting), Answer::ShareState(response)) => {
-                self.attempted(cx, persisting, response)
+                self.attempted(cx, persisting, response);
             }
             (Errand::SharePartition, Answer::ShareState(response)) => {
-                self.share_persisted(cx, number, response)
+                self.share_persisted(cx, number, response);
             }
             (errand, answer) => debug_assert!(false, "{errand:?} was answered with {answer:?}"),
         }

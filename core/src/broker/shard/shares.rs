@@ -160,10 +160,10 @@ impl<S: LogStore> Shard<S> {
                 self.reply(cx, token, DataResponse::Acquired(found, appetite));
             }
             ShareRequest::Leave(member) => {
-                self.end_members(cx, |group, id, _| (group, id) == (&member.group, &member.id))
+                self.end_members(cx, |group, id, _| (group, id) == (&member.group, &member.id));
             }
             ShareRequest::Coordinate { partition, request } => {
-                self.coordinate(cx, |it| &mut it.shares, token, partition, request)
+                self.coordinate(cx, |it| &mut it.shares, token, partition, request);
             }
             ShareRequest::Persist(request) => self.persist(cx, token, request),
             ShareRequest::HighWatermark(partition) => self.ask_high_watermark(cx, token, partition),
@@ -235,7 +235,7 @@ impl<S: LogStore> Shard<S> {
         let Some(share) = self.shares.partitions.get_mut(key) else { return };
         match share.window.iter().flatten().find_map(InFlight::deadline) {
             Some(at) if !cx.traces.planted().is(Mutation::LockNeverEnds) => {
-                self.shares.locks.set(key.clone(), at)
+                self.shares.locks.set(key.clone(), at);
             }
             _ => self.shares.locks.cancel(key),
         }

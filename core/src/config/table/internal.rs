@@ -8,7 +8,7 @@ keys! { KEYS: Broker, internal = true;
     /// Period over which the controller summarises its slowest events.
     "controller.performance.sample.period.ms" Long = "60000", AtLeast(100), Medium, ReadOnly, Ignored(WATCHDOG);
     /// How often regular expressions of subscriptions are matched against the topics again.
-    "group.consumer.regex.refresh.interval.ms" Int = "600000", AtLeast(10_000), Medium, ReadOnly, Ignored(CONSUMER);
+    "group.consumer.regex.refresh.interval.ms" Int = "600000", AtLeast(10_000), Medium, ReadOnly, Ignored(REGEX);
     /// Pause before the state of a share partition is initialised again.
     "group.share.initialize.retry.interval.ms" Int = "30000", AtLeast(1), Low, ReadOnly, Honoured;
     /// Plugin that keeps the state of share groups.

@@ -50,7 +50,7 @@ mod rows {
     pub(super) use super::super::key::{ConfigKey, ConfigType, Importance, Preset, Scope, UpdateMode};
 
     // Why a key is accepted without effect.
-    pub(super) const CONSUMER: &str = "the consumer group protocol (KIP-848) is not built yet";
+    pub(super) const REGEX: &str = "a regular expression is matched again as soon as the topics change";
     pub(super) const DIRECTORIES: &str =
         "a shard copies one replica at a time to another directory, and paces itself";
     pub(super) const JVM: &str = "it names or paces what lives in a Java machine";

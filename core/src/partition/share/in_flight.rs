@@ -149,10 +149,10 @@ impl InFlight {
                     AcknowledgeType::Renew => *until = now.plus_ms(config.record_lock_duration_ms.into()),
                     AcknowledgeType::Release => run.release(config),
                     AcknowledgeType::Accept => {
-                        (run.state, run.is_changed) = (RecordState::Acknowledged, true)
+                        (run.state, run.is_changed) = (RecordState::Acknowledged, true);
                     }
                     AcknowledgeType::Gap | AcknowledgeType::Reject => {
-                        (run.state, run.is_changed) = (RecordState::Archived, true)
+                        (run.state, run.is_changed) = (RecordState::Archived, true);
                     }
                 }
             }

@@ -200,17 +200,17 @@ impl Stage {
             }),
             Fault::CutConnections => (0..8).for_each(|_| _ = self.world.cut_connection()),
             Fault::SlowNetwork => {
-                self.world.set_network(Network { delay_max_us: 200_000, ..Network::default() })
+                self.world.set_network(Network { delay_max_us: 200_000, ..Network::default() });
             }
             Fault::ClockJump => {
                 let off_ms = self.rng.below(4_000).cast_signed() - 2_000;
                 self.world.host_mut(id).into_iter().for_each(|host| host.wall_off_ms = off_ms);
             }
             Fault::LateRequest | Fault::LateResponse => {
-                late = Some((self.pick(A::APIS), fault == Fault::LateResponse))
+                late = Some((self.pick(A::APIS), fault == Fault::LateResponse));
             }
             Fault::WorkerKilled | Fault::Zombie => {
-                application.replace_worker(self, fault == Fault::WorkerKilled)
+                application.replace_worker(self, fault == Fault::WorkerKilled);
             }
         }
         self.pass(application, lasts_ms.cast_signed(), true, late);

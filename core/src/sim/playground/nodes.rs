@@ -28,9 +28,11 @@ const START_LOOK_US: u64 = 20_000;
 /// What differs from a broker's defaults: partitions of the offsets topic are few, so that they fit a picture, and groups do not
 /// wait three seconds for members that nobody has started.
 /// Nobody watches for a week: segments close after seconds, and what retention and compaction do is seen soon after.
-const SETTINGS: [(&str, &str); 9] = [
+const SETTINGS: [(&str, &str); 11] = [
     ("ottla.shards", "1"),
     ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "500"),
     ("log.roll.ms", "5000"),
     ("log.initial.task.delay.ms", "1000"),
@@ -194,6 +196,7 @@ fn configured(id: i32, controllers: &[i32]) -> BrokerConfig {
         listeners.push_str(&format!(",CONTROLLER://localhost:{}", port(CONTROLLER_PORT, id)));
     }
     let replicas = controllers.len().min(3).to_string();
+    let in_sync = controllers.len().min(2).to_string();
     let own = [
         ("node.id", id.to_string()),
         ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
@@ -201,6 +204,10 @@ fn configured(id: i32, controllers: &[i32]) -> BrokerConfig {
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned()),
         ("controller.quorum.bootstrap.servers", bootstrap.join(",")),
+        ("transaction.state.log.replication.factor", replicas.clone()),
+        ("transaction.state.log.min.isr", in_sync.clone()),
+        ("share.coordinator.state.topic.replication.factor", replicas.clone()),
+        ("share.coordinator.state.topic.min.isr", in_sync),
         ("offsets.topic.replication.factor", replicas),
         ("ottla.zookeeper.listeners", format!("127.0.0.1:{}", port(ZOOKEEPER_PORT, id))),
     ];

@@ -68,7 +68,7 @@ pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
         match error_of(group.error_code) {
             ErrorCode::None => return Ok(Found::Group(of_consumer(group))),
             ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion | ErrorCode::InvalidGroupId => {
-                why = group.error_message
+                why = group.error_message;
             }
             error if error.is_retriable() => return Ok(Found::Later),
             error => return Err(refusal(error, group.error_message.as_deref())),

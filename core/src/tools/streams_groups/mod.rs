@@ -101,7 +101,7 @@ impl Steps for StreamsGroups {
                 ask_metadata(now, admin, None);
             }
             Step::Lag(leaders) => {
-                [EARLIEST, LATEST].into_iter().for_each(|end| ask_offsets(now, admin, leaders, end))
+                [EARLIEST, LATEST].into_iter().for_each(|end| ask_offsets(now, admin, leaders, end));
             }
             Step::Reset(reset, command) => reset.ask(now, admin, command),
             Step::DeleteOffsets(deletion) => deletion.ask(now, admin),

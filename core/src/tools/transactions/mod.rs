@@ -128,7 +128,7 @@ impl Steps for OfId {
                 admin.ask(now, &to, (0, 5), request);
             }
             Some(to) => {
-                admin.ask(now, &to, (0, 0), DescribeTransactionsRequest { transactional_ids: vec![id] })
+                admin.ask(now, &to, (0, 0), DescribeTransactionsRequest { transactional_ids: vec![id] });
             }
         }
     }

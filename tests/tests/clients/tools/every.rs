@@ -133,7 +133,7 @@ fn plain(peer: &Peer, family: &Family, step: &str, text: &str) -> String {
         return "<usage>".to_owned();
     }
     let masked = masked(peer, &text).replace(&format!(" {port} "), " <port> ");
-    let lines = masked.lines().filter(|line| !is_of_java(line) && !is_to_come(line));
+    let lines = masked.lines().filter(|line| !is_of_java(line));
     let mut lines: Vec<String> = lines.map(|line| scrubbed(family, line)).collect();
     if family.is_measured {
         lines = lines.iter().filter_map(|line| unmeasured(line)).collect();
@@ -161,12 +161,6 @@ fn is_of_java(line: &str) -> bool {
     ];
     begins.iter().any(|begin| line.starts_with(begin))
         || line.split_once("Z ").is_some_and(|(time, _)| time.contains('T') && time.starts_with("20"))
-}
-
-/// Of a feature that is not built yet.
-fn is_to_come(line: &str) -> bool {
-    let to_come = ["share", "transaction"];
-    to_come.iter().any(|feature| line.starts_with(&format!("Feature: {feature}.version")))
 }
 
 /// A line without ids, times, and what two clusters have different numbers of.

@@ -13,16 +13,10 @@ pub struct Known {
 
 pub const KNOWN: &[Known] = &[
     Known {
-        step: "kafka-features downgrade --release-version",
-        tool: "",
-        broker: "Ottla",
-        why: "a release has features that are not built: they cannot be finalized",
-    },
-    Known {
         step: "kafka-broker-api-versions",
         tool: "",
         broker: "Ottla",
-        why: "what is not built is not advertised",
+        why: "the versions that Apache Kafka 4 has removed are advertised",
     },
     Known {
         step: "kafka-reassign-partitions --execute --reassignment-json-file {dir}/broken.json",
@@ -31,17 +25,9 @@ pub const KNOWN: &[Known] = &[
         why: "where JSON is broken Java names the letter at which its parser stopped",
     },
     Known {
-        step: "kafka-storage format -c {dir}/scram.properties",
-        tool: "Ottla",
-        broker: "",
-        why: "credentials are stored, and set with kafka-configs, but not at the format yet: refused",
-    },
-    Known {
         step: "--print-metrics",
         tool: "Ottla",
         broker: "",
         why: "of metrics this client has a few, under Java's names",
     },
-    Known { step: "--transactional-id", tool: "", broker: "Ottla", why: "transactions are not built" },
-    Known { step: "--transactional-id", tool: "Ottla", broker: "", why: "transactions are not built" },
 ];

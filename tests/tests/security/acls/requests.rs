@@ -96,19 +96,19 @@ impl Author<'_> {
                 }
             }
             Mut::Str(text) if field.name == "MemberId" && self.api == ApiKey::OffsetCommit => {
-                *text = "".into()
+                *text = "".into();
             }
             Mut::Str(text) if field.name == "OwnerPrincipalType" => *text = "User".into(),
             Mut::Str(text) => *text = name.into(),
             Mut::Uuid(id) if field.name == "TopicId" && !has_name => {
-                *id = self.ids.get(name).copied().unwrap_or(Uuid([7; 16]))
+                *id = self.ids.get(name).copied().unwrap_or(Uuid([7; 16]));
             }
             Mut::Records(records) => *records = Batch::of(1).encode().into(),
             Mut::Bool(flag) if field.name.eq_ignore_ascii_case("ValidateOnly") => *flag = true,
             Mut::Bool(flag)
                 if field.name.starts_with("Include") || field.name == "AllowAutoTopicCreation" =>
             {
-                *flag = self.rng.chance(2, 3)
+                *flag = self.rng.chance(2, 3);
             }
             Mut::Int8(number) => *number = self.number(field.name).map_or(*number, |it| it as i8),
             Mut::Int16(number) => *number = self.number(field.name).map_or(*number, |it| it as i16),

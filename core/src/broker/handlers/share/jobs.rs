@@ -193,13 +193,13 @@ impl Job {
     fn take<S: LogStore>(&mut self, image: &MetadataImage, event: Resume<S>) {
         match event {
             Resume::Group(GroupResponse::ShareState { outcome, .. }) => {
-                self.outcome = outcome.map(|view| self.learn(image, &view))
+                self.outcome = outcome.map(|view| self.learn(image, &view));
             }
             Resume::Answer(Answer::ShareState(StateResponse { key, outcome })) => {
-                _ = self.states.insert(key.partition, outcome)
+                _ = self.states.insert(key.partition, outcome);
             }
             Resume::Answer(Answer::HighWatermark(partition, end)) => {
-                _ = self.high_watermarks.insert(partition, end)
+                _ = self.high_watermarks.insert(partition, end);
             }
             _ => return,
         }

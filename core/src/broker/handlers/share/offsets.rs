@@ -178,10 +178,10 @@ fn described(image: &MetadataImage, asked: &AskedGroup, job: &Job) -> DescribedG
                 .filter(|_| state.start_offset >= 0 && state.delivery_complete_count >= 0)
             {
                 Some(Ok(end)) => {
-                    it.lag = (end - state.start_offset).saturating_sub(state.delivery_complete_count.into())
+                    it.lag = (end - state.start_offset).saturating_sub(state.delivery_complete_count.into());
                 }
                 Some(Err(error)) => {
-                    (it.error_code, it.error_message) = ApiError::split(Err(ApiError::standard(*error)))
+                    (it.error_code, it.error_message) = ApiError::split(Err(ApiError::standard(*error)));
                 }
                 None => {}
             }

@@ -249,7 +249,7 @@ impl Transactions {
         match &mut self.open {
             // Offsets have no sequence: a late copy would be committed with the next transaction.
             Some(open) if error.is_retriable() => {
-                open.has_strays |= is_lost && matches!(asked, Asked::Offsets(_))
+                open.has_strays |= is_lost && matches!(asked, Asked::Offsets(_));
             }
             Some(open) => open.fail(&DeliveryError::Refused(error)),
             None => {}
