@@ -1,34 +1,24 @@
 //! Ottla's no-IO core: every decision that a cluster makes, and none of the outside world.
 //!
-//! No clock, no socket, no file, no thread, no unseeded randomness: `now`, storage and the seed are arguments, effects are
-//! values. The shells (`server/`, `web/`) drive the same machines. `ARCHITECTURE.md` is the map.
+//! No clock, no socket, no file, no thread, no unseeded randomness: `now`, storage and the seed are
+//! arguments, effects are values. This crate gathers those below `core/` under one name.
+//! `ARCHITECTURE.md` is the map.
 
-#![forbid(unsafe_code)]
+pub use ottla_base::{feed, ids, rng, small_map, time, trace, tree};
+pub use ottla_client::{self as client, network};
+pub use ottla_log::record;
+pub use ottla_node::*;
+pub use ottla_tools as tools;
 
-pub mod broker;
-pub mod client;
-pub mod config;
-pub mod controller;
-pub mod coordinator;
-mod crc;
-pub mod feed;
-pub mod ids;
-pub mod log;
-pub mod machine;
-pub mod metadata;
-pub mod metrics;
-pub mod network;
-pub mod partition;
-pub mod quorum;
-pub mod record;
-pub mod replication;
-pub mod rng;
-pub mod security;
-pub mod sim;
-pub mod small_map;
-pub mod time;
-pub mod tools;
-pub mod trace;
-pub mod tree;
-#[cfg(feature = "zookeeper")]
-pub mod zookeeper;
+/// A partition's log, and the directories that hold logs.
+pub mod log {
+    pub use ottla_log::*;
+    pub use ottla_node::broker::log_dirs;
+}
+
+/// The simulator, its planted bugs, and the playground that runs on it.
+pub mod sim {
+    pub use ottla_base::planted as mutation;
+    pub use ottla_playground as playground;
+    pub use ottla_sim::*;
+}

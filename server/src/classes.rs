@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-use ottla_core::tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
+use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 use crate::cli::refuse;
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};

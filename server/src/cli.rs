@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ottla_core::config::{self, BrokerConfig, Resolved, zookeeper};
-use ottla_core::tools::CHECK;
+use ottla_node::config::{self, BrokerConfig, Resolved, zookeeper};
+use ottla_tools::CHECK;
 
 use crate::{certs, container, format, install, joining, keys, providers, scripts, server, text, tools};
 

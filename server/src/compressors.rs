@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::io::Read as _;
 
-use ottla_core::record::compression::{Codec, Compressors, DecompressError};
+use ottla_log::record::compression::{Codec, Compressors, DecompressError};
 use zstd::bulk::Compressor;
 use zstd::stream::read::Decoder;
 

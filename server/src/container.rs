@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
-use ottla_core::config::SecurityProtocol;
-use ottla_core::security::Keys;
-use ottla_core::tools::STORAGE;
+use ottla_node::config::SecurityProtocol;
+use ottla_node::security::Keys;
+use ottla_tools::STORAGE;
 
 use self::variables::Variables;
 use crate::cli::{self, refuse};
@@ -123,7 +123,7 @@ fn as_a_broker(file: &Path) -> Option<(String, Dialer)> {
 
 /// The `dataDir` of a file.
 fn data_of(path: &Path) -> Option<String> {
-    let properties = ottla_core::config::parse_properties(&text::read(path).ok()?).ok()?;
+    let properties = ottla_node::config::parse_properties(&text::read(path).ok()?).ok()?;
     properties.into_iter().rev().find(|property| property.key == "dataDir").map(|found| found.value)
 }
 

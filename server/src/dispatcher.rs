@@ -175,8 +175,9 @@ impl fmt::Debug for Dispatcher {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::sync::mpsc;
+
+    use super::*;
 
     struct Say(&'static str, mpsc::Sender<(&'static str, Instant)>);
 

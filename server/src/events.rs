@@ -1,4 +1,4 @@
-//! `/events`: what happens on this node, for those who watch. See [`ottla_core::feed`].
+//! `/events`: what happens on this node, for those who watch. See [`ottla_base::feed`].
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket};
 use bytes::Bytes;
-use ottla_core::feed::{self, Feed};
-use ottla_core::ids::NodeId;
-use ottla_core::time::Timestamp;
-use ottla_core::trace::TraceEvent;
+use ottla_base::feed::{self, Feed};
+use ottla_base::ids::NodeId;
+use ottla_base::time::Timestamp;
+use ottla_base::trace::TraceEvent;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::broadcast::{Receiver, Sender, channel};
 use tokio::time::sleep;

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use ottla_core::config::BrokerConfig;
-use ottla_core::log::meta_properties::META_PROPERTIES;
-use ottla_core::quorum::{self, FormatError, FormatOptions, Formatted};
-use ottla_core::rng::Rng;
-use ottla_core::tools::storage::{self, Disks, Found, Written};
+use ottla_base::rng::Rng;
+use ottla_log::meta_properties::META_PROPERTIES;
+use ottla_node::config::BrokerConfig;
+use ottla_node::quorum::{self, FormatError, FormatOptions, Formatted};
+use ottla_tools::storage::{self, Disks, Found, Written};
 
 use crate::cli::{configuration, refuse};
 use crate::driver::Clock;
@@ -25,7 +25,7 @@ pub fn run_storage(arguments: &[String]) -> ExitCode {
     with_seed(|seed| storage::run(arguments, &mut Rng::from_seed(seed), &mut Own { seed }))
 }
 
-fn with_seed(run: impl FnOnce(u64) -> ottla_core::tools::Exit) -> ExitCode {
+fn with_seed(run: impl FnOnce(u64) -> ottla_tools::Exit) -> ExitCode {
     crate::server::seed().map_or_else(|sentence| refuse(&sentence), |seed| end(run(seed)))
 }
 

@@ -16,7 +16,7 @@ use axum::middleware::{self, Next};
 use axum::response::IntoResponse as _;
 use axum::routing::{any, get};
 use axum::{Extension, Router};
-use ottla_core::ids::NodeId;
+use ottla_base::ids::NodeId;
 
 use crate::dispatcher::Dispatcher;
 use crate::events::{self, Watched};

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use ottla_core::client::{LinkEvent, Session, SessionConfig, Target};
-use ottla_core::config::BrokerConfig;
-use ottla_core::config::parse_properties;
-use ottla_core::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
-use ottla_core::log::meta_properties::META_PROPERTIES;
-use ottla_core::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_core::quorum::{FirstVoters, FormatOptions, bootstrap_servers};
-use ottla_core::security::Keys;
+use ottla_client::{LinkEvent, Session, SessionConfig, Target};
+use ottla_log::meta_properties::META_PROPERTIES;
+use ottla_node::config::BrokerConfig;
+use ottla_node::config::parse_properties;
+use ottla_node::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
+use ottla_node::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_node::quorum::{FirstVoters, FormatOptions, bootstrap_servers};
+use ottla_node::security::Keys;
 
 use crate::driver::Clock;
 use crate::format;

@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ottla_core::broker::quotas::{ConnectionLimits, ConnectionRates};
-use ottla_core::config::{BrokerConfig, Listener, SecurityProtocol};
+use ottla_node::broker::quotas::{ConnectionLimits, ConnectionRates};
+use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::MissedTickBehavior;

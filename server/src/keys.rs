@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use ottla_core::config::{ConfigKey, Preset, Scope, Status, UpdateMode, keys};
+use ottla_node::config::{ConfigKey, Preset, Scope, Status, UpdateMode, keys};
 
 use crate::cli::{refuse, say};
 

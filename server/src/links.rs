@@ -9,7 +9,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
-use ottla_core::network::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 

@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 use std::path::Path;
 
-use ottla_core::quorum::in_use;
+use ottla_node::quorum::in_use;
 use rustix::fs::FlockOperation;
 
 /// The locks of a node, held until they are dropped.

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use ottla_core::broker::loggers::{LOGGERS, Level, LevelChange, Levels};
-use ottla_core::metrics::{Answered, OldClient};
-use ottla_core::trace::TraceEvent;
+use ottla_base::trace::TraceEvent;
+use ottla_node::broker::loggers::{LOGGERS, Level, LevelChange, Levels};
+use ottla_node::metrics::{Answered, OldClient};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;

@@ -1,4 +1,4 @@
-//! `/metrics`: how a node stands in numbers, for Prometheus. See [`ottla_core::metrics`].
+//! `/metrics`: how a node stands in numbers, for Prometheus. See [`ottla_node::metrics`].
 
 use std::fmt::Debug;
 use std::fs;
@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
-use ottla_core::metrics::{CONTENT_TYPE, Measured};
+use ottla_node::metrics::{CONTENT_TYPE, Measured};
 use tokio::sync::oneshot;
 
 use crate::page::plain;

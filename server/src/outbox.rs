@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Instant;
 
 use bytes::{Buf as _, Bytes};
-use ottla_core::machine::{Chunk, Frame};
-use ottla_core::zookeeper::WORD_ANSWERED;
+use ottla_node::machine::{Chunk, Frame};
+use ottla_node::zookeeper::WORD_ANSWERED;
 use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;

@@ -3,7 +3,7 @@
 
 use std::path::{Component, Path};
 
-use ottla_core::config::{Property, parse_properties};
+use ottla_node::config::{Property, parse_properties};
 use regex_lite::Regex;
 
 use crate::text;

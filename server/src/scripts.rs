@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
-use ottla_core::tools::ZOOKEEPER_SHELL;
+use ottla_tools::ZOOKEEPER_SHELL;
 
 use crate::cli::{self, refuse, say};
 use crate::{classes, tools};

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_core::broker::quotas::ConnectionLimits;
-use ottla_core::network::Target;
-use ottla_core::security::User;
+use ottla_client::network::Target;
+use ottla_node::broker::quotas::ConnectionLimits;
+use ottla_node::security::User;
 use tokio::sync::Notify;
 
 use crate::outbox::Outbox;

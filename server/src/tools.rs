@@ -11,13 +11,12 @@ use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ottla_core::client::LinkEvent;
-use ottla_core::config::text as encoding;
-use ottla_core::rng::Rng;
-use ottla_core::time::{Instant, Now};
-use ottla_core::tools::{
-    self, Check, DUMP_LOG, DumpLent, DumpLog, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolCx,
-    ToolEvent,
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::LinkEvent;
+use ottla_node::config::text as encoding;
+use ottla_tools::{
+    Check, DUMP_LOG, DumpLent, DumpLog, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolCx, ToolEvent,
 };
 
 use crate::compressors::compressors;
@@ -89,7 +88,7 @@ pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -
     if !dialer.is_plain() {
         environment.secure_links();
     }
-    match tools::start(name, arguments, &environment, &mut Rng::from_seed(seed)) {
+    match ottla_tools::start(name, arguments, &environment, &mut Rng::from_seed(seed)) {
         Some(Ok(tool)) => exit_code(drive(tool, dialer)),
         Some(Err(exit)) => end(exit),
         None => end(Exit::not_found(name)),
@@ -187,8 +186,8 @@ fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: b
     if is_of_client {
         text = providers::expanded(&path, text)?;
     }
-    if let Some(directory) = tools::metadata_directory(&text) {
-        let meta = tools::meta_properties(&directory);
+    if let Some(directory) = ottla_tools::metadata_directory(&text) {
+        let meta = ottla_tools::meta_properties(&directory);
         files.extend(text::read(&meta).map(|text| (meta, text)));
     }
     files.insert(path, text);

@@ -10,7 +10,7 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use bytes::{Buf as _, Bytes};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
-use ottla_core::network::Target;
+use ottla_client::network::Target;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
-use ottla_core::machine::Frame;
+use ottla_node::machine::Frame;
 use tokio::sync::Notify;
 
 use crate::dispatcher::Dispatcher;

@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use ottla_core::network::Target;
+use ottla_client::network::Target;
 
 use crate::link::{self, Dialer, Receiver, Sender};
 use crate::links;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_core::config::{BrokerConfig, Listener, SecurityProtocol};
+use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};

@@ -6,9 +6,9 @@ mod kafka;
 use std::collections::VecDeque;
 
 use futures_util::StreamExt as _;
-use ottla_core::feed::{self, Feed};
-use ottla_core::ids::{NodeId, TopicPartition};
-use ottla_core::trace::TraceEvent;
+use ottla_base::feed::{self, Feed};
+use ottla_base::ids::{NodeId, TopicPartition};
+use ottla_base::trace::TraceEvent;
 use ottla_server::store::FileStore;
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;

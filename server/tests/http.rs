@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use echo::{Echo, configured};
 use futures_util::{SinkExt as _, StreamExt as _};
-use ottla_core::metrics::Measured;
-use ottla_core::network::Target;
+use ottla_client::network::Target;
+use ottla_node::metrics::Measured;
 use ottla_server::dispatcher::Dispatcher;
 use ottla_server::events::{Events, Watched};
 use ottla_server::http::{self, Web};

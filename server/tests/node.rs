@@ -5,7 +5,7 @@ mod kafka;
 
 use std::time::Duration;
 
-use ottla_core::record::compression::Compressors;
+use ottla_log::record::compression::Compressors;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_core::ids::TopicIdPartition;
-use ottla_core::log::store::{Entry, LogStore, StoreError};
+use ottla_base::ids::TopicIdPartition;
+use ottla_log::store::{Entry, LogStore, StoreError};
 use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};

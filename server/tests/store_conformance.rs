@@ -2,8 +2,8 @@
 
 use std::io::IoSlice;
 
-use ottla_core::log::MemoryStore;
-use ottla_core::log::store::{Entry, LogStore, StoreError};
+use ottla_log::MemoryStore;
+use ottla_log::store::{Entry, LogStore, StoreError};
 use ottla_server::store::FileStore;
 
 #[test]

@@ -14,7 +14,6 @@ use std::process::ExitCode;
 
 use ottla_core::sim::cluster::Trim;
 use ottla_core::sim::scenario::run;
-
 use runner::Kind;
 
 const USAGE: &str =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ottla_core::tools::json::quoted;
+use ottla_base::json::quoted;
 
 type Map = BTreeMap<String, String>;
 
@@ -68,11 +68,11 @@ pub fn derive(all: &Map, settings: &mut Map) -> Vec<String> {
 fn respelled(key: &str, listeners: &[&str]) -> Option<String> {
     let dotted = |text: &str| text.replace(['_', '-'], ".");
     let given = dotted(key.strip_prefix("listener.name.")?);
-    let is_key = |rest: &str| ottla_core::config::key(ottla_core::config::Scope::Broker, rest).is_some();
+    let is_key = |rest: &str| ottla_node::config::key(ottla_node::config::Scope::Broker, rest).is_some();
     listeners.iter().find_map(|name| {
         let rest = given.strip_prefix(&dotted(name))?.strip_prefix('.')?.replace("scram.sha.", "scram-sha-");
         let of_mechanism =
-            rest.split_once('.').filter(|(it, _)| ottla_core::security::Mechanism::parse(it).is_ok());
+            rest.split_once('.').filter(|(it, _)| ottla_node::security::Mechanism::parse(it).is_ok());
         is_key(of_mechanism.map_or(&rest, |(_, key)| key)).then(|| format!("listener.name.{name}.{rest}"))
     })
 }

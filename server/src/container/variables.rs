@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use ottla_core::broker::authorizer;
-use ottla_core::config::{Scope, key};
+use ottla_node::broker::authorizer;
+use ottla_node::config::{Scope, key};
 
 use super::security;
 use crate::providers::property_line;

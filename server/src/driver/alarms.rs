@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use ottla_core::broker::LifecycleEvent;
-use ottla_core::broker::{ConnectionEvent, ShardEvent};
-use ottla_core::controller::ControllerEvent;
-use ottla_core::log::log_dirs::LogDirsEvent;
-use ottla_core::zookeeper::ZooKeeperEvent;
+use ottla_node::broker::LifecycleEvent;
+use ottla_node::broker::log_dirs::LogDirsEvent;
+use ottla_node::broker::{ConnectionEvent, ShardEvent};
+use ottla_node::controller::ControllerEvent;
+use ottla_node::zookeeper::ZooKeeperEvent;
 
 use super::Driver;
 use super::connections::Client;
@@ -58,7 +58,7 @@ impl<S: Durable> Work for Alarm<S> {
 
 impl<S: Durable> Driver<S> {
     /// Has somebody look at `target` at `at`.
-    pub(super) fn set_alarm(&self, at: ottla_core::time::Instant, target: Target<S>) {
+    pub(super) fn set_alarm(&self, at: ottla_base::time::Instant, target: Target<S>) {
         self.set_alarm_at(self.clock.instant(at), target);
     }
 

@@ -5,9 +5,9 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ottla_core::broker::Connection;
-use ottla_core::ids::ConnectionId;
-use ottla_core::metadata::Published;
+use ottla_base::ids::ConnectionId;
+use ottla_node::broker::Connection;
+use ottla_node::metadata::Published;
 use tokio::sync::Notify;
 
 use super::slot::Slot;

@@ -5,11 +5,11 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
-use ottla_core::broker::{Message, router};
-use ottla_core::config::SecurityProtocol::{SaslSsl, Ssl};
-use ottla_core::controller::ControllerEvent;
-use ottla_core::machine::LinkOwner;
-use ottla_core::network::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_node::broker::{Message, router};
+use ottla_node::config::SecurityProtocol::{SaslSsl, Ssl};
+use ottla_node::controller::ControllerEvent;
+use ottla_node::machine::LinkOwner;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 

@@ -2,9 +2,9 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ottla_core::broker::ShardEvent;
-use ottla_core::metrics::clients::ClientMeters;
-use ottla_core::metrics::{Answered, Facts, Measured, RequestMeters, exposition};
+use ottla_node::broker::ShardEvent;
+use ottla_node::metrics::clients::ClientMeters;
+use ottla_node::metrics::{Answered, Facts, Measured, RequestMeters, exposition};
 use tokio::sync::oneshot;
 
 use super::Driver;

@@ -20,36 +20,35 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use ottla_core::broker::{
-    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, Shard,
-    ShardEvent, router,
+use alarms::Target;
+use connections::{Client, Connections};
+use links::Links;
+use meters::Meters;
+use ottla_base::ids::ShardId;
+use ottla_base::trace::Traces;
+use ottla_log::record::compression::Compressors;
+use ottla_node::broker::log_dirs::LogDirs;
+use ottla_node::broker::{
+    ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, Shard, ShardEvent, router,
 };
-use ottla_core::config::BrokerConfig;
-use ottla_core::controller::Controller;
-use ottla_core::ids::ShardId;
-use ottla_core::log::log_dirs::LogDirs;
-use ottla_core::machine::{Cx, Effect, Effects, Machine, Waiter};
-use ottla_core::metadata::Published;
-use ottla_core::record::compression::Compressors;
-use ottla_core::trace::Traces;
-use ottla_core::zookeeper::ZooKeeper;
+use ottla_node::config::BrokerConfig;
+use ottla_node::controller::Controller;
+use ottla_node::machine::{Cx, Effect, Effects, Machine, Waiter};
+use ottla_node::metadata::Published;
+use ottla_node::zookeeper::ZooKeeper;
+use ready::{Leftovers, Ready, Storage};
+use slot::{Seat, Slot, Timer};
+use syncer::Syncer;
+pub use time::Clock;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use zookeeper::Guests;
 
 use crate::dispatcher::Dispatcher;
 use crate::events::{Events, Watched};
 use crate::logging;
 use crate::security::Security;
 use crate::store::Durable;
-use alarms::Target;
-use connections::{Client, Connections};
-use links::Links;
-use meters::Meters;
-use ready::{Leftovers, Ready, Storage};
-use slot::{Seat, Slot, Timer};
-use syncer::Syncer;
-pub use time::Clock;
-use zookeeper::Guests;
 
 /// Events that a machine handles before its thread looks after others.
 const EVENTS_MAX: usize = 64;

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf as _, Bytes};
-use ottla_core::machine::{Chunk, Frame};
+use ottla_node::machine::{Chunk, Frame};
 use tokio::sync::Notify;
 
 use crate::outbox::Outbox;

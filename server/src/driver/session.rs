@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use ottla_core::broker::quotas::ConnectionLimits;
-use ottla_core::broker::{Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router};
-use ottla_core::network::Target;
+use ottla_client::network::Target;
+use ottla_node::broker::quotas::ConnectionLimits;
+use ottla_node::broker::{Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router};
 use tokio::sync::Notify;
 
 use super::Driver;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_core::log::LogStore;
-use ottla_core::machine::{Effects, Machine};
-use ottla_core::time::Instant;
-use ottla_core::trace::Traces;
+use ottla_base::time::Instant;
+use ottla_base::trace::Traces;
+use ottla_log::LogStore;
+use ottla_node::machine::{Effects, Machine};
 
 use crate::mailbox::Mailbox;
 

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ottla_core::broker::router;
-use ottla_core::log::StoreError;
-use ottla_core::machine::{SyncCompletion, SyncOutcome, SyncTarget};
+use ottla_log::StoreError;
+use ottla_node::broker::router;
+use ottla_node::machine::{SyncCompletion, SyncOutcome, SyncTarget};
 use tokio::runtime::Handle;
 
 use super::Driver;

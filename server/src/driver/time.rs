@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use ottla_core::time::{Instant, Now};
+use ottla_base::time::{Instant, Now};
 
 /// Both clocks, from one start.
 #[derive(Clone, Copy, Debug)]

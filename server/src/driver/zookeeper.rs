@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use ottla_core::broker::Message;
-use ottla_core::ids::ConnectionId;
-use ottla_core::machine::Frame;
-use ottla_core::zookeeper::ZooKeeperEvent;
+use ottla_base::ids::ConnectionId;
+use ottla_node::broker::Message;
+use ottla_node::machine::Frame;
+use ottla_node::zookeeper::ZooKeeperEvent;
 use tokio::sync::Notify;
 
 use super::Driver;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_core::security::jaas::{self, Module};
-use ottla_core::security::login::Credentials;
-use ottla_core::security::{Keys, Mechanism, oauth};
+use ottla_node::security::jaas::{self, Module};
+use ottla_node::security::login::Credentials;
+use ottla_node::security::{Keys, Mechanism, oauth};
 
 use super::identity_provider::{TOKEN_URL, Tokens};
 use super::now_ms;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_core::config::BrokerConfig;
-use ottla_core::security::jaas::Module;
-use ottla_core::security::oauth::JWKS_URL;
-use ottla_core::security::realm::Realm;
-use ottla_core::security::{Keys, Mechanism};
+use ottla_node::config::BrokerConfig;
+use ottla_node::security::jaas::Module;
+use ottla_node::security::oauth::JWKS_URL;
+use ottla_node::security::realm::Realm;
+use ottla_node::security::{Keys, Mechanism};
 
 use super::credentials::{Source, jaas_file};
 use super::identity_provider::KeySet;

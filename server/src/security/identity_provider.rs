@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ottla_core::network::Target;
-use ottla_core::security::Keys;
-use ottla_core::security::jaas::Module;
-use ottla_core::security::oauth::{self, JWKS_URL, Signers};
-use ottla_core::tools::json::Json;
+use ottla_base::json::Json;
+use ottla_client::network::Target;
+use ottla_node::security::Keys;
+use ottla_node::security::jaas::Module;
+use ottla_node::security::oauth::{self, JWKS_URL, Signers};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use ottla_core::config::BrokerConfig;
-use ottla_core::metadata::Published;
-use ottla_core::security::{Keys, User};
+use ottla_node::config::BrokerConfig;
+use ottla_node::metadata::Published;
+use ottla_node::security::{Keys, User};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 

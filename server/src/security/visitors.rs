@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_core::broker::RequestContext;
-use ottla_core::broker::authorizer::{Access, Operation, Resource};
-use ottla_core::broker::cluster_view;
-use ottla_core::metadata::acls::WILDCARD;
-use ottla_core::network::Target;
-use ottla_core::security::User;
-use ottla_core::security::login::Credentials;
+use ottla_client::network::Target;
+use ottla_node::broker::authorizer::{Access, Operation, Resource};
+use ottla_node::broker::cluster_view;
+use ottla_node::metadata::acls::WILDCARD;
+use ottla_node::request::RequestContext;
+use ottla_node::security::User;
+use ottla_node::security::login::Credentials;
 
 use super::credentials::{Source, bearer};
 use super::{LOOK_AGAIN, Security, now_ms};

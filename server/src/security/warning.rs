@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use ottla_core::config::BrokerConfig;
+use ottla_node::config::BrokerConfig;
 
 use super::doors::Doors;
 

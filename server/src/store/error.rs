@@ -2,7 +2,7 @@
 
 use std::io::{Error, ErrorKind};
 
-use ottla_core::log::store::StoreError;
+use ottla_log::store::StoreError;
 
 /// The store's error for one of the system's, with what was tried and where.
 pub(super) fn store_error(path: &str, verb: &str, error: &Error) -> StoreError {

@@ -19,12 +19,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use ottla_core::log::store::{Entry, LogStore, StoreError, Volume};
-
 use error::store_error;
 pub use file::File;
 use file::Inner;
 use open_files::OpenFiles;
+use ottla_log::store::{Entry, LogStore, StoreError, Volume};
 pub use slice::Slice;
 
 /// Descriptors kept open when the limit of the process is not known to be smaller.

@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use ottla_core::log::store::StoreError;
+use ottla_log::store::StoreError;
 
 use super::error::store_error;
 use super::file::{Inner, Inode, Open};

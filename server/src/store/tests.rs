@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::IoSlice;
 
-use ottla_core::log::store::{LogStore as _, StoreError};
+use ottla_log::store::{LogStore as _, StoreError};
 use tempfile::TempDir;
 
 use super::{Durable as _, FileStore};

@@ -1,7 +1,7 @@
 //! TLS and the login of a tool, from the files and properties that its arguments give.
 
-use ottla_core::security::{Keys, jaas};
-use ottla_core::tools::Environment;
+use ottla_node::security::{Keys, jaas};
+use ottla_tools::Environment;
 
 use super::{CLIENT_OPTIONS, file_option};
 use crate::link::Dialer;

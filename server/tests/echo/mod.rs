@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ottla_core::broker::quotas::ConnectionLimits;
-use ottla_core::config::{BrokerConfig, Origin, Setting};
-use ottla_core::log::store::LogStore as _;
-use ottla_core::machine::{Chunk, Frame};
-use ottla_core::network::Target;
+use ottla_client::network::Target;
+use ottla_log::store::LogStore as _;
+use ottla_node::broker::quotas::ConnectionLimits;
+use ottla_node::config::{BrokerConfig, Origin, Setting};
+use ottla_node::machine::{Chunk, Frame};
 use ottla_server::outbox::Outbox;
 use ottla_server::service::{Peer, Service, Session};
 use ottla_server::store::{File, FileStore};

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use ottla_core::config::{BrokerConfig, Origin, Setting};
-use ottla_core::record::compression::Compressors;
-use ottla_core::record::{BatchBuilder, BatchOptions, batches};
+use ottla_log::record::compression::Compressors;
+use ottla_log::record::{BatchBuilder, BatchOptions, batches};
+use ottla_node::config::{BrokerConfig, Origin, Setting};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Decoder, Encoder, Message, Piece, Records, Request, ResponseHeader, encode_request};

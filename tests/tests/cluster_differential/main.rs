@@ -22,7 +22,6 @@ use std::fs;
 
 use ottla_tests::peer::cluster::{Cluster, Quorum};
 use ottla_tests::peer::{Kind, chosen};
-
 use pair::Pair;
 
 const FAMILIES: &[(&str, fn(&mut Pair))] = &[

@@ -37,7 +37,6 @@ mod transactions;
 use ottla_protocol::ApiKey;
 use ottla_tests::peer::{Kind, Peer, chosen};
 use ottla_tests::recorded;
-
 use session::{Session, advertised, advertised_by_kafka, versions_of_both};
 use transcript::Transcript;
 

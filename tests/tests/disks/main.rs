@@ -15,7 +15,6 @@ use ottla_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 use ottla_tests::peer::{Kind, Peer};
-
 use places::{Small, bring_back, take_away};
 use writer::{TOPIC, Writer, metadata_of};
 

@@ -23,7 +23,6 @@ use ottla_protocol::ErrorCode;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::recorded::{self, Source};
 use ottla_tests::wire::create_topic;
-
 use sides::{Asked, Core, Kafka};
 
 /// How both are configured: rebalances complete at once unless somebody is missing, and no session ends during a seed.

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use Kind::{Kafka, Ottla};
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::messages::{BrokerRegistrationRequest, IncrementalAlterConfigsRequest};
@@ -17,8 +18,6 @@ use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::{CLUSTER_ID, Cluster, Roles, Status};
 use ottla_tests::program;
 use ottla_tests::wire::Wire;
-
-use Kind::{Kafka, Ottla};
 
 /// A snapshot for every few records, of which only the newest are kept.
 const SNAPSHOTS: [(&str, &str); 2] =

@@ -1,11 +1,10 @@
 //! The engine's worker, seen from the page.
 
 use js_sys::{Array, Reflect, Uint8Array};
+use ottla_core::feed::FrameError;
 use wasm_bindgen::prelude::*;
 use web_sys::{ErrorEvent, MessageEvent, Worker, WorkerOptions, WorkerType};
 use yew::Callback;
-
-use ottla_core::feed::FrameError;
 
 use super::address::window;
 use crate::link::{Command, Report, decode, encode};

@@ -23,11 +23,12 @@ pub(crate) use write::is_default;
 pub(crate) mod generated {
     pub use std::fmt;
 
+    pub use bytes::Bytes;
+
     pub(crate) use super::debug::debug;
     pub use super::{
         Field, Kind, Message, MessageSpec, Mut, Preset, Records, Ref, Request, Response, Schema, Struct,
         Value, Versions,
     };
     pub use crate::{ApiKey, Str, Uuid};
-    pub use bytes::Bytes;
 }

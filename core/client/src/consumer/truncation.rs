@@ -1,0 +1,120 @@
+//! Whether a new leader has what was read from the one before (KIP-320): after an unclean election
+//! the logs may part below the position.
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::OffsetForLeaderEpochResponse;
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+
+use super::{Asked, Consumer, TopicPartition};
+use crate::network::{Failure, Reply};
+use crate::session::Destination;
+
+/// From version 3 on clients may ask.
+const VERSIONS: (i16, i16) = (3, 4);
+
+impl Consumer {
+    /// Asks the leaders that are new where their logs end for the epochs of the positions.
+    pub(super) fn validate_positions(&mut self, now: Instant) {
+        let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i32)>> = SmallMap::new();
+        let mut moved = Vec::new();
+        let cluster = self.session.cluster();
+        for (partition, position) in &mut self.positions {
+            let epoch = cluster.leader_epoch(&partition.0, partition.1);
+            if position.fetch.is_none() || position.validated_epoch >= epoch {
+                continue;
+            }
+            if position.consumed_epoch < 0 || position.consumed_epoch == epoch {
+                position.validated_epoch = epoch;
+                continue;
+            }
+            if position.fetch != position.consumed {
+                // The records that wait for the caller may be among those that the new leader never
+                // had.
+                (position.fetch, position.fetched_epoch) = (position.consumed, position.consumed_epoch);
+                moved.push(partition.clone());
+            }
+            let is_asked = self.asked.values().any(
+                |asked| matches!(asked, Asked::EpochEnds(ends) if ends.iter().any(|(asked, _)| asked == partition)),
+            );
+            if !is_asked
+                && position.not_before <= now
+                && let Some((leader, _)) = cluster.leader(&partition.0, partition.1)
+            {
+                by_leader.or_default(leader).push((partition.clone(), epoch));
+            }
+        }
+        self.buffered.retain(|record| {
+            !moved.iter().any(|(topic, partition)| (topic, *partition) == (&record.topic, record.partition))
+        });
+        for (leader, partitions) in by_leader {
+            self.ask_epoch_ends(now, leader, partitions);
+        }
+    }
+
+    fn ask_epoch_ends(&mut self, now: Instant, leader: i32, partitions: Vec<(TopicPartition, i32)>) {
+        let mut topics: Vec<OffsetForLeaderTopic> = Vec::new();
+        for (partition, current_leader_epoch) in &partitions {
+            let entry = OffsetForLeaderPartition {
+                partition: partition.1,
+                current_leader_epoch: *current_leader_epoch,
+                leader_epoch: self.positions.get(partition).map_or(-1, |position| position.consumed_epoch),
+            };
+            match topics.last_mut().filter(|last| last.topic == partition.0) {
+                Some(last) => last.partitions.push(entry),
+                None => {
+                    topics.push(OffsetForLeaderTopic { topic: partition.0.clone(), partitions: vec![entry] });
+                }
+            }
+        }
+        let request = OffsetForLeaderEpochRequest { replica_id: -1, topics };
+        if let Some(id) = self.session.send(now, &Destination::Node(leader), VERSIONS, request) {
+            self.asked.insert(id, Asked::EpochEnds(partitions));
+        }
+    }
+
+    pub(super) fn epoch_ends_found(&mut self, now: Instant, asked: &[(TopicPartition, i32)], reply: &Reply) {
+        let answer = match reply.decode::<OffsetForLeaderEpochResponse>() {
+            Ok(answer) => answer,
+            Err(failure) => {
+                for (partition, epoch) in asked {
+                    match (&failure, self.positions.get_mut(partition)) {
+                        // An old broker cannot say: the position is taken for right.
+                        (Failure::UnsupportedVersion { .. }, Some(position)) => {
+                            position.validated_epoch = *epoch;
+                        }
+                        _ => self.back_off(now, partition),
+                    }
+                }
+                return;
+            }
+        };
+        for topic in &answer.topics {
+            for found in &topic.partitions {
+                let partition = (topic.topic.detached(), found.partition);
+                let Some((_, epoch)) = asked.iter().find(|(asked, _)| *asked == partition) else { continue };
+                if found.error_code != ErrorCode::None.code() {
+                    self.back_off(now, &partition);
+                    continue;
+                }
+                let resets = self.reset_timestamp().is_some();
+                let Some(position) = self.positions.get_mut(&partition) else { continue };
+                position.validated_epoch = *epoch;
+                let is_known = found.end_offset >= 0 && found.leader_epoch >= 0;
+                let is_shorter = position.consumed.is_some_and(|consumed| found.end_offset < consumed);
+                match (is_known, resets) {
+                    (true, _) if !is_shorter => {}
+                    (true, true) => {
+                        position.begin_at(found.end_offset, found.leader_epoch);
+                        position.validated_epoch = *epoch;
+                    }
+                    // Without a policy the caller decides, as for an offset that is out of range.
+                    (false, _) | (true, false) => self.out_of_range(&partition),
+                }
+            }
+        }
+    }
+}

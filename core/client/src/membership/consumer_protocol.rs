@@ -1,0 +1,171 @@
+//! A member of the consumer protocol (KIP-848): it only sends heartbeats, and follows the
+//! assignment in their answers.
+//!
+//! Every heartbeat carries all fields, so every answer carries the whole assignment, and a lost
+//! answer needs no special care.
+
+use ottla_base::time::Instant;
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
+use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use super::{Membership, MembershipEvent, State};
+use crate::network::{Failure, Reply, RequestId};
+use crate::session::{Destination, Session, Topics};
+
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+const STATIC_LEAVE_EPOCH: i32 = -2;
+
+/// `group.protocol`
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum GroupProtocol {
+    /// One of the members assigns, while all wait.
+    #[default]
+    Classic,
+    /// The coordinator assigns, and sets the session timeout and the heartbeat interval.
+    Consumer {
+        /// Random; the member keeps it for its whole life (KIP-1082).
+        member_id: Uuid,
+        /// `group.remote.assignor`
+        remote_assignor: Option<Str>,
+    },
+}
+
+/// A member's way from its partitions to those of the last answer.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reconciliation {
+    remote_assignor: Option<Str>,
+    /// The topic's name by (topic id, partition); `None` before the first assignment.
+    owned: Option<BTreeMap<(Uuid, i32), Str>>,
+    /// Void once the next heartbeat has left: partitions that it does not report may go to others.
+    target: Option<BTreeSet<(Uuid, i32)>>,
+    /// The consumer has stopped reading in order to commit.
+    is_revoking: bool,
+}
+
+impl Membership {
+    /// Chooses the protocol, before the first tick.
+    pub fn with_protocol(self, protocol: GroupProtocol) -> Self {
+        let GroupProtocol::Consumer { member_id, remote_assignor } = protocol else { return self };
+        Self {
+            member_id: member_id.to_string().into(),
+            generation_id: JOIN_EPOCH,
+            needs_join: false,
+            reconciliation: Some(Reconciliation { remote_assignor, ..Reconciliation::default() }),
+            ..self
+        }
+    }
+
+    /// Whether it speaks the classic protocol.
+    pub fn is_classic(&self) -> bool {
+        self.reconciliation.is_none()
+    }
+
+    pub(super) fn send_consumer_heartbeat(
+        &mut self,
+        now: Instant,
+        session: &mut Session,
+    ) -> Option<RequestId> {
+        let way = self.reconciliation.as_mut()?;
+        way.target = None;
+        let mut owned: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
+        for ((topic_id, partition), _) in way.owned.iter().flatten() {
+            owned.entry(*topic_id).or_default().push(*partition);
+        }
+        let owned = owned.into_iter().map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: self.config.group_id.clone(),
+            member_id: self.member_id.clone(),
+            member_epoch: self.generation_id,
+            instance_id: self.config.group_instance_id.clone(),
+            rebalance_timeout_ms: self.config.rebalance_timeout_ms,
+            subscribed_topic_names: Some(self.topics.clone()),
+            server_assignor: way.remote_assignor.clone(),
+            topic_partitions: Some(owned.collect()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        };
+        session.send(now, &Destination::Coordinator(self.coordinator.clone()?), (0, 1), request)
+    }
+
+    /// A static member says that it will be back, and its partitions wait for it.
+    pub(super) fn leave_consumer_group(&mut self, now: Instant, session: &mut Session) -> Option<RequestId> {
+        self.generation_id =
+            if self.config.group_instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+        self.state = State::Left;
+        self.send_consumer_heartbeat(now, session)
+    }
+
+    pub(super) fn consumer_heartbeat_answered(&mut self, now: Instant, session: &Session, reply: &Reply) {
+        let Some(way) = &mut self.reconciliation else { return };
+        let answer: ConsumerGroupHeartbeatResponse = match reply.decode() {
+            Ok(answer) => answer,
+            Err(Failure::UnsupportedVersion { .. }) => {
+                return self.refused(now, session, ErrorCode::UnsupportedVersion);
+            }
+            Err(_) => return self.refused(now, session, ErrorCode::CoordinatorNotAvailable),
+        };
+        let pause_ms = match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError)
+        {
+            ErrorCode::None => {
+                self.generation_id = answer.member_epoch;
+                way.target = answer.assignment.map(|assignment| {
+                    let topics = assignment.topic_partitions.iter();
+                    topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect()
+                });
+                answer.heartbeat_interval_ms.max(1).into()
+            }
+            // The group is not found if it became a classic one when this member was removed.
+            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound
+                if self.generation_id != JOIN_EPOCH =>
+            {
+                (way.owned, way.is_revoking) = (None, false);
+                (self.generation_id, self.is_held) = (JOIN_EPOCH, false);
+                self.events.push(MembershipEvent::Lost);
+                0
+            }
+            error if error.is_retriable() => {
+                return self.refused(now, session, ErrorCode::CoordinatorNotAvailable);
+            }
+            error => return self.refused(now, session, error),
+        };
+        self.state =
+            State::Stable { next_heartbeat: now.plus_ms(pause_ms), heartbeat: None, last_answer: now };
+    }
+
+    /// Takes over the last assignment, after a commit if it takes partitions away.
+    pub(super) fn reconcile(&mut self, now: Instant, session: &mut Session) {
+        let Some(way) = self.reconciliation.as_mut().filter(|_| !self.is_held) else { return };
+        let Some(target) = way.target.take() else { return };
+        if !way.is_revoking && way.owned.iter().flatten().any(|(partition, _)| !target.contains(partition)) {
+            (way.target, way.is_revoking, self.is_held) = (Some(target), true, true);
+            return self.events.push(MembershipEvent::Rebalancing);
+        }
+        let topics =
+            session.cluster().topics.iter().map(|(name, topic)| (topic.id, (name, topic))).into_map();
+        let named = target.iter().filter_map(|partition @ (id, index)| {
+            let known = topics.get(id).filter(|(_, topic)| topic.partitions.contains_key(index));
+            let name = known.map(|(name, _)| *name).or_else(|| way.owned.as_ref()?.get(partition))?;
+            Some((*partition, name.clone()))
+        });
+        let owned = named.into_map();
+        if owned.len() < target.len() {
+            // The coordinator knows of partitions that this client has not heard of yet.
+            if *session.topics() != Topics::All {
+                session.want_topics(now, Topics::Named(self.topics.clone()), true);
+            }
+            session.refresh_after_backoff(now);
+            way.target = Some(target);
+        }
+        if std::mem::take(&mut way.is_revoking) || way.owned.as_ref() != Some(&owned) {
+            let partitions = owned.iter().map(|((_, index), name)| (name.clone(), *index)).into_set();
+            self.events.push(MembershipEvent::Assigned(partitions.into_iter().collect()));
+            way.owned = Some(owned);
+            // Other members may be waiting for the confirmation.
+            if let State::Stable { next_heartbeat, .. } = &mut self.state {
+                *next_heartbeat = now;
+            }
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! A producer's transactions: begin, send records and offsets, then commit or abort (KIP-98).
+
+mod requests;
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeSet;
+use ottla_protocol::{ErrorCode, Str};
+
+use self::requests::Asked;
+use super::{DeliveryError, Identity, Producer, ProducerConfig};
+use crate::network::{RequestId, Target};
+
+/// Settings of a transactional producer, by Kafka's names.
+#[derive(Clone, Debug)]
+pub struct TransactionConfig {
+    /// `transactional.id`
+    pub transactional_id: Str,
+    /// `transaction.timeout.ms`
+    pub timeout_ms: i32,
+    /// Use an epoch for each transaction where the cluster has `transaction.version=2`, as Java's
+    /// producer does. Without it the producer speaks as librdkafka does.
+    pub uses_kip_890: bool,
+}
+
+/// Offsets that are committed if the transaction is.
+#[derive(Clone, Debug)]
+pub struct GroupOffsets {
+    pub group_id: Str,
+    /// Member id and generation of the consumer that read the records. The group refuses the
+    /// offsets if the partitions have gone to another member since (KIP-447).
+    pub member: Option<(Str, i32)>,
+    pub offsets: Vec<(TopicPartition, i64)>,
+}
+
+/// The calls that a transactional producer takes now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransactionStatus {
+    /// It gets its epoch, or ends a transaction: no call.
+    Busy,
+    /// A transaction may begin. Holds the outcome of the last one.
+    Ready(Option<TransactionOutcome>),
+    /// Records and offsets may be sent.
+    Open,
+    /// It is fenced or refused for good. A commit that was under way may have succeeded.
+    Failed(ErrorCode),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransactionOutcome {
+    Committed,
+    /// Holds the first failure of a record or an offset, if there was one.
+    Aborted(Option<DeliveryError>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Transactions {
+    pub config: TransactionConfig,
+    /// Whether leaders add their partitions; `None` until the cluster's features are known.
+    pub is_implicit: Option<bool>,
+    coordinator: Option<Target>,
+    /// The coordinator of the group whose offsets were sent last.
+    group_coordinator: Option<(Str, Target)>,
+    needs_epoch: bool,
+    pub open: Option<Open>,
+    last: Option<TransactionOutcome>,
+    fatal: Option<ErrorCode>,
+    /// One request to a coordinator is under way at a time.
+    asked: Option<(RequestId, Asked)>,
+    pub retry_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Open {
+    /// The partitions that the coordinator knows, or may know if leaders add them.
+    added: BTreeSet<(Str, i32)>,
+    added_groups: BTreeSet<Str>,
+    offsets: Vec<GroupOffsets>,
+    /// `Some(true)` once a commit was asked for, `Some(false)` an abort.
+    commits: Option<bool>,
+    failure: Option<DeliveryError>,
+    /// A batch was given up that may still arrive.
+    has_strays: bool,
+}
+
+impl Open {
+    fn is_doomed(&self) -> bool {
+        self.failure.is_some() || self.commits == Some(false)
+    }
+
+    /// A record or an offset has failed: the transaction can only be aborted.
+    pub fn fail(&mut self, error: &DeliveryError) {
+        self.failure.get_or_insert_with(|| error.clone());
+        self.has_strays = true;
+    }
+}
+
+impl Transactions {
+    /// Whether batches of a partition may leave.
+    pub fn admits(&self, place: &(Str, i32)) -> bool {
+        self.open.as_ref().is_some_and(|open| !open.is_doomed() && open.added.contains(place))
+    }
+}
+
+impl Producer {
+    /// A producer whose records are all sent within transactions. It fences every earlier producer
+    /// of its transactional id before its status becomes ready.
+    pub fn transactional(config: ProducerConfig, transactions: TransactionConfig, rng: Rng) -> Self {
+        let transactions = Transactions {
+            is_implicit: (!transactions.uses_kip_890).then_some(false),
+            config: transactions,
+            coordinator: None,
+            group_coordinator: None,
+            needs_epoch: true,
+            open: None,
+            last: None,
+            fatal: None,
+            asked: None,
+            retry_at: None,
+        };
+        let plain = Self::new(ProducerConfig { acks: -1, first_sequence: 0, ..config }, rng);
+        Self { identity: Identity::Nobody, transactions: Some(Box::new(transactions)), ..plain }
+    }
+
+    /// `None` for a producer without a transactional id.
+    pub fn transaction_status(&self) -> Option<TransactionStatus> {
+        let transactions = self.transactions.as_ref()?;
+        Some(match (transactions.fatal, &transactions.open) {
+            (Some(error), _) => TransactionStatus::Failed(error),
+            (_, Some(open)) if open.commits.is_none() => TransactionStatus::Open,
+            (_, None) if !transactions.needs_epoch => TransactionStatus::Ready(transactions.last.clone()),
+            _ => TransactionStatus::Busy,
+        })
+    }
+
+    /// Opens a transaction; false unless the status was ready.
+    pub fn begin_transaction(&mut self) -> bool {
+        let is_ready = matches!(self.transaction_status(), Some(TransactionStatus::Ready(_)));
+        let transactions = self.transactions.as_mut().filter(|_| is_ready);
+        transactions.map(|transactions| transactions.open = Some(Open::default())).is_some()
+    }
+
+    /// Adds offsets to the open transaction; false without one.
+    pub fn send_offsets(&mut self, offsets: GroupOffsets) -> bool {
+        self.open_transaction().map(|open| open.offsets.insert(0, offsets)).is_some()
+    }
+
+    /// Commits once every record is delivered, or aborts if one fails; false without a transaction.
+    pub fn commit_transaction(&mut self) -> bool {
+        self.flush();
+        self.open_transaction().map(|open| open.commits = Some(true)).is_some()
+    }
+
+    /// Aborts; records that have not left fail. False without a transaction.
+    pub fn abort_transaction(&mut self) -> bool {
+        self.open_transaction().map(|open| open.commits = Some(false)).is_some()
+    }
+
+    fn open_transaction(&mut self) -> Option<&mut Open> {
+        self.transactions.as_mut()?.open.as_mut().filter(|open| open.commits.is_none())
+    }
+
+    /// Fails the records of a transaction that will be aborted, but for those on their way.
+    pub(super) fn drop_doomed(&mut self) {
+        let open = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut());
+        let Some(open) = open.filter(|open| open.is_doomed()) else { return };
+        open.offsets.clear();
+        let mut dropped: Vec<_> =
+            self.unassigned.drain(..).map(|(id, record, _)| (id, record.topic)).collect();
+        for ((topic, _), queue) in &mut self.queues {
+            for batch in queue.batches.drain(usize::from(queue.in_flight)..) {
+                open.has_strays |= batch.sequence.is_some();
+                dropped.extend(batch.ids.into_iter().map(|id| (id, topic.clone())));
+            }
+        }
+        let outcome = Err(DeliveryError::Refused(ErrorCode::TransactionAbortable));
+        let deliveries =
+            dropped.into_iter().map(|(id, topic)| super::Delivery { id, topic, outcome: outcome.clone() });
+        self.deliveries.extend(deliveries);
+    }
+}

@@ -1,0 +1,306 @@
+//! The requests of a transactional producer to its coordinators, and their answers.
+
+use ottla_base::ids::grouped;
+use ottla_base::time::Instant;
+use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use ottla_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    ApiVersionsResponse, EndTxnRequest, EndTxnResponse, FindCoordinatorRequest, FindCoordinatorResponse,
+    InitProducerIdRequest, InitProducerIdResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use ottla_protocol::{ErrorCode, Response, Str};
+
+use super::{DeliveryError, GroupOffsets, Identity, Producer, TransactionOutcome, Transactions};
+use crate::Destination;
+use crate::network::{Failure, Reply, RequestId, Target, introduction};
+
+/// The pause after CONCURRENT_TRANSACTIONS: markers take less than `retry.backoff.ms`.
+const CONCURRENT_BACKOFF_MS: i64 = 20;
+
+#[derive(Clone, Debug)]
+pub(super) enum Asked {
+    Features,
+    /// The coordinator of a group, or else of the transactional id.
+    Coordinator(Option<Str>),
+    Epoch,
+    AddPartitions(Vec<(Str, i32)>),
+    AddGroup(Str),
+    Offsets(GroupOffsets),
+    End {
+        is_commit: bool,
+    },
+}
+
+impl Producer {
+    /// Sends the next request that the transaction needs.
+    pub(in crate::producer) fn drive_transaction(&mut self, now: Instant) {
+        self.drop_doomed();
+        let Some(mut it) = self.transactions.take() else { return };
+        it.retry_at = it.retry_at.filter(|at| *at > now);
+        if let Some(open) = it.open.as_mut().filter(|_| it.is_implicit == Some(true)) {
+            let waiting = self.queues.iter().filter(|(_, queue)| !queue.batches.is_empty());
+            open.added.extend(waiting.map(|(place, _)| place.clone()));
+            open.added_groups.extend(open.offsets.iter().map(|offsets| offsets.group_id.clone()));
+        }
+        if it.asked.is_none() && it.retry_at.is_none() && it.fatal.is_none() && self.session.is_ready() {
+            it.asked =
+                self.next_request(&mut it).and_then(|asked| Some((self.ask(now, &it, &asked)?, asked)));
+        }
+        self.transactions = Some(it);
+    }
+
+    fn next_request(&self, it: &mut Transactions) -> Option<Asked> {
+        if it.is_implicit.is_none() {
+            return Some(Asked::Features);
+        }
+        if it.coordinator.is_none() {
+            return Some(Asked::Coordinator(None));
+        }
+        if it.needs_epoch {
+            return Some(Asked::Epoch);
+        }
+        let open = it.open.as_ref()?;
+        let new = self
+            .queues
+            .iter()
+            .filter(|(place, queue)| !queue.batches.is_empty() && !open.added.contains(place));
+        let new: Vec<_> = new.map(|(place, _)| place.clone()).collect();
+        if !new.is_empty() {
+            return Some(Asked::AddPartitions(new));
+        }
+        if let Some(offsets @ GroupOffsets { group_id, .. }) = open.offsets.last() {
+            return Some(match &it.group_coordinator {
+                _ if !open.added_groups.contains(group_id) => Asked::AddGroup(group_id.clone()),
+                Some((group, _)) if group == group_id => Asked::Offsets(offsets.clone()),
+                _ => Asked::Coordinator(Some(group_id.clone())),
+            });
+        }
+        open.commits.filter(|_| self.is_idle())?;
+        if open.added.is_empty() && open.added_groups.is_empty() {
+            it.close();
+            return self.next_request(it);
+        }
+        Some(Asked::End { is_commit: !open.is_doomed() })
+    }
+
+    fn ask(&mut self, now: Instant, it: &Transactions, asked: &Asked) -> Option<RequestId> {
+        let (producer_id, producer_epoch) = match self.identity {
+            Identity::Known { producer_id, epoch } => (producer_id, epoch),
+            _ => (-1, -1),
+        };
+        let (session, transactional_id) = (&mut self.session, it.config.transactional_id.clone());
+        let coordinator = it.coordinator.clone().map(Destination::Coordinator);
+        // The version of these two APIs tells the broker which protocol the producer follows.
+        let by_protocol = if it.is_implicit == Some(true) { (5, 5) } else { (0, 4) };
+        match asked {
+            Asked::Features => session.send(now, &Destination::Any, (0, 4), introduction()),
+            Asked::Coordinator(group) => {
+                let (key_type, key) = (i8::from(group.is_none()), group.clone().unwrap_or(transactional_id));
+                session.send(
+                    now,
+                    &Destination::Any,
+                    (1, 3),
+                    FindCoordinatorRequest { key, key_type, ..Default::default() },
+                )
+            }
+            Asked::Epoch => {
+                let request = InitProducerIdRequest {
+                    transactional_id: Some(transactional_id),
+                    transaction_timeout_ms: it.config.timeout_ms,
+                    producer_id,
+                    producer_epoch,
+                    ..Default::default()
+                };
+                session.send(now, &coordinator?, (if producer_id < 0 { 0 } else { 3 }, 5), request)
+            }
+            Asked::AddPartitions(places) => {
+                let topics = grouped(places.iter().cloned());
+                let request = AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: transactional_id,
+                    v3_and_below_producer_id: producer_id,
+                    v3_and_below_producer_epoch: producer_epoch,
+                    v3_and_below_topics: topics
+                        .map(|(name, partitions)| AddPartitionsToTxnTopic { name, partitions })
+                        .collect(),
+                    ..Default::default()
+                };
+                session.send(now, &coordinator?, (0, 3), request)
+            }
+            Asked::AddGroup(group) => {
+                let request = AddOffsetsToTxnRequest {
+                    transactional_id,
+                    producer_id,
+                    producer_epoch,
+                    group_id: group.clone(),
+                };
+                session.send(now, &coordinator?, (0, 4), request)
+            }
+            Asked::Offsets(offsets) => {
+                let request = TxnOffsetCommitRequest {
+                    transactional_id,
+                    producer_id,
+                    producer_epoch,
+                    ..commit_of(offsets)
+                };
+                session.send(
+                    now,
+                    &Destination::Coordinator(it.group_coordinator.clone()?.1),
+                    by_protocol,
+                    request,
+                )
+            }
+            Asked::End { is_commit } => {
+                let request =
+                    EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: *is_commit };
+                session.send(now, &coordinator?, by_protocol, request)
+            }
+        }
+    }
+
+    /// Takes a reply; false if it does not answer a request of the transaction.
+    pub(in crate::producer) fn take_transaction_reply(&mut self, now: Instant, reply: &Reply) -> bool {
+        let Some(it) = &mut self.transactions else { return false };
+        let Some((_, asked)) = it.asked.take_if(|(id, _)| *id == reply.id) else { return false };
+        match it.answered(&asked, reply) {
+            Ok(None) => {}
+            Ok(Some(identity)) => {
+                self.identity = identity;
+                self.queues.values_mut().for_each(|queue| queue.next_sequence = 0);
+            }
+            Err(ErrorCode::ConcurrentTransactions) => it.retry_at = Some(now.plus_ms(CONCURRENT_BACKOFF_MS)),
+            Err(error) => {
+                it.retry_at = Some(now.plus_ms(self.config.session.retry_backoff_ms));
+                it.refused(&asked, error);
+                self.session.refresh_after_backoff(now);
+            }
+        }
+        true
+    }
+}
+
+impl Transactions {
+    /// The producer's new identity, if the answer has one.
+    fn answered(&mut self, asked: &Asked, reply: &Reply) -> Result<Option<Identity>, ErrorCode> {
+        let known =
+            |producer_id, epoch| Ok((producer_id >= 0).then_some(Identity::Known { producer_id, epoch }));
+        match (asked, &mut self.open) {
+            (Asked::Features, _) => {
+                let features = decode::<ApiVersionsResponse>(reply)?.finalized_features;
+                self.is_implicit = Some(
+                    features.iter().any(|it| *it.name == *"transaction.version" && it.max_version_level >= 2),
+                );
+            }
+            (Asked::Coordinator(group), _) => {
+                let answer: FindCoordinatorResponse = decode(reply)?;
+                check([answer.error_code])?;
+                let target =
+                    Target { host: answer.host.detached(), port: answer.port.try_into().unwrap_or(0) };
+                match group {
+                    Some(group) => self.group_coordinator = Some((group.clone(), target)),
+                    None => self.coordinator = Some(target),
+                }
+            }
+            (Asked::Epoch, _) => {
+                let answer: InitProducerIdResponse = decode(reply)?;
+                check([answer.error_code])?;
+                self.needs_epoch = false;
+                return known(answer.producer_id, answer.producer_epoch);
+            }
+            (_, None) => {}
+            (Asked::AddPartitions(places), Some(open)) => {
+                let topics = decode::<AddPartitionsToTxnResponse>(reply)?.results_by_topic_v3_and_below;
+                check(
+                    topics.iter().flat_map(|it| &it.results_by_partition).map(|it| it.partition_error_code),
+                )?;
+                open.added.extend(places.iter().cloned());
+            }
+            (Asked::AddGroup(group), Some(open)) => {
+                check([decode::<AddOffsetsToTxnResponse>(reply)?.error_code])?;
+                open.added_groups.insert(group.clone());
+            }
+            (Asked::Offsets(_), Some(open)) => {
+                let topics = decode::<TxnOffsetCommitResponse>(reply)?.topics;
+                check(topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))?;
+                open.offsets.pop();
+            }
+            (Asked::End { .. }, Some(_)) => {
+                let answer: EndTxnResponse = decode(reply)?;
+                check([answer.error_code])?;
+                self.close();
+                return known(answer.producer_id, answer.producer_epoch);
+            }
+        }
+        Ok(None)
+    }
+
+    fn refused(&mut self, asked: &Asked, error: ErrorCode) {
+        let is_lost = error == ErrorCode::NetworkException;
+        if is_lost || matches!(error, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) {
+            (self.coordinator, self.group_coordinator) = (None, None);
+        }
+        match &mut self.open {
+            // Offsets have no sequence: a late copy would be committed with the next transaction.
+            Some(open) if error.is_retriable() => {
+                open.has_strays |= is_lost && matches!(asked, Asked::Offsets(_));
+            }
+            Some(open) => open.fail(&DeliveryError::Refused(error)),
+            None => {}
+        }
+        let is_abortable = matches!(
+            asked,
+            Asked::AddPartitions(_) | Asked::AddGroup(_) | Asked::Offsets(_) | Asked::Coordinator(Some(_))
+        );
+        if !error.is_retriable() && !is_abortable {
+            self.fatal = Some(error);
+        }
+    }
+
+    /// The transaction has ended. A new epoch keeps its stray writes out of the next one.
+    fn close(&mut self) {
+        let Some(open) = self.open.take() else { return };
+        self.needs_epoch = open.has_strays && self.is_implicit != Some(true);
+        self.last = Some(match open.is_doomed() {
+            true => TransactionOutcome::Aborted(open.failure),
+            false => TransactionOutcome::Committed,
+        });
+    }
+}
+
+fn commit_of(offsets: &GroupOffsets) -> TxnOffsetCommitRequest {
+    let partitions = offsets.offsets.iter().map(|(at, offset)| {
+        let (partition_index, committed_offset) = (at.partition, *offset);
+        (
+            at.topic.clone(),
+            TxnOffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() },
+        )
+    });
+    let (member_id, generation_id) = offsets.member.clone().unwrap_or((Str::default(), -1));
+    TxnOffsetCommitRequest {
+        group_id: offsets.group_id.clone(),
+        generation_id,
+        member_id,
+        topics: grouped(partitions)
+            .map(|(name, partitions)| TxnOffsetCommitRequestTopic { name, partitions })
+            .collect(),
+        ..Default::default()
+    }
+}
+
+fn decode<R: Response>(reply: &Reply) -> Result<R, ErrorCode> {
+    reply.decode().map_err(|failure| match failure {
+        Failure::UnsupportedVersion { .. } => ErrorCode::UnsupportedVersion,
+        _ => ErrorCode::NetworkException,
+    })
+}
+
+/// The first error that is a cause, and not the consequence of another one.
+fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
+    let mut errors =
+        codes.into_iter().map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError));
+    errors
+        .find(|error| !matches!(error, ErrorCode::None | ErrorCode::OperationNotAttempted))
+        .map_or(Ok(()), Err)
+}

@@ -1,0 +1,212 @@
+//! The share consumer: takes records off topics as from a queue, and acknowledges each (KIP-932).
+
+mod heartbeat;
+mod line;
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{TopicIdPartition, grouped};
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_base::tree::BTreeMap;
+use ottla_log::record::Compressors;
+use ottla_protocol::{ErrorCode, Str};
+
+use self::heartbeat::Heartbeat;
+use self::line::Line;
+use super::{ConsumerRecord, Destination, Session, SessionConfig, Topics};
+use crate::network::LinkEvent;
+
+/// Settings of a share consumer, by Kafka's names.
+#[derive(Clone, Debug)]
+pub struct ShareConsumerConfig {
+    pub session: SessionConfig,
+    /// `group.id`
+    pub group_id: Str,
+    /// `max.poll.records`
+    pub max_poll_records: i32,
+    /// `share.acquire.mode` is `record_limit`: never more than that, even of one batch.
+    pub limits_records: bool,
+    /// `fetch.max.wait.ms`
+    pub fetch_max_wait_ms: i32,
+}
+
+/// A record that is locked for this consumer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SharedRecord {
+    pub record: ConsumerRecord,
+    /// 1 at its first delivery.
+    pub delivery_count: i16,
+    pub receipt: Receipt,
+}
+
+/// Names one delivery of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Receipt {
+    pub partition: TopicIdPartition,
+    pub offset: i64,
+    broker: i32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShareEvent {
+    /// The outcome of an acknowledgement. After an error the record may be delivered again.
+    Acknowledged(Receipt, AcknowledgeType, ErrorCode),
+    /// The group or a topic is refused for good.
+    Fatal(ErrorCode),
+}
+
+#[derive(Clone, Debug)]
+pub struct ShareConsumer {
+    config: ShareConsumerConfig,
+    session: Session,
+    heartbeat: Heartbeat,
+    /// By broker.
+    lines: BTreeMap<i32, Line>,
+    inbox: Inbox,
+    is_closing: bool,
+}
+
+/// News for the caller.
+#[derive(Clone, Debug, Default)]
+struct Inbox {
+    records: VecDeque<SharedRecord>,
+    events: Vec<ShareEvent>,
+}
+
+/// A member's word on records that it holds. The numbers are those of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AcknowledgeType {
+    /// Compaction has left no record at this offset.
+    Gap = 0,
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+    /// The member needs more time (KIP-1222).
+    Renew = 4,
+}
+
+impl AcknowledgeType {
+    pub fn from_code(code: i8) -> Option<Self> {
+        [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew]
+            .into_iter()
+            .find(|it| *it as i8 == code)
+    }
+}
+
+impl ShareConsumer {
+    pub fn subscribe(config: ShareConsumerConfig, topics: Vec<Str>, rng: &mut Rng) -> Self {
+        let mut session = Session::new(config.session.clone());
+        session.want_topics(Instant(0), Topics::Named(topics.clone()), true);
+        let heartbeat = Heartbeat::new(config.group_id.clone(), rng.uuid().to_string().into(), topics);
+        Self {
+            config,
+            session,
+            heartbeat,
+            lines: BTreeMap::new(),
+            inbox: Inbox::default(),
+            is_closing: false,
+        }
+    }
+
+    /// Reads other topics from the next heartbeat on.
+    pub fn subscribe_to(&mut self, topics: Vec<Str>) {
+        self.session.want_topics(Instant(0), Topics::Named(topics.clone()), true);
+        self.heartbeat.topics = topics;
+    }
+
+    /// What is known of the cluster, and the links.
+    pub fn session(&mut self) -> &mut Session {
+        &mut self.session
+    }
+
+    /// The next record. A broker is asked for more once all of its records are acknowledged.
+    pub fn poll(&mut self) -> Option<SharedRecord> {
+        self.inbox.records.pop_front()
+    }
+
+    /// Says what became of a record; [`ShareEvent::Acknowledged`] follows.
+    pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) {
+        if !self.lines.get_mut(&receipt.broker).is_some_and(|line| line.acknowledge(receipt, word)) {
+            self.inbox.events.push(ShareEvent::Acknowledged(receipt, word, ErrorCode::InvalidRecordState));
+        }
+    }
+
+    pub fn take_events(&mut self) -> Vec<ShareEvent> {
+        std::mem::take(&mut self.inbox.events)
+    }
+
+    /// Sends the last acknowledgements, gives all other records back, and leaves the group.
+    pub fn close(&mut self) {
+        self.is_closing = true;
+    }
+
+    /// Whether nothing is left to be said after [`ShareConsumer::close`].
+    pub fn is_closed(&self) -> bool {
+        self.heartbeat.has_left()
+    }
+
+    /// Takes what the shell says.
+    pub fn handle(&mut self, now: Now, compressors: &Compressors, event: LinkEvent) {
+        self.session.handle(now.monotonic, event);
+        self.tick(now, compressors);
+    }
+
+    /// Does what is due; call it after [`ShareConsumer::acknowledge`] too.
+    pub fn tick(&mut self, now: Now, compressors: &Compressors) {
+        let now = now.monotonic;
+        self.session.tick(now);
+        for reply in self.session.take_replies(now) {
+            if let Some(line) = self.lines.values_mut().find(|line| line.awaits(&reply)) {
+                if !line.answered(&reply, self.session.cluster(), compressors, &mut self.inbox) {
+                    line.retry_at = Some(now.plus_ms(self.config.session.retry_backoff_ms));
+                    self.session.refresh_after_backoff(now);
+                }
+            } else if let Err(error) = self.heartbeat.answered(now, &mut self.session, &reply) {
+                self.inbox.events.push(ShareEvent::Fatal(error));
+            }
+        }
+        self.fetch(now);
+        self.heartbeat.tick(now, &mut self.session, self.is_closing && self.lines.is_empty());
+    }
+
+    /// When [`ShareConsumer::tick`] has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        let retries = self.lines.values().filter_map(|line| line.retry_at);
+        retries.chain(self.heartbeat.deadline()).chain(self.session.deadline()).min()
+    }
+
+    fn fetch(&mut self, now: Instant) {
+        let cluster = self.session.cluster();
+        let leader = |id: &TopicIdPartition| {
+            let (name, _) = cluster.topics.iter().find(|(_, topic)| topic.id == id.topic_id)?;
+            Some(cluster.leader(name, id.partition)?.0)
+        };
+        let assigned = self.heartbeat.assignment.iter().filter(|_| !self.is_closing);
+        let mut wanted: BTreeMap<_, _> = grouped(assigned.map(|id| (leader(id), *id))).collect();
+        if wanted.contains_key(&None) {
+            self.session.refresh_after_backoff(now);
+        }
+        for broker in wanted.keys().flatten() {
+            self.lines.entry(*broker).or_insert_with(|| Line::new(*broker));
+        }
+        self.lines.retain(|broker, line| {
+            line.retry_at = line.retry_at.filter(|at| *at > now);
+            let partitions = wanted.remove(&Some(*broker)).unwrap_or_default();
+            if let Some(request) =
+                line.next_request(&self.config, &self.heartbeat.member_id, &partitions, self.is_closing)
+            {
+                let timeout_ms = self.config.session.request_timeout_ms + i64::from(request.max_wait_ms);
+                line.sent(
+                    self.session.send_within(now, &Destination::Node(*broker), (1, 2), request, timeout_ms),
+                    &mut self.inbox,
+                );
+            }
+            !partitions.is_empty() || line.is_open()
+        });
+    }
+}
+
+fn error_of(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}

@@ -1,0 +1,129 @@
+//! A share consumer's membership in its group.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::time::Instant;
+use ottla_protocol::messages::{
+    FindCoordinatorRequest, FindCoordinatorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::error_of;
+use crate::{Destination, Failure, Reply, RequestId, Session, Target};
+
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+/// The longest pause of a member without partitions: a new group gets them a moment after it joins.
+const UNASSIGNED_INTERVAL_MS: i64 = 500;
+
+#[derive(Clone, Debug)]
+pub(super) struct Heartbeat {
+    group_id: Str,
+    pub member_id: Str,
+    pub topics: Vec<Str>,
+    epoch: i32,
+    pub assignment: Vec<TopicIdPartition>,
+    coordinator: Option<Target>,
+    asked: Option<RequestId>,
+    due: Option<Instant>,
+}
+
+impl Heartbeat {
+    pub fn new(group_id: Str, member_id: Str, topics: Vec<Str>) -> Self {
+        Self {
+            group_id,
+            member_id,
+            topics,
+            epoch: JOIN_EPOCH,
+            assignment: Vec::new(),
+            coordinator: None,
+            asked: None,
+            due: None,
+        }
+    }
+
+    pub fn has_left(&self) -> bool {
+        self.epoch == LEAVE_EPOCH && self.asked.is_none()
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub fn tick(&mut self, now: Instant, session: &mut Session, leaves: bool) {
+        self.due = self.due.filter(|at| *at > now && !leaves);
+        if self.due.is_some() || self.asked.is_some() || self.epoch == LEAVE_EPOCH {
+            return;
+        }
+        if leaves {
+            self.epoch = LEAVE_EPOCH;
+        }
+        self.asked = match self.coordinator.clone() {
+            None if leaves || !session.is_ready() => None,
+            None => session.send(
+                now,
+                &Destination::Any,
+                (1, 3),
+                FindCoordinatorRequest { key: self.group_id.clone(), ..Default::default() },
+            ),
+            Some(coordinator) => {
+                // With its topics a heartbeat is always answered with the assignment, so none is lost.
+                let request = ShareGroupHeartbeatRequest {
+                    group_id: self.group_id.clone(),
+                    member_id: self.member_id.clone(),
+                    member_epoch: self.epoch,
+                    subscribed_topic_names: Some(self.topics.clone()),
+                    rack_id: None,
+                };
+                session.send(now, &Destination::Coordinator(coordinator), (1, 1), request)
+            }
+        };
+    }
+
+    /// The error is one that asking again will not mend.
+    pub fn answered(&mut self, now: Instant, session: &mut Session, reply: &Reply) -> Result<(), ErrorCode> {
+        if self.asked.take_if(|id| *id == reply.id).is_none() || self.epoch == LEAVE_EPOCH {
+            return Ok(());
+        }
+        self.due = Some(now.plus_ms(session.config().retry_backoff_ms));
+        let error = self.take(now, reply).unwrap_or_else(|failure| match failure {
+            Failure::UnsupportedVersion { .. } => ErrorCode::UnsupportedVersion,
+            _ => ErrorCode::NetworkException,
+        });
+        match error {
+            ErrorCode::None => {}
+            ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId => self.epoch = JOIN_EPOCH,
+            error if error.is_retriable() => {
+                self.coordinator = None;
+                session.refresh_after_backoff(now);
+            }
+            error => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, now: Instant, reply: &Reply) -> Result<ErrorCode, Failure> {
+        if self.coordinator.is_none() {
+            let found: FindCoordinatorResponse = reply.decode()?;
+            if let (0, Ok(port)) = (found.error_code, found.port.try_into()) {
+                (self.coordinator, self.due) = (Some(Target { host: found.host.detached(), port }), None);
+            }
+            return Ok(error_of(found.error_code));
+        }
+        let answer: ShareGroupHeartbeatResponse = reply.decode()?;
+        if let Some(assignment) = answer.assignment {
+            let partitions = assignment.topic_partitions.iter().flat_map(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .map(|&partition| TopicIdPartition { topic_id: topic.topic_id, partition })
+            });
+            self.assignment = partitions.collect();
+        }
+        if answer.error_code == 0 {
+            let longest_ms = if self.assignment.is_empty() { UNASSIGNED_INTERVAL_MS } else { i64::MAX };
+            self.epoch = answer.member_epoch;
+            self.due = Some(now.plus_ms(longest_ms.min(answer.heartbeat_interval_ms.into())));
+        }
+        Ok(error_of(answer.error_code))
+    }
+}

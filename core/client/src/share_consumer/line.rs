@@ -1,0 +1,222 @@
+//! [`Line`]: a share consumer's session with one broker.
+
+use ottla_base::ids::{TopicIdPartition, grouped};
+use ottla_base::time::Instant;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::record::{Compressors, batches};
+use ottla_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
+};
+use ottla_protocol::messages::share_fetch_response::PartitionData;
+use ottla_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{AcknowledgeType, Inbox, Receipt, ShareConsumerConfig, ShareEvent, SharedRecord, error_of};
+use crate::{Cluster, ConsumerRecord, Reply, RequestId};
+
+const OPEN_EPOCH: i32 = 0;
+const CLOSE_EPOCH: i32 = -1;
+/// The default of `fetch.max.bytes`.
+const FETCH_MAX_BYTES: i32 = 52_428_800;
+/// Offsets of one partition in one answer that are looked at for gaps.
+const GAPS_MAX: usize = 1 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Line {
+    broker: i32,
+    epoch: i32,
+    /// The partitions of the session.
+    known: BTreeSet<TopicIdPartition>,
+    /// Acquired, and not acknowledged by the caller yet.
+    held: BTreeSet<Receipt>,
+    unsent: BTreeMap<Receipt, AcknowledgeType>,
+    sent: BTreeMap<Receipt, AcknowledgeType>,
+    asked: Option<RequestId>,
+    pub retry_at: Option<Instant>,
+}
+
+impl Line {
+    pub fn new(broker: i32) -> Self {
+        Self { broker, ..Self::default() }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.epoch != OPEN_EPOCH || self.asked.is_some()
+    }
+
+    pub fn awaits(&self, reply: &Reply) -> bool {
+        self.asked == Some(reply.id)
+    }
+
+    /// False if this session does not hold the record.
+    pub fn acknowledge(&mut self, receipt: Receipt, word: AcknowledgeType) -> bool {
+        let is_held = if word == AcknowledgeType::Renew {
+            self.held.contains(&receipt)
+        } else {
+            self.held.remove(&receipt)
+        };
+        self.unsent.extend(is_held.then_some((receipt, word)));
+        is_held
+    }
+
+    /// A request for records, for acknowledgements alone, or the last of the session.
+    pub fn next_request(
+        &mut self,
+        config: &ShareConsumerConfig,
+        member_id: &Str,
+        wanted: &[TopicIdPartition],
+        is_closing: bool,
+    ) -> Option<ShareFetchRequest> {
+        let is_free = self.held.is_empty() || is_closing;
+        let has_nothing_to_say = !is_free && self.unsent.is_empty() || wanted.is_empty() && !self.is_open();
+        if self.asked.is_some() || self.retry_at.is_some() || has_nothing_to_say {
+            return None;
+        }
+        if is_free && wanted.is_empty() {
+            self.epoch = CLOSE_EPOCH;
+        }
+        self.sent = std::mem::take(&mut self.unsent);
+        let mut named: BTreeMap<_, Vec<AcknowledgementBatch>> =
+            wanted.iter().filter(|id| !self.known.contains(id)).map(|id| (*id, Vec::new())).collect();
+        for (Receipt { partition, offset, .. }, word) in &self.sent {
+            let (batches, acknowledge_types) = (named.entry(*partition).or_default(), vec![*word as i8]);
+            let before = batches
+                .pop_if(|it| it.last_offset + 1 == *offset && it.acknowledge_types == acknowledge_types);
+            let first_offset = before.map_or(*offset, |it| it.first_offset);
+            batches.push(AcknowledgementBatch { first_offset, last_offset: *offset, acknowledge_types });
+        }
+        // Naming a partition for its acknowledgements adds it to the session.
+        self.known.extend(named.keys());
+        let forgotten =
+            self.known.extract_if(.., |id| !wanted.contains(id)).map(|id| (id.topic_id, id.partition));
+        let partitions = named.into_iter().map(|(id, acknowledgement_batches)| {
+            (
+                id.topic_id,
+                FetchPartition {
+                    partition_index: id.partition,
+                    acknowledgement_batches,
+                    ..Default::default()
+                },
+            )
+        });
+        let if_fetching = |limit| if is_free && !wanted.is_empty() { limit } else { 0 };
+        Some(ShareFetchRequest {
+            group_id: Some(config.group_id.clone()),
+            member_id: Some(member_id.clone()),
+            share_session_epoch: self.epoch,
+            max_wait_ms: if_fetching(config.fetch_max_wait_ms),
+            min_bytes: if_fetching(1),
+            max_bytes: if_fetching(FETCH_MAX_BYTES),
+            max_records: if_fetching(config.max_poll_records),
+            batch_size: if_fetching(config.max_poll_records),
+            share_acquire_mode: config.limits_records.into(),
+            is_renew_ack: self.sent.values().any(|word| *word == AcknowledgeType::Renew),
+            topics: grouped(partitions)
+                .map(|(topic_id, partitions)| FetchTopic { topic_id, partitions })
+                .collect(),
+            forgotten_topics_data: grouped(forgotten)
+                .map(|(topic_id, partitions)| ForgottenTopic { topic_id, partitions })
+                .collect(),
+        })
+    }
+
+    /// `None`: the broker is not known any more.
+    pub fn sent(&mut self, request: Option<RequestId>, inbox: &mut Inbox) {
+        self.asked = request;
+        if request.is_none() {
+            self.end(ErrorCode::NetworkException, inbox);
+        }
+    }
+
+    /// False after an error, which new metadata and a pause may mend.
+    pub fn answered(
+        &mut self,
+        reply: &Reply,
+        cluster: &Cluster,
+        compressors: &Compressors,
+        inbox: &mut Inbox,
+    ) -> bool {
+        let lost =
+            |_| ShareFetchResponse { error_code: ErrorCode::NetworkException.code(), ..Default::default() };
+        let answer = reply.decode::<ShareFetchResponse>().unwrap_or_else(lost);
+        let mut errors = vec![error_of(answer.error_code)];
+        for topic in &answer.responses {
+            let name =
+                cluster.topics.iter().find(|(_, it)| it.id == topic.topic_id).map(|(name, _)| name.clone());
+            for data in &topic.partitions {
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
+                let settled = self.sent.extract_if(.., |receipt, _| receipt.partition == id);
+                report(inbox, settled, error_of(data.acknowledge_error_code));
+                errors.push(error_of(data.error_code));
+                if let Some(name) = &name {
+                    self.take_records(id, name, data, compressors, inbox);
+                }
+            }
+        }
+        match error_of(answer.error_code) {
+            ErrorCode::None if self.epoch == CLOSE_EPOCH => self.end(ErrorCode::ShareSessionNotFound, inbox),
+            ErrorCode::None => (self.epoch, self.asked) = (self.epoch.checked_add(1).unwrap_or(1), None),
+            error => self.end(error, inbox),
+        }
+        errors.retain(|error| *error != ErrorCode::None);
+        let fatal =
+            errors.iter().find(|error| !error.is_retriable() && **error != ErrorCode::UnknownServerError);
+        inbox.events.extend(fatal.map(|error| ShareEvent::Fatal(*error)));
+        errors.is_empty()
+    }
+
+    /// The session is over, and its locks with it.
+    fn end(&mut self, error: ErrorCode, inbox: &mut Inbox) {
+        let ended = std::mem::replace(self, Self::new(self.broker));
+        inbox.records.retain(|record| record.receipt.broker != self.broker);
+        report(inbox, ended.sent.into_iter().chain(ended.unsent), error);
+    }
+
+    /// Batches may hold records that were not acquired, and lack some that were.
+    fn take_records(
+        &mut self,
+        partition: TopicIdPartition,
+        topic: &Str,
+        data: &PartitionData,
+        compressors: &Compressors,
+        inbox: &mut Inbox,
+    ) {
+        let Some(bytes) = data.records.bytes() else { return };
+        let (broker, ranges) = (self.broker, &data.acquired_records);
+        let mut missing = AcknowledgeType::Gap;
+        for batch in batches(bytes).map_while(Result::ok).filter(|batch| !batch.header().is_control()) {
+            let records = batch
+                .check_crc()
+                .ok()
+                .and_then(|_| batch.records(compressors).ok()?.map(Result::ok).collect());
+            let records: Vec<_> = records.unwrap_or_else(|| {
+                // Another member may be able to read it.
+                missing = AcknowledgeType::Release;
+                Vec::new()
+            });
+            for record in records {
+                let record = ConsumerRecord::read((topic, partition.partition), batch.header(), record);
+                if let Some(range) =
+                    ranges.iter().find(|it| (it.first_offset..=it.last_offset).contains(&record.offset))
+                {
+                    let receipt = Receipt { partition, offset: record.offset, broker };
+                    self.held.insert(receipt);
+                    inbox.records.push_back(SharedRecord {
+                        record,
+                        delivery_count: range.delivery_count,
+                        receipt,
+                    });
+                }
+            }
+        }
+        let acquired = ranges.iter().flat_map(|it| it.first_offset..=it.last_offset).take(GAPS_MAX);
+        let gaps =
+            acquired.map(|offset| Receipt { partition, offset, broker }).filter(|it| !self.held.contains(it));
+        self.unsent.extend(gaps.map(|receipt| (receipt, missing)));
+    }
+}
+
+fn report(inbox: &mut Inbox, settled: impl Iterator<Item = (Receipt, AcknowledgeType)>, error: ErrorCode) {
+    let of_caller = settled.filter(|(_, word)| *word != AcknowledgeType::Gap);
+    inbox.events.extend(of_caller.map(|(receipt, word)| ShareEvent::Acknowledged(receipt, word, error)));
+}

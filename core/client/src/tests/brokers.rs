@@ -1,0 +1,181 @@
+//! Brokers whose answers a test writes down.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ottla_base::time::{Instant, Now};
+use ottla_log::record::Compressors;
+use ottla_protocol::messages::api_versions_response::ApiVersion;
+use ottla_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::messages::{ApiVersionsResponse, InitProducerIdResponse, MetadataResponse};
+use ottla_protocol::{ApiKey, Decoder, Encoder, Response, decode_request_header, encode_response};
+
+use crate::{Consumer, LinkEffect, LinkEvent, LinkId, Producer, SessionConfig, Target};
+
+/// A request that a test answers.
+pub struct Asked {
+    pub api: ApiKey,
+    pub version: i16,
+    correlation_id: i32,
+    pub body: Decoder,
+}
+
+impl Asked {
+    /// The frame of an answer.
+    pub fn with<R: Response>(&self, answer: &R) -> Bytes {
+        let mut encoder = Encoder::new();
+        encode_response(&mut encoder, self.version, self.correlation_id, answer).unwrap();
+        encoder.into_bytes().unwrap().slice(4..)
+    }
+}
+
+/// Two brokers, 1 at port 9091 and 2 at port 9092, and a topic `t` with as many partitions as have
+/// leaders.
+pub struct Brokers {
+    pub now_ms: u64,
+    /// Leaders of the partitions with their epochs.
+    pub leaders: Vec<(i32, i32)>,
+    /// Ports at which nobody listens.
+    pub refused: BTreeSet<u16>,
+    links: Vec<(LinkId, u16)>,
+}
+
+impl Brokers {
+    pub fn new(leaders: &[(i32, i32)]) -> Self {
+        Self { now_ms: 1_000, leaders: leaders.to_vec(), refused: BTreeSet::new(), links: Vec::new() }
+    }
+
+    pub fn session() -> SessionConfig {
+        let bootstrap = vec![Target { host: "b".into(), port: 9091 }];
+        SessionConfig { bootstrap, metadata_max_age_ms: 1_000, ..SessionConfig::default() }
+    }
+
+    pub fn now(&self) -> Now {
+        Now { monotonic: Instant(self.now_ms * 1_000), wall: 1_700_000_000_000 }
+    }
+
+    fn metadata(&self) -> MetadataResponse {
+        let broker = |node_id: i32, port| MetadataResponseBroker {
+            node_id,
+            host: "b".into(),
+            port,
+            ..MetadataResponseBroker::default()
+        };
+        let partition = |(at, (leader_id, leader_epoch)): (usize, &(i32, i32))| MetadataResponsePartition {
+            partition_index: i32::try_from(at).unwrap(),
+            leader_id: *leader_id,
+            leader_epoch: *leader_epoch,
+            ..MetadataResponsePartition::default()
+        };
+        let topic = MetadataResponseTopic {
+            name: Some("t".into()),
+            partitions: self.leaders.iter().enumerate().map(partition).collect(),
+            ..MetadataResponseTopic::default()
+        };
+        MetadataResponse {
+            brokers: vec![broker(1, 9091), broker(2, 9092)],
+            topics: vec![topic],
+            ..MetadataResponse::default()
+        }
+    }
+
+    fn answer(&self, asked: &Asked) -> Option<Bytes> {
+        match asked.api {
+            ApiKey::ApiVersions => {
+                let api_keys = (0..=100).filter_map(ApiKey::from_key).filter_map(|api| {
+                    let versions = api.valid_versions()?;
+                    let (min_version, max_version) = (versions.first, versions.last);
+                    Some(ApiVersion { api_key: api.key(), min_version, max_version })
+                });
+                let api_keys = api_keys.collect();
+                Some(asked.with(&ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() }))
+            }
+            ApiKey::Metadata => Some(asked.with(&self.metadata())),
+            ApiKey::InitProducerId => {
+                Some(asked.with(&InitProducerIdResponse { producer_id: 7, ..Default::default() }))
+            }
+            _ => None,
+        }
+    }
+
+    /// Lets so much time pass. What the brokers do not answer by themselves `answer` may.
+    pub fn pass(
+        &mut self,
+        client: &mut impl Client,
+        ms: u64,
+        mut answer: impl FnMut(&mut Asked) -> Option<Bytes>,
+    ) {
+        let until = self.now_ms + ms;
+        while self.now_ms < until {
+            client.tick(self.now());
+            loop {
+                let effects = client.take_effects();
+                if effects.is_empty() {
+                    break;
+                }
+                for effect in effects {
+                    let event = match effect {
+                        LinkEffect::Open { link, target } if self.refused.contains(&target.port) => {
+                            Some(LinkEvent::Closed(link, "connection refused".into()))
+                        }
+                        LinkEffect::Open { link, target } => {
+                            self.links.push((link, target.port));
+                            Some(LinkEvent::Opened(link))
+                        }
+                        LinkEffect::Send { link, frame } => {
+                            let mut body = Decoder::new(frame.slice(4..));
+                            let (api, header) = decode_request_header(&mut body).unwrap();
+                            let (version, correlation_id) =
+                                (header.request_api_version, header.correlation_id);
+                            let mut asked = Asked { api, version, correlation_id, body };
+                            let frame = self.answer(&asked).or_else(|| answer(&mut asked));
+                            frame.map(|frame| LinkEvent::Received(link, frame))
+                        }
+                        LinkEffect::Close { .. } => None,
+                    };
+                    if let Some(event) = event {
+                        client.handle(self.now(), event);
+                    }
+                }
+            }
+            self.now_ms += 10;
+        }
+    }
+}
+
+/// What is tested.
+pub trait Client {
+    fn tick(&mut self, now: Now);
+    fn handle(&mut self, now: Now, event: LinkEvent);
+    fn take_effects(&mut self) -> Vec<LinkEffect>;
+}
+
+impl Client for Consumer {
+    fn tick(&mut self, now: Now) {
+        Self::tick(self, now, &Compressors::default());
+    }
+
+    fn handle(&mut self, now: Now, event: LinkEvent) {
+        Self::handle(self, now, &Compressors::default(), event);
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.session().take_effects()
+    }
+}
+
+impl Client for Producer {
+    fn tick(&mut self, now: Now) {
+        Self::tick(self, now, &Compressors::default());
+    }
+
+    fn handle(&mut self, now: Now, event: LinkEvent) {
+        Self::handle(self, now, &Compressors::default(), event);
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.session().take_effects()
+    }
+}

@@ -1,0 +1,121 @@
+//! The consumer beside brokers of other makers, and after an unclean election.
+
+use bytes::Bytes;
+use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
+use ottla_protocol::messages::fetch_response::{
+    AbortedTransaction, FetchResponse, FetchableTopicResponse, PartitionData,
+};
+use ottla_protocol::messages::offset_for_leader_epoch_response::{
+    EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
+};
+use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
+use ottla_protocol::{ApiKey, Message as _, Records};
+
+use super::brokers::{Asked, Brokers};
+use crate::{Consumer, ConsumerConfig};
+
+fn consumer(read_committed: bool) -> Consumer {
+    let config = ConsumerConfig { session: Brokers::session(), read_committed, ..ConsumerConfig::default() };
+    Consumer::assign(config, vec![(("t".into(), 0), Some(0))])
+}
+
+/// The offset from which a Fetch reads.
+fn fetch_offset(asked: &mut Asked) -> i64 {
+    let request = FetchRequest::decode(&mut asked.body, asked.version).unwrap();
+    request.topics[0].partitions[0].fetch_offset
+}
+
+fn fetched(asked: &Asked, records: Vec<u8>, aborted: &[(i64, i64)]) -> Bytes {
+    let aborted = aborted.iter().map(|(producer_id, first_offset)| AbortedTransaction {
+        producer_id: *producer_id,
+        first_offset: *first_offset,
+    });
+    let data = PartitionData {
+        partition_index: 0,
+        high_watermark: 100,
+        aborted_transactions: Some(aborted.collect()),
+        records: Records::Bytes(records.into()),
+        ..PartitionData::default()
+    };
+    let topic = FetchableTopicResponse { topic: "t".into(), partitions: vec![data], ..Default::default() };
+    asked.with(&FetchResponse { responses: vec![topic], ..FetchResponse::default() })
+}
+
+fn batch(options: BatchOptions, values: &[&str]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(options);
+    for value in values {
+        builder.append(1_000, None, Some(value.as_bytes()), &[]);
+    }
+    builder.build(&Compressors::default()).to_vec()
+}
+
+fn read(consumer: &mut Consumer) -> Vec<String> {
+    let records = consumer.poll(100).into_iter();
+    records.map(|record| String::from_utf8(record.value.unwrap().to_vec()).unwrap()).collect()
+}
+
+#[test]
+fn aborted_transactions_may_be_named_in_the_order_of_their_ends() {
+    let of = |base_offset, producer_id| BatchOptions {
+        base_offset,
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: 0,
+        is_transactional: true,
+        ..BatchOptions::default()
+    };
+    let abort = |base_offset, producer_id| {
+        let marker = EndTxnMarker { is_commit: false, coordinator_epoch: 0 };
+        let options = BatchOptions { is_control: true, base_sequence: -1, ..of(base_offset, producer_id) };
+        let mut builder = BatchBuilder::new(options);
+        builder.append(1_000, Some(&marker.control_type().key()), Some(&marker.value()), &[]);
+        builder.build(&Compressors::default()).to_vec()
+    };
+    // 1 begins first and ends last.
+    let log = [
+        batch(of(0, 1), &["aborted"]),
+        batch(of(1, 2), &["aborted"]),
+        abort(2, 2),
+        batch(of(3, 1), &["aborted"]),
+        abort(4, 1),
+        batch(of(5, 2), &["committed"]),
+    ]
+    .concat();
+    let (mut brokers, mut consumer) = (Brokers::new(&[(1, 0)]), consumer(true));
+    brokers.pass(&mut consumer, 500, |asked| match fetch_offset(asked) {
+        0 => Some(fetched(asked, log.clone(), &[(2, 1), (1, 0)])),
+        _ => None,
+    });
+    assert_eq!(read(&mut consumer), ["committed"]);
+}
+
+#[test]
+fn a_position_goes_back_to_where_the_log_of_an_unclean_leader_parts() {
+    let (mut brokers, mut consumer) = (Brokers::new(&[(2, 3)]), consumer(false));
+    let old = BatchOptions { partition_leader_epoch: 3, ..BatchOptions::default() };
+    brokers.pass(&mut consumer, 100, |asked| match fetch_offset(asked) {
+        0 => Some(fetched(asked, batch(old, &["a", "b", "c", "d", "e"]), &[])),
+        _ => None,
+    });
+    assert_eq!(read(&mut consumer).len(), 5);
+    // The next leader had two of them, and has taken others since.
+    brokers.leaders = vec![(1, 4)];
+    let new = BatchOptions { partition_leader_epoch: 4, base_offset: 2, ..BatchOptions::default() };
+    let mut asked_for = Vec::new();
+    brokers.pass(&mut consumer, 3_000, |asked| match asked.api {
+        ApiKey::OffsetForLeaderEpoch => {
+            let request = OffsetForLeaderEpochRequest::decode(&mut asked.body, asked.version).unwrap();
+            let partition = &request.topics[0].partitions[0];
+            asked_for.push((partition.leader_epoch, partition.current_leader_epoch));
+            let end = EpochEndOffset { leader_epoch: 3, end_offset: 2, ..EpochEndOffset::default() };
+            let topic = OffsetForLeaderTopicResult { topic: "t".into(), partitions: vec![end] };
+            Some(asked.with(&OffsetForLeaderEpochResponse { topics: vec![topic], ..Default::default() }))
+        }
+        _ => match fetch_offset(asked) {
+            2 => Some(fetched(asked, batch(new, &["C", "D", "E", "F"]), &[])),
+            _ => None,
+        },
+    });
+    assert_eq!(asked_for, [(3, 4)]);
+    assert_eq!(read(&mut consumer), ["C", "D", "E", "F"]);
+}

@@ -1,0 +1,68 @@
+//! Moving a log to another log directory of the same node (KIP-113): a copy catches up, and takes its place.
+
+use ottla_base::time::Now;
+
+use super::error::LogError;
+use super::log::Log;
+use super::read::FetchIsolation;
+use super::recovery::OpenLog;
+use super::store::LogStore;
+
+impl<S: LogStore> Log<S> {
+    /// An empty log at `dir` that begins where this one does.
+    pub fn begin_copy(&self, store: &mut S, now: Now, dir: String) -> Result<Self, LogError> {
+        let options = OpenLog {
+            dir,
+            config: self.config.clone(),
+            log_start_offset: self.log_start_offset,
+            recovery_point: self.log_start_offset,
+            high_watermark: self.log_start_offset,
+            clean_shutdown: false,
+            has_others: true,
+        };
+        Ok(Self::open(store, now, options)?.0)
+    }
+
+    /// Appends about `bytes_max` bytes of what `source` has and this copy lacks, one batch at least; answers how many. 0 when it has everything.
+    pub fn copy(
+        &mut self,
+        store: &mut S,
+        now: Now,
+        source: &mut Self,
+        bytes_max: u64,
+    ) -> Result<u64, LogError> {
+        if self.log_end_offset < source.log_start_offset {
+            self.truncate_fully_and_start_at(store, now, source.log_start_offset)?;
+        }
+        let read = source.read(store, self.log_end_offset, bytes_max, FetchIsolation::LogEnd, true, None)?;
+        let Some(slice) = read.records else { return Ok(0) };
+        let records = store.read_slice(&slice)?;
+        Ok(self.append_as_follower(store, now, i32::MAX, &records)?.size)
+    }
+
+    /// The copy, which has everything that `self` has, takes its place, and the other way round; its directory is called `dir` now.
+    pub fn trade_places(&mut self, copy: &mut Self, dir: String) {
+        copy.dir = dir;
+        copy.config = self.config.clone();
+        copy.directory_changed = true;
+        copy.is_new = true;
+        copy.log_start_offset = copy.log_start_offset.max(self.log_start_offset);
+        // Reigns without records, which a copy knows nothing of.
+        for entry in self.epochs.entries().to_vec() {
+            if entry.epoch > copy.latest_epoch() {
+                copy.assign_epoch_start_offset(entry.epoch, entry.start_offset);
+            }
+        }
+        copy.set_high_watermark(self.high_watermark);
+        // What was planned or remembered of the other files is void.
+        copy.generation = self.generation.wrapping_add(1);
+        copy.layout = self.layout.wrapping_add(1);
+        copy.flushing_up_to = 0;
+        std::mem::swap(self, copy);
+    }
+
+    /// Changes when the log is cut: a copy of it begins again.
+    pub fn generation(&self) -> u32 {
+        self.generation
+    }
+}

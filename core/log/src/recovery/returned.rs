@@ -1,0 +1,69 @@
+//! The leader epochs of records that were deleted and are back.
+
+use crate::error::LogError;
+use crate::leader_epochs::LeaderEpochs;
+use crate::log::Log;
+use crate::record::BatchHeader;
+use crate::store::LogStore;
+
+/// The file of the epochs hears at once that the log's start has moved up; a crash can forget it.
+/// The records in between are there again then, and say of which epochs they are: a log that is cut
+/// down to them has no others. True if the file has to be written.
+///
+/// It reads a few headers for each epoch, not all of them: epochs rise.
+pub(super) fn learn_epochs<S: LogStore>(store: &mut S, log: &mut Log<S>) -> Result<bool, LogError> {
+    let known_from = log.epochs.earliest().map_or(log.log_end_offset, |first| first.start_offset);
+    let mut epochs = match epochs_below(store, log, known_from) {
+        // Whoever reads what is broken there will be told.
+        Err(LogError::Corrupt { .. }) => return Ok(false),
+        found => found?,
+    };
+    if epochs.entries().is_empty() {
+        return Ok(false);
+    }
+    for entry in log.epochs.entries() {
+        epochs.assign(entry.epoch, entry.start_offset);
+    }
+    let has_news = epochs != log.epochs;
+    log.epochs = epochs;
+    Ok(has_news)
+}
+
+/// The epochs of the records from the log's start on that begin below `end`.
+fn epochs_below<S: LogStore>(store: &mut S, log: &Log<S>, end: i64) -> Result<LeaderEpochs, LogError> {
+    let mut epochs = LeaderEpochs::default();
+    let mut next = log.log_start_offset;
+    while next < end {
+        let Some(first) = batch_from(store, log, next, end)? else { break };
+        let epoch = first.partition_leader_epoch;
+        epochs.assign(epoch, first.base_offset.max(next));
+        // What is below `next` is of this epoch or an earlier one, what is from `later` on is not.
+        next = first.next_offset();
+        let mut later = end;
+        while next < later {
+            let middle = next.midpoint(later);
+            match batch_from(store, log, middle, later)? {
+                Some(batch) if batch.partition_leader_epoch <= epoch => next = batch.next_offset(),
+                Some(batch) => later = middle.min(batch.base_offset),
+                None => later = middle,
+            }
+        }
+    }
+    Ok(epochs)
+}
+
+/// The batch that holds `offset`, or the first after it, if it begins below `end`.
+fn batch_from<S: LogStore>(
+    store: &mut S,
+    log: &Log<S>,
+    offset: i64,
+    end: i64,
+) -> Result<Option<BatchHeader>, LogError> {
+    let first = log.segment_index(offset).unwrap_or(0);
+    for segment in log.segments.iter().skip(first).take_while(|segment| segment.base_offset < end) {
+        if let Some(batch) = segment.find(store, offset)? {
+            return Ok(Some(batch.header).filter(|header| header.base_offset < end));
+        }
+    }
+    Ok(None)
+}

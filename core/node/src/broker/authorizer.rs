@@ -1,0 +1,256 @@
+//! The decision whether a principal may do something, as Apache Kafka's StandardAuthorizer makes
+//! it (KIP-801). Without `authorizer.class.name` everything is allowed.
+//!
+//! Which permissions a request needs is the business of `broker/gate`.
+
+use core::net::IpAddr;
+use std::fmt;
+
+use ottla_protocol::ErrorCode;
+
+use crate::config::{BrokerConfig, Settings};
+use crate::metadata::acls::{Acl, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD, named};
+use crate::metadata::{FeaturesImage, MetadataImage};
+use crate::request::RequestContext;
+
+/// The authorizer's own keys. Kafka's table lacks them, since an authorizer is a plugin there.
+pub const KEYS: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE];
+const SUPER_USERS: &str = "super.users";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// The authorizers of ZooKeeper's time decided alike.
+const CLASSES: [&str; 3] =
+    [STANDARD, "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+const ALL: i8 = 2;
+const ALLOW: i8 = 3;
+
+/// Bits of Kafka's operations by code: READ 3, WRITE 4, CREATE 5, DELETE 6, ALTER 7, DESCRIBE 8, CLUSTER_ACTION 9,
+/// DESCRIBE_CONFIGS 10, ALTER_CONFIGS 11, IDEMPOTENT_WRITE 12.
+const fn bits(operations: &[u8]) -> i32 {
+    let mut bits = 0;
+    let mut at = 0;
+    while at < operations.len() {
+        bits |= 1 << operations[at];
+        at += 1;
+    }
+    bits
+}
+
+/// What can be done to a topic.
+pub const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
+/// What can be done to the cluster.
+pub const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
+/// What can be done to a group.
+pub const GROUP_OPERATIONS: i32 = bits(&[3, 6, 8, 10, 11]);
+
+/// Whether the client of a request may do something.
+pub fn authorize(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    context: &RequestContext,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> bool {
+    Access { config, image, context }.allows(operation, resource)
+}
+
+/// An operation, by Kafka's number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Read = 3,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    ClusterAction,
+    DescribeConfigs,
+    AlterConfigs,
+    IdempotentWrite,
+    CreateTokens,
+    DescribeTokens,
+    TwoPhaseCommit,
+}
+
+impl Operation {
+    /// As Kafka writes it: `CLUSTER_ACTION`.
+    pub fn name(self) -> &'static str {
+        named(&OPERATIONS, self as i8)
+    }
+}
+
+/// Something that ACLs guard, with its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    Topic(&'a str),
+    Group(&'a str),
+    Cluster,
+    TransactionalId(&'a str),
+    DelegationToken(&'a str),
+    /// A principal, as the owner of delegation tokens.
+    User(&'a str),
+}
+
+impl<'a> Resource<'a> {
+    /// The error of a client that is refused this resource.
+    pub fn error(self) -> ErrorCode {
+        match self {
+            Self::Topic(_) => ErrorCode::TopicAuthorizationFailed,
+            Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
+            Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+            Self::DelegationToken(_) | Self::User(_) => ErrorCode::DelegationTokenAuthorizationFailed,
+        }
+    }
+
+    fn type_and_name(self) -> (i8, &'a str) {
+        match self {
+            Self::Topic(name) => (2, name),
+            Self::Group(name) => (3, name),
+            Self::Cluster => (4, "kafka-cluster"),
+            Self::TransactionalId(name) => (5, name),
+            Self::DelegationToken(name) => (6, name),
+            Self::User(name) => (7, name),
+        }
+    }
+}
+
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (resource_type, name) = self.type_and_name();
+        write!(f, "{} {name:.249}", named(&RESOURCE_TYPES, resource_type))
+    }
+}
+
+/// The settings of a node that has an authorizer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Authorizer {
+    super_users: Vec<String>,
+    /// A resource without any ACL is open to all.
+    allows_everyone: bool,
+}
+
+impl Authorizer {
+    /// Reads the node's file: no setting at run time makes a super user. The error has the key at
+    /// fault, and a sentence.
+    pub(crate) fn configured(settings: &Settings) -> Result<Option<Self>, (&'static str, String)> {
+        const CLASS: &str = "authorizer.class.name";
+        let text = |key: &str| settings.fixed.get(key).map_or("", |setting| setting.value.trim());
+        match text(CLASS) {
+            "" => return Ok(None),
+            class if CLASSES.contains(&class) => {}
+            class => {
+                return Err((CLASS, format!("{CLASS}={class} asks for a Java class: Ottla has {STANDARD}")));
+            }
+        }
+        let super_users = text(SUPER_USERS).split(';').map(str::trim).filter(|user| !user.is_empty());
+        if let Some(user) = super_users.clone().find(|user| !user.contains(':')) {
+            return Err((
+                SUPER_USERS,
+                format!("{SUPER_USERS} has {user}: write User:{user}, with ; between users"),
+            ));
+        }
+        Ok(Some(Self {
+            super_users: super_users.map(str::to_owned).collect(),
+            allows_everyone: text(ALLOW_EVERYONE).eq_ignore_ascii_case("true"),
+        }))
+    }
+}
+
+/// One client before the ACLs.
+#[derive(Clone, Copy, Debug)]
+pub struct Access<'a> {
+    pub config: &'a BrokerConfig,
+    pub image: &'a MetadataImage,
+    pub context: &'a RequestContext,
+}
+
+impl Access<'_> {
+    /// Whether no ACL binds the client: there is no authorizer, or it is a super user.
+    pub fn is_unlimited(self) -> bool {
+        let authorizer = self.config.authorizer.as_ref();
+        authorizer.is_none_or(|it| it.super_users.iter().any(|user| self.context.principal == *user))
+    }
+
+    /// Whether an ACL allows the operation and none denies it.
+    pub fn allows(self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.is_unlimited() || self.is_granted(operation as i8, resource)
+    }
+
+    /// Leaves in an answer's authorized operations those that the client has (KIP-430).
+    pub fn narrow(self, operations: &mut i32, resource: Resource<'_>) {
+        // The least number says that the client has not asked.
+        if *operations == i32::MIN || self.is_unlimited() {
+            return;
+        }
+        let is_visible = self.allows(Operation::Describe, resource);
+        for code in Operation::Read as i8..=Operation::TwoPhaseCommit as i8 {
+            if *operations & (1 << code) != 0 && !(is_visible && self.is_granted(code, resource)) {
+                *operations &= !(1 << code);
+            }
+        }
+    }
+
+    /// Whether there can be a topic that the client may write to (KIP-679).
+    pub fn may_write_some_topic(self) -> bool {
+        // Kafka tries this name first, which finds `allow.everyone.if.no.acl.found`.
+        let any = Resource::Topic("hardcode");
+        let (topic, _) = any.type_and_name();
+        let is_about =
+            |acl: &&Acl| acl.resource_type == topic && self.is_bound_by(acl, Operation::Write as i8);
+        let is_overruled = |allowed: &Acl| {
+            let mut over = self.image.acl_index.of(topic, &allowed.resource_name).filter(is_about);
+            // The denial of one name leaves the other names of a prefix.
+            over.any(|acl| {
+                acl.permission_type != ALLOW
+                    && (allowed.pattern_type == LITERAL
+                        || acl.pattern_type == PREFIXED
+                        || acl.resource_name == WILDCARD)
+            })
+        };
+        self.allows(Operation::Write, any)
+            || self
+                .image
+                .acls
+                .values()
+                .filter(is_about)
+                .any(|acl| acl.permission_type == ALLOW && !is_overruled(acl))
+    }
+
+    fn is_granted(self, operation: i8, resource: Resource<'_>) -> bool {
+        let (resource_type, name) = resource.type_and_name();
+        let (mut is_guarded, mut is_allowed) = (false, false);
+        for acl in self.image.acl_index.of(resource_type, name) {
+            is_guarded = true;
+            if self.is_bound_by(acl, operation) {
+                if acl.permission_type != ALLOW {
+                    return false;
+                }
+                is_allowed = true;
+            }
+        }
+        // A node that has read no metadata yet cannot know that a resource has no ACL.
+        let is_open = |it: &Authorizer| it.allows_everyone && self.image.features != FeaturesImage::default();
+        is_allowed || (!is_guarded && self.config.authorizer.as_ref().is_some_and(is_open))
+    }
+
+    /// Whether an ACL speaks of this client and this operation.
+    fn is_bound_by(self, acl: &Acl, operation: i8) -> bool {
+        use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+        let implying: &[Operation] = match operation {
+            _ if acl.permission_type != ALLOW => &[],
+            code if code == Describe as i8 => &[Read, Write, Delete, Alter],
+            code if code == DescribeConfigs as i8 => &[AlterConfigs],
+            _ => &[],
+        };
+        (acl.principal == self.context.principal || acl.principal == "User:*")
+            && ([ALL, operation].contains(&acl.operation)
+                || implying.iter().any(|it| *it as i8 == acl.operation))
+            && (acl.host == WILDCARD || is_same_address(&acl.host, self.context.host.trim_start_matches('/')))
+    }
+}
+
+/// An IPv6 address has many spellings.
+fn is_same_address(one: &str, other: &str) -> bool {
+    one == other || matches!((one.parse::<IpAddr>(), other.parse::<IpAddr>()), (Ok(a), Ok(b)) if a == b)
+}

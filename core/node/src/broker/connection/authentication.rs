@@ -1,0 +1,212 @@
+//! SASL as a state of the connection (KIP-43, 152, 368).
+//!
+//! Every frame of a listener with SASL comes here first. Before a login only ApiVersions goes on
+//! to the handlers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::time::{Instant, Now};
+use ottla_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use ottla_protocol::{ApiKey, ErrorCode};
+
+use crate::broker::request::{self, Parsed, Request};
+use crate::broker::{RequestContext, api};
+use crate::config::BrokerConfig;
+use crate::machine::{Chunk, Frame};
+use crate::metadata::MetadataImage;
+use crate::security::realm::{Exchange, Known, Realm, Rejection};
+use crate::security::{Mechanism, User};
+
+/// ApiVersions requests before a login: a client may try versions that are too new.
+const VERSIONS_ASKED_MAX: u8 = 5;
+
+/// Where a connection stands with SASL. The default lets nobody in.
+#[derive(Clone, Debug, Default)]
+pub struct Authentication {
+    realm: Arc<Realm>,
+    nonce: String,
+    handshakes: u64,
+    versions_asked: u8,
+    attempt: Option<Attempt>,
+    session: Option<Session>,
+}
+
+/// A login between its handshake and its end.
+#[derive(Clone, Debug)]
+struct Attempt {
+    mechanism: Mechanism,
+    exchange: Exchange,
+    /// After a handshake of version 0 messages travel without Kafka's headers.
+    is_bare: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Session {
+    mechanism: Mechanism,
+    ends: Option<Instant>,
+}
+
+/// What becomes of a frame.
+pub enum Verdict<L> {
+    /// It is a request for the handlers.
+    Pass,
+    Answer(Frame<L>),
+    /// After a delay the client gets the answer, and the connection is closed for this reason.
+    Fail(Option<Frame<L>>, String),
+}
+
+/// The connection around a login.
+pub struct Around<'a> {
+    pub config: &'a BrokerConfig,
+    pub image: &'a MetadataImage,
+    pub now: Now,
+    pub context: &'a mut RequestContext,
+}
+
+impl Authentication {
+    pub fn new(realm: Arc<Realm>, nonce: String) -> Self {
+        Self { realm, nonce, ..Self::default() }
+    }
+
+    pub fn is_logged_in(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// Looks at a frame. The error is a reason to close the connection at once.
+    pub fn meet<L>(&mut self, mut around: Around<'_>, frame: &Bytes) -> Result<Verdict<L>, String> {
+        if let Some(attempt) = self.attempt.take() {
+            return self.authenticate(&mut around, attempt, frame);
+        }
+        match (api_of(frame), self.session) {
+            (Some(ApiKey::SaslHandshake), _) => self.shake_hands(around.context, frame),
+            (_, Some(Session { ends: Some(end), .. })) if end < around.now.monotonic => {
+                Err(format!("the session of {} has ended without a new login", around.context.principal))
+            }
+            (_, Some(_)) => Ok(Verdict::Pass),
+            (Some(ApiKey::ApiVersions), None) if self.versions_asked < VERSIONS_ASKED_MAX => {
+                self.versions_asked += 1;
+                Ok(Verdict::Pass)
+            }
+            (_, None) => Ok(unexpected(frame, "handshake")),
+        }
+    }
+
+    fn shake_hands<L>(&mut self, context: &RequestContext, frame: &Bytes) -> Result<Verdict<L>, String> {
+        let (request, asked) = read::<SaslHandshakeRequest>(context, frame)?;
+        let answer = |error: ErrorCode| {
+            let mechanisms = self.realm.mechanisms().map(|mechanism| mechanism.name().into()).collect();
+            request.respond(&SaslHandshakeResponse { error_code: error.code(), mechanisms }, [])
+        };
+        let found = self.realm.mechanisms().find(|mechanism| asked.mechanism == mechanism.name());
+        let Some(mechanism) = found.filter(|it| self.session.is_none_or(|session| session.mechanism == *it))
+        else {
+            let reason = format!("Unsupported SASL mechanism {:.20}", asked.mechanism);
+            return Ok(Verdict::Fail(Some(answer(ErrorCode::UnsupportedSaslMechanism)), reason));
+        };
+        let answer = answer(ErrorCode::None);
+        self.handshakes += 1;
+        self.attempt =
+            Some(Attempt { mechanism, exchange: Exchange::new(mechanism), is_bare: request.version == 0 });
+        Ok(Verdict::Answer(answer))
+    }
+
+    fn authenticate<L>(
+        &mut self,
+        around: &mut Around<'_>,
+        attempt: Attempt,
+        frame: &Bytes,
+    ) -> Result<Verdict<L>, String> {
+        let (request, message) = match api_of(frame) {
+            _ if attempt.is_bare => (None, frame.clone()),
+            Some(ApiKey::SaslAuthenticate) => {
+                let (request, asked) = read::<SaslAuthenticateRequest>(around.context, frame)?;
+                (Some(request), asked.auth_bytes)
+            }
+            _ => return Ok(unexpected(frame, "authentication")),
+        };
+        let mechanism = attempt.mechanism.name();
+        Ok(match (self.step(around, attempt, &message), request) {
+            (Ok(answer), Some(request)) => Verdict::Answer(request.respond(&answer, [])),
+            (Ok(answer), None) => Verdict::Answer(bare(&answer.auth_bytes)),
+            (Err(Rejection { sentence, cause }), request) => {
+                let again = if self.is_logged_in() { "re-" } else { "" };
+                let sentence = sentence.unwrap_or_else(|| {
+                    format!(
+                        "Authentication failed during {again}authentication due to invalid credentials with \
+                         SASL mechanism {mechanism}"
+                    )
+                });
+                let answer = SaslAuthenticateResponse {
+                    error_code: ErrorCode::SaslAuthenticationFailed.code(),
+                    error_message: Some(sentence.as_str().into()),
+                    ..SaslAuthenticateResponse::default()
+                };
+                Verdict::Fail(
+                    request.map(|request| request.respond(&answer, [])),
+                    cause.map_or(sentence, str::to_owned),
+                )
+            }
+        })
+    }
+
+    fn step(
+        &mut self,
+        around: &mut Around<'_>,
+        mut attempt: Attempt,
+        message: &[u8],
+    ) -> Result<SaslAuthenticateResponse, Rejection> {
+        let nonce = format!("{}{}", self.nonce, self.handshakes);
+        let known = Known { config: around.config, image: around.image, now: around.now.wall, nonce: &nonce };
+        let (answer, user) = attempt.exchange.step(&self.realm, known, message)?;
+        let mut answer = SaslAuthenticateResponse { auth_bytes: answer.into(), ..Default::default() };
+        match user {
+            Some(user) => answer.session_lifetime_ms = self.begin_session(around, attempt.mechanism, user)?,
+            None => self.attempt = Some(attempt),
+        }
+        Ok(answer)
+    }
+
+    /// The session's lifetime in ms; 0 is for ever.
+    fn begin_session(
+        &mut self,
+        around: &mut Around<'_>,
+        mechanism: Mechanism,
+        user: User,
+    ) -> Result<i64, Rejection> {
+        if self.is_logged_in() && user.principal != around.context.principal {
+            let [old, new] = [&around.context.principal, &user.principal].map(|it| it.replacen(':', ".", 1));
+            let sentence = format!("Cannot change principals during re-authentication from {old}: {new}");
+            return Err(Rejection::saying(sentence));
+        }
+        let lifetime_ms = self.realm.lifetime_ms(mechanism, &user, around.now.wall);
+        self.session =
+            Some(Session { mechanism, ends: lifetime_ms.map(|ms| around.now.monotonic.plus_ms(ms)) });
+        (around.context.principal, around.context.has_token) = (user.principal, user.has_token);
+        Ok(lifetime_ms.unwrap_or(0))
+    }
+}
+
+fn api_of(frame: &[u8]) -> Option<ApiKey> {
+    ApiKey::from_key(i16::from_be_bytes(*frame.first_chunk()?))
+}
+
+fn unexpected<L>(frame: &[u8], stage: &str) -> Verdict<L> {
+    let api = api_of(frame).map_or("unknown", ApiKey::name);
+    Verdict::Fail(None, format!("Unexpected Kafka request of type {api} during SASL {stage}."))
+}
+
+fn read<M: ottla_protocol::Request>(context: &RequestContext, frame: &Bytes) -> Result<(Request, M), String> {
+    match request::parse(frame.clone(), 0, context, api::SUPPORTED) {
+        Parsed::Request(request, body) => request.decode(body).map(|asked| (request, asked)),
+        _ => Err(format!("the header of {} cannot be read", M::API_KEY.name())),
+    }
+}
+
+fn bare<L>(message: &[u8]) -> Frame<L> {
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    let bytes = [&length, message].concat();
+    Frame { len: bytes.len(), chunks: vec![Chunk::Bytes(bytes.into())] }
+}

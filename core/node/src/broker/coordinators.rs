@@ -1,0 +1,108 @@
+//! The coordinators of one shard, by the internal topic that holds their state.
+
+mod groups;
+mod partition;
+mod shares;
+mod transactions;
+
+use std::sync::Arc;
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+
+use self::partition::TopicCoordinators;
+pub use self::partition::{PartitionCoordinator, PartitionCoordinators};
+use super::Message;
+use super::cluster_view::OFFSETS_TOPIC;
+use super::internal_topics::{SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
+use super::shard::Partitions;
+use crate::config::BrokerConfig;
+use crate::coordinator::Action;
+use crate::coordinator::group::GroupCoordinator;
+use crate::coordinator::share::ShareCoordinator;
+use crate::coordinator::transaction::TransactionCoordinator;
+use crate::machine::Cx;
+use crate::metadata::Published;
+
+/// The group coordinators of a shard.
+pub type GroupCoordinators = PartitionCoordinators<GroupCoordinator>;
+
+/// All coordinators of a shard: each lives beside a partition that the shard leads.
+#[derive(Clone, Debug)]
+pub struct Coordinators {
+    /// Of groups, beside `__consumer_offsets`.
+    pub groups: GroupCoordinators,
+    /// Of transactions, beside `__transaction_state`.
+    pub transactions: PartitionCoordinators<TransactionCoordinator>,
+    /// Of share groups' records, beside `__share_group_state`.
+    pub shares: PartitionCoordinators<ShareCoordinator>,
+}
+
+impl Coordinators {
+    /// None yet.
+    pub fn new(config: &Arc<BrokerConfig>, published: &Arc<Published>) -> Self {
+        Self {
+            groups: PartitionCoordinators::new(config.clone(), published.clone()),
+            shares: PartitionCoordinators::new(config.clone(), published.clone()),
+            transactions: PartitionCoordinators::new(config.clone(), published.clone()),
+        }
+    }
+
+    /// The coordinators whose state is in `topic`, if it is such a topic.
+    pub(super) fn beside<S: LogStore>(&mut self, topic: &str) -> Option<&mut dyn TopicCoordinators<S>> {
+        match topic {
+            OFFSETS_TOPIC => Some(&mut self.groups),
+            TRANSACTION_TOPIC => Some(&mut self.transactions),
+            SHARE_STATE_TOPIC => Some(&mut self.shares),
+            _ => None,
+        }
+    }
+
+    fn all<S: LogStore>(&self) -> [&dyn TopicCoordinators<S>; 3] {
+        [&self.groups, &self.transactions, &self.shares]
+    }
+
+    fn all_mut<S: LogStore>(&mut self) -> [&mut dyn TopicCoordinators<S>; 3] {
+        [&mut self.groups, &mut self.transactions, &mut self.shares]
+    }
+
+    /// Goes on loading, and lets passed deadlines decide.
+    pub(super) fn tick<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
+        for coordinators in self.all_mut() {
+            coordinators.tick(cx, partitions);
+        }
+    }
+
+    /// Whether a log is still to be replayed.
+    pub(super) fn are_loading<S: LogStore>(&self) -> bool {
+        self.all::<S>().into_iter().any(|coordinators| coordinators.are_loading())
+    }
+
+    /// There is new metadata.
+    pub(super) fn metadata_changed<S: LogStore>(&mut self, now: Instant, published: &Arc<Published>) {
+        for coordinators in self.all_mut::<S>() {
+            coordinators.metadata_changed(now, published);
+        }
+    }
+
+    /// When [`Coordinators::tick`] is due.
+    pub(super) fn deadline<S: LogStore>(&self) -> Option<Instant> {
+        self.all::<S>().into_iter().filter_map(|coordinators| coordinators.deadline()).min()
+    }
+
+    /// The answers that may be sent.
+    pub(super) fn take_answers<S: LogStore>(&mut self) -> Vec<Message<S>> {
+        self.all_mut().into_iter().flat_map(|coordinators| coordinators.take_answers()).collect()
+    }
+
+    /// The actions that are due, each with the partition of its coordinator.
+    pub(super) fn take_actions<S: LogStore>(&mut self) -> Vec<(TopicIdPartition, Action)> {
+        self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_actions()).collect()
+    }
+
+    /// The partitions that records were appended to.
+    pub(super) fn take_grown<S: LogStore>(&mut self) -> Vec<TopicIdPartition> {
+        self.all_mut::<S>().into_iter().flat_map(|coordinators| coordinators.take_grown()).collect()
+    }
+}

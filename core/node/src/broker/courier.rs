@@ -1,0 +1,143 @@
+//! [`Courier`]: takes a shard's calls to other brokers, and their answers back.
+//!
+//! A broker serves one request of a connection at a time. So each kind of call has one request
+//! under way, and the calls that gather meanwhile share the next request.
+
+mod shares;
+mod transactions;
+
+use std::collections::VecDeque;
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_client::network::{Lane, Network, Reply, RequestId, Target};
+use ottla_protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+use ottla_protocol::{ErrorCode, Request, Response};
+
+pub(super) use self::shares::EndCall;
+use self::shares::StateCall;
+pub(super) use self::transactions::{AddCall, MarkerCall};
+use super::Answer;
+use crate::coordinator::Token;
+
+/// Calls in one request.
+const BATCH_MAX: usize = 256;
+
+/// One entry of a request between brokers.
+pub(super) trait Call: Sized {
+    type Request: Request + Send + Sync + 'static;
+    type Response: Response;
+    const LANE: Lane;
+    const VERSIONS: (i16, i16);
+
+    /// Whether one request can hold both, and its response tells them apart.
+    fn goes_with(&self, other: &Self) -> bool;
+    fn add_to(&self, request: &mut Self::Request);
+    /// Its part of the response, or its failure with that error.
+    fn answer(self, response: Result<&Self::Response, ErrorCode>) -> Answer;
+}
+
+/// The calls of one kind, by the broker that they go to.
+#[derive(Clone, Debug)]
+pub(super) struct Calls<C>(SmallMap<Target, Line<C>>);
+
+#[derive(Clone, Debug)]
+struct Line<C> {
+    queued: VecDeque<(Token, C)>,
+    sent: Option<(RequestId, Vec<(Token, C)>)>,
+}
+
+/// [`Calls`] of any kind.
+trait Carried {
+    fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64);
+    fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>>;
+    fn is_empty(&self) -> bool;
+}
+
+/// Every call is answered exactly once, at the latest when its request times out.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Courier {
+    pub markers: Calls<MarkerCall>,
+    pub additions: Calls<AddCall>,
+    pub initializations: Calls<StateCall<InitializeShareGroupStateRequest>>,
+    pub reads: Calls<StateCall<ReadShareGroupStateRequest>>,
+    pub writes: Calls<StateCall<WriteShareGroupStateRequest>>,
+    pub deletions: Calls<StateCall<DeleteShareGroupStateRequest>>,
+    pub summaries: Calls<StateCall<ReadShareGroupStateSummaryRequest>>,
+    pub ends: Calls<EndCall>,
+}
+
+impl Courier {
+    fn all(&mut self) -> [&mut dyn Carried; 8] {
+        let Self { markers, additions, initializations, reads, writes, deletions, summaries, ends } = self;
+        [markers, additions, initializations, reads, writes, deletions, summaries, ends]
+    }
+
+    pub fn is_idle(&mut self) -> bool {
+        self.all().iter().all(|calls| calls.is_empty())
+    }
+
+    /// Sends a request on each link that has none under way.
+    pub fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64) {
+        self.all().into_iter().for_each(|calls| calls.send(now, network, timeout_ms));
+    }
+
+    /// The answers in a reply; `None` if the request was not the courier's.
+    pub fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
+        self.all().into_iter().find_map(|calls| calls.replied(reply))
+    }
+}
+
+impl<C> Calls<C> {
+    pub fn add(&mut self, target: Target, token: Token, call: C) {
+        let line = self.0.or_insert_with(target, || Line { queued: VecDeque::new(), sent: None });
+        line.queued.push_back((token, call));
+    }
+}
+
+impl<C> Default for Calls<C> {
+    fn default() -> Self {
+        Self(SmallMap::new())
+    }
+}
+
+impl<C: Call> Carried for Calls<C> {
+    fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64) {
+        for (target, line) in self.0.iter_mut().filter(|(_, line)| line.sent.is_none()) {
+            let (mut request, mut batch) = (C::Request::default(), Vec::<(Token, C)>::new());
+            while let Some((token, call)) = line.queued.pop_front_if(|(_, call)| {
+                batch.len() < BATCH_MAX && batch.iter().all(|(_, other)| call.goes_with(other))
+            }) {
+                call.add_to(&mut request);
+                batch.push((token, call));
+            }
+            let id = network.send_on(now, (target, C::LANE), C::VERSIONS, request, timeout_ms, true);
+            line.sent = Some((id, batch));
+        }
+    }
+
+    fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>> {
+        let line = self.0.values_mut().find(|line| line.sent.as_ref().is_some_and(|it| it.0 == reply.id))?;
+        let (_, mut batch) = line.sent.take()?;
+        let response = reply.decode::<C::Response>().ok();
+        if response.is_none() {
+            // The broker may be gone: the callers behind look again who leads.
+            batch.extend(line.queued.drain(..));
+        }
+        self.0.retain(|_, line| line.sent.is_some() || !line.queued.is_empty());
+        let response = response.as_ref().ok_or(ErrorCode::NetworkException);
+        Some(batch.into_iter().map(|(token, call)| (token, call.answer(response))).collect())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// The error of an entry that a response may lack.
+fn error_of(code: Option<i16>) -> ErrorCode {
+    code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
+}

@@ -1,0 +1,230 @@
+//! The layer before the handlers that holds every request to the ACLs.
+//!
+//! The rule of an API ([`table`]) refuses a request whole, or takes the forbidden parts out of it.
+//! The handler sees only the rest, and its answer is amended as it is encoded: the refused parts
+//! are added, and what the principal may not learn of is removed.
+
+mod cluster;
+mod groups;
+mod refusal;
+mod table;
+mod topics;
+mod transactions;
+
+#[cfg(test)]
+mod tests;
+
+use std::any::Any;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::trace::TraceEvent;
+use ottla_log::LogStore;
+use ottla_protocol::{Encoder, ErrorCode, Struct, Value};
+
+use self::refusal::Denied;
+use super::authorizer::{Access, Operation, Resource};
+use super::handlers::{self, Env, Handled, Outcome};
+use super::request::Request;
+use crate::config::BrokerConfig;
+use crate::machine::{Chunk, Frame};
+use crate::metadata::Published;
+use crate::request::RequestContext;
+
+/// Starts a request, as far as its principal may. `sender` is the node that has passed it on, if
+/// it came in an envelope.
+pub fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    sender: Option<&RequestContext>,
+    request: &mut Request,
+    body: Bytes,
+) -> Handled<S> {
+    // The node in ZooKeeper's place keeps the ACLs of brokers that have an authorizer.
+    let keeps_acls = sender.is_some() && env.config.zookeepers_place().is_some();
+    if env.config.authorizer.is_none() && !keeps_acls {
+        return handlers::handle(env, request, body);
+    }
+    if let Some(sender) = sender
+        && !env.access(sender).allows(Operation::ClusterAction, Resource::Cluster)
+    {
+        env.cx.traces.fault(denial(sender, request, format!("CLUSTER_ACTION on {}", Resource::Cluster)));
+        return Ok(Outcome::Reply(request.refuse_envelope(ErrorCode::ClusterAuthorizationFailed)));
+    }
+    if env.access(&request.context).is_unlimited() {
+        return env.handle_with_acls(request, body);
+    }
+    let mut gate = Gate { config: env.config, published: env.published, request, body, lacks: None };
+    let passage = table::apply(&mut gate)?;
+    let Gate { body, lacks, .. } = gate;
+    if let Some(lacks) = lacks {
+        env.cx.traces.fault(denial(&request.context, request, lacks));
+    }
+    match passage {
+        Passage::Open => env.handle_with_acls(request, body),
+        Passage::Refused(Frame { chunks, len }) => {
+            #[expect(clippy::map_identity, reason = "the chunks change their type")]
+            let chunks = chunks.into_iter().map(|Chunk::Bytes(bytes)| Chunk::Bytes(bytes)).collect();
+            Ok(Outcome::Reply(Frame { chunks, len }))
+        }
+        Passage::Last => {
+            env.handle_with_acls(request, body)?;
+            Err("a Produce request with acks=0 was not authorized".to_owned())
+        }
+    }
+}
+
+fn denial(context: &RequestContext, request: &Request, lacks: String) -> TraceEvent {
+    TraceEvent::AccessDenied {
+        principal: context.principal.clone(),
+        host: context.host.clone(),
+        api: request.api,
+        lacks,
+    }
+}
+
+impl<S: LogStore> Env<'_, '_, S> {
+    /// What a client may do.
+    pub fn access<'a>(&'a self, context: &'a RequestContext) -> Access<'a> {
+        Access { config: self.config, image: self.image(), context }
+    }
+}
+
+/// A request before its rule.
+struct Gate<'a> {
+    config: &'a Arc<BrokerConfig>,
+    published: &'a Arc<Published>,
+    request: &'a mut Request,
+    body: Bytes,
+    /// The first permission that was missing, for the log.
+    lacks: Option<String>,
+}
+
+enum Passage {
+    /// The handler takes what is left of the request.
+    Open,
+    /// The same, and then the connection is closed: the client reads no answer.
+    Last,
+    Refused(Frame<std::convert::Infallible>),
+}
+
+/// What a rule works with; `R` is the response.
+struct Check<'a, R> {
+    access: Access<'a>,
+    version: i16,
+    changes: Vec<Box<dyn Fn(Access<'_>, &mut R) -> bool + Send + Sync>>,
+    /// The first refusal of a part. With one, the request is not as it came.
+    parted: Option<Denied>,
+    is_last: bool,
+}
+
+/// An error refuses the whole request, or the part that was judged.
+type Ruling = Result<(), Denied>;
+
+impl Gate<'_> {
+    fn check<M: ottla_protocol::Request>(
+        &mut self,
+        rule: impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling,
+    ) -> Result<Passage, String> {
+        let mut asked: M = self.request.decode(self.body.clone())?;
+        let (context, version) = (&self.request.context, self.request.version);
+        let access = Access { config: self.config, image: &self.published.image, context };
+        let mut check = Check { access, version, changes: Vec::new(), parted: None, is_last: false };
+        let ruling = rule(&mut check, &mut asked);
+        let Check { changes, parted, is_last, .. } = check;
+        if !changes.is_empty() {
+            let (config, published) = (Arc::clone(self.config), Arc::clone(self.published));
+            self.request.amendment = Some(Amendment(Arc::new(move |context, answer| {
+                let access = Access { config: &config, image: &published.image, context };
+                answer
+                    .downcast_mut()
+                    .is_some_and(|answer| changes.iter().all(|change| change(access, answer)))
+            })));
+        }
+        if let Err(denied) = ruling {
+            let answer: M::Response = denied.whole(&asked, version);
+            self.lacks = denied.lacks;
+            return Ok(Passage::Refused(self.request.respond(&answer, [])));
+        }
+        if let Some(denied) = parted {
+            let mut output = Encoder::new();
+            let encoded = asked.encode(&mut output, version).and_then(|()| output.into_bytes());
+            (self.body, self.lacks) = (encoded.map_err(|error| error.to_string())?, denied.lacks);
+        }
+        Ok(if is_last { Passage::Last } else { Passage::Open })
+    }
+}
+
+impl<R: Struct + 'static> Check<'_, R> {
+    /// Changes the answer, be it the handler's or a refusal.
+    fn amend(&mut self, change: impl Fn(Access<'_>, &mut R) + Send + Sync + 'static) {
+        self.changes.push(Box::new(move |access, answer| {
+            change(access, answer);
+            true
+        }));
+    }
+
+    /// Closes the connection rather than send an answer of which this does not hold.
+    fn insist(&mut self, holds: fn(Access<'_>, &R) -> bool) {
+        self.changes.push(Box::new(move |access, answer| holds(access, answer)));
+    }
+
+    /// Takes the forbidden parts out of a request, and gives their refusals.
+    fn take<P: Value, A: Struct + Default>(
+        &mut self,
+        parts: &mut Vec<P>,
+        judge: impl Fn(Access<'_>, &P) -> Ruling,
+    ) -> Vec<A> {
+        let mut refusals = Vec::new();
+        parts.retain(|part| {
+            let Err(denied) = judge(self.access, part) else { return true };
+            refusals.push(denied.part(part, self.version));
+            self.parted.get_or_insert(denied);
+            false
+        });
+        refusals
+    }
+
+    /// The same, with the refusals added to a list of the answer.
+    fn part<P: Value, A: Struct + Default + Clone + Send + Sync + 'static>(
+        &mut self,
+        parts: &mut Vec<P>,
+        answers: fn(&mut R) -> &mut Vec<A>,
+        judge: impl Fn(Access<'_>, &P) -> Ruling,
+    ) {
+        let refusals = self.take(parts, judge);
+        self.add(answers, refusals);
+    }
+
+    /// Adds refusals to a list of the answer, unless the request fails as a whole.
+    fn add<A: Clone + Send + Sync + 'static>(
+        &mut self,
+        answers: fn(&mut R) -> &mut Vec<A>,
+        refusals: Vec<A>,
+    ) {
+        if !refusals.is_empty() {
+            self.amend(move |_, answer| {
+                if !refusal::has_failed(answer) {
+                    answers(answer).extend_from_slice(&refusals);
+                }
+            });
+        }
+    }
+}
+
+/// What the gate changes in the answer to a request.
+#[derive(Clone)]
+pub struct Amendment(Arc<dyn Fn(&RequestContext, &mut dyn Any) -> bool + Send + Sync>);
+
+impl Amendment {
+    /// The answer as it may leave; `None` if it may not.
+    pub fn apply<M: Any + Clone>(&self, context: &RequestContext, answer: &M) -> Option<M> {
+        let mut answer = answer.clone();
+        (self.0)(context, &mut answer).then_some(answer)
+    }
+}
+
+impl std::fmt::Debug for Amendment {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Amendment")
+    }
+}

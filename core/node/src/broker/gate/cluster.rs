@@ -1,0 +1,174 @@
+//! The rules of requests about the cluster, and about configurations.
+
+use ottla_base::tree::BTreeSet;
+use ottla_protocol::Request;
+use ottla_protocol::messages::*;
+
+use super::{Check, Denied, Ruling};
+use crate::broker::authorizer::Access;
+use crate::broker::authorizer::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
+use crate::broker::authorizer::Resource::{self, Cluster, Group, Topic};
+use crate::metadata::ConfigResourceType;
+
+/// The rule of an API that needs one permission on the cluster.
+pub fn needs<M: Request>(operation: Operation) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
+    move |check, _| check.access.need(operation, Cluster).map_err(Denied::spoken)
+}
+
+/// The same, where Kafka's refusal names the permission.
+pub fn needs_and_says<M: Request>(
+    operation: Operation,
+) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
+    move |check, _| need::<M>(check.access, operation)
+}
+
+fn need<M: Request>(access: Access<'_>, operation: Operation) -> Ruling {
+    access.need(operation, Cluster).map_err(|denied| {
+        denied.saying(format!("Request {} needs {} permission.", M::API_KEY.name(), operation.name()))
+    })
+}
+
+pub fn describe_cluster(
+    check: &mut Check<'_, DescribeClusterResponse>,
+    _: &mut DescribeClusterRequest,
+) -> Ruling {
+    check.amend(|access, answer| access.narrow(&mut answer.cluster_authorized_operations, Cluster));
+    Ok(())
+}
+
+/// Before version 3 the refusal is an empty list.
+pub fn describe_log_dirs(
+    check: &mut Check<'_, DescribeLogDirsResponse>,
+    _: &mut DescribeLogDirsRequest,
+) -> Ruling {
+    check.access.need(Describe, Cluster).inspect_err(|_| check.amend(|_, answer| answer.results.clear()))
+}
+
+/// The resource whose ACLs guard a configuration.
+fn owner(resource_type: i8, name: &str) -> Resource<'_> {
+    match resource_type {
+        code if code == ConfigResourceType::Topic.code() => Topic(name),
+        code if code == ConfigResourceType::Group.code() => Group(name),
+        _ => Cluster,
+    }
+}
+
+pub fn describe_configs(
+    check: &mut Check<'_, DescribeConfigsResponse>,
+    asked: &mut DescribeConfigsRequest,
+) -> Ruling {
+    check.part(
+        &mut asked.resources,
+        |it| &mut it.results,
+        |access, it| {
+            access.need(DescribeConfigs, owner(it.resource_type, &it.resource_name)).map_err(Denied::spoken)
+        },
+    );
+    Ok(())
+}
+
+pub fn alter_configs(check: &mut Check<'_, AlterConfigsResponse>, asked: &mut AlterConfigsRequest) -> Ruling {
+    check.part(
+        &mut asked.resources,
+        |it| &mut it.responses,
+        |access, it| {
+            access.need(AlterConfigs, owner(it.resource_type, &it.resource_name)).map_err(Denied::spoken)
+        },
+    );
+    Ok(())
+}
+
+pub fn incremental_alter_configs(
+    check: &mut Check<'_, IncrementalAlterConfigsResponse>,
+    asked: &mut IncrementalAlterConfigsRequest,
+) -> Ruling {
+    check.part(
+        &mut asked.resources,
+        |it| &mut it.responses,
+        |access, it| {
+            access.need(AlterConfigs, owner(it.resource_type, &it.resource_name)).map_err(Denied::spoken)
+        },
+    );
+    Ok(())
+}
+
+pub fn alter_replica_log_dirs(
+    check: &mut Check<'_, AlterReplicaLogDirsResponse>,
+    asked: &mut AlterReplicaLogDirsRequest,
+) -> Ruling {
+    check.access.need(Alter, Cluster).inspect_err(|denied| {
+        let topics: Vec<_> = asked.dirs.drain(..).flat_map(|directory| directory.topics).collect();
+        let results = denied.parts(&topics, check.version);
+        check.amend(move |_, answer| answer.results.clone_from(&results));
+    })
+}
+
+pub fn elect_leaders(check: &mut Check<'_, ElectLeadersResponse>, asked: &mut ElectLeadersRequest) -> Ruling {
+    need::<ElectLeadersRequest>(check.access, Alter).inspect_err(|denied| {
+        let results = denied.parts(asked.topic_partitions.as_deref().unwrap_or_default(), check.version);
+        check.amend(move |_, answer| answer.replica_election_results.clone_from(&results));
+    })
+}
+
+pub fn alter_partition_reassignments(
+    check: &mut Check<'_, AlterPartitionReassignmentsResponse>,
+    asked: &mut AlterPartitionReassignmentsRequest,
+) -> Ruling {
+    need::<AlterPartitionReassignmentsRequest>(check.access, Alter).inspect_err(|denied| {
+        let results = denied.parts(&asked.topics, check.version);
+        check.amend(move |_, answer| answer.responses.clone_from(&results));
+    })
+}
+
+pub fn list_partition_reassignments(
+    check: &mut Check<'_, ListPartitionReassignmentsResponse>,
+    asked: &mut ListPartitionReassignmentsRequest,
+) -> Ruling {
+    need::<ListPartitionReassignmentsRequest>(check.access, Describe).inspect_err(|denied| {
+        let topics = denied.parts(asked.topics.as_deref().unwrap_or_default(), check.version);
+        check.amend(move |_, answer| answer.topics.clone_from(&topics));
+    })
+}
+
+pub fn describe_client_quotas(
+    check: &mut Check<'_, DescribeClientQuotasResponse>,
+    _: &mut DescribeClientQuotasRequest,
+) -> Ruling {
+    let ruling = check.access.need(DescribeConfigs, Cluster).map_err(Denied::silent);
+    ruling.inspect_err(|_| check.amend(|_, answer| answer.entries = None))
+}
+
+pub fn alter_client_quotas(
+    check: &mut Check<'_, AlterClientQuotasResponse>,
+    asked: &mut AlterClientQuotasRequest,
+) -> Ruling {
+    check.access.need(AlterConfigs, Cluster).map_err(Denied::spoken).inspect_err(|denied| {
+        let entities: Vec<_> =
+            asked.entries.iter().map(|it| denied.parts(&it.entity, check.version)).collect();
+        check.amend(move |_, answer| {
+            answer.entries.iter_mut().zip(&entities).for_each(|(it, entity)| it.entity.clone_from(entity));
+        });
+    })
+}
+
+pub fn describe_user_scram_credentials(
+    check: &mut Check<'_, DescribeUserScramCredentialsResponse>,
+    asked: &mut DescribeUserScramCredentialsRequest,
+) -> Ruling {
+    check.access.need(Describe, Cluster).map_err(Denied::silent).inspect_err(|denied| {
+        let results = asked.users.iter().flatten().map(|user| denied.whole(user, check.version)).collect();
+        check.amend(move |_, answer| answer.results.clone_from(&results));
+    })
+}
+
+pub fn alter_user_scram_credentials(
+    check: &mut Check<'_, AlterUserScramCredentialsResponse>,
+    asked: &mut AlterUserScramCredentialsRequest,
+) -> Ruling {
+    need::<AlterUserScramCredentialsRequest>(check.access, Alter).inspect_err(|denied| {
+        let deleted = asked.deletions.iter().map(|it| &it.name);
+        let users: BTreeSet<_> = deleted.chain(asked.upsertions.iter().map(|it| &it.name)).collect();
+        let results = users.into_iter().map(|user| denied.part(user, check.version)).collect();
+        check.amend(move |_, answer| answer.results.clone_from(&results));
+    })
+}

@@ -1,0 +1,332 @@
+//! The rules of requests about groups of every kind, and their offsets.
+
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::messages::*;
+use ottla_protocol::{Str, Uuid};
+
+use super::{Check, Denied, Ruling};
+use crate::broker::authorizer::Access;
+use crate::broker::authorizer::Operation::{ClusterAction, Create, Delete, Describe, Read};
+use crate::broker::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
+
+const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
+const HIDDEN_TOPOLOGY: &str =
+    "The described group uses topics that the client is not authorized to describe.";
+
+pub fn find_coordinator(
+    check: &mut Check<'_, FindCoordinatorResponse>,
+    asked: &mut FindCoordinatorRequest,
+) -> Ruling {
+    let key_type = asked.key_type;
+    let judge = |access: Access<'_>, key: &Str| match key_type {
+        0 => access.need(Describe, Group(key)),
+        1 => access.need(Describe, TransactionalId(key)),
+        _ => access.need(ClusterAction, Cluster).map_err(Denied::spoken),
+    };
+    if check.version < 4 {
+        return judge(check.access, &asked.key).map_err(Denied::spoken);
+    }
+    check.part(&mut asked.coordinator_keys, |it| &mut it.coordinators, judge);
+    Ok(())
+}
+
+pub fn join_group(check: &mut Check<'_, JoinGroupResponse>, asked: &mut JoinGroupRequest) -> Ruling {
+    let ruling = check.access.need(Read, Group(&asked.group_id));
+    if ruling.is_err() && check.version >= 7 {
+        check.amend(|_, answer| answer.protocol_name = None);
+    }
+    ruling
+}
+
+pub fn sync_group(check: &mut Check<'_, SyncGroupResponse>, asked: &mut SyncGroupRequest) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id))
+}
+
+pub fn heartbeat(check: &mut Check<'_, HeartbeatResponse>, asked: &mut HeartbeatRequest) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id))
+}
+
+pub fn leave_group(check: &mut Check<'_, LeaveGroupResponse>, asked: &mut LeaveGroupRequest) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id))
+}
+
+pub fn offset_commit(check: &mut Check<'_, OffsetCommitResponse>, asked: &mut OffsetCommitRequest) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id))?;
+    check.part(
+        &mut asked.topics,
+        |it| &mut it.topics,
+        |access, it| access.need_topic(Read, &it.name, it.topic_id),
+    );
+    Ok(())
+}
+
+pub fn offset_fetch(check: &mut Check<'_, OffsetFetchResponse>, asked: &mut OffsetFetchRequest) -> Ruling {
+    if check.version < 8 {
+        check.access.need(Describe, Group(&asked.group_id))?;
+    }
+    // A request without topics asks for all of them, so the answer is filtered too.
+    check.amend(|access, answer| {
+        answer.topics.retain(|topic| access.allows(Describe, Topic(&topic.name)));
+        for group in &mut answer.groups {
+            group.topics.retain(|topic| access.need_topic(Describe, &topic.name, topic.topic_id).is_ok());
+        }
+    });
+    if let Some(topics) = &mut asked.topics {
+        check.part(topics, |it| &mut it.topics, |access, it| access.need(Describe, Topic(&it.name)));
+    }
+    check.part(
+        &mut asked.groups,
+        |it| &mut it.groups,
+        |access, it| access.need(Describe, Group(&it.group_id)),
+    );
+    let mut refusals = BTreeMap::new();
+    for group in &mut asked.groups {
+        let Some(topics) = &mut group.topics else { continue };
+        let refused = check.take(topics, |access, it| access.need_topic(Describe, &it.name, it.topic_id));
+        refusals.insert(group.group_id.clone(), refused);
+    }
+    check.amend(move |_, answer| {
+        let mut refusals = refusals.clone();
+        for group in answer.groups.iter_mut().filter(|group| group.error_code == 0) {
+            group.topics.append(&mut refusals.remove(&group.group_id).unwrap_or_default());
+        }
+    });
+    Ok(())
+}
+
+pub fn offset_delete(check: &mut Check<'_, OffsetDeleteResponse>, asked: &mut OffsetDeleteRequest) -> Ruling {
+    check.access.need(Delete, Group(&asked.group_id))?;
+    check.part(&mut asked.topics, |it| &mut it.topics, |access, it| access.need(Read, Topic(&it.name)));
+    Ok(())
+}
+
+pub fn describe_groups(
+    check: &mut Check<'_, DescribeGroupsResponse>,
+    asked: &mut DescribeGroupsRequest,
+) -> Ruling {
+    check.part(&mut asked.groups, |it| &mut it.groups, |access, id| access.need(Describe, Group(id)));
+    check.amend(|access, answer| {
+        for group in &mut answer.groups {
+            access.narrow(&mut group.authorized_operations, Group(&group.group_id));
+        }
+    });
+    Ok(())
+}
+
+pub fn list_groups(check: &mut Check<'_, ListGroupsResponse>, _: &mut ListGroupsRequest) -> Ruling {
+    if !check.access.allows(Describe, Cluster) {
+        check.amend(|access, answer| answer.groups.retain(|it| access.allows(Describe, Group(&it.group_id))));
+    }
+    Ok(())
+}
+
+pub fn delete_groups(check: &mut Check<'_, DeleteGroupsResponse>, asked: &mut DeleteGroupsRequest) -> Ruling {
+    check.part(&mut asked.groups_names, |it| &mut it.results, |access, id| access.need(Delete, Group(id)));
+    Ok(())
+}
+
+fn describe_all<'a>(access: Access<'_>, mut topics: impl Iterator<Item = &'a Str>) -> Ruling {
+    topics.try_for_each(|topic| access.need(Describe, Topic(topic)))
+}
+
+/// Whether the topic of this id is known, and not to be described.
+fn is_hidden(access: Access<'_>, id: Uuid) -> bool {
+    access.image.topic_by_id(id).is_some_and(|topic| !access.allows(Describe, Topic(&topic.name)))
+}
+
+pub fn consumer_group_heartbeat(
+    check: &mut Check<'_, ConsumerGroupHeartbeatResponse>,
+    asked: &mut ConsumerGroupHeartbeatRequest,
+) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id))?;
+    // A regular expression may match topics that the member may not learn of.
+    check.amend(|access, answer| {
+        if let Some(assignment) = &mut answer.assignment {
+            assignment.topic_partitions.retain(|topic| !is_hidden(access, topic.topic_id));
+        }
+    });
+    describe_all(check.access, asked.subscribed_topic_names.iter().flatten())
+}
+
+pub fn consumer_group_describe(
+    check: &mut Check<'_, ConsumerGroupDescribeResponse>,
+    asked: &mut ConsumerGroupDescribeRequest,
+) -> Ruling {
+    check.part(&mut asked.group_ids, |it| &mut it.groups, |access, id| access.need(Describe, Group(id)));
+    let version = check.version;
+    check.amend(move |access, answer| {
+        for group in &mut answer.groups {
+            access.narrow(&mut group.authorized_operations, Group(&group.group_id));
+            let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+            let topics = assignments.flat_map(|it| &it.topic_partitions).map(|it| &it.topic_name);
+            if let Err(denied) = describe_all(access, topics) {
+                *group = denied.saying(HIDDEN_TOPICS).part(&group.group_id, version);
+            }
+        }
+    });
+    Ok(())
+}
+
+pub fn streams_group_heartbeat(
+    check: &mut Check<'_, StreamsGroupHeartbeatResponse>,
+    asked: &mut StreamsGroupHeartbeatRequest,
+) -> Ruling {
+    let access = check.access;
+    access.need(Read, Group(&asked.group_id))?;
+    for part in asked.topology.iter().flat_map(|topology| &topology.subtopologies) {
+        let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
+        let internal = internal.map(|topic| &topic.name);
+        describe_all(
+            access,
+            part.source_topics.iter().chain(&part.repartition_sink_topics).chain(internal.clone()),
+        )?;
+        // The coordinator creates these as the broker, so the member's right is checked here.
+        for name in internal.filter(|name| access.image.topic(name).is_none()) {
+            let ruling = access.need_here_or_everywhere(Create, name);
+            ruling
+                .map_err(|denied| denied.saying(format!("Unauthorized to CREATE on topics {name:.249}.")))?;
+        }
+    }
+    Ok(())
+}
+
+pub fn streams_group_describe(
+    check: &mut Check<'_, StreamsGroupDescribeResponse>,
+    asked: &mut StreamsGroupDescribeRequest,
+) -> Ruling {
+    check.part(&mut asked.group_ids, |it| &mut it.groups, |access, id| access.need(Describe, Group(id)));
+    let version = check.version;
+    check.amend(move |access, answer| {
+        for group in &mut answer.groups {
+            access.narrow(&mut group.authorized_operations, Group(&group.group_id));
+            let parts = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+            let topics = parts.flat_map(|part| {
+                let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
+                internal
+                    .map(|topic| &topic.name)
+                    .chain(&part.source_topics)
+                    .chain(&part.repartition_sink_topics)
+            });
+            if let Err(denied) = describe_all(access, topics) {
+                *group = denied.saying(HIDDEN_TOPOLOGY).part(&group.group_id, version);
+            }
+        }
+    });
+    Ok(())
+}
+
+pub fn share_group_heartbeat(
+    check: &mut Check<'_, ShareGroupHeartbeatResponse>,
+    asked: &mut ShareGroupHeartbeatRequest,
+) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id))?;
+    describe_all(check.access, asked.subscribed_topic_names.iter().flatten())
+}
+
+pub fn share_group_describe(
+    check: &mut Check<'_, ShareGroupDescribeResponse>,
+    asked: &mut ShareGroupDescribeRequest,
+) -> Ruling {
+    check.part(&mut asked.group_ids, |it| &mut it.groups, |access, id| access.need(Describe, Group(id)));
+    let version = check.version;
+    check.amend(move |access, answer| {
+        for group in &mut answer.groups {
+            access.narrow(&mut group.authorized_operations, Group(&group.group_id));
+            let topics =
+                group.members.iter().flat_map(|it| &it.assignment.topic_partitions).map(|it| &it.topic_name);
+            if let Err(denied) = describe_all(access, topics) {
+                *group = denied.saying(HIDDEN_TOPICS).part(&group.group_id, version);
+            }
+        }
+    });
+    Ok(())
+}
+
+pub fn share_fetch(check: &mut Check<'_, ShareFetchResponse>, asked: &mut ShareFetchRequest) -> Ruling {
+    check.access.need(Read, Group(asked.group_id.as_deref().unwrap_or_default()))?;
+    // A share session may hold a topic whose permission has been taken away since.
+    check.insist(|access, answer| {
+        answer.responses.iter().all(|topic| {
+            topic.partitions.iter().all(|partition| partition.records.is_empty())
+                || access.need_topic(Read, "", topic.topic_id).is_ok()
+        })
+    });
+    let mut refusals: Vec<share_fetch_response::ShareFetchableTopicResponse> = check
+        .take(&mut asked.topics, |access, it| {
+            access.need_topic(Read, "", it.topic_id).map_err(Denied::spoken)
+        });
+    for partition in refusals.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.acknowledge_error_code = partition.error_code;
+        partition.records = bytes::Bytes::new().into();
+    }
+    check.add(|it| &mut it.responses, refusals);
+    Ok(())
+}
+
+pub fn share_acknowledge(
+    check: &mut Check<'_, ShareAcknowledgeResponse>,
+    asked: &mut ShareAcknowledgeRequest,
+) -> Ruling {
+    check.access.need(Read, Group(asked.group_id.as_deref().unwrap_or_default()))?;
+    check.part(
+        &mut asked.topics,
+        |it| &mut it.responses,
+        |access, it| access.need_topic(Read, "", it.topic_id),
+    );
+    Ok(())
+}
+
+pub fn describe_share_group_offsets(
+    check: &mut Check<'_, DescribeShareGroupOffsetsResponse>,
+    asked: &mut DescribeShareGroupOffsetsRequest,
+) -> Ruling {
+    check.part(
+        &mut asked.groups,
+        |it| &mut it.groups,
+        |access, it| access.need(Describe, Group(&it.group_id)),
+    );
+    let mut refusals = BTreeMap::new();
+    for group in &mut asked.groups {
+        let Some(topics) = &mut group.topics else { continue };
+        let mut refused: Vec<describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseTopic> =
+            check.take(topics, |access, it| {
+                access.need(Describe, Topic(&it.topic_name)).map_err(Denied::spoken)
+            });
+        refused.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.start_offset = -1);
+        refusals.insert(group.group_id.clone(), refused);
+    }
+    check.amend(move |access, answer| {
+        let mut refusals = refusals.clone();
+        for group in &mut answer.groups {
+            group.topics.retain(|topic| access.allows(Describe, Topic(&topic.topic_name)));
+            group.topics.append(&mut refusals.remove(&group.group_id).unwrap_or_default());
+        }
+    });
+    Ok(())
+}
+
+pub fn alter_share_group_offsets(
+    check: &mut Check<'_, AlterShareGroupOffsetsResponse>,
+    asked: &mut AlterShareGroupOffsetsRequest,
+) -> Ruling {
+    check.access.need(Read, Group(&asked.group_id)).map_err(Denied::spoken)?;
+    check.part(
+        &mut asked.topics,
+        |it| &mut it.responses,
+        |access, it| access.need(Read, Topic(&it.topic_name)).map_err(Denied::spoken),
+    );
+    Ok(())
+}
+
+pub fn delete_share_group_offsets(
+    check: &mut Check<'_, DeleteShareGroupOffsetsResponse>,
+    asked: &mut DeleteShareGroupOffsetsRequest,
+) -> Ruling {
+    check.access.need(Delete, Group(&asked.group_id)).map_err(Denied::spoken)?;
+    check.part(
+        &mut asked.topics,
+        |it| &mut it.responses,
+        |access, it| access.need(Read, Topic(&it.topic_name)).map_err(Denied::spoken),
+    );
+    Ok(())
+}

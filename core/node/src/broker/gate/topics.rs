@@ -1,0 +1,157 @@
+//! The rules of requests about topics.
+
+use ottla_log::record::entries;
+use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::messages::*;
+use ottla_protocol::{ErrorCode, Uuid};
+
+use super::{Check, Denied, Ruling};
+use crate::broker::authorizer::Access;
+use crate::broker::authorizer::Operation::{
+    Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use crate::broker::authorizer::Resource::{Cluster, Topic, TransactionalId};
+
+pub fn produce(check: &mut Check<'_, ProduceResponse>, asked: &mut ProduceRequest) -> Ruling {
+    let partitions = asked.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let mut batches = partitions.filter_map(|partition| entries(partition.records.bytes()?).next()?.ok());
+    let transaction = match &asked.transactional_id {
+        _ if !batches.any(|batch| batch.attributes.is_transactional()) => Ok(()),
+        Some(id) => check.access.need(Write, TransactionalId(id)),
+        None => Err(Denied::new(ErrorCode::TransactionalIdAuthorizationFailed)),
+    };
+    let judge = |access: Access<'_>, topic: &produce_request::TopicProduceData| {
+        transaction.clone().and_then(|()| access.need_topic(Write, &topic.name, topic.topic_id))
+    };
+    check.part(&mut asked.topic_data, |answer| &mut answer.responses, judge);
+    check.is_last = asked.acks == 0 && check.parted.is_some();
+    Ok(())
+}
+
+pub fn list_offsets(check: &mut Check<'_, ListOffsetsResponse>, asked: &mut ListOffsetsRequest) -> Ruling {
+    check.part(&mut asked.topics, |it| &mut it.topics, |access, it| access.need(Describe, Topic(&it.name)));
+    Ok(())
+}
+
+pub fn offset_for_leader_epoch(
+    check: &mut Check<'_, OffsetForLeaderEpochResponse>,
+    asked: &mut OffsetForLeaderEpochRequest,
+) -> Ruling {
+    if !check.access.allows(ClusterAction, Cluster) {
+        check.part(
+            &mut asked.topics,
+            |it| &mut it.topics,
+            |access, it| access.need(Describe, Topic(&it.topic)),
+        );
+    }
+    Ok(())
+}
+
+pub fn delete_records(
+    check: &mut Check<'_, DeleteRecordsResponse>,
+    asked: &mut DeleteRecordsRequest,
+) -> Ruling {
+    check.part(&mut asked.topics, |it| &mut it.topics, |access, it| access.need(Delete, Topic(&it.name)));
+    Ok(())
+}
+
+pub fn describe_producers(
+    check: &mut Check<'_, DescribeProducersResponse>,
+    asked: &mut DescribeProducersRequest,
+) -> Ruling {
+    check.part(
+        &mut asked.topics,
+        |it| &mut it.topics,
+        |access, it| access.need(Read, Topic(&it.name)).map_err(Denied::spoken),
+    );
+    Ok(())
+}
+
+pub fn metadata(check: &mut Check<'_, MetadataResponse>, asked: &mut MetadataRequest) -> Ruling {
+    let creates = asked.allow_auto_topic_creation && check.access.config.auto_create_topics_enable;
+    let mut refusals: Vec<MetadataResponseTopic> = Vec::new();
+    if let Some(topics) = &mut asked.topics {
+        refusals = check.take(topics, |access, topic| {
+            let name = topic.name.as_deref().unwrap_or_default();
+            access.need_topic(Describe, name, topic.topic_id)?;
+            match creates && topic.topic_id == Uuid::ZERO && access.image.topic(name).is_none() {
+                true => access.need_here_or_everywhere(Create, name),
+                false => Ok(()),
+            }
+        });
+    }
+    for refusal in &mut refusals {
+        let is_named = refusal.topic_id == Uuid::ZERO || check.version < 12;
+        refusal.name = is_named.then(|| refusal.name.take().unwrap_or_default());
+    }
+    // In version 0 a list that has become empty asks for all topics.
+    let is_emptied = !refusals.is_empty() && asked.topics.as_ref().is_some_and(Vec::is_empty);
+    check.amend(move |access, answer| {
+        answer.topics.retain_mut(|topic| {
+            let Some(name) = &topic.name else { return true };
+            access.narrow(&mut topic.topic_authorized_operations, Topic(name));
+            !is_emptied && access.allows(Describe, Topic(name))
+        });
+        answer.topics.extend_from_slice(&refusals);
+        access.narrow(&mut answer.cluster_authorized_operations, Cluster);
+    });
+    Ok(())
+}
+
+pub fn create_topics(check: &mut Check<'_, CreateTopicsResponse>, asked: &mut CreateTopicsRequest) -> Ruling {
+    check.part(
+        &mut asked.topics,
+        |it| &mut it.topics,
+        |access, topic| {
+            access
+                .need_here_or_everywhere(Create, &topic.name)
+                .map_err(|it| it.saying("Authorization failed."))
+        },
+    );
+    check.amend(|access, answer| {
+        for topic in answer.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+            if let Err(denied) = access.need(DescribeConfigs, Topic(&topic.name)) {
+                topic.topic_config_error_code = denied.error.code();
+                (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+            }
+        }
+    });
+    Ok(())
+}
+
+pub fn delete_topics(check: &mut Check<'_, DeleteTopicsResponse>, asked: &mut DeleteTopicsRequest) -> Ruling {
+    if check.access.allows(Delete, Cluster) {
+        return Ok(());
+    }
+    let judge = |access: Access<'_>, name: &str, id: Uuid| {
+        access.need_topic(Describe, name, id).map_err(Denied::spoken)?;
+        let is_unknown = id == Uuid::ZERO && access.image.topic(name).is_none();
+        access.need_topic(Delete, name, id).map_err(|denied| match is_unknown {
+            true => Denied::new(ErrorCode::UnknownTopicOrPartition).spoken(),
+            false => denied.spoken(),
+        })
+    };
+    check.part(
+        &mut asked.topic_names,
+        |it| &mut it.responses,
+        |access, name| judge(access, name, Uuid::ZERO),
+    );
+    let mut refusals: Vec<DeletableTopicResult> = check.take(&mut asked.topics, |access, topic| {
+        judge(access, topic.name.as_deref().unwrap_or_default(), topic.topic_id)
+    });
+    for refusal in refusals.iter_mut().filter(|refusal| refusal.name.is_none()) {
+        let name = check.access.image.topic_by_id(refusal.topic_id).map(|topic| topic.name.clone());
+        refusal.name = name.filter(|name| check.access.allows(Describe, Topic(name)));
+    }
+    check.add(|it| &mut it.responses, refusals);
+    Ok(())
+}
+
+pub fn create_partitions(
+    check: &mut Check<'_, CreatePartitionsResponse>,
+    asked: &mut CreatePartitionsRequest,
+) -> Ruling {
+    check.part(&mut asked.topics, |it| &mut it.results, |access, it| access.need(Alter, Topic(&it.name)));
+    Ok(())
+}

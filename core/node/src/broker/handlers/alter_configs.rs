@@ -1,0 +1,164 @@
+//! AlterConfigs and IncrementalAlterConfigs: levels of loggers are changed here (KIP-412), all else is the controller's; but a broker's configuration is
+//! altered by way of that broker.
+
+use bytes::Bytes;
+use ottla_log::LogStore;
+use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use ottla_protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, alter_configs_request, alter_configs_response,
+    incremental_alter_configs_response,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Env, Handled, Outcome, Pending, forward};
+use crate::broker::loggers::{self, LevelChange};
+use crate::broker::request::Request;
+use crate::controller::{ApiError, ControllerRequest, ControllerResponse, alter_configs};
+use crate::machine::Effect;
+use crate::metadata::ConfigResourceType;
+
+/// What was decided here of a request.
+#[derive(Clone, Debug, Default)]
+pub struct Join(Vec<Decided>);
+
+#[derive(Clone, Debug)]
+struct Decided {
+    /// In the request.
+    place: usize,
+    resource_type: i8,
+    resource_name: Str,
+    outcome: Result<(), ApiError>,
+}
+
+pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+    let mut asked: IncrementalAlterConfigsRequest = request.decode(body)?;
+    let validate_only = asked.validate_only;
+    let name = |it: &AlterConfigsResource| (it.resource_type, it.resource_name.clone());
+    let own = part(&mut asked.resources, name, |resource, is_twice| {
+        if resource.resource_type != ConfigResourceType::BrokerLogger.code() {
+            let foreign = foreign(env, request, resource.resource_type, &resource.resource_name);
+            return foreign.filter(|_| alter_configs::parse(&resource.configs).is_ok()).map(Err);
+        }
+        let changes = changes(env, resource);
+        if let Ok(changes) = &changes
+            && !(validate_only || is_twice)
+        {
+            env.cx.effects.push(Effect::SetLevels(changes.clone()));
+        }
+        Some(changes.map(|_| ()))
+    });
+    if asked.resources.is_empty() && !own.0.is_empty() {
+        let nothing = ControllerResponse::IncrementalAlterConfigs(IncrementalAlterConfigsResponse::default());
+        return resume(request, own, nothing);
+    }
+    Ok(ask(env, request, own, ControllerRequest::IncrementalAlterConfigs(asked)))
+}
+
+/// The same for AlterConfigs, which knows no loggers.
+pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+    let mut asked: AlterConfigsRequest = request.decode(body)?;
+    let name =
+        |it: &alter_configs_request::AlterConfigsResource| (it.resource_type, it.resource_name.clone());
+    let own = part(&mut asked.resources, name, |resource, _| {
+        foreign(env, request, resource.resource_type, &resource.resource_name).map(Err)
+    });
+    if asked.resources.is_empty() && !own.0.is_empty() {
+        return resume(request, own, ControllerResponse::AlterConfigs(AlterConfigsResponse::default()));
+    }
+    Ok(ask(env, request, own, ControllerRequest::AlterConfigs(asked)))
+}
+
+/// Takes out of a request what is decided here, which nothing is that the request names twice.
+fn part<R>(
+    resources: &mut Vec<R>,
+    name: fn(&R) -> (i8, Str),
+    mut decide: impl FnMut(&R, bool) -> Option<Result<(), ApiError>>,
+) -> Join {
+    let names: Vec<_> = resources.iter().map(name).collect();
+    let twice = alter_configs::duplicates(names.iter().map(|(resource_type, name)| (*resource_type, name)));
+    let (mut own, mut names) = (Vec::new(), names.into_iter().enumerate());
+    resources.retain(|resource| {
+        let Some((place, name)) = names.next() else { return true };
+        let is_twice = twice.contains(&name);
+        let Some(outcome) = decide(resource, is_twice).filter(|_| !is_twice) else { return true };
+        let (resource_type, resource_name) = name;
+        own.push(Decided { place, resource_type, resource_name, outcome });
+        false
+    });
+    Join(own)
+}
+
+/// Asks the controller for what is left.
+fn ask<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    own: Join,
+    asked: ControllerRequest,
+) -> Outcome<S> {
+    match (forward::ask(env, request, asked), own.0.is_empty()) {
+        (Outcome::Wait(_), false) => Outcome::Wait(Box::new(Pending::AlterConfigs(own))),
+        (outcome, _) => outcome,
+    }
+}
+
+/// What is wrong with the name of a broker whose configuration is to be altered; a controller is asked for any.
+fn foreign<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    request: &Request,
+    resource_type: i8,
+    name: &str,
+) -> Option<ApiError> {
+    let is_controller = env.config.is_controller_listener(&request.context.listener);
+    if resource_type != ConfigResourceType::Broker.code() || name.is_empty() || is_controller {
+        return None;
+    }
+    let own = env.config.node_id;
+    let sentence = match name.parse::<i32>() {
+        Ok(id) if id == own => return None,
+        Ok(id) => format!("Unexpected broker id, expected {own}, but received {id}"),
+        Err(_) => format!("Node id must be an integer, but it is: {name}"),
+    };
+    Some(ApiError::new(ErrorCode::InvalidRequest, sentence))
+}
+
+fn changes<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    resource: &AlterConfigsResource,
+) -> Result<Vec<LevelChange>, ApiError> {
+    let alterations = alter_configs::parse(&resource.configs)?;
+    let (own, name) = (env.config.node_id, &resource.resource_name);
+    let invalid = |sentence: String| ApiError::new(ErrorCode::InvalidRequest, sentence);
+    match name.parse::<i32>() {
+        Ok(id) if id == own => loggers::changes(&alterations),
+        Ok(id) => Err(invalid(format!("Unexpected node id. Expected {own}, but received {id}"))),
+        Err(_) => Err(invalid(format!("Node id must be an integer, but it is: {name}"))),
+    }
+}
+
+pub fn resume<S: LogStore>(
+    request: &Request,
+    Join(own): Join,
+    mut response: ControllerResponse,
+) -> Handled<S> {
+    for Decided { place, resource_type, resource_name, outcome } in own {
+        let (error_code, error_message) = ApiError::split(outcome);
+        match &mut response {
+            ControllerResponse::IncrementalAlterConfigs(IncrementalAlterConfigsResponse {
+                responses,
+                ..
+            }) => {
+                use incremental_alter_configs_response::AlterConfigsResourceResponse as Answer;
+                let answer = Answer { error_code, error_message, resource_type, resource_name };
+                responses.insert(place.min(responses.len()), answer);
+            }
+            ControllerResponse::AlterConfigs(AlterConfigsResponse { responses, .. }) => {
+                use alter_configs_response::AlterConfigsResourceResponse as Answer;
+                let answer = Answer { error_code, error_message, resource_type, resource_name };
+                responses.insert(place.min(responses.len()), answer);
+            }
+            _ => break,
+        }
+    }
+    forward::resume(request, response)
+}

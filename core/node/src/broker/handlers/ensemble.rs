@@ -1,0 +1,25 @@
+//! What the servers of a ZooKeeper ensemble ask each other: answered by that.
+
+use bytes::Bytes;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use super::{Env, Handled, Outcome, Pending};
+use crate::broker::request::Request;
+use crate::broker::{Message, envelope};
+use crate::zookeeper::ZooKeeperEvent;
+
+pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, data: Bytes) -> Handled<S> {
+    if !env.config.serves_zookeeper() {
+        return Ok(Outcome::Reply(request.close_envelope(Err(envelope::UNREADABLE))));
+    }
+    let token = env.token(request);
+    env.cx.effects.tell(Message::ZooKeeper(ZooKeeperEvent::Asked { token, data }));
+    Ok(Outcome::Wait(Box::new(Pending::Controller)))
+}
+
+pub fn resume<S: LogStore>(request: &Request, answer: Option<Bytes>) -> Outcome<S> {
+    // An answer in an envelope is a frame without its length.
+    let framed = answer.map(|answer| [&[0; 4], &answer[..]].concat().into());
+    Outcome::Reply(request.close_envelope(framed.ok_or(ErrorCode::NotController)))
+}

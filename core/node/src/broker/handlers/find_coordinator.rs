@@ -1,0 +1,73 @@
+//! FindCoordinator: the broker that leads a key's partition of an internal topic.
+
+use bytes::Bytes;
+use ottla_log::LogStore;
+use ottla_protocol::messages::find_coordinator_request::FindCoordinatorRequest;
+use ottla_protocol::messages::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Env, Handled, Outcome, metadata};
+use crate::broker::cluster_view::{self, OFFSETS_TOPIC};
+use crate::broker::internal_topics::{self, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
+use crate::broker::request::Request;
+use crate::coordinator::share::ShareKey;
+
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+
+pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+    let asked: FindCoordinatorRequest = request.decode(body)?;
+    let response = if request.version >= 4 {
+        let coordinators = asked.coordinator_keys.iter().map(|key| find(env, request, asked.key_type, key));
+        FindCoordinatorResponse { coordinators: coordinators.collect(), ..FindCoordinatorResponse::default() }
+    } else {
+        let found = find(env, request, asked.key_type, &asked.key);
+        FindCoordinatorResponse {
+            error_code: found.error_code,
+            // Kafka names the absence of an error here.
+            error_message: Some(
+                found.error_message.filter(|text| !text.is_empty()).unwrap_or_else(|| "NONE".into()),
+            ),
+            node_id: found.node_id,
+            host: found.host,
+            port: found.port,
+            ..FindCoordinatorResponse::default()
+        }
+    };
+    Ok(Outcome::Reply(request.respond(&response, [])))
+}
+
+fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, key: &Str) -> Coordinator {
+    let refuse = |error: ErrorCode, message: Option<Str>| Coordinator {
+        key: key.clone(),
+        node_id: -1,
+        host: Str::default(),
+        port: -1,
+        error_code: error.code(),
+        error_message: message.or_else(|| Some(error.message().into())),
+    };
+    let topic = match key_type {
+        GROUP => OFFSETS_TOPIC,
+        TRANSACTION => TRANSACTION_TOPIC,
+        SHARE if request.version >= 6 && ShareKey::parse(key).is_some() => SHARE_STATE_TOPIC,
+        SHARE if request.version >= 4 => return refuse(ErrorCode::InvalidRequest, Some(Str::default())),
+        _ => return refuse(ErrorCode::InvalidRequest, None),
+    };
+    let Some((_, leader)) = internal_topics::coordinator(env.image(), topic, key) else {
+        metadata::create_internal(env, request, topic);
+        return refuse(ErrorCode::CoordinatorNotAvailable, None);
+    };
+    match cluster_view::endpoint(env.image(), leader, &request.context.listener) {
+        Some((host, port)) => Coordinator {
+            key: key.clone(),
+            node_id: leader,
+            host,
+            port,
+            error_code: 0,
+            error_message: Some(Str::default()),
+        },
+        // Kafka has a sentence for it in old versions alone.
+        _ => refuse(ErrorCode::CoordinatorNotAvailable, (request.version >= 4).then(Str::default)),
+    }
+}

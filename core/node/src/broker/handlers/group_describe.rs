@@ -1,0 +1,106 @@
+//! ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe.
+//!
+//! Coordinators hand over their groups, which costs them O(1); the answers are written here.
+
+mod consumer;
+mod share;
+mod streams;
+
+use bytes::Bytes;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::LogStore;
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Env, Handled, Outcome, Pending, group, group_heartbeat};
+use crate::broker::authorizer::GROUP_OPERATIONS;
+use crate::broker::request::Request;
+use crate::coordinator::group::{GroupKind, GroupRequest, GroupResponse, ModernGroup};
+use crate::request::ApiError;
+
+/// The groups that were asked for, and those that have come.
+#[derive(Clone, Debug)]
+pub struct Join {
+    kind: GroupKind,
+    asked: Vec<Str>,
+    with_operations: bool,
+    found: BTreeMap<Str, Result<ModernGroup, ApiError>>,
+}
+
+pub fn handle<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+    kind: GroupKind,
+) -> Handled<S> {
+    let (mut asked, with_operations) = match kind {
+        GroupKind::Consumer => {
+            let asked: ConsumerGroupDescribeRequest = request.decode(body)?;
+            (asked.group_ids, asked.include_authorized_operations)
+        }
+        GroupKind::Share => {
+            let asked: ShareGroupDescribeRequest = request.decode(body)?;
+            (asked.group_ids, asked.include_authorized_operations)
+        }
+        GroupKind::Streams => {
+            let asked: StreamsGroupDescribeRequest = request.decode(body)?;
+            (asked.group_ids, asked.include_authorized_operations)
+        }
+    };
+    // A small request that repeats a large group's name must not fill the memory.
+    let mut seen = BTreeSet::new();
+    asked.retain(|id| seen.insert(id.clone()));
+    let mut join = Join { kind, asked: asked.clone(), with_operations, found: BTreeMap::new() };
+    let disabled = group_heartbeat::check_enabled(env, kind).err();
+    for id in asked.extract_if(.., |id| disabled.is_some() || id.is_empty()) {
+        join.found.insert(id, Err(disabled.clone().unwrap_or(ApiError::bare(ErrorCode::InvalidGroupId))));
+    }
+    for (partition, groups) in group::by_coordinator(env, asked) {
+        let refused =
+            group::ask(env, request, partition, GroupRequest::DescribeModernGroups { kind, groups });
+        if let Some(GroupResponse::DescribeModernGroups(refused)) = refused {
+            join.found.extend(refused);
+        }
+    }
+    Ok(resume(env, request, join, Vec::new()))
+}
+
+/// One coordinator's groups have come.
+pub fn resume<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    request: &Request,
+    mut join: Join,
+    found: Vec<(Str, Result<ModernGroup, ApiError>)>,
+) -> Outcome<S> {
+    join.found.extend(found);
+    if join.found.len() < join.asked.len() {
+        return Outcome::Wait(Box::new(Pending::GroupDescribe(join)));
+    }
+    // The three answers have these fields in common, and no type.
+    macro_rules! answer {
+        ($response:ident, $describe:expr) => {{
+            let found = join.asked.iter().filter_map(|id| join.found.remove_entry(id));
+            let groups = found.map(|(id, found)| {
+                let mut described = found.as_ref().map($describe).unwrap_or_default();
+                if found.is_ok() && join.with_operations {
+                    described.authorized_operations = GROUP_OPERATIONS;
+                }
+                (described.error_code, described.error_message) = ApiError::split(found.map(drop));
+                described.group_id = id;
+                described
+            });
+            request.respond(&$response { throttle_time_ms: 0, groups: groups.collect() }, [])
+        }};
+    }
+    let image = env.image();
+    Outcome::Reply(match join.kind {
+        GroupKind::Consumer => {
+            answer!(ConsumerGroupDescribeResponse, |it| consumer::describe(it, image, env.config))
+        }
+        GroupKind::Share => answer!(ShareGroupDescribeResponse, |it| share::describe(it, image)),
+        GroupKind::Streams => answer!(StreamsGroupDescribeResponse, |it| streams::describe(it, image)),
+    })
+}

@@ -1,0 +1,81 @@
+//! A streams group as StreamsGroupDescribe shows it.
+
+use ottla_base::tree::IntoTree as _;
+use ottla_protocol::Str;
+use ottla_protocol::messages::streams_group_describe_response::{
+    Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TopicInfo, Topology,
+};
+use ottla_protocol::records::group::streams_group_topology_value as stored;
+
+use crate::coordinator::group::Layout;
+use crate::coordinator::group::modern::{ModernGroup, Role, Unit, by_subtopology};
+use crate::metadata::MetadataImage;
+
+pub fn describe(group: &ModernGroup, image: &MetadataImage) -> DescribedGroup {
+    let members = group.members.iter().map(|(member_id, member)| {
+        let metadata = (*member.metadata).clone();
+        Member {
+            member_id: member_id.clone(),
+            member_epoch: member.current.epoch,
+            instance_id: metadata.instance_id,
+            rack_id: metadata.rack_id,
+            client_id: metadata.client_id,
+            client_host: metadata.client_host,
+            topology_epoch: metadata.topology_epoch,
+            process_id: metadata.process_id,
+            user_endpoint: metadata.endpoint.map(|(host, port)| Endpoint { host, port }),
+            client_tags: metadata
+                .client_tags
+                .into_iter()
+                .map(|(key, value)| KeyValue { key, value })
+                .collect(),
+            assignment: assignment(member.current.assigned.keys()),
+            target_assignment: assignment(group.target(member_id).iter()),
+            ..Member::default()
+        }
+    });
+    let layout = Layout::of(&group.topology, image).unwrap_or_default();
+    let subtopologies = group.topology.subtopologies.iter().map(|it| (&it.subtopology_id, it)).into_map();
+    let subtopologies = Some(subtopologies.into_values().map(|it| subtopology(it, &layout)).collect());
+    DescribedGroup {
+        group_state: group.state().into(),
+        group_epoch: group.epoch.number,
+        assignment_epoch: group.target_epoch.number,
+        topology: Some(Topology { epoch: group.topology.epoch, subtopologies }),
+        members: members.collect(),
+        ..DescribedGroup::default()
+    }
+}
+
+fn assignment<'a>(units: impl Iterator<Item = &'a Unit> + Clone) -> Assignment {
+    let entry = |subtopology_id, partitions| TaskIds { subtopology_id, partitions };
+    let [active_tasks, standby_tasks, warmup_tasks] =
+        Role::ALL.map(|role| by_subtopology(units.clone(), role, entry));
+    Assignment { active_tasks, standby_tasks, warmup_tasks }
+}
+
+fn subtopology(stored: &stored::Subtopology, layout: &Layout) -> Subtopology {
+    let sorted = |names: &[Str]| names.iter().cloned().into_set().into_iter().collect();
+    Subtopology {
+        subtopology_id: stored.subtopology_id.clone(),
+        source_topics: sorted(&stored.source_topics),
+        repartition_sink_topics: sorted(&stored.repartition_sink_topics),
+        state_changelog_topics: internal_topics(&stored.state_changelog_topics, layout),
+        repartition_source_topics: internal_topics(&stored.repartition_source_topics, layout),
+    }
+}
+
+fn internal_topics(stored: &[stored::TopicInfo], layout: &Layout) -> Vec<TopicInfo> {
+    let by_name = stored.iter().map(|topic| (&topic.name, topic)).into_map();
+    let topics = by_name.into_values().cloned().map(|topic| TopicInfo {
+        partitions: layout.partitions.get(&topic.name).copied().unwrap_or(topic.partitions),
+        name: topic.name,
+        replication_factor: topic.replication_factor,
+        topic_configs: topic
+            .topic_configs
+            .into_iter()
+            .map(|it| KeyValue { key: it.key, value: it.value })
+            .collect(),
+    });
+    topics.collect()
+}

@@ -1,0 +1,261 @@
+//! Metadata: brokers, topics and who leads what; creates topics on demand where that is configured.
+
+use bytes::Bytes;
+use ottla_base::time::Instant;
+use ottla_base::trace::{TraceEvent, Traces};
+use ottla_base::tree::BTreeSet;
+use ottla_log::LogStore;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::messages::metadata_response::{
+    MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use super::{Env, Handled, Outcome, Pending};
+use crate::broker::authorizer::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+use crate::broker::cluster_view::{self, is_internal};
+use crate::broker::internal_topics;
+use crate::broker::request::Request;
+use crate::broker::{Message, RequestContext};
+use crate::controller::names;
+use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
+use crate::coordinator::Token;
+use crate::metadata::{MetadataImage, Published, TopicImage};
+
+/// The number of a request whose answer nobody waits for.
+const NOBODY: u64 = u64::MAX;
+/// From here on a client is told that the leader does not listen where it asked.
+const LISTENER_VERSION: i16 = 6;
+
+/// A request that waits to hear who leads instead of a broker that this node has lost sight of. A client that is told that the broker leads
+/// tries it, and asks again up to a second later; the news takes a tenth of that.
+#[derive(Clone, Debug)]
+pub struct Join {
+    /// What was asked, undecoded: it is asked again.
+    pub asked: Bytes,
+    /// It waits no longer.
+    pub until: Instant,
+}
+
+pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+    answer(env, request, body, true)
+}
+
+/// Answers, or waits for news that there may be soon, if it may.
+pub fn answer<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    body: Bytes,
+    may_wait: bool,
+) -> Handled<S> {
+    let asked: MetadataRequest = request.decode(body.clone())?;
+    let version = request.version;
+    let all = match &asked.topics {
+        None => true,
+        Some(topics) => version == 0 && topics.is_empty(),
+    };
+    let mut missing: Vec<Str> = Vec::new();
+    let topics = match asked.topics {
+        _ if all => env.image().topics_by_name().map(|topic| describe(env.image(), topic, request)).collect(),
+        None => Vec::new(),
+        Some(topics) => {
+            if let Some(error) = refusal(&topics, version) {
+                return Ok(Outcome::Reply(request.respond(&refuse(topics, error, version), [])));
+            }
+            let by_id = topics.iter().any(|topic| topic.topic_id != Uuid::ZERO);
+            // Beside ids, names are not looked at; what is named twice is described once.
+            let mut seen: BTreeSet<(Uuid, Option<Str>)> = BTreeSet::new();
+            let mut named = topics;
+            named.retain(|topic| match by_id {
+                true => topic.topic_id != Uuid::ZERO && seen.insert((topic.topic_id, None)),
+                false => seen.insert((Uuid::ZERO, topic.name.clone())),
+            });
+            let mut answers = Vec::with_capacity(named.len());
+            for topic in named {
+                if by_id {
+                    answers.push(match env.image().topic_by_id(topic.topic_id) {
+                        Some(found) => describe(env.image(), found, request),
+                        None => absent(None, topic.topic_id, ErrorCode::UnknownTopicId),
+                    });
+                    continue;
+                }
+                let name = topic.name.unwrap_or_default();
+                answers.push(match env.image().topic(&name) {
+                    Some(found) => describe(env.image(), found, request),
+                    None => {
+                        let error = if names::validate(&name).is_ok() {
+                            missing.push(name.detached());
+                            ErrorCode::UnknownTopicOrPartition
+                        } else {
+                            ErrorCode::InvalidTopicException
+                        };
+                        absent(Some(name), Uuid::ZERO, error)
+                    }
+                });
+            }
+            answers
+        }
+    };
+    let awaited = awaited(env.published, &topics).filter(|until| *until > env.cx.now.monotonic);
+    if let Some(until) = awaited.filter(|_| may_wait) {
+        return Ok(Outcome::Wait(Box::new(Pending::Metadata(Join { asked: body, until }))));
+    }
+    let allowed = version < 4 || asked.allow_auto_topic_creation;
+    if allowed && env.config.auto_create_topics_enable && !missing.is_empty() {
+        auto_create(env, request.context.clone(), &missing);
+    }
+    let image = env.image();
+    let brokers = image.unfenced_brokers().filter_map(|broker| {
+        let (host, port) = cluster_view::endpoint(image, broker.id, &request.context.listener)?;
+        Some(MetadataResponseBroker { node_id: broker.id, host, port, rack: broker.rack.clone() })
+    });
+    let response = MetadataResponse {
+        brokers: brokers.collect(),
+        cluster_id: Some(image.cluster_id.clone()),
+        controller_id: cluster_view::drawn_controller_id(image, env.seed(request)),
+        topics,
+        cluster_authorized_operations: if asked.include_cluster_authorized_operations {
+            CLUSTER_OPERATIONS
+        } else {
+            i32::MIN
+        },
+        ..MetadataResponse::default()
+    };
+    let mut response = response;
+    if asked.include_topic_authorized_operations {
+        // One that was asked for by an unknown id has no name that somebody could be allowed
+        // something with.
+        for topic in response.topics.iter_mut().filter(|topic| topic.name.is_some()) {
+            topic.topic_authorized_operations = TOPIC_OPERATIONS;
+        }
+    }
+    Ok(Outcome::Reply(request.respond(&response, [])))
+}
+
+/// Until when there may be news of what is described.
+fn awaited(published: &Published, topics: &[MetadataResponseTopic]) -> Option<Instant> {
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let led = partitions.filter(|partition| partition.error_code == 0);
+    led.filter_map(|partition| published.lost.get(&partition.leader_id)).max().copied()
+}
+
+/// Ids came with version 10 and count from version 12; somebody must be named.
+fn refusal(topics: &[MetadataRequestTopic], version: i16) -> Option<ErrorCode> {
+    let nobody = |topic: &MetadataRequestTopic| topic.name.is_none();
+    let by_id = |topic: &MetadataRequestTopic| topic.topic_id != Uuid::ZERO;
+    if version < 12 && topics.iter().any(|topic| nobody(topic) || by_id(topic)) {
+        return Some(ErrorCode::InvalidRequest);
+    }
+    // Kafka falls over a name that is null.
+    (topics.iter().any(nobody) && !topics.iter().any(by_id)).then_some(ErrorCode::UnknownServerError)
+}
+
+fn refuse(topics: Vec<MetadataRequestTopic>, error: ErrorCode, version: i16) -> MetadataResponse {
+    let topics = topics.into_iter().map(|topic| MetadataResponseTopic {
+        error_code: error.code(),
+        name: Some(topic.name.unwrap_or_default()),
+        topic_id: topic.topic_id,
+        ..Default::default()
+    });
+    MetadataResponse {
+        cluster_id: None,
+        topics: topics.collect(),
+        error_code: if version >= 13 { error.code() } else { 0 },
+        ..MetadataResponse::default()
+    }
+}
+
+fn describe(image: &MetadataImage, topic: &TopicImage, request: &Request) -> MetadataResponseTopic {
+    let listener = &*request.context.listener;
+    let serves = |broker: &i32| cluster_view::serves(image, *broker, listener);
+    let partitions = topic.partitions.iter().map(|(index, partition)| {
+        let (mut replica_nodes, mut isr_nodes) = (partition.replicas.clone(), partition.isr.clone());
+        if request.version == 0 {
+            // It has no place for those that are offline.
+            replica_nodes.retain(serves);
+            isr_nodes.retain(serves);
+        }
+        let is_led = serves(&partition.leader);
+        let error = match is_led {
+            true if replica_nodes.len() < partition.replicas.len() => ErrorCode::ReplicaNotAvailable,
+            true => ErrorCode::None,
+            false if request.version >= LISTENER_VERSION && image.broker(partition.leader).is_some() => {
+                ErrorCode::ListenerNotFound
+            }
+            false => ErrorCode::LeaderNotAvailable,
+        };
+        MetadataResponsePartition {
+            error_code: error.code(),
+            partition_index: *index,
+            leader_id: if is_led { partition.leader } else { -1 },
+            leader_epoch: partition.leader_epoch,
+            replica_nodes,
+            isr_nodes,
+            offline_replicas: cluster_view::offline_replicas(image, partition, listener),
+        }
+    });
+    MetadataResponseTopic {
+        error_code: 0,
+        name: Some(topic.name.clone()),
+        topic_id: topic.id,
+        is_internal: is_internal(&topic.name),
+        partitions: partitions.collect(),
+        topic_authorized_operations: i32::MIN,
+    }
+}
+
+fn absent(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> MetadataResponseTopic {
+    let is_internal = name.as_deref().is_some_and(is_internal);
+    MetadataResponseTopic { error_code: error.code(), name, topic_id, is_internal, ..Default::default() }
+}
+
+/// Asks for a topic of the brokers' own: no client's limit on new partitions counts it.
+pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, topic: &str) {
+    let RequestContext { listener, host, .. } = request.context.clone();
+    auto_create(env, RequestContext::anonymous(listener, host), &[topic.into()]);
+}
+
+/// Asks the controller, in somebody's name, for topics that are needed; the client asks again.
+pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContext, names: &[Str]) {
+    let config = env.config;
+    // What this broker's file says goes before the controller's defaults.
+    let given = |key: &str| !config.settings.is_default(key);
+    let num_partitions = if given("num.partitions") { config.num_partitions } else { -1 };
+    let replication_factor = match given("default.replication.factor") {
+        true => i16::try_from(config.default_replication_factor).unwrap_or(i16::MAX),
+        false => -1,
+    };
+    let topics = names.iter().map(|name| {
+        internal_topics::creatable(config, name).unwrap_or_else(|| CreatableTopic {
+            name: name.clone(),
+            num_partitions,
+            replication_factor,
+            ..CreatableTopic::default()
+        })
+    });
+    let create = CreateTopicsRequest { topics: topics.collect(), timeout_ms: 30_000, ..Default::default() };
+    env.cx.effects.tell(Message::Controller(ControllerEvent::Request {
+        token: Token { connection: env.connection, request: NOBODY },
+        context,
+        request: ControllerRequest::CreateTopics(create),
+        version: None,
+    }));
+}
+
+/// What became of [`auto_create`]: nobody waits for it, but the operator has to hear of what
+/// failed.
+pub fn created(traces: &mut Traces, request: u64, response: &ControllerResponse) {
+    let ControllerResponse::CreateTopics(response) = response else { return };
+    for topic in response.topics.iter().filter(|_| request == NOBODY) {
+        let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
+            let reason = topic.error_message.as_ref().map(Str::detached).unwrap_or_default();
+            let (topic, error) = (topic.name.detached(), error.name().into());
+            traces.fault(TraceEvent::TopicNotCreated { topic, error, reason });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

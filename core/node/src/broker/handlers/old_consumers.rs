@@ -1,0 +1,65 @@
+//! Consumers from before Kafka 0.11, which fetch message sets.
+
+use bytes::Bytes;
+use ottla_log::LogStore;
+use ottla_log::record::{MAGIC_V0, MAGIC_V1, down_convert};
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::{ErrorCode, Records};
+
+use super::Env;
+use crate::broker::fetch_sessions::Wanted;
+
+/// Bytes that are converted for one answer, about. They are in memory; other answers stay in their files.
+const CONVERTED_MAX: usize = 8 << 20;
+/// From here on messages have timestamps (KIP-32).
+const TIMESTAMPS_VERSION: i16 = 2;
+/// From here on a message that exceeds the limit of its partition comes whole (KIP-74).
+const WHOLE_VERSION: i16 = 3;
+
+/// Puts message sets in the place of the `slices` of an answer, no more than `bytes_max` together.
+/// Before version 3 a message is cut off at the limit of its partition, and the consumer says so.
+pub fn down_convert_all<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    version: i16,
+    wanted: &[Wanted],
+    mut bytes_max: usize,
+    response: &mut FetchResponse,
+    slices: Vec<S::Slice>,
+) {
+    let magic = if version < TIMESTAMPS_VERSION { MAGIC_V0 } else { MAGIC_V1 };
+    let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions).zip(wanted);
+    let with_records = partitions.filter(|(answer, _)| matches!(answer.records, Records::Slice { .. }));
+    // Each gets a share: these consumers name their partitions in the same order every time.
+    let share = CONVERTED_MAX / slices.len().max(1);
+    for ((answer, wanted), slice) in with_records.zip(slices) {
+        let limit = usize::try_from(wanted.max_bytes).unwrap_or(0);
+        let mut set = Bytes::new();
+        if bytes_max > 0 {
+            match message_set(env, &slice, magic, wanted.fetch_offset, (limit, share.min(bytes_max))) {
+                Ok(converted) => set = converted,
+                Err(error) => answer.error_code = error.code(),
+            }
+        }
+        if version < WHOLE_VERSION {
+            set.truncate(limit);
+        }
+        bytes_max = bytes_max.saturating_sub(set.len());
+        answer.records = Records::Bytes(set);
+    }
+}
+
+fn message_set<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    slice: &S::Slice,
+    magic: i8,
+    offset: i64,
+    (limit, share): (usize, usize),
+) -> Result<Bytes, ErrorCode> {
+    let log = env.cx.store.read_slice(slice).map_err(|_| ErrorCode::KafkaStorageError)?;
+    let convert = |room| {
+        down_convert(&log, magic, offset, room, env.cx.compressors).map_err(|_| ErrorCode::CorruptMessage)
+    };
+    let set = convert(limit.min(share))?;
+    // One large record may take more than its share, compressed, rather than be cut off.
+    if set.len() > limit && share < limit { convert(limit) } else { Ok(set) }
+}

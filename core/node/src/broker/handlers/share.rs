@@ -1,0 +1,112 @@
+//! The APIs of share groups, but for membership (KIP-932).
+
+mod acknowledgements;
+mod delivery;
+mod jobs;
+mod offsets;
+mod responses;
+
+use bytes::Bytes;
+use ottla_base::ids::ShardId;
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+use ottla_protocol::ApiKey;
+use ottla_protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+
+pub(super) use self::offsets::{delete_groups, initialize};
+use super::{Env, Handled, Outcome, Pending, Resume};
+use crate::broker::internal_topics::{self, SHARE_STATE_TOPIC};
+use crate::broker::request::Request;
+use crate::broker::shard::ShareRequest;
+use crate::broker::{Answer, Message, ShardEvent};
+use crate::coordinator::share::{StateApi, StateResponse};
+
+/// A request of a share group that waits.
+#[derive(Clone, Debug)]
+pub enum Waiting<S: LogStore> {
+    Delivery(delivery::Delivery<S>),
+    Jobs(jobs::Jobs),
+    /// Another broker's request to the share coordinators here.
+    State {
+        answers: Vec<StateResponse>,
+        expected: usize,
+        reply: fn(&Request, Vec<StateResponse>) -> Outcome<S>,
+    },
+}
+
+impl<S: LogStore> Waiting<S> {
+    pub fn deadline(&self) -> Option<Instant> {
+        if let Self::Delivery(delivery) = self { delivery.deadline() } else { None }
+    }
+
+    fn wait(self) -> Outcome<S> {
+        Outcome::Wait(Box::new(Pending::Share(Box::new(self))))
+    }
+}
+
+pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+    match request.api {
+        ApiKey::ShareFetch => Ok(delivery::begin(env, request, &request.decode(body)?)),
+        ApiKey::ShareAcknowledge => {
+            Ok(delivery::begin(env, request, &acknowledgements::as_fetch(request.decode(body)?)))
+        }
+        ApiKey::InitializeShareGroupState => state::<InitializeShareGroupStateRequest, S>(env, request, body),
+        ApiKey::ReadShareGroupState => state::<ReadShareGroupStateRequest, S>(env, request, body),
+        ApiKey::WriteShareGroupState => state::<WriteShareGroupStateRequest, S>(env, request, body),
+        ApiKey::DeleteShareGroupState => state::<DeleteShareGroupStateRequest, S>(env, request, body),
+        ApiKey::ReadShareGroupStateSummary => {
+            state::<ReadShareGroupStateSummaryRequest, S>(env, request, body)
+        }
+        ApiKey::DescribeShareGroupOffsets => offsets::describe(env, request, request.decode(body)?),
+        ApiKey::AlterShareGroupOffsets => offsets::alter(env, request, request.decode(body)?),
+        _ => offsets::delete(env, request, request.decode(body)?),
+    }
+}
+
+pub fn resume<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    waiting: Waiting<S>,
+    event: Resume<S>,
+) -> Handled<S> {
+    match waiting {
+        Waiting::Delivery(delivery) => Ok(delivery.resume(env, request, event)),
+        Waiting::Jobs(jobs) => jobs.resume(env, request, event),
+        Waiting::State { mut answers, expected, reply } => {
+            if let Resume::Answer(Answer::ShareState(answer)) = event {
+                answers.push(answer);
+            }
+            Ok(if answers.len() < expected {
+                Waiting::State { answers, expected, reply }.wait()
+            } else {
+                reply(request, answers)
+            })
+        }
+    }
+}
+
+fn state<R: StateApi, S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
+    let parts = request.decode::<R>(body)?.parts();
+    let expected = parts.len();
+    for part in parts {
+        // A shard refuses for a coordinator that it does not have.
+        let found = internal_topics::coordinator(env.image(), SHARE_STATE_TOPIC, &part.key.to_string());
+        let (shard, partition) =
+            found.map_or((ShardId(0), -1), |(id, _)| (id.shard(env.shards), id.partition));
+        tell(env, request, shard, ShareRequest::Coordinate { partition, request: part });
+    }
+    let reply = |request: &Request, answers| Outcome::Exempt(request.respond(&R::response(answers), []));
+    Ok(if expected == 0 {
+        reply(request, Vec::new())
+    } else {
+        Waiting::State { answers: Vec::new(), expected, reply }.wait()
+    })
+}
+
+fn tell<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, shard: ShardId, asked: ShareRequest) {
+    let event = ShardEvent::Share { token: env.token(request), request: Box::new(asked) };
+    env.cx.effects.tell(Message::Shard(shard, event));
+}

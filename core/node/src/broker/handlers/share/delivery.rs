@@ -1,0 +1,239 @@
+//! ShareFetch and ShareAcknowledge: the session, then acknowledgements, then records.
+//!
+//! The limits are those of the whole request, so shards are asked for records one after another.
+
+use ottla_base::ids::{ShardId, TopicIdPartition};
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeMap;
+use ottla_log::LogStore;
+use ottla_protocol::messages::ShareFetchRequest;
+use ottla_protocol::{ApiKey, ErrorCode};
+
+use super::responses::{self, Told};
+use super::{Env, Outcome, Resume, Waiting, acknowledgements, tell};
+use crate::broker::Answer;
+use crate::broker::fan_out::{FanOut, led_here_by_id};
+use crate::broker::handlers::group_heartbeat::check_enabled;
+use crate::broker::request::Request;
+use crate::broker::shard::{SessionStep, ShareMember, ShareRequest};
+use crate::config::ShareGroupConfig;
+use crate::coordinator::group::GroupKind;
+use crate::partition::api::DataResponse;
+use crate::partition::share::{Acknowledgements, Appetite};
+use crate::request::ApiError;
+
+/// The length of a member id at most: a UUID with its hyphens.
+const MEMBER_ID_MAX: usize = 36;
+
+#[derive(Clone, Debug)]
+pub struct Delivery<S: LogStore> {
+    member: ShareMember,
+    config: ShareGroupConfig,
+    epoch: i32,
+    appetite: Appetite,
+    until: Instant,
+    /// The partitions of the session that are led here.
+    shards: Vec<(ShardId, Vec<TopicIdPartition>)>,
+    /// A partition may have records that it did not have when it was asked.
+    has_news: bool,
+    told: BTreeMap<TopicIdPartition, Told<S>>,
+    stage: Stage,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    /// With the acknowledgements to follow; `None` for those that are malformed.
+    Session(Vec<(TopicIdPartition, Option<Acknowledgements>)>),
+    /// The refusal waits, so that the client does not ask again at once.
+    NoRoom,
+    Acknowledging {
+        waiting: usize,
+    },
+    Acquiring {
+        next: usize,
+    },
+    Idle,
+}
+
+pub fn begin<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    request: &Request,
+    asked: &ShareFetchRequest,
+) -> Outcome<S> {
+    let is_fetch = request.api == ApiKey::ShareFetch;
+    let mut step = SessionStep { epoch: asked.share_session_epoch, added: Vec::new(), forgotten: Vec::new() };
+    let mut words = Vec::new();
+    for topic in &asked.topics {
+        for it in &topic.partitions {
+            let partition = TopicIdPartition { topic_id: topic.topic_id, partition: it.partition_index };
+            step.added.extend(is_fetch.then_some(partition));
+            if !it.acknowledgement_batches.is_empty() {
+                words.push((
+                    partition,
+                    acknowledgements::read(&it.acknowledgement_batches, asked.is_renew_ack),
+                ));
+            }
+        }
+    }
+    for topic in &asked.forgotten_topics_data {
+        step.forgotten.extend(
+            topic
+                .partitions
+                .iter()
+                .map(|&partition| TopicIdPartition { topic_id: topic.topic_id, partition }),
+        );
+    }
+    let member = match check_enabled(env, GroupKind::Share).map_err(|error| error.code).and(member_of(asked))
+    {
+        Ok(_) if step.epoch == SessionStep::OPEN && !is_fetch => Err(ErrorCode::InvalidShareSessionEpoch),
+        Ok(_) if step.epoch == SessionStep::OPEN && !words.is_empty() => Err(ErrorCode::InvalidRequest),
+        member => member,
+    };
+    let member = match member {
+        Ok(member) => member,
+        Err(error) => return responses::refusal(request, error),
+    };
+    let max_bytes = asked.max_bytes.min(env.config.fetch_max_bytes);
+    let delivery = Delivery {
+        config: ShareGroupConfig::of(env.config, env.image(), &member.group),
+        member: member.clone(),
+        epoch: step.epoch,
+        appetite: Appetite {
+            records: asked.max_records.into(),
+            bytes: max_bytes.try_into().unwrap_or(0),
+            min_bytes: asked.min_bytes.min(max_bytes).try_into().unwrap_or(0),
+            is_exact: asked.share_acquire_mode == 1,
+            is_first: true,
+        },
+        until: env.cx.now.monotonic.plus_ms(asked.max_wait_ms.into()),
+        shards: Vec::new(),
+        has_news: false,
+        told: step.added.iter().map(|partition| (*partition, Told::default())).collect(),
+        stage: Stage::Session(words),
+    };
+    tell(env, request, ShardId(0), ShareRequest::Session(member, step));
+    Waiting::Delivery(delivery).wait()
+}
+
+fn member_of(asked: &ShareFetchRequest) -> Result<ShareMember, ErrorCode> {
+    let wants_records = [asked.max_bytes, asked.min_bytes, asked.max_records, asked.max_wait_ms] != [0; 4];
+    match (&asked.group_id, &asked.member_id) {
+        (Some(group), Some(id))
+            if (1..=MEMBER_ID_MAX).contains(&id.len()) && !(asked.is_renew_ack && wants_records) =>
+        {
+            Ok(ShareMember { group: group.detached(), id: id.detached() })
+        }
+        _ => Err(ErrorCode::InvalidRequest),
+    }
+}
+
+impl<S: LogStore> Delivery<S> {
+    pub fn deadline(&self) -> Option<Instant> {
+        matches!(self.stage, Stage::NoRoom | Stage::Idle).then_some(self.until)
+    }
+
+    pub fn resume(mut self, env: &mut Env<'_, '_, S>, request: &Request, event: Resume<S>) -> Outcome<S> {
+        match (&mut self.stage, event) {
+            (Stage::Session(words), Resume::Answer(Answer::ShareSession(session))) => match session {
+                Ok(partitions) => {
+                    let words = std::mem::take(words);
+                    self.plan(env, partitions);
+                    self.acknowledge(env, request, words);
+                }
+                Err(ErrorCode::ShareSessionLimitReached) => self.stage = Stage::NoRoom,
+                Err(error) => return responses::refusal(request, error),
+            },
+            (Stage::NoRoom, _) => return responses::refusal(request, ErrorCode::ShareSessionLimitReached),
+            (Stage::Acknowledging { waiting }, Resume::Answer(Answer::Acknowledged(partition, outcome))) => {
+                *waiting -= 1;
+                self.told.entry(partition).or_default().acknowledged = outcome;
+            }
+            (&mut Stage::Acquiring { next }, Resume::Shard(_, DataResponse::Acquired(found, appetite))) => {
+                self.appetite = appetite;
+                for (partition, acquired) in found {
+                    self.told.entry(partition).or_default().fetched = Some(acquired);
+                }
+                return self.acquire(env, request, next);
+            }
+            (Stage::Idle, _) => return self.acquire(env, request, 0),
+            (_, Resume::Answer(Answer::ShareNews)) => self.has_news = true,
+            _ => {}
+        }
+        match self.stage {
+            Stage::Acknowledging { waiting: 0 } => self.acquire(env, request, 0),
+            _ => Waiting::Delivery(self).wait(),
+        }
+    }
+
+    /// Another partition is first in each request, so that a busy one does not starve the others.
+    fn plan(&mut self, env: &Env<'_, '_, S>, mut partitions: Vec<TopicIdPartition>) {
+        if self.appetite.records <= 0 || partitions.is_empty() {
+            return;
+        }
+        let first = usize::try_from(self.epoch).unwrap_or(0) % partitions.len();
+        partitions.rotate_left(first);
+        let mut fan_out = FanOut::over(env.shards);
+        for &partition in &partitions {
+            match led_here(env, partition) {
+                Ok(()) => fan_out.add(partition, partition),
+                Err(error) => self.told.entry(partition).or_default().fetched = Some(Err(error)),
+            }
+        }
+        self.shards = fan_out.into_parts().collect();
+        self.shards.sort_by_key(|(_, parts)| parts.first() != partitions.first());
+    }
+
+    fn acknowledge(
+        &mut self,
+        env: &mut Env<'_, '_, S>,
+        request: &Request,
+        words: Vec<(TopicIdPartition, Option<Acknowledgements>)>,
+    ) {
+        let mut waiting = 0;
+        for (partition, words) in words {
+            match led_here(env, partition).and(words.ok_or(ApiError::bare(ErrorCode::InvalidRequest))) {
+                Ok(words) => {
+                    waiting += 1;
+                    let asked = ShareRequest::Acknowledge(self.member.clone(), partition, words);
+                    tell(env, request, partition.shard(env.shards), asked);
+                }
+                Err(error) => self.told.entry(partition).or_default().acknowledged = Err(error),
+            }
+        }
+        self.stage = Stage::Acknowledging { waiting };
+    }
+
+    /// Asks the shard at place `next`. After the last one it answers, begins again, or waits.
+    fn acquire(mut self, env: &mut Env<'_, '_, S>, request: &Request, next: usize) -> Outcome<S> {
+        let is_late = env.cx.now.monotonic >= self.until;
+        if next == 0 && is_late {
+            self.appetite.min_bytes = 0;
+        }
+        if let Some((shard, partitions)) =
+            self.shards.get(next).filter(|_| self.appetite.records > 0).cloned()
+        {
+            let Self { config, appetite, .. } = self;
+            tell(
+                env,
+                request,
+                shard,
+                ShareRequest::Acquire { member: self.member.clone(), config, partitions, appetite },
+            );
+            self.stage = Stage::Acquiring { next: next + 1 };
+        } else if is_late || self.shards.is_empty() || self.told.values().any(|told| told.fetched.is_some()) {
+            for shard in (0..env.shards).filter(|_| self.epoch == SessionStep::CLOSE) {
+                tell(env, request, ShardId(shard), ShareRequest::Leave(self.member.clone()));
+            }
+            return responses::reply(env, request, self.config.record_lock_duration_ms, self.told);
+        } else if std::mem::take(&mut self.has_news) {
+            return self.acquire(env, request, 0);
+        } else {
+            self.stage = Stage::Idle;
+        }
+        Waiting::Delivery(self).wait()
+    }
+}
+
+fn led_here<S: LogStore>(env: &Env<'_, '_, S>, id: TopicIdPartition) -> Result<(), ApiError> {
+    led_here_by_id(env.image(), env.config, id.topic_id, id.partition).map(drop).map_err(ApiError::bare)
+}

@@ -1,0 +1,249 @@
+//! A job on a share group's state, in three rounds: the group coordinator notes the intent, the
+//! share coordinators act, and the group coordinator notes the outcome.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{TopicIdPartition, grouped};
+use ottla_base::tree::BTreeMap;
+use ottla_log::LogStore;
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use super::offsets::Goal;
+use super::{Env, Handled, Resume, Waiting, tell};
+use crate::broker::Answer;
+use crate::broker::handlers::{group, metadata};
+use crate::broker::internal_topics::SHARE_STATE_TOPIC;
+use crate::broker::request::Request;
+use crate::broker::shard::ShareRequest;
+use crate::coordinator::group::{
+    GroupRequest, GroupResponse, ShareGroupView, ShareStateChange, ShareTopic, ShareTopics,
+};
+use crate::coordinator::share::{Operation, ShareKey, ShareState, StateRequest, StateResponse};
+use crate::metadata::MetadataImage;
+use crate::request::ApiError;
+
+/// The jobs of one request, done one after another.
+#[derive(Clone, Debug)]
+pub struct Jobs {
+    goal: Goal,
+    open: VecDeque<Job>,
+    done: Vec<Job>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Job {
+    pub group: Str,
+    pub operation: Operation,
+    /// For the first round, which may add partitions.
+    pub intent: Option<ShareStateChange>,
+    pub state_epoch: i32,
+    /// The partitions, each with a start offset for an initialisation.
+    pub partitions: BTreeMap<TopicIdPartition, i64>,
+    /// The group's refusal, which ends the job.
+    pub outcome: Result<(), ApiError>,
+    pub states: BTreeMap<TopicIdPartition, Result<ShareState, ApiError>>,
+    /// The third round of a summary asks for these instead.
+    pub high_watermarks: BTreeMap<TopicIdPartition, Result<i64, ErrorCode>>,
+    next_round: Round,
+    waiting: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Round {
+    Intent,
+    States,
+    Outcome,
+    None,
+}
+
+impl Jobs {
+    pub fn run<S: LogStore>(
+        env: &mut Env<'_, '_, S>,
+        request: &Request,
+        goal: Goal,
+        jobs: Vec<Job>,
+    ) -> Handled<S> {
+        Self { goal, open: jobs.into(), done: Vec::new() }.go_on(env, request)
+    }
+
+    pub fn resume<S: LogStore>(
+        mut self,
+        env: &mut Env<'_, '_, S>,
+        request: &Request,
+        event: Resume<S>,
+    ) -> Handled<S> {
+        if let Some(job) = self.open.front_mut() {
+            job.take(env.image(), event);
+        }
+        self.go_on(env, request)
+    }
+
+    fn go_on<S: LogStore>(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Handled<S> {
+        while let Some(job) = self.open.pop_front_if(|job| job.work(env, request)) {
+            self.done.push(job);
+        }
+        if self.open.is_empty() {
+            self.goal.finish(env, request, self.done)
+        } else {
+            Ok(Waiting::Jobs(self).wait())
+        }
+    }
+}
+
+impl Job {
+    pub fn new(group: &Str, operation: Operation, intent: Option<ShareStateChange>) -> Self {
+        Self {
+            group: group.detached(),
+            operation,
+            intent,
+            state_epoch: 0,
+            partitions: BTreeMap::new(),
+            outcome: Ok(()),
+            states: BTreeMap::new(),
+            high_watermarks: BTreeMap::new(),
+            next_round: Round::Intent,
+            waiting: 0,
+        }
+    }
+
+    pub fn add(&mut self, topic_id: Uuid, partitions: impl IntoIterator<Item = i32>) {
+        self.partitions
+            .extend(partitions.into_iter().map(|partition| (TopicIdPartition { topic_id, partition }, -1)));
+    }
+
+    /// The first failure among the partitions of a topic; `None` if the job had none of them.
+    pub fn outcome_of(&self, topic_id: Uuid) -> Option<Result<(), ApiError>> {
+        let all =
+            TopicIdPartition { topic_id, partition: 0 }..=TopicIdPartition { topic_id, partition: i32::MAX };
+        self.states.range(all).map(|(_, state)| state.clone().map(drop)).reduce(Result::and)
+    }
+
+    /// Begins rounds until one has to be waited for; true when the job is over.
+    fn work<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) -> bool {
+        while self.waiting == 0 && self.outcome.is_ok() {
+            self.next_round = match self.next_round {
+                Round::Intent => {
+                    self.intent.clone().into_iter().for_each(|intent| self.tell_group(env, request, intent));
+                    Round::States
+                }
+                Round::States => {
+                    self.ask_states(env, request);
+                    Round::Outcome
+                }
+                Round::Outcome => {
+                    self.conclude(env, request);
+                    Round::None
+                }
+                Round::None => break,
+            };
+        }
+        self.waiting == 0
+    }
+
+    fn ask_states<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) {
+        if !self.partitions.is_empty() && env.image().topic(SHARE_STATE_TOPIC).is_none() {
+            metadata::create_internal(env, request, SHARE_STATE_TOPIC);
+        }
+        for (&partition, &start_offset) in &self.partitions {
+            let key = ShareKey { partition, group: self.group.clone() };
+            let state = ShareState { state_epoch: self.state_epoch, start_offset, ..ShareState::default() };
+            let asked = ShareRequest::Persist(StateRequest { key, operation: self.operation, state });
+            tell(env, request, partition.shard(env.shards), asked);
+            self.waiting += 1;
+        }
+    }
+
+    fn conclude<S: LogStore>(&mut self, env: &mut Env<'_, '_, S>, request: &Request) {
+        let done: Vec<_> = self.states.iter().filter(|(_, state)| state.is_ok()).map(|(id, _)| *id).collect();
+        let topics = share_topics(env.image(), &done);
+        match self.operation {
+            _ if self.states.is_empty() => {}
+            Operation::Initialize => {
+                self.tell_group(env, request, ShareStateChange::Initialized(topics));
+                if done.len() < self.states.len() {
+                    self.tell_group(env, request, ShareStateChange::InitializationFailed);
+                }
+            }
+            Operation::Delete => {
+                let deleted =
+                    topics.into_keys().filter(|topic| self.outcome_of(*topic) == Some(Ok(()))).collect();
+                self.tell_group(env, request, ShareStateChange::Deleted(deleted));
+            }
+            _ => {
+                self.waiting += done.len();
+                done.into_iter()
+                    .for_each(|id| tell(env, request, id.shard(env.shards), ShareRequest::HighWatermark(id)));
+            }
+        }
+    }
+
+    fn tell_group<S: LogStore>(
+        &mut self,
+        env: &mut Env<'_, '_, S>,
+        request: &Request,
+        change: ShareStateChange,
+    ) {
+        self.waiting += 1;
+        let asked = GroupRequest::ShareState { group: self.group.clone(), change };
+        if let Some(refusal) = group::ask(env, request, group::coordinator_of(env, &self.group), asked) {
+            self.take(env.image(), Resume::<S>::Group(refusal));
+        }
+    }
+
+    fn take<S: LogStore>(&mut self, image: &MetadataImage, event: Resume<S>) {
+        match event {
+            Resume::Group(GroupResponse::ShareState { outcome, .. }) => {
+                self.outcome = outcome.map(|view| self.learn(image, &view));
+            }
+            Resume::Answer(Answer::ShareState(StateResponse { key, outcome })) => {
+                _ = self.states.insert(key.partition, outcome);
+            }
+            Resume::Answer(Answer::HighWatermark(partition, end)) => {
+                _ = self.high_watermarks.insert(partition, end);
+            }
+            _ => return,
+        }
+        self.waiting = self.waiting.saturating_sub(1);
+    }
+
+    /// The group's answer to the intent says which partitions are meant.
+    fn learn(&mut self, image: &MetadataImage, view: &ShareGroupView) {
+        self.state_epoch = view.epoch;
+        match self.intent.take() {
+            Some(ShareStateChange::None) => {
+                for (id, topic) in &view.partitions.initialized {
+                    self.add(*id, topic.partitions.iter().copied());
+                }
+            }
+            Some(ShareStateChange::Deleting(named)) => {
+                let ids = view
+                    .partitions
+                    .deleting
+                    .keys()
+                    .filter(|id| named.as_ref().is_none_or(|named| named.contains(id)));
+                for topic in ids.filter_map(|id| image.topic_by_id(*id)) {
+                    self.add(topic.id, topic.partitions.keys().copied());
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Partitions as a group notes them.
+pub fn share_topics<'a>(
+    image: &MetadataImage,
+    partitions: impl IntoIterator<Item = &'a TopicIdPartition>,
+) -> ShareTopics {
+    let topics =
+        grouped(partitions.into_iter().map(|it| (it.topic_id, it.partition))).filter_map(|(id, indexes)| {
+            Some((
+                id,
+                ShareTopic {
+                    name: image.topic_by_id(id)?.name.clone(),
+                    partitions: indexes.into_iter().collect(),
+                },
+            ))
+        });
+    topics.collect()
+}

@@ -1,0 +1,120 @@
+//! The responses to ShareFetch and ShareAcknowledge.
+
+use bytes::Bytes;
+use ottla_base::ids::{TopicIdPartition, grouped};
+use ottla_base::tree::BTreeMap;
+use ottla_log::LogStore;
+use ottla_protocol::messages::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
+use ottla_protocol::messages::{
+    ShareAcknowledgeResponse, ShareFetchResponse, share_acknowledge_response as acknowledge,
+};
+use ottla_protocol::{ApiKey, ErrorCode, Records};
+
+use super::{Env, Outcome};
+use crate::broker::current_leaders::CurrentLeaders;
+use crate::broker::request::Request;
+use crate::partition::share::Acquired;
+use crate::request::ApiError;
+
+/// The news of one partition for a member.
+#[derive(Clone, Debug)]
+pub struct Told<S: LogStore> {
+    pub acknowledged: Result<(), ApiError>,
+    pub fetched: Option<Result<Acquired<S>, ApiError>>,
+}
+
+impl<S: LogStore> Default for Told<S> {
+    fn default() -> Self {
+        Self { acknowledged: Ok(()), fetched: None }
+    }
+}
+
+pub fn refusal<S: LogStore>(request: &Request, error: ErrorCode) -> Outcome<S> {
+    respond(request, ShareFetchResponse { error_code: error.code(), ..Default::default() }, Vec::new())
+}
+
+pub fn reply<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    request: &Request,
+    acquisition_lock_timeout_ms: i32,
+    told: BTreeMap<TopicIdPartition, Told<S>>,
+) -> Outcome<S> {
+    let (mut leaders, mut slices) = (CurrentLeaders::default(), Vec::new());
+    let partitions = told.into_iter().map(|(TopicIdPartition { topic_id, partition }, told)| {
+        let mut data = PartitionData {
+            partition_index: partition,
+            records: Records::Bytes(Bytes::new()),
+            ..Default::default()
+        };
+        (data.acknowledge_error_code, data.acknowledge_error_message) = ApiError::split(told.acknowledged);
+        match told.fetched {
+            Some(Ok(Acquired { records: (slice, len), ranges })) => {
+                slices.push(slice);
+                data.records = Records::Slice { len };
+                data.acquired_records.extend(ranges.into_iter().map(|(offsets, delivery_count)| {
+                    AcquiredRecords {
+                        first_offset: offsets.start,
+                        last_offset: offsets.end - 1,
+                        delivery_count,
+                    }
+                }));
+            }
+            Some(Err(error)) => (data.error_code, data.error_message) = ApiError::split(Err(error)),
+            None => {}
+        }
+        if [data.error_code, data.acknowledge_error_code].contains(&ErrorCode::NotLeaderOrFollower.code()) {
+            let (leader_id, leader_epoch) = leaders.of(env.image(), topic_id, partition).unwrap_or((-1, -1));
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+        }
+        (topic_id, data)
+    });
+    let responses = grouped(partitions)
+        .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions })
+        .collect();
+    let endpoints = leaders.endpoints(env.image(), &request.context.listener);
+    let node_endpoints =
+        endpoints.map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack }).collect();
+    respond(
+        request,
+        ShareFetchResponse { acquisition_lock_timeout_ms, responses, node_endpoints, ..Default::default() },
+        slices,
+    )
+}
+
+fn respond<S: LogStore>(
+    request: &Request,
+    response: ShareFetchResponse,
+    slices: Vec<S::Slice>,
+) -> Outcome<S> {
+    Outcome::Reply(match request.api {
+        ApiKey::ShareFetch => request.respond(&response, slices),
+        _ => request.respond(&without_records(response), []),
+    })
+}
+
+fn without_records(response: ShareFetchResponse) -> ShareAcknowledgeResponse {
+    let partition = |it: PartitionData| acknowledge::PartitionData {
+        partition_index: it.partition_index,
+        error_code: it.acknowledge_error_code,
+        error_message: it.acknowledge_error_message,
+        current_leader: acknowledge::LeaderIdAndEpoch {
+            leader_id: it.current_leader.leader_id,
+            leader_epoch: it.current_leader.leader_epoch,
+        },
+    };
+    let topics = response.responses.into_iter().map(|it| acknowledge::ShareAcknowledgeTopicResponse {
+        topic_id: it.topic_id,
+        partitions: it.partitions.into_iter().map(partition).collect(),
+    });
+    let endpoint =
+        |NodeEndpoint { node_id, host, port, rack }| acknowledge::NodeEndpoint { node_id, host, port, rack };
+    ShareAcknowledgeResponse {
+        error_code: response.error_code,
+        acquisition_lock_timeout_ms: response.acquisition_lock_timeout_ms,
+        responses: topics.collect(),
+        node_endpoints: response.node_endpoints.into_iter().map(endpoint).collect(),
+        ..Default::default()
+    }
+}

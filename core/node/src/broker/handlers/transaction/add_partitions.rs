@@ -1,0 +1,109 @@
+//! AddPartitionsToTxn, from producers and from other brokers, and AddOffsetsToTxn.
+
+use ottla_base::ids::{TopicPartition, grouped};
+use ottla_log::LogStore;
+use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use ottla_protocol::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
+};
+use ottla_protocol::messages::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Checked, Env, code_for};
+use crate::broker::cluster_view::{OFFSETS_TOPIC, is_internal};
+use crate::broker::fan_out::leader_of;
+use crate::broker::internal_topics;
+use crate::broker::request::Request;
+use crate::coordinator::Producer;
+use crate::coordinator::group::partition_for;
+use crate::coordinator::transaction::{
+    AddMode, AddPartitions, Step, TransactionRequest, TransactionResponse,
+};
+use crate::metadata::MetadataImage;
+
+/// From here on the request is one between brokers, for several transactions.
+const BROKERS_VERSION: i16 = 4;
+
+pub fn steps(image: &MetadataImage, version: i16, asked: AddPartitionsToTxnRequest) -> Vec<Checked> {
+    if version < BROKERS_VERSION {
+        let producer =
+            Producer { id: asked.v3_and_below_producer_id, epoch: asked.v3_and_below_producer_epoch };
+        let id = &asked.v3_and_below_transactional_id;
+        return vec![step(image, id, producer, &asked.v3_and_below_topics, AddMode::Explicit)];
+    }
+    let steps = asked.transactions.iter().map(|asked| {
+        let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
+        let mode = if asked.verify_only { AddMode::Verify } else { AddMode::Implicit };
+        step(image, &asked.transactional_id, producer, &asked.topics, mode)
+    });
+    steps.collect()
+}
+
+/// All partitions are added, or none.
+fn step(
+    image: &MetadataImage,
+    id: &Str,
+    producer: Producer,
+    topics: &[AddPartitionsToTxnTopic],
+    mode: AddMode,
+) -> Checked {
+    let partitions = topics.iter().flat_map(|topic| TopicPartition::each(&topic.name, &topic.partitions));
+    let add = AddPartitions { producer, partitions: partitions.collect(), mode };
+    let fault = |TopicPartition { topic, partition }: &TopicPartition| {
+        if mode == AddMode::Explicit && is_internal(topic) {
+            return Some(ErrorCode::TopicAuthorizationFailed);
+        }
+        leader_of(image, topic, *partition).is_none().then_some(ErrorCode::UnknownTopicOrPartition)
+    };
+    if add.partitions.iter().any(|partition| fault(partition).is_some()) {
+        return Err(add.answer(id, |partition| fault(partition).unwrap_or(ErrorCode::OperationNotAttempted)));
+    }
+    Ok(TransactionRequest::Step(id.detached(), Step::Add(add)))
+}
+
+/// Adds the group's partition of `__consumer_offsets`, which may be created only afterwards.
+pub fn of_group<S: LogStore>(env: &Env<'_, '_, S>, asked: &AddOffsetsToTxnRequest) -> TransactionRequest {
+    let partition = match internal_topics::coordinator(env.image(), OFFSETS_TOPIC, &asked.group_id) {
+        Some((id, _)) => id.partition,
+        None => partition_for(&asked.group_id, env.config.offsets_topic_num_partitions),
+    };
+    let add = AddPartitions {
+        producer: Producer { id: asked.producer_id, epoch: asked.producer_epoch },
+        partitions: [TopicPartition { topic: Str::from_static(OFFSETS_TOPIC), partition }].into(),
+        mode: AddMode::Explicit,
+    };
+    TransactionRequest::Step(asked.transactional_id.detached(), Step::Add(add))
+}
+
+pub fn group_added(request: &Request, answers: &[TransactionResponse]) -> AddOffsetsToTxnResponse {
+    let error = match answers {
+        [TransactionResponse::Added(_, errors)] => errors.values().next().copied(),
+        _ => None,
+    };
+    let error_code = code_for(request, error.unwrap_or(ErrorCode::UnknownServerError));
+    AddOffsetsToTxnResponse { error_code, ..Default::default() }
+}
+
+pub fn added(request: &Request, answers: Vec<TransactionResponse>) -> AddPartitionsToTxnResponse {
+    let mut response = AddPartitionsToTxnResponse::default();
+    for answer in answers {
+        let TransactionResponse::Added(transactional_id, errors) = answer else { continue };
+        let partitions = errors.into_iter().map(|(TopicPartition { topic, partition }, error)| {
+            let partition_error_code = code_for(request, error);
+            (topic, AddPartitionsToTxnPartitionResult { partition_index: partition, partition_error_code })
+        });
+        let topic_results = grouped(partitions)
+            .map(|(name, results_by_partition)| AddPartitionsToTxnTopicResult { name, results_by_partition })
+            .collect();
+        if request.version < BROKERS_VERSION {
+            response.results_by_topic_v3_and_below = topic_results;
+        } else {
+            response
+                .results_by_transaction
+                .push(AddPartitionsToTxnResult { transactional_id, topic_results });
+        }
+    }
+    response
+}

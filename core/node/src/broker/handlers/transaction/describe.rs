@@ -1,0 +1,105 @@
+//! DescribeTransactions and ListTransactions (KIP-664, KIP-994, KIP-1152).
+
+use ottla_base::ids::{TopicIdPartition, by_topic};
+use ottla_base::time::Timestamp;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::LogStore;
+use ottla_protocol::messages::describe_transactions_response::{TopicData, TransactionState as Described};
+use ottla_protocol::messages::list_transactions_response::TransactionState as Listed;
+use ottla_protocol::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest,
+    ListTransactionsResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+use regex_lite::Regex;
+
+use super::{Checked, Env};
+use crate::broker::internal_topics::TRANSACTION_TOPIC;
+use crate::coordinator::transaction::{
+    Transaction, TransactionRequest, TransactionResponse, TransactionState,
+};
+
+pub fn questions(asked: &DescribeTransactionsRequest) -> Vec<Checked> {
+    asked.transactional_ids.iter().map(|id| Ok(TransactionRequest::Describe(id.clone()))).collect()
+}
+
+pub fn described(
+    asked: &DescribeTransactionsRequest,
+    answers: Vec<TransactionResponse>,
+) -> DescribeTransactionsResponse {
+    let mut by_id = BTreeMap::new();
+    for answer in answers {
+        if let TransactionResponse::Described(id, found) = answer {
+            by_id.insert(id, found);
+        }
+    }
+    let states = asked.transactional_ids.iter().filter_map(|id| {
+        let transactional_id = id.clone();
+        Some(match by_id.get(id)? {
+            Err(error) => Described { error_code: error.code(), transactional_id, ..Default::default() },
+            Ok(found) => Described {
+                error_code: 0,
+                transactional_id,
+                transaction_state: Str::from_static(found.state.name()),
+                transaction_timeout_ms: found.timeout_ms,
+                transaction_start_time_ms: found.started_at,
+                producer_id: found.producer.id,
+                producer_epoch: found.producer.epoch,
+                topics: by_topic(&found.partitions)
+                    .map(|(topic, partitions)| TopicData { topic, partitions })
+                    .collect(),
+            },
+        })
+    });
+    DescribeTransactionsResponse { transaction_states: states.collect(), ..Default::default() }
+}
+
+/// The partitions of `__transaction_state` that this broker leads.
+pub fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartition> {
+    let Some(topic) = env.image().topic(TRANSACTION_TOPIC) else { return Vec::new() };
+    let led = topic.partitions.iter().filter(|(_, registration)| registration.leader == env.config.node_id);
+    led.map(|(partition, _)| TopicIdPartition { topic_id: topic.id, partition: *partition }).collect()
+}
+
+pub fn listed(
+    asked: &ListTransactionsRequest,
+    now: Timestamp,
+    answers: Vec<TransactionResponse>,
+) -> ListTransactionsResponse {
+    let refusal =
+        |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
+    let pattern = asked.transactional_id_pattern.as_ref().filter(|pattern| !pattern.is_empty());
+    let Ok(pattern) = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose() else {
+        return refusal(ErrorCode::InvalidRegularExpression);
+    };
+    let states: BTreeSet<&str> = asked.state_filters.iter().map(|name| &**name).collect();
+    let producers: BTreeSet<i64> = asked.producer_id_filters.iter().copied().collect();
+    let is_wanted = |id: &str, it: &Transaction| {
+        (states.is_empty() || states.contains(it.state.name()))
+            && (producers.is_empty() || producers.contains(&it.producer.id))
+            && (asked.duration_filter < 0 || now.saturating_sub(it.started_at) > asked.duration_filter)
+            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    };
+    let mut transaction_states = Vec::new();
+    for answer in answers {
+        match answer {
+            TransactionResponse::Listed(Ok(all)) => {
+                transaction_states.extend(all.iter().filter(|(id, it)| is_wanted(id, it)).map(|(id, it)| {
+                    Listed {
+                        transactional_id: id.clone(),
+                        producer_id: it.producer.id,
+                        transaction_state: Str::from_static(it.state.name()),
+                    }
+                }));
+            }
+            TransactionResponse::Listed(Err(error)) if error != ErrorCode::NotCoordinator => {
+                return refusal(error);
+            }
+            _ => {}
+        }
+    }
+    transaction_states.sort_unstable_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
+    let unknown = states.iter().filter(|name| !TransactionState::is_name(name));
+    let unknown_state_filters = unknown.map(|name| Str::from(*name)).collect();
+    ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
+}

@@ -1,0 +1,70 @@
+//! The topics that hold the state of coordinators: their names, shapes and leaders.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use super::cluster_view::OFFSETS_TOPIC;
+use super::fan_out::leader_of;
+use crate::config::BrokerConfig;
+use crate::coordinator::group::partition_for;
+use crate::metadata::MetadataImage;
+
+/// Transactional ids and their transactions.
+pub const TRANSACTION_TOPIC: &str = "__transaction_state";
+/// The delivery state of share groups' records.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// The partition of an internal topic that holds `key`, and its leader (−1 without one).
+pub fn coordinator(image: &MetadataImage, topic: &str, key: &str) -> Option<(TopicIdPartition, i32)> {
+    let count = i32::try_from(image.topic(topic)?.partitions.size()).ok().filter(|count| *count > 0)?;
+    leader_of(image, topic, partition_for(key, count))
+}
+
+/// An internal topic as it is created on first use; `None` for any other name.
+pub fn creatable(broker: &BrokerConfig, name: &str) -> Option<CreatableTopic> {
+    let (num_partitions, replication_factor, configs) = match name {
+        OFFSETS_TOPIC => (
+            broker.offsets_topic_num_partitions,
+            broker.offsets_topic_replication_factor,
+            vec![
+                config("cleanup.policy", "compact"),
+                config("compression.type", "producer"),
+                config("segment.bytes", broker.offsets_topic_segment_bytes),
+            ],
+        ),
+        TRANSACTION_TOPIC => (
+            broker.transaction_state_log_num_partitions,
+            broker.transaction_state_log_replication_factor,
+            vec![
+                config("cleanup.policy", "compact"),
+                config("compression.type", "uncompressed"),
+                config("min.insync.replicas", broker.transaction_state_log_min_isr),
+                config("segment.bytes", broker.transaction_state_log_segment_bytes),
+                config("unclean.leader.election.enable", false),
+            ],
+        ),
+        SHARE_STATE_TOPIC => (
+            broker.share_coordinator_state_topic_num_partitions,
+            broker.share_coordinator_state_topic_replication_factor,
+            vec![
+                config("cleanup.policy", "delete"),
+                config("compression.type", "producer"),
+                config("min.insync.replicas", broker.share_coordinator_state_topic_min_isr),
+                config("retention.ms", -1),
+                config("segment.bytes", broker.share_coordinator_state_topic_segment_bytes),
+            ],
+        ),
+        _ => return None,
+    };
+    Some(CreatableTopic {
+        name: name.into(),
+        num_partitions,
+        replication_factor,
+        configs,
+        ..Default::default()
+    })
+}
+
+fn config(name: &str, value: impl std::fmt::Display) -> CreatableTopicConfig {
+    CreatableTopicConfig { name: name.into(), value: Some(value.to_string().into()) }
+}

@@ -1,0 +1,47 @@
+//! The broker: connections, shards, and the messages between the machines of a node.
+
+mod acknowledgements;
+pub mod api;
+pub mod authorizer;
+pub mod cleaner;
+pub mod cluster_view;
+pub mod connection;
+pub mod coordinators;
+mod courier;
+mod current_leaders;
+mod due;
+mod fan_out;
+mod fetch_sessions;
+mod gate;
+mod handlers;
+pub mod internal_topics;
+pub mod lifecycle;
+pub mod log_dirs;
+pub mod loggers;
+pub mod messages;
+pub mod node;
+mod openings;
+pub mod quotas;
+pub(crate) mod request;
+pub mod router;
+pub mod shard;
+pub mod telemetry;
+mod watches;
+
+pub use connection::{Connection, Peer};
+pub use lifecycle::{Identity, Lifecycle, LifecycleEvent};
+pub use messages::{Answer, ConnectionEvent, Message, ShardEvent};
+pub use node::Node;
+pub use quotas::{Quotas, QuotasEvent};
+pub use shard::Shard;
+
+pub use crate::partition::api as data;
+pub use crate::request::{RequestContext, context, envelope};
+
+/// Shards of a node that does not say (`ottla.shards=0`).
+const SHARDS_DEFAULT: u16 = 8;
+
+/// How many shards a node has.
+pub fn shard_count(config: &crate::config::BrokerConfig) -> u16 {
+    u16::try_from(config.ottla_shards).ok().filter(|count| *count > 0).unwrap_or(SHARDS_DEFAULT)
+}

@@ -1,0 +1,67 @@
+//! The routes into a node: each happening outside of the machines, as messages to them.
+//!
+//! Both shells take their messages from here, and only deliver them. A machine has to get its own
+//! messages in order; the order among machines is free.
+
+use std::sync::Arc;
+
+use ottla_base::ids::{ConnectionId, ShardId};
+use ottla_client::network::LinkEvent;
+use ottla_log::LogStore;
+
+use super::{ConnectionEvent, LifecycleEvent, Message, QuotasEvent, ShardEvent};
+use crate::broker::log_dirs::LogDirsEvent;
+use crate::controller::ControllerEvent;
+use crate::machine::{LinkOwner, SyncCompletion, SyncOutcome, Waiter};
+use crate::metadata::Published;
+use crate::zookeeper::ZooKeeperEvent;
+
+/// The messages for a connection that has ended: its waiting requests end with it.
+pub fn closed<S: LogStore>(shards: usize, connection: ConnectionId) -> impl Iterator<Item = Message<S>> {
+    shard_ids(shards).map(move |id| Message::Shard(id, ShardEvent::ConnectionClosed(connection))).chain([
+        Message::Controller(ControllerEvent::ConnectionClosed(connection)),
+        Message::Quotas(QuotasEvent::Forget(connection)),
+    ])
+}
+
+/// The messages for new metadata. Log directories come first, as they limit what shards may take;
+/// shards come before connections, so that a partition is there when a client hears of it.
+pub fn announcements<'a, S: LogStore>(
+    shards: usize,
+    connections: impl Iterator<Item = &'a ConnectionId>,
+    published: &Arc<Published>,
+) -> Vec<Message<S>> {
+    let others = [
+        Message::LogDirs(LogDirsEvent::Metadata(published.clone())),
+        Message::Lifecycle(LifecycleEvent::Metadata(published.clone())),
+        Message::ZooKeeper(ZooKeeperEvent::Metadata(published.clone())),
+    ];
+    let shards = shard_ids(shards).map(|id| Message::Shard(id, ShardEvent::Metadata(published.clone())));
+    let connections =
+        connections.map(|id| Message::Connection(*id, ConnectionEvent::Metadata(published.clone())));
+    others.into_iter().chain(shards).chain(connections).collect()
+}
+
+/// The message that tells a machine what happened to one of its links.
+pub fn linked<S: LogStore>(owner: LinkOwner, event: LinkEvent) -> Message<S> {
+    match owner {
+        LinkOwner::Controller => Message::Controller(ControllerEvent::Link(event)),
+        LinkOwner::Shard(id) => Message::Shard(id, ShardEvent::Link(event)),
+        LinkOwner::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Link(event)),
+    }
+}
+
+/// The message that tells a machine how its sync ended.
+pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> Message<S> {
+    let token = completion.token;
+    match completion.waiter {
+        Waiter::Controller => Message::Controller(ControllerEvent::Synced { token, outcome }),
+        Waiter::Shard(id) => Message::Shard(id, ShardEvent::Synced { token, outcome }),
+        Waiter::LogDirs => Message::LogDirs(LogDirsEvent::Synced { token, outcome }),
+        Waiter::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Synced { token, outcome }),
+    }
+}
+
+fn shard_ids(shards: usize) -> impl Iterator<Item = ShardId> {
+    (0..u16::MAX).take(shards).map(ShardId)
+}

@@ -1,0 +1,180 @@
+//! A shard asks other machines: the actions of its coordinators, and the way back of all answers.
+//!
+//! An errand to this node is a message and needs no socket; one to another broker goes by the
+//! [`Courier`](crate::broker::courier::Courier). Either way the answer is [`ShardEvent::Answered`].
+
+use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition, TopicPartition};
+use ottla_base::tree::BTreeMap;
+use ottla_log::LogStore;
+use ottla_log::record::EndTxnMarker;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::Shard;
+use super::replicas::address;
+use super::shares::Persisting;
+use crate::broker::courier::{Call, Calls, Courier, MarkerCall};
+use crate::broker::fan_out::leader_of;
+use crate::broker::{Answer, Message, RequestContext, ShardEvent};
+use crate::controller::{ControllerEvent, ControllerRequest};
+use crate::coordinator::transaction::{Markers, TransactionRequest, TransactionResponse};
+use crate::coordinator::{Action, Token};
+use crate::machine::Cx;
+use crate::partition::api::{DataRequest, MarkerPart, TxnEnd};
+
+/// For news to a coordinator, which has no answer.
+const UNANSWERED: Token = Token { connection: ConnectionId::BROKER, request: 0 };
+
+/// The errands under way, by number.
+#[derive(Clone, Debug)]
+pub(super) struct Errands {
+    shard: ShardId,
+    open: BTreeMap<u64, Errand>,
+    next: u64,
+}
+
+/// The purpose of an answer. `coordinator` is a partition of `__transaction_state`.
+#[derive(Clone, Debug)]
+pub(super) enum Errand {
+    Markers { coordinator: i32, transactional_id: Str, round: u64, partitions: Vec<TopicPartition> },
+    ProducerId { coordinator: i32, transactional_id: Str },
+    Verification { producer_id: i64 },
+    Persist(Persisting),
+    SharePartition,
+}
+
+/// The place where a partition is led.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Leader {
+    Here(ShardId),
+    Broker(i32),
+    Deleted,
+}
+
+impl Errands {
+    pub fn new(shard: ShardId) -> Self {
+        Self { shard, open: BTreeMap::new(), next: 0 }
+    }
+
+    /// The token under which the answer to an errand comes back.
+    pub fn begin(&mut self, errand: Errand) -> Token {
+        self.next += 1;
+        self.open.insert(self.next, errand);
+        Token { connection: ConnectionId::of_shard(self.shard), request: self.next }
+    }
+}
+
+impl<S: LogStore> Shard<S> {
+    /// Hands a call for another broker to the courier, or fails it if there is no such broker.
+    pub(super) fn call<C: Call>(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        (broker, token): (i32, Token),
+        calls: impl FnOnce(&mut Courier) -> &mut Calls<C>,
+        call: C,
+    ) {
+        match address(&self.published.image, broker, &self.config.inter_broker_listener_name) {
+            Some(target) => calls(&mut self.replicas.courier).add(target, token, call),
+            None => {
+                cx.effects.tell(Message::answer(token, call.answer(Err(ErrorCode::CoordinatorNotAvailable))));
+            }
+        }
+    }
+
+    /// Carries out an action of the coordinator beside partition `from`.
+    pub(super) fn act(&mut self, cx: &mut Cx<'_, S>, from: TopicIdPartition, action: Action) {
+        match action {
+            Action::WriteMarkers(markers) => self.send_markers(cx, from, &markers),
+            Action::DeleteRecordsBelow(offset) => {
+                // After a failure the log is only longer than it has to be, until the next time.
+                _ = self.partitions.get_mut(&from).map(|log| log.delete_records(cx, offset));
+                self.touched(from);
+            }
+            Action::AllocateProducerId(transactional_id) => {
+                cx.effects.tell(Message::Controller(ControllerEvent::Request {
+                    token: self
+                        .errands
+                        .begin(Errand::ProducerId { coordinator: from.partition, transactional_id }),
+                    context: RequestContext::anonymous(self.config.inter_broker_listener_name.as_str(), ""),
+                    request: ControllerRequest::NextProducerId,
+                    version: None,
+                }));
+            }
+        }
+    }
+
+    fn send_markers(&mut self, cx: &mut Cx<'_, S>, from: TopicIdPartition, markers: &Markers) {
+        let Some(log) = self.partitions.get(&from).filter(|log| log.is_leader()) else { return };
+        let end = TxnEnd {
+            producer_id: markers.producer.id,
+            producer_epoch: markers.producer.epoch,
+            marker: EndTxnMarker { is_commit: markers.is_commit, coordinator_epoch: log.leader_epoch() },
+            transaction_version: i8::try_from(markers.version).unwrap_or(i8::MAX),
+        };
+        let mut by_leader: BTreeMap<Leader, (Vec<TopicPartition>, Vec<MarkerPart>)> = BTreeMap::new();
+        for name in &markers.partitions {
+            let found = leader_of(&self.published.image, &name.topic, name.partition);
+            let leader = match found {
+                Some((id, leader)) if leader == self.config.node_id => Leader::Here(id.shard(self.shards)),
+                Some((_, leader)) => Leader::Broker(leader),
+                None => Leader::Deleted,
+            };
+            let (names, parts) = by_leader.entry(leader).or_default();
+            parts.extend(found.map(|(partition, _)| MarkerPart { index: names.len(), partition, end }));
+            names.push(name.clone());
+        }
+        for (leader, (partitions, parts)) in by_leader {
+            let token = self.errands.begin(Errand::Markers {
+                coordinator: from.partition,
+                transactional_id: markers.transactional_id.clone(),
+                round: markers.round,
+                partitions: partitions.clone(),
+            });
+            match leader {
+                Leader::Here(shard) => {
+                    let request = DataRequest::WriteTxnMarkers { parts };
+                    cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
+                }
+                Leader::Broker(broker) => {
+                    self.call(cx, (broker, token), |it| &mut it.markers, MarkerCall { end, partitions });
+                }
+                Leader::Deleted => {
+                    cx.effects.tell(Message::answer(
+                        token,
+                        Answer::Marked(vec![ErrorCode::None; partitions.len()]),
+                    ));
+                }
+            }
+        }
+    }
+
+    pub(super) fn answered(&mut self, cx: &mut Cx<'_, S>, number: u64, answer: Answer) {
+        let Some(errand) = self.errands.open.remove(&number) else { return };
+        match (errand, answer) {
+            (
+                Errand::Markers { coordinator, transactional_id, round, partitions },
+                Answer::Marked(errors),
+            ) => {
+                let errors = partitions.into_iter().zip(errors).collect();
+                let news = TransactionRequest::Marked { transactional_id, round, errors };
+                self.coordinate(cx, |it| &mut it.transactions, UNANSWERED, coordinator, news);
+            }
+            (Errand::ProducerId { coordinator, transactional_id }, Answer::ProducerId(producer_id)) => {
+                let news = TransactionRequest::Allocated { transactional_id, producer_id };
+                self.coordinate(cx, |it| &mut it.transactions, UNANSWERED, coordinator, news);
+            }
+            (
+                Errand::Verification { producer_id },
+                Answer::Transaction(TransactionResponse::Added(_, errors)),
+            ) => {
+                self.verified(cx, producer_id, errors);
+            }
+            (Errand::Persist(persisting), Answer::ShareState(response)) => {
+                self.attempted(cx, persisting, response);
+            }
+            (Errand::SharePartition, Answer::ShareState(response)) => {
+                self.share_persisted(cx, number, response);
+            }
+            (errand, answer) => debug_assert!(false, "{errand:?} was answered with {answer:?}"),
+        }
+    }
+}

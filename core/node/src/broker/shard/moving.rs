@@ -1,0 +1,206 @@
+//! Replicas on their way from one log directory to another (KIP-113).
+
+use std::sync::Arc;
+
+use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
+use ottla_log::{LogStore, StoreError};
+use ottla_protocol::ErrorCode;
+
+use super::{Purpose, Shard};
+use crate::broker::Message;
+use crate::broker::log_dirs::{self, LogDirsEvent};
+use crate::machine::{Cx, SyncOutcome};
+use crate::partition::api::DescribedLog;
+use crate::partition::{self, Moved, Moving};
+
+/// Bytes that are copied before others have their turn.
+const STEP_BYTES: u64 = 1 << 20;
+/// Rest between two steps, for everybody else.
+const REST_US: u64 = 1_000;
+/// A log that ends in a gap, which compaction has left, has everything copied once something is appended to it.
+const LOOK_AGAIN_MS: i64 = 1_000;
+
+/// What moves in a shard.
+#[derive(Clone, Debug)]
+pub(super) struct Moves<S: LogStore> {
+    under_way: SmallMap<TopicIdPartition, Move<S>>,
+    /// What replicas have left behind, which goes once the disk knows where they are.
+    left: SmallMap<TopicIdPartition, Left>,
+}
+
+#[derive(Clone, Debug)]
+struct Move<S: LogStore> {
+    copy: Moving<S>,
+    /// When to go on.
+    due: Instant,
+    /// The sync that it waits for.
+    syncing: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct Left {
+    name: TopicPartition,
+    log_dir: LogDirId,
+    dir: String,
+}
+
+impl<S: LogStore> Moves<S> {
+    pub(super) fn new() -> Self {
+        Self { under_way: SmallMap::new(), left: SmallMap::new() }
+    }
+
+    /// Those that can go on, and when.
+    fn waiting(&self) -> impl Iterator<Item = (Instant, TopicIdPartition)> {
+        let waiting = self.under_way.iter().filter(|(_, it)| it.syncing.is_none());
+        waiting.filter(|(id, _)| !self.left.contains_key(*id)).map(|(id, it)| (it.due, *id))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.waiting().map(|(due, _)| due).min()
+    }
+}
+
+impl<S: LogStore> Shard<S> {
+    /// Has a replica move to another directory.
+    pub(super) fn move_replica(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        id: TopicIdPartition,
+        log_dir: LogDirId,
+    ) -> Result<(), ErrorCode> {
+        if self.offline_log_dirs().any(|offline| offline == log_dir) {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if self.moves.under_way.get(&id).is_some_and(|it| it.copy.log_dir() != log_dir) {
+            self.abandon_move(cx, id);
+        }
+        let absent = self.absent(id);
+        let Some(partition) = self.partitions.get(&id) else {
+            // One that is not here yet is asked for again.
+            return Err(match absent {
+                ErrorCode::KafkaStorageError => absent,
+                _ => ErrorCode::ReplicaNotAvailable,
+            });
+        };
+        if partition.failure().is_some() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        if partition.log_dir() == log_dir || self.moves.under_way.contains_key(&id) {
+            return Ok(());
+        }
+        match partition.start_moving(cx, &self.config, log_dir, self.rng.uuid()) {
+            Ok(copy) => {
+                let begun = Move { copy, due: cx.now.monotonic, syncing: None };
+                self.moves.under_way.insert(id, begun);
+                Ok(())
+            }
+            Err(reason) => {
+                cx.traces.fault(TraceEvent::StorageFailed { path: partition.name().to_string(), reason });
+                Err(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+
+    /// Copies on, if it is time.
+    pub(super) fn move_some(&mut self, cx: &mut Cx<'_, S>) {
+        let now = cx.now.monotonic;
+        let Some((_, id)) = self.moves.waiting().min().filter(|(due, _)| *due <= now) else { return };
+        let (Some(partition), Some(it)) = (self.partitions.get_mut(&id), self.moves.under_way.get_mut(&id))
+        else {
+            return;
+        };
+        let (name, log_dir) = (partition.name().clone(), partition.log_dir());
+        match partition.step_moving(cx, &self.config, &mut it.copy, STEP_BYTES) {
+            Ok(Moved::Copied(0)) => it.due = now.plus_ms(LOOK_AGAIN_MS),
+            Ok(Moved::Copied(bytes)) => {
+                let rate = self.in_force.replica_alter_log_dirs_io_max_bytes_per_second;
+                let rate = u64::try_from(rate).unwrap_or(0) / u64::from(self.shards.max(1));
+                let pause_us = bytes.saturating_mul(1_000_000) / rate.max(1);
+                it.due = Instant(now.0.saturating_add(pause_us.max(REST_US)));
+            }
+            Ok(Moved::Sync(targets, reached)) => {
+                it.syncing = Some(self.next_sync);
+                self.sync(cx, targets, Purpose::Moving(id, reached));
+            }
+            Ok(Moved::Done { before: dir, entry }) => {
+                self.cleaner.removed(now, id);
+                self.cleaner.configured(cx, partition);
+                let offsets = vec![partition.offsets()];
+                cx.effects.tell(Message::LogDirs(LogDirsEvent::Removed(name.clone())));
+                cx.effects.tell(Message::LogDirs(LogDirsEvent::Offsets { shard: self.id, offsets }));
+                Arc::make_mut(&mut self.checkpoints).forget(&name);
+                self.moves.under_way.remove(&id);
+                self.moves.left.insert(id, Left { name, log_dir, dir });
+                self.sync(cx, vec![entry], Purpose::Moved(id));
+                self.report_directory_of(cx, id);
+                self.touched(id);
+            }
+            Err(reason) => {
+                cx.traces.fault(TraceEvent::StorageFailed { path: name.to_string(), reason });
+                self.abandon_move(cx, id);
+            }
+        }
+    }
+
+    /// A copy is on the disk as far as was asked for.
+    pub(super) fn copy_synced(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        id: TopicIdPartition,
+        token: u64,
+        reached: (i64, u32),
+        outcome: &SyncOutcome,
+    ) {
+        let it = self.moves.under_way.get_mut(&id).filter(|it| it.syncing == Some(token));
+        match (it, outcome) {
+            (Some(it), SyncOutcome::Done) => {
+                it.syncing = None;
+                it.copy.synced(reached);
+            }
+            (Some(it), SyncOutcome::Failed(reason)) => {
+                log_dirs::refused(cx, it.copy.log_dir(), &StoreError::Io(reason.clone()));
+                self.abandon_move(cx, id);
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// The disk knows a replica in its new directory: what it has left goes.
+    pub(super) fn moved(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, outcome: &SyncOutcome) {
+        let Some(Left { name, log_dir, dir }) = self.moves.left.remove(&id) else { return };
+        match outcome {
+            SyncOutcome::Done => self.remove_later(cx, &name, log_dir, &dir),
+            SyncOutcome::Failed(reason) => self.sync_failed(cx, id, reason),
+        }
+    }
+
+    /// A replica stays where it is, or is gone: its copy goes.
+    pub(super) fn abandon_move(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        let Some(Move { copy, .. }) = self.moves.under_way.remove(&id) else { return };
+        if let Some(partition) = self.partitions.get(&id)
+            && !self.offline_log_dirs().any(|offline| offline == copy.log_dir())
+        {
+            self.remove_later(cx, &partition.name().clone(), copy.log_dir(), copy.dir());
+        }
+    }
+
+    /// Renames a directory that nobody uses any more, and removes it soon.
+    fn remove_later(&mut self, cx: &mut Cx<'_, S>, name: &TopicPartition, log_dir: LogDirId, dir: &str) {
+        match partition::rename_for_deletion(cx, dir, name, self.rng.uuid()) {
+            Ok(path) => self.doomed.push((cx.now.monotonic, log_dir, path)),
+            Err(error) => log_dirs::refused(cx, log_dir, &error),
+        }
+    }
+
+    /// The copies, for DescribeLogDirs.
+    pub(super) fn copies(&self) -> impl Iterator<Item = DescribedLog> {
+        self.moves.under_way.iter().map(|(id, Move { copy, .. })| {
+            let end = self.partitions.get(id).map_or(0, |partition| partition.log_end_offset());
+            let offset_lag = Some(end.saturating_sub(copy.log_end_offset()));
+            DescribedLog { partition: *id, log_dir: copy.log_dir(), size: copy.size(), offset_lag }
+        })
+    }
+}

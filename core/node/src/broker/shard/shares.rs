@@ -1,0 +1,368 @@
+//! The share-partitions of a shard: loaded while members fetch them, and saved as they change.
+//!
+//! One write to the share coordinator is under way for each, and the next carries all changes made
+//! meanwhile. An acknowledgement is answered once its write is committed. If a write fails for
+//! good the share-partition is dropped, and read anew by the next fetch.
+
+mod persister;
+mod sessions;
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{ConnectionId, TopicIdPartition};
+use ottla_base::planted::Mutation;
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeMap;
+use ottla_log::LogStore;
+use ottla_protocol::{ErrorCode, Str};
+
+pub(super) use self::persister::Persisting;
+pub use self::sessions::SessionStep;
+use self::sessions::Sessions;
+use super::Shard;
+use super::errands::Errand;
+use crate::broker::courier::EndCall;
+use crate::broker::{Answer, Message};
+use crate::config::ShareGroupConfig;
+use crate::coordinator::Token;
+use crate::coordinator::share::{Operation, ShareKey, ShareState, StateRequest, StateResponse};
+use crate::coordinator::timers::Timers;
+use crate::machine::Cx;
+use crate::partition::api::DataResponse;
+use crate::partition::share::{Acknowledgements, Acquired, Acquisition, Appetite, InFlight, not_in_flight};
+use crate::request::ApiError;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShareMember {
+    pub group: Str,
+    pub id: Str,
+}
+
+/// A request of a share group to a shard.
+#[derive(Clone, Debug)]
+pub enum ShareRequest {
+    /// To the first shard.
+    Session(ShareMember, SessionStep),
+    Acknowledge(ShareMember, TopicIdPartition, Acknowledgements),
+    /// Acquires in order. A partition without records sends [`Answer::ShareNews`] when it may have some.
+    Acquire {
+        member: ShareMember,
+        config: ShareGroupConfig,
+        partitions: Vec<TopicIdPartition>,
+        appetite: Appetite,
+    },
+    /// The member's session is closed: its records go to others. Not answered.
+    Leave(ShareMember),
+    /// For the coordinator beside this partition of `__share_group_state`.
+    Coordinate {
+        partition: i32,
+        request: StateRequest,
+    },
+    /// For the share coordinator, on whichever broker.
+    Persist(StateRequest),
+    /// For the leader of a partition, on whichever broker.
+    HighWatermark(TopicIdPartition),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shares {
+    partitions: BTreeMap<ShareKey, SharePartition>,
+    /// When the first lock of each runs out.
+    locks: Timers<ShareKey>,
+    sessions: Sessions,
+    retries: VecDeque<(Instant, Persisting)>,
+}
+
+#[derive(Clone, Debug)]
+struct SharePartition {
+    /// `None` while the state is read; an error is kept for the next fetch to report.
+    window: Option<Result<InFlight, ApiError>>,
+    config: ShareGroupConfig,
+    state_epoch: i32,
+    leader_epoch: i32,
+    /// The members that fetch here, with their connections.
+    members: BTreeMap<Str, ConnectionId>,
+    /// The request of each connection that waits for records.
+    waiting: BTreeMap<ConnectionId, u64>,
+    /// The read or write under way, and the acknowledgements in it.
+    asked: Option<(u64, Vec<Token>)>,
+    /// The acknowledgements for the next write.
+    unsaved: Vec<Token>,
+}
+
+impl Shares {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.locks.next().into_iter().chain(self.retries.front().map(|(at, _)| *at)).min()
+    }
+
+    fn of(&mut self, partition: TopicIdPartition) -> impl Iterator<Item = (&ShareKey, &mut SharePartition)> {
+        let all = self.partitions.range_mut(ShareKey { partition, group: Str::default() }..);
+        all.take_while(move |(key, _)| key.partition == partition)
+    }
+
+    /// More of a partition is committed.
+    pub(super) fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partition: TopicIdPartition) {
+        self.of(partition).for_each(|(_, share)| share.wake(cx));
+    }
+
+    /// This broker does not lead a partition any more.
+    pub(super) fn unload<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, partition: TopicIdPartition) {
+        for key in self.of(partition).map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.remove(cx, &key, &ApiError::standard(ErrorCode::NotLeaderOrFollower));
+        }
+    }
+
+    fn remove<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, key: &ShareKey, error: &ApiError) {
+        let Some(mut share) = self.partitions.remove(key) else { return };
+        self.locks.cancel(key);
+        share.wake(cx);
+        let tokens = share.asked.into_iter().flat_map(|(_, tokens)| tokens).chain(share.unsaved);
+        acknowledged(cx, key.partition, tokens, &Err(error.clone()));
+    }
+}
+
+impl SharePartition {
+    fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
+        for (connection, request) in std::mem::take(&mut self.waiting) {
+            cx.effects.tell(Message::answer(Token { connection, request }, Answer::ShareNews));
+        }
+    }
+
+    fn release(&mut self, has_ended: impl Fn(&Str, Instant) -> bool) {
+        if let Some(Ok(window)) = &mut self.window {
+            window.release(&self.config, has_ended);
+        }
+    }
+}
+
+impl<S: LogStore> Shard<S> {
+    pub(super) fn share(&mut self, cx: &mut Cx<'_, S>, token: Token, request: ShareRequest) {
+        match request {
+            ShareRequest::Session(member, step) => {
+                let max = self.config.group_share_max_share_sessions.try_into().unwrap_or(0);
+                let partitions = self.shares.sessions.step(&member, token.connection, step, max);
+                cx.effects.tell(Message::answer(token, Answer::ShareSession(partitions)));
+            }
+            ShareRequest::Acknowledge(ShareMember { group, id }, partition, words) => {
+                self.acknowledge_share(cx, token, &ShareKey { partition, group }, &id, &words);
+            }
+            ShareRequest::Acquire { member, config, partitions, mut appetite } => {
+                if !self.openings.is_empty() {
+                    self.open_first(cx, &partitions);
+                }
+                let mut found = Vec::new();
+                for partition in partitions {
+                    let key = ShareKey { partition, group: member.group.clone() };
+                    let acquired = self.acquire(cx, token, &key, (&member.id, config), &mut appetite);
+                    found.extend(acquired.transpose().map(|acquired| (partition, acquired)));
+                    self.save_share(cx, &key);
+                }
+                self.reply(cx, token, DataResponse::Acquired(found, appetite));
+            }
+            ShareRequest::Leave(member) => {
+                self.end_members(cx, |group, id, _| (group, id) == (&member.group, &member.id));
+            }
+            ShareRequest::Coordinate { partition, request } => {
+                self.coordinate(cx, |it| &mut it.shares, token, partition, request);
+            }
+            ShareRequest::Persist(request) => self.persist(cx, token, request),
+            ShareRequest::HighWatermark(partition) => self.ask_high_watermark(cx, token, partition),
+        }
+    }
+
+    fn acquire(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        token: Token,
+        key: &ShareKey,
+        (member, config): (&Str, ShareGroupConfig),
+        appetite: &mut Appetite,
+    ) -> Result<Option<Acquired<S>>, ApiError> {
+        let absent = self.absent(key.partition);
+        let partition = self.partitions.get_mut(&key.partition).filter(|partition| partition.is_leader());
+        let partition = partition.ok_or_else(|| ApiError::standard(absent))?;
+        let share = self.shares.partitions.entry(key.clone()).or_insert_with(|| SharePartition {
+            window: None,
+            config,
+            state_epoch: -1,
+            leader_epoch: partition.leader_epoch(),
+            members: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            asked: None,
+            unsaved: Vec::new(),
+        });
+        share.config = config;
+        share.members.insert(member.clone(), token.connection);
+        let acquired = match &mut share.window {
+            Some(Ok(window)) if appetite.records > 0 => partition
+                .acquire(cx, Acquisition { window, config: &config, member, appetite })
+                .map_err(ApiError::standard)?,
+            Some(Err(error)) => {
+                let error = error.clone();
+                self.shares.remove(cx, key, &error);
+                return Err(error);
+            }
+            _ => None,
+        };
+        if acquired.is_none() {
+            share.waiting.insert(token.connection, token.request);
+        }
+        Ok(acquired)
+    }
+
+    fn acknowledge_share(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        token: Token,
+        key: &ShareKey,
+        member: &Str,
+        words: &Acknowledgements,
+    ) {
+        let taken = match self.shares.partitions.get_mut(key) {
+            Some(SharePartition { window: Some(Ok(window)), config, unsaved, .. }) => {
+                window.acknowledge(cx.now.monotonic, config, member, words).map(|()| unsaved.push(token))
+            }
+            _ => Err(not_in_flight()),
+        };
+        match taken {
+            Ok(()) => self.save_share(cx, key),
+            Err(_) => acknowledged(cx, key.partition, [token], &taken),
+        }
+    }
+
+    /// Begins the read or write that a share-partition needs, or drops it if it is not used.
+    fn save_share(&mut self, cx: &mut Cx<'_, S>, key: &ShareKey) {
+        let Some(share) = self.shares.partitions.get_mut(key) else { return };
+        match share.window.iter().flatten().find_map(InFlight::deadline) {
+            Some(at) if !cx.traces.planted().is(Mutation::LockNeverEnds) => {
+                self.shares.locks.set(key.clone(), at);
+            }
+            _ => self.shares.locks.cancel(key),
+        }
+        if share.asked.is_some() {
+            return;
+        }
+        let next = match &mut share.window {
+            None => Some((Operation::Read, ShareState::default())),
+            Some(Ok(window)) => window.take_changes().map(|changes| (Operation::Write, changes)),
+            Some(Err(_)) => None,
+        };
+        if next.is_none() || cx.traces.planted().is(Mutation::AcknowledgedBeforeSaved) {
+            acknowledged(cx, key.partition, share.unsaved.drain(..), &Ok(()));
+        }
+        match next {
+            Some((operation, state)) => {
+                let state =
+                    ShareState { state_epoch: share.state_epoch, leader_epoch: share.leader_epoch, ..state };
+                let token = self.errands.begin(Errand::SharePartition);
+                share.asked = Some((token.request, std::mem::take(&mut share.unsaved)));
+                self.persist(cx, token, StateRequest { key: key.clone(), operation, state });
+            }
+            // An administrator may now set another start offset, which the next member has to read.
+            None if share.members.is_empty() => _ = self.shares.partitions.remove(key),
+            None => {}
+        }
+    }
+
+    /// The share coordinator has answered a read or a write.
+    pub(super) fn share_persisted(&mut self, cx: &mut Cx<'_, S>, errand: u64, response: StateResponse) {
+        let StateResponse { key, outcome } = response;
+        let (Some(share), Some(partition)) =
+            (self.shares.partitions.get_mut(&key), self.partitions.get_mut(&key.partition))
+        else {
+            return;
+        };
+        let Some((_, tokens)) = share.asked.take_if(|(asked, _)| *asked == errand) else { return };
+        match (&mut share.window, outcome.map_err(for_clients)) {
+            (Some(Ok(window)), Ok(_)) => {
+                window.saved();
+                acknowledged(cx, key.partition, tokens, &Ok(()));
+            }
+            (Some(_), Err(error)) => {
+                share.unsaved.extend(tokens);
+                return self.shares.remove(cx, &key, &error);
+            }
+            (window, read) => {
+                *window = Some(read.and_then(|state| {
+                    share.state_epoch = state.state_epoch;
+                    let reset = partition.reset_offset(cx, share.config.auto_offset_reset);
+                    Ok(InFlight::new(&state, reset.map_err(ApiError::standard)?))
+                }));
+            }
+        }
+        share.wake(cx);
+        self.save_share(cx, &key);
+    }
+
+    /// A session ends with the connection that it was opened on.
+    pub(super) fn close_share_sessions(&mut self, cx: &mut Cx<'_, S>, closed: ConnectionId) {
+        self.shares.sessions.connection_closed(closed);
+        self.shares.partitions.values_mut().for_each(|share| _ = share.waiting.remove(&closed));
+        self.end_members(cx, |_, _, connection| connection == closed);
+    }
+
+    /// Releases the records of the members that `is_gone` names by group, id and connection.
+    fn end_members(&mut self, cx: &mut Cx<'_, S>, is_gone: impl Fn(&Str, &Str, ConnectionId) -> bool) {
+        let mut changed = Vec::new();
+        for (key, share) in &mut self.shares.partitions {
+            let gone: BTreeMap<_, _> =
+                share.members.extract_if(.., |id, connection| is_gone(&key.group, id, *connection)).collect();
+            if !gone.is_empty() {
+                share.release(|member, _| gone.contains_key(member));
+                changed.push(key.clone());
+            }
+        }
+        changed.iter().for_each(|key| self.save_share(cx, key));
+    }
+
+    pub(super) fn tick_shares(&mut self, cx: &mut Cx<'_, S>) {
+        let now = cx.now.monotonic;
+        while let Some(key) = self.shares.locks.take_due(now) {
+            if let Some(share) = self.shares.partitions.get_mut(&key) {
+                share.release(|_, until| until <= now);
+            }
+            self.save_share(cx, &key);
+        }
+        while let Some((_, persisting)) = self.shares.retries.pop_front_if(|(at, _)| *at <= now) {
+            self.attempt(cx, persisting);
+        }
+    }
+
+    fn ask_high_watermark(&mut self, cx: &mut Cx<'_, S>, token: Token, partition: TopicIdPartition) {
+        let topic = self.published.image.topic_by_id(partition.topic_id);
+        let end = match topic
+            .and_then(|topic| Some((topic.name.clone(), topic.partitions.get(&partition.partition)?.leader)))
+        {
+            None => Err(ErrorCode::UnknownTopicOrPartition),
+            Some((_, ..0)) => Err(ErrorCode::LeaderNotAvailable),
+            Some((topic, leader)) if leader != self.config.node_id => {
+                return self.call(cx, (leader, token), |it| &mut it.ends, EndCall { topic, partition });
+            }
+            Some(_) => {
+                self.partitions.get(&partition).map(|it| it.high_watermark()).ok_or(self.absent(partition))
+            }
+        };
+        cx.effects.tell(Message::answer(token, Answer::HighWatermark(partition, end)));
+    }
+}
+
+fn acknowledged<S: LogStore>(
+    cx: &mut Cx<'_, S>,
+    partition: TopicIdPartition,
+    tokens: impl IntoIterator<Item = Token>,
+    outcome: &Result<(), ApiError>,
+) {
+    for token in tokens {
+        cx.effects.tell(Message::answer(token, Answer::Acknowledged(partition, outcome.clone())));
+    }
+}
+
+/// A share coordinator's refusal, as one that share consumers act upon.
+fn for_clients(error: ApiError) -> ApiError {
+    let code = match error.code {
+        ErrorCode::UnknownTopicOrPartition => error.code,
+        code if code.is_retriable() || code == ErrorCode::FencedStateEpoch => ErrorCode::NotLeaderOrFollower,
+        _ => ErrorCode::UnknownServerError,
+    };
+    ApiError { code, ..error }
+}

@@ -1,0 +1,74 @@
+//! Takes requests to the share coordinator wherever it is, and again while that moves or loads.
+
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use super::ShareRequest;
+use crate::broker::internal_topics::{self, SHARE_STATE_TOPIC};
+use crate::broker::shard::Shard;
+use crate::broker::shard::errands::Errand;
+use crate::broker::{Answer, Message, ShardEvent};
+use crate::coordinator::Token;
+use crate::coordinator::share::{Operation, StateRequest, StateResponse};
+use crate::machine::Cx;
+
+const RETRY_MS: i64 = 50;
+/// Long enough for a new coordinator to be elected, and well within a client's request timeout.
+const PATIENCE_MS: i64 = 15_000;
+
+/// A request on its way, and the token that its last answer goes to.
+#[derive(Clone, Debug)]
+pub(in crate::broker::shard) struct Persisting {
+    token: Token,
+    request: StateRequest,
+    until: Instant,
+}
+
+impl<S: LogStore> Shard<S> {
+    pub(super) fn persist(&mut self, cx: &mut Cx<'_, S>, token: Token, request: StateRequest) {
+        self.attempt(cx, Persisting { token, request, until: cx.now.monotonic.plus_ms(PATIENCE_MS) });
+    }
+
+    pub(super) fn attempt(&mut self, cx: &mut Cx<'_, S>, persisting: Persisting) {
+        let request = persisting.request.clone();
+        let token = self.errands.begin(Errand::Persist(persisting));
+        let found =
+            internal_topics::coordinator(&self.published.image, SHARE_STATE_TOPIC, &request.key.to_string());
+        if let Some((id, _)) = found.filter(|(_, leader)| *leader == self.config.node_id) {
+            let request = Box::new(ShareRequest::Coordinate { partition: id.partition, request });
+            return cx
+                .effects
+                .tell(Message::Shard(id.shard(self.shards), ShardEvent::Share { token, request }));
+        }
+        let to = (found.map_or(-1, |(_, leader)| leader), token);
+        match request.operation {
+            Operation::Initialize => self.call(cx, to, |it| &mut it.initializations, request.into()),
+            Operation::Read => self.call(cx, to, |it| &mut it.reads, request.into()),
+            Operation::Write => self.call(cx, to, |it| &mut it.writes, request.into()),
+            Operation::Delete => self.call(cx, to, |it| &mut it.deletions, request.into()),
+            Operation::Summary => self.call(cx, to, |it| &mut it.summaries, request.into()),
+        }
+    }
+
+    pub(in crate::broker::shard) fn attempted(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        persisting: Persisting,
+        response: StateResponse,
+    ) {
+        let partition = response.key.partition;
+        let may_pass = response.outcome.as_ref().is_err_and(|error| match error.code {
+            // The coordinator's metadata may be behind ours.
+            ErrorCode::UnknownTopicOrPartition => {
+                self.published.image.partition(partition.topic_id, partition.partition).is_some()
+            }
+            code => code.is_retriable() && code != ErrorCode::FencedLeaderEpoch,
+        });
+        if may_pass && cx.now.monotonic < persisting.until {
+            self.shares.retries.push_back((cx.now.monotonic.plus_ms(RETRY_MS), persisting));
+        } else {
+            cx.effects.tell(Message::answer(persisting.token, Answer::ShareState(response)));
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Share sessions: the partitions that each member of a share group fetches from this broker.
+
+use ottla_base::ids::{ConnectionId, TopicIdPartition};
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::ErrorCode;
+
+use super::ShareMember;
+
+/// Partitions of one session.
+const PARTITIONS_MAX: usize = 100_000;
+
+/// The session's part of a ShareFetch or ShareAcknowledge.
+#[derive(Clone, Debug)]
+pub struct SessionStep {
+    pub epoch: i32,
+    pub added: Vec<TopicIdPartition>,
+    pub forgotten: Vec<TopicIdPartition>,
+}
+
+impl SessionStep {
+    /// The epoch that opens a session.
+    pub const OPEN: i32 = 0;
+    /// The epoch that closes it.
+    pub const CLOSE: i32 = -1;
+}
+
+/// One shard holds those of the node, since a member may acknowledge on another connection.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sessions(BTreeMap<ShareMember, Session>);
+
+#[derive(Clone, Debug)]
+struct Session {
+    connection: ConnectionId,
+    next_epoch: i32,
+    partitions: BTreeSet<TopicIdPartition>,
+}
+
+impl Sessions {
+    /// The partitions of the session after the step.
+    pub fn step(
+        &mut self,
+        member: &ShareMember,
+        connection: ConnectionId,
+        step: SessionStep,
+        sessions_max: usize,
+    ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
+        if step.epoch == SessionStep::CLOSE {
+            return self.0.remove(member).map(|_| Vec::new()).ok_or(ErrorCode::ShareSessionNotFound);
+        }
+        if step.epoch == SessionStep::OPEN {
+            if self.0.remove(member).is_none() && self.0.len() >= sessions_max {
+                return Err(ErrorCode::ShareSessionLimitReached);
+            }
+            self.0.insert(
+                member.clone(),
+                Session { connection, next_epoch: step.epoch, partitions: BTreeSet::new() },
+            );
+        }
+        let session = self.0.get_mut(member).ok_or(ErrorCode::ShareSessionNotFound)?;
+        if session.next_epoch != step.epoch {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        if session.partitions.len() + step.added.len() > PARTITIONS_MAX {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        session.next_epoch = step.epoch.checked_add(1).unwrap_or(1);
+        session.partitions.extend(step.added);
+        step.forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
+        Ok(session.partitions.iter().copied().collect())
+    }
+
+    pub fn connection_closed(&mut self, connection: ConnectionId) {
+        self.0.retain(|_, session| session.connection != connection);
+    }
+}

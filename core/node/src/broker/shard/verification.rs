@@ -1,0 +1,295 @@
+//! A transaction's first write to a partition waits for the coordinator's word (KIP-890).
+//!
+//! Records that the coordinator does not know of would never get a marker, and would hold the last
+//! stable offset for ever. The writes of one producer wait in the order of their arrival.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{ConnectionId, TopicIdPartition, TopicPartition};
+use ottla_base::planted::Mutation;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_log::LogStore;
+use ottla_log::record::BatchHeader;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::Shard;
+use super::errands::Errand;
+use crate::broker::courier::AddCall;
+use crate::broker::internal_topics::{self, TRANSACTION_TOPIC};
+use crate::broker::{ConnectionEvent, Message, ShardEvent};
+use crate::coordinator::group::GroupRequest;
+use crate::coordinator::transaction::{
+    AddMode, AddPartitions, EPOCH_BUMP_VERSION, PartitionErrors, Step, TransactionRequest,
+};
+use crate::coordinator::{Producer, Token};
+use crate::machine::Cx;
+use crate::partition::api::{Acks, ProduceError, ProducePart, TxnEnd};
+
+/// Refused first batches that a shard remembers.
+const FIRST_SEQUENCES_MAX: usize = 10_000;
+
+/// The part of a transactional request that one shard appends.
+#[derive(Clone, Debug)]
+pub struct TransactionalWrite {
+    pub token: Token,
+    pub transactional_id: Str,
+    pub producer: Producer,
+    pub dialect: Dialect,
+    pub content: Content,
+}
+
+/// How much of KIP-890 a client speaks, by the version of its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    Original,
+    /// It knows TRANSACTION_ABORTABLE.
+    Abortable,
+    /// It also leaves adding partitions to their leaders.
+    Implicit,
+}
+
+#[derive(Clone, Debug)]
+pub enum Content {
+    Records {
+        version: i16,
+        acks: Acks,
+        parts: Vec<ProducePart>,
+    },
+    /// A request for the group coordinator beside this partition.
+    Offsets(TopicIdPartition, GroupRequest),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Verifications {
+    /// By producer id; the coordinator has been asked for the first write of each.
+    queues: BTreeMap<i64, Queue>,
+    /// A log takes any sequence from a producer that it does not know. After a refused batch the
+    /// next one must not overtake it that way.
+    first_sequences: BTreeMap<(Producer, TopicIdPartition), i32>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Queue {
+    writes: VecDeque<TransactionalWrite>,
+    /// The partitions for which the answer will count, with their leader epochs.
+    asked: BTreeSet<(TopicIdPartition, i32)>,
+}
+
+impl Verifications {
+    /// A marker was appended: an answer on its way may speak of the transaction that it ended.
+    pub(super) fn ended(&mut self, partition: TopicIdPartition, end: TxnEnd) {
+        // A marker with an epoch of its own makes the log refuse such a write.
+        if i16::from(end.transaction_version) < EPOCH_BUMP_VERSION
+            && let Some(queue) = self.queues.get_mut(&end.producer_id)
+        {
+            queue.asked.retain(|(asked, _)| *asked != partition);
+        }
+    }
+
+    /// Drops the writes of a connection for which no answer is on its way.
+    pub(super) fn connection_closed(&mut self, connection: ConnectionId) {
+        for queue in self.queues.values_mut() {
+            let first = queue.writes.front().map(|write| write.token);
+            queue.writes.retain(|write| Some(write.token) == first || write.token.connection != connection);
+        }
+    }
+}
+
+impl TransactionalWrite {
+    fn partitions(&self) -> Vec<TopicIdPartition> {
+        match &self.content {
+            Content::Records { parts, .. } => parts.iter().map(|part| part.partition).collect(),
+            Content::Offsets(partition, _) => vec![*partition],
+        }
+    }
+}
+
+impl<S: LogStore> Shard<S> {
+    pub(super) fn write_transactional(&mut self, cx: &mut Cx<'_, S>, write: TransactionalWrite) {
+        if !self.openings.is_empty() {
+            self.open_first(cx, &write.partitions());
+        }
+        match self.verifications.queues.get_mut(&write.producer.id) {
+            Some(queue) => queue.writes.push_back(write),
+            None => self.work_off(cx, VecDeque::from([write])),
+        }
+    }
+
+    /// The coordinator has answered for a producer's first write.
+    pub(super) fn verified(&mut self, cx: &mut Cx<'_, S>, producer_id: i64, errors: PartitionErrors) {
+        let Some(Queue { mut writes, asked }) = self.verifications.queues.remove(&producer_id) else {
+            return;
+        };
+        if let Some(write) = writes.pop_front_if(|write| self.unverified(cx, write).is_subset(&asked)) {
+            self.append_transactional(cx, write, &errors);
+        }
+        self.work_off(cx, writes);
+    }
+
+    /// Appends writes up to the first that needs the coordinator's word, and asks for that.
+    fn work_off(&mut self, cx: &mut Cx<'_, S>, mut writes: VecDeque<TransactionalWrite>) {
+        while let Some(write) = writes.pop_front_if(|write| self.unverified(cx, write).is_empty()) {
+            self.append_transactional(cx, write, &PartitionErrors::new());
+        }
+        let Some(write) = writes.front() else { return };
+        let asked = self.unverified(cx, write);
+        let add = AddPartitions {
+            producer: write.producer,
+            partitions: asked.iter().filter_map(|(id, _)| self.name_of(*id).cloned()).collect(),
+            mode: if write.dialect == Dialect::Implicit { AddMode::Implicit } else { AddMode::Verify },
+        };
+        let (producer_id, transactional_id) = (write.producer.id, write.transactional_id.detached());
+        self.verifications.queues.insert(producer_id, Queue { writes, asked });
+        let token = self.errands.begin(Errand::Verification { producer_id });
+        match internal_topics::coordinator(&self.published.image, TRANSACTION_TOPIC, &transactional_id) {
+            Some((id, leader)) if leader == self.config.node_id => {
+                let request = TransactionRequest::Step(transactional_id, Step::Add(add));
+                let event = ShardEvent::Transaction { token, partition: id.partition, request };
+                cx.effects.tell(Message::Shard(id.shard(self.shards), event));
+            }
+            found => {
+                let leader = found.map_or(-1, |(_, leader)| leader);
+                self.call(cx, (leader, token), |it| &mut it.additions, AddCall { transactional_id, add });
+            }
+        }
+    }
+
+    fn name_of(&self, id: TopicIdPartition) -> Option<&TopicPartition> {
+        self.partitions.get(&id).map(|partition| partition.name())
+    }
+
+    /// The partitions in which a write would open a transaction, with their leader epochs.
+    fn unverified(&self, cx: &Cx<'_, S>, write: &TransactionalWrite) -> BTreeSet<(TopicIdPartition, i32)> {
+        let verifies = self.in_force.transaction_partition_verification_enable
+            && !cx.traces.planted().is(Mutation::WriteNotVerified);
+        if write.dialect != Dialect::Implicit && !verifies {
+            return BTreeSet::new();
+        }
+        let opens = |id| {
+            let partition = self.partitions.get(&id).filter(|partition| partition.is_leader())?;
+            let is_settled = partition.log().producers().producer(write.producer.id).is_some_and(|known| {
+                known.producer_epoch > write.producer.epoch
+                    || known.producer_epoch == write.producer.epoch
+                        && known.current_txn_first_offset.is_some()
+            });
+            (!is_settled).then(|| (id, partition.leader_epoch()))
+        };
+        write.partitions().into_iter().filter_map(opens).collect()
+    }
+
+    fn append_transactional(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        write: TransactionalWrite,
+        errors: &PartitionErrors,
+    ) {
+        let TransactionalWrite { token, producer, dialect, content, .. } = write;
+        let error_of = |shard: &Self, id| {
+            let error = *errors.get(shard.name_of(id)?)?;
+            (error != ErrorCode::None).then(|| dialect.translate(error))
+        };
+        match content {
+            Content::Records { version, acks, mut parts } => {
+                let mut refused = Vec::new();
+                parts.retain(|part| {
+                    let error = error_of(self, part.partition).map(|error| dialect.produce_error(error));
+                    let error = self.keep_order(producer, dialect, part, error);
+                    error.map(|error| refused.push((part.index, Err(error)))).is_none()
+                });
+                self.produce(cx, token, (version, acks), parts, refused);
+            }
+            Content::Offsets(id, request) => match error_of(self, id) {
+                None => self.coordinate(cx, |it| &mut it.groups, token, id.partition, request),
+                Some(error) => {
+                    let is_cut_off = error == ErrorCode::NetworkException;
+                    let response = request.refusal(if is_cut_off {
+                        ErrorCode::CoordinatorLoadInProgress
+                    } else {
+                        error
+                    });
+                    let event = ConnectionEvent::Group { request: token.request, response };
+                    cx.effects.tell(Message::Connection(token.connection, event));
+                }
+            },
+        }
+    }
+
+    /// The refusal of a batch: `refusal`, or one for overtaking its producer's first batch.
+    fn keep_order(
+        &mut self,
+        producer: Producer,
+        dialect: Dialect,
+        part: &ProducePart,
+        refusal: Option<ProduceError>,
+    ) -> Option<ProduceError> {
+        let Some(partition) = self.partitions.get(&part.partition) else { return refusal };
+        let Ok(BatchHeader { base_sequence, .. }) = BatchHeader::read(&part.records) else { return refusal };
+        let (firsts, key) = (&mut self.verifications.first_sequences, (producer, part.partition));
+        let earlier = firsts.remove(&key);
+        if let Some(known) = partition.log().producers().producer(producer.id) {
+            let is_fenced = known.producer_epoch > producer.epoch && partition.is_leader();
+            return refusal.or(is_fenced.then(|| ProduceError::of(ErrorCode::InvalidProducerEpoch)));
+        }
+        let first = match dialect {
+            // Each transaction has an epoch of its own, and begins at 0.
+            Dialect::Implicit => 0,
+            _ => *firsts.entry(key).or_insert(earlier.map_or(base_sequence, |it| it.min(base_sequence))),
+        };
+        if firsts.len() > FIRST_SEQUENCES_MAX {
+            firsts.pop_first();
+        }
+        refusal.or_else(|| {
+            (base_sequence > first && partition.is_leader()).then(|| ProduceError {
+                log_start_offset: partition.log_start_offset(),
+                ..ProduceError::of(ErrorCode::OutOfOrderSequenceNumber)
+            })
+        })
+    }
+}
+
+impl Dialect {
+    /// Of a request at `version`, in an API that knows TRANSACTION_ABORTABLE from `abortable` on.
+    pub fn of(version: i16, abortable: i16) -> Self {
+        match version.cmp(&abortable) {
+            std::cmp::Ordering::Less => Self::Original,
+            std::cmp::Ordering::Equal => Self::Abortable,
+            std::cmp::Ordering::Greater => Self::Implicit,
+        }
+    }
+
+    /// A coordinator's refusal as a partition's leader gives it.
+    fn translate(self, error: ErrorCode) -> ErrorCode {
+        match error {
+            ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+            ErrorCode::TransactionAbortable if self == Self::Original => ErrorCode::InvalidTxnState,
+            ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
+            // The coordinator has not heard of another partition of the request yet.
+            ErrorCode::OperationNotAttempted => ErrorCode::CoordinatorLoadInProgress,
+            error => error,
+        }
+    }
+
+    /// Producers retry NOT_ENOUGH_REPLICAS, and not all of them a coordinator's errors.
+    fn produce_error(self, error: ErrorCode) -> ProduceError {
+        let explained =
+            |code, message: String| ProduceError { message: Some(message.into()), ..ProduceError::of(code) };
+        match error {
+            ErrorCode::InvalidTxnState => {
+                explained(error, "Partition was not added to the transaction".into())
+            }
+            ErrorCode::ConcurrentTransactions if self == Self::Implicit => ProduceError::of(error),
+            ErrorCode::ConcurrentTransactions
+            | ErrorCode::NetworkException
+            | ErrorCode::CoordinatorLoadInProgress
+            | ErrorCode::CoordinatorNotAvailable
+            | ErrorCode::NotCoordinator => explained(
+                ErrorCode::NotEnoughReplicas,
+                format!(
+                    "Unable to verify the partition has been added to the transaction. Underlying error: {}",
+                    error.name()
+                ),
+            ),
+            _ => ProduceError::of(error),
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Configuration: every broker, topic, group and client-metrics key declared once, and what follows from the table:
+//! the properties parser, [`BrokerConfig`] and [`TopicConfig`], validation, incremental changes and DescribeConfigs.
+//!
+//! Nothing here reads a file: the shell hands text in and prints what comes back.
+
+mod alter;
+mod broker;
+pub mod client_metrics;
+mod describe;
+mod error;
+mod fields;
+mod group;
+mod key;
+mod listener;
+mod properties;
+mod retired;
+mod rules;
+mod settings;
+mod synonym;
+mod table;
+pub mod text;
+mod topic;
+mod validate;
+mod value;
+pub mod zookeeper;
+
+pub use alter::{AlterOp, Alteration, alter_configs};
+pub use broker::{BrokerConfig, Roles};
+pub use describe::{
+    ConfigSource, DescribedConfig, DescribedSynonym, describe_broker, describe_client_metrics,
+    describe_cluster_default, describe_group, describe_topic,
+};
+pub use error::ConfigError;
+pub use group::{GroupSettings, ShareGroupConfig, ShareOffsetReset};
+pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
+pub use listener::{Listener, SecurityProtocol};
+pub use properties::{PropertiesError, Property, file_settings, override_setting, parse_properties};
+pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
+pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};
+pub use table::{key, keys};
+pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicConfig};
+pub use validate::{
+    validate_broker_configs, validate_client_metrics_configs, validate_group_configs, validate_topic_config,
+    validate_topic_configs,
+};
+pub use value::Value;
+pub use value::java_decimal;

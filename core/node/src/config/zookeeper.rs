@@ -1,0 +1,469 @@
+//! Files of the time when Kafka kept its metadata in ZooKeeper, as what they mean for a cluster without one.
+//!
+//! `zookeeper.properties` makes a node that is a controller, where ZooKeeper used to listen; a `server.properties` with `zookeeper.connect` makes a
+//! broker that finds its cluster by that address.
+
+use ottla_base::small_map::SmallMap;
+use ottla_protocol::Uuid;
+use sha2::{Digest as _, Sha256};
+
+use super::settings::{Origin, Setting};
+
+/// The listener that takes ZooKeeper's place: who comes to it finds controllers and brokers.
+pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
+/// ZooKeeper's port, where none is named.
+pub const ZOOKEEPER_PORT: u16 = 2181;
+/// `node.id` of the node that takes ZooKeeper's place, and those of several come after it: no `broker.id` of old is so high.
+const NODE_ID: i32 = 1_000_000_000;
+/// Where the servers of an ensemble speak to each other, and brokers to the one that leads.
+const ENSEMBLE_LISTENER: &str = "ENSEMBLE";
+/// Before the number of a server.
+const SERVER: &str = "server.";
+
+/// The znode that says below which chroot the cluster's brokers look for it; `/` is for none.
+pub const CHROOT_MARK: &str = "/zookeeper/kafka_chroot";
+/// `tickTime`, ms, where it is not set.
+const TICK_MS: i64 = 3_000;
+/// What asks for clients that prove who they are, or for encryption, in a `zookeeper.properties`.
+const PROTECTIONS: [&str; 10] = [
+    "authProvider",
+    "enforce.auth",
+    "portUnification",
+    "client.portUnification",
+    "quorum.auth",
+    "requireClientAuthScheme",
+    "secureClientPort",
+    "serverCnxnFactory",
+    "sessionRequireClientSASLAuth",
+    "ssl",
+];
+/// Of these the values that ask for nothing. The providers are those that there are.
+const HARMLESS: [&str; 8] = [
+    "",
+    "false",
+    "org.apache.zookeeper.server.NIOServerCnxnFactory",
+    "org.apache.zookeeper.server.NettyServerCnxnFactory",
+    "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
+    "org.apache.zookeeper.server.auth.IPAuthenticationProvider",
+    "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider",
+    "org.apache.zookeeper.server.auth.X509AuthenticationProvider",
+];
+
+/// ZooKeeper's keys of TLS that Kafka has too, though in lower case.
+const TLS_KEYS: [&str; 7] = [
+    "ssl.keyStore.location",
+    "ssl.keyStore.password",
+    "ssl.keyStore.type",
+    "ssl.trustStore.location",
+    "ssl.trustStore.password",
+    "ssl.trustStore.type",
+    "ssl.protocol",
+];
+/// Those that Kafka calls otherwise.
+const RENAMED_TLS_KEYS: [(&str, &str); 2] =
+    [("ssl.ciphersuites", "ssl.cipher.suites"), ("ssl.enabledProtocols", "ssl.enabled.protocols")];
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+
+/// Where a broker of old finds its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Connection {
+    pub servers: Vec<(String, u16)>,
+    /// Below which its znodes stand; `/` without one.
+    pub chroot: String,
+    /// Whether the broker has a number of its own.
+    pub is_numbered: bool,
+}
+
+impl Connection {
+    /// What settings say that have not gone through [`broker_settings`]; nothing of a node that has
+    /// roles.
+    pub fn of(settings: &[(String, Setting)]) -> Option<Self> {
+        let text = |key: &str| {
+            let found = settings.iter().rev().find(|(other, _)| other == key);
+            found.map(|(_, setting)| setting.value.trim())
+        };
+        let connect = text("zookeeper.connect").filter(|_| text("process.roles").is_none())?;
+        let chroot = connect.split_once('/').map_or("", |(_, chroot)| chroot.trim_end_matches('/'));
+        let numbers = ["node.id", "broker.id"].map(text);
+        Some(Self {
+            servers: servers(connect).into_iter().map(|(host, port)| (host.to_owned(), port)).collect(),
+            chroot: format!("/{chroot}"),
+            is_numbered: numbers.into_iter().flatten().any(|number| number != "-1"),
+        })
+    }
+}
+
+/// Settings in order, the later over the earlier, as [`BrokerConfig::resolve`](super::BrokerConfig::resolve) takes them.
+type Given = SmallMap<String, Setting>;
+
+/// The settings of a `server.properties`, with keys of old as those that took their place.
+pub fn broker_settings(settings: impl IntoIterator<Item = (String, Setting)>) -> Given {
+    let mut given: Given = settings.into_iter().collect();
+    let [host, port] = ["host.name", "port"].map(|key| given.remove(key));
+    let advertised = ["advertised.host.name", "advertised.port"].map(|key| given.remove(key));
+    let text = |setting: &Option<Setting>, default: &str| {
+        setting.as_ref().map_or_else(|| default.to_owned(), |setting| setting.value.trim().to_owned())
+    };
+    let (own_host, own_port) = (text(&host, ""), text(&port, "9092"));
+    let told = format!("PLAINTEXT://{}:{}", text(&advertised[0], &own_host), text(&advertised[1], &own_port));
+    for (key, value, named) in [
+        ("listeners", format!("PLAINTEXT://{own_host}:{own_port}"), [host, port]),
+        ("advertised.listeners", told, advertised),
+    ] {
+        if let Some(Setting { origin, .. }) = named.into_iter().flatten().next() {
+            given.or_insert_with(key.to_owned(), || Setting { value, origin });
+        }
+    }
+    if !given.contains_key("process.roles")
+        && let Some(Setting { value, origin }) = given.remove("zookeeper.connect")
+    {
+        let servers = servers(&value).into_iter().map(|(host, port)| format!("{host}:{port}"));
+        let mut set = |key: &str, value: String| {
+            given.or_insert_with(key.to_owned(), || Setting { value, origin: origin.clone() });
+        };
+        set("process.roles", "broker".to_owned());
+        set("controller.listener.names", ZOOKEEPER_LISTENER.to_owned());
+        set("controller.quorum.bootstrap.servers", servers.collect::<Vec<_>>().join(","));
+        // Nothing is left for them to pace.
+        for key in
+            ["zookeeper.connection.timeout.ms", "zookeeper.session.timeout.ms", "zookeeper.sync.time.ms"]
+        {
+            given.remove(key);
+        }
+        speak_tls_to_zookeeper(&mut given);
+    }
+    given
+}
+
+/// `zookeeper.ssl.*` of a broker, as the keys of the listener in ZooKeeper's place.
+fn speak_tls_to_zookeeper(given: &mut Given) {
+    let enables = |key: &String, it: &Setting| {
+        key == "zookeeper.ssl.client.enable" && it.value.trim().eq_ignore_ascii_case("true")
+    };
+    let Some((_, Setting { origin, .. })) = given.take_if(enables).pop() else { return };
+    for (key, setting) in given.take_if(|key, _| key.starts_with("zookeeper.ssl.")) {
+        given.insert(format!("listener.name.{key}"), setting);
+    }
+    let value = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL".to_owned();
+    let map = given.or_insert_with(PROTOCOL_MAP.to_owned(), || Setting { value, origin });
+    map.value = format!("{ZOOKEEPER_LISTENER}:SSL,{}", map.value);
+}
+
+/// Takes `secureClientPort` and its keys out of a `zookeeper.properties`, as the node's settings.
+/// Without a `clientPort` it is the port of brokers too, and the ensemble speaks TLS as well.
+fn secure_port(given: &mut Given) -> Given {
+    let mut node = Given::default();
+    let Some(port) = given.remove("secureClientPort") else { return node };
+    let same = TLS_KEYS.map(|key| (key, key)).into_iter();
+    for (old, new) in same.chain(RENAMED_TLS_KEYS) {
+        node.extend(given.remove(old).map(|setting| (new.to_ascii_lowercase(), setting)));
+    }
+    let mut set = |key: &str, value: String| {
+        node.insert(key.to_owned(), Setting { value, origin: port.origin.clone() })
+    };
+    let client_auth =
+        match given.remove("ssl.clientAuth").map(|it| it.value.trim().to_ascii_lowercase()).as_deref() {
+            Some("none") => "none",
+            Some("want") => "requested",
+            _ => "required",
+        };
+    set("ssl.client.auth", client_auth.to_owned());
+    let host = given.remove("secureClientPortAddress");
+    if given.iter().any(|(key, it)| key == "clientPort" || key.starts_with(SERVER) && it.value.contains(';'))
+    {
+        let host = host.as_ref().map_or("", |host| host.value.trim());
+        set("ottla.zookeeper.secure.listeners", format!("{host}:{}", port.value.trim()));
+    } else {
+        set(PROTOCOL_MAP, format!("{ZOOKEEPER_LISTENER}:SSL,{ENSEMBLE_LISTENER}:SSL"));
+        given.extend(host.map(|host| ("clientPortAddress".to_owned(), host)));
+        given.insert("clientPort".to_owned(), port);
+    }
+    node
+}
+
+/// The settings of the node that a `zookeeper.properties` asks for; the error is a sentence. `my_id` reads the file `myid` of a directory.
+pub fn controller_settings(
+    settings: impl IntoIterator<Item = (String, Setting)>,
+    my_id: impl FnOnce(&str) -> Option<String>,
+) -> Result<Given, String> {
+    let mut given: Given = settings.into_iter().collect();
+    let mut node = secure_port(&mut given);
+    let protects = |(key, setting): &(&String, &Setting)| {
+        PROTECTIONS.iter().any(|prefix| key.starts_with(prefix)) && !HARMLESS.contains(&setting.value.trim())
+    };
+    if let Some((key, Setting { value, origin })) = given.iter().find(protects) {
+        let value = if key.to_ascii_lowercase().contains("password") { "[hidden]" } else { value.trim() };
+        return Err(format!(
+            "{origin}: {key}={value} asks for a protection that Ottla does not have in this form: use secureClientPort \
+             with ssl.keyStore.location and ssl.trustStore.location, or let clientPortAddress keep others away"
+        ));
+    }
+    let is_server = |key: &String| key.starts_with(SERVER);
+    let servers: Vec<String> = given.keys().filter(|key| is_server(key)).cloned().collect();
+    let servers = servers.into_iter().filter_map(|key| Some((given.remove(&key)?, key)));
+    let servers: Vec<Server> =
+        servers.map(|(setting, key)| server(&key, &setting)).collect::<Result<_, _>>()?;
+    let mut set = |key: &str, value: String, origin: Origin| {
+        node.insert(key.to_owned(), Setting { value, origin });
+    };
+    let directory = given.remove("dataDir").ok_or("dataDir is not set")?;
+    let host =
+        given.remove("clientPortAddress").map_or_else(String::new, |host| host.value.trim().to_owned());
+    let mut port = given.remove("clientPort").map(|port| (host, port));
+    let (mut id, mut names) = (NODE_ID, ZOOKEEPER_LISTENER.to_owned());
+    let mut ensemble = None;
+    if !servers.is_empty() {
+        let path = format!("{}/myid", directory.value.trim().trim_end_matches('/'));
+        let said = my_id(&path);
+        let own = servers.iter().find(|one| said.as_deref().map(str::trim) == Some(&one.number.to_string()));
+        let own = own.ok_or_else(|| {
+            format!("{path} is to hold the number of this server among those of server.N: echo 1 > {path}")
+        })?;
+        (id, names) = (NODE_ID + own.number, format!("{ENSEMBLE_LISTENER},{ZOOKEEPER_LISTENER}"));
+        ensemble = Some(own.port);
+        port = port.or_else(|| own.client_port.clone());
+        let voters = servers.iter().map(|one| format!("{}@{}:{}", NODE_ID + one.number, one.host, one.port));
+        set("controller.quorum.voters", voters.collect::<Vec<_>>().join(","), Origin::SingleNode);
+    }
+    let (host, port) = port
+        .ok_or("clientPort is not set: it is where brokers and clients come to, usually clientPort=2181")?;
+    let mut listeners = format!("{ZOOKEEPER_LISTENER}://{host}:{}", port.value.trim());
+    if let Some(ensemble) = ensemble {
+        listeners = format!("{ENSEMBLE_LISTENER}://:{ensemble},{listeners}");
+    }
+    set("log.dirs", directory.value, directory.origin);
+    set("listeners", listeners, port.origin);
+    for (key, value) in [
+        ("process.roles", "controller".to_owned()),
+        ("node.id", id.to_string()),
+        ("controller.listener.names", names),
+        ("ottla.http.listeners", String::new()),
+    ] {
+        set(key, value, Origin::SingleNode);
+    }
+    // 0 is for no bound.
+    if let Some(connections) = given.remove("maxClientCnxns").filter(|setting| setting.value.trim() != "0") {
+        set("max.connections.per.ip", connections.value, connections.origin);
+    }
+    if let Some(words) = given.remove("4lw.commands.whitelist") {
+        // ZooKeeper's own scripts ask with srvr, so it always answers that.
+        let is_there = words.value.split(',').any(|word| matches!(word.trim(), "srvr" | "*"));
+        let value = if is_there { words.value } else { format!("srvr,{}", words.value) };
+        set(
+            "ottla.zookeeper.4lw.commands.whitelist",
+            value.trim_end_matches([',', ' ']).to_owned(),
+            words.origin,
+        );
+    }
+    let tick = given.remove("tickTime");
+    let tick_ms = match &tick {
+        None => TICK_MS,
+        Some(Setting { value, origin }) => {
+            let ms = value.trim().parse().ok().filter(|ms| (1..=i64::from(i32::MAX) / 20).contains(ms));
+            ms.ok_or_else(|| format!("{origin}: tickTime={value}: it is a number of milliseconds"))?
+        }
+    };
+    for (old, key, ticks) in [
+        ("minSessionTimeout", "ottla.zookeeper.min.session.timeout.ms", 2),
+        ("maxSessionTimeout", "ottla.zookeeper.max.session.timeout.ms", 20),
+    ] {
+        let origin = tick.as_ref().map_or(Origin::SingleNode, |tick| tick.origin.clone());
+        let derived = Setting { value: (tick_ms * ticks).to_string(), origin };
+        let bound = given.remove(old).filter(|setting| setting.value.trim() != "-1").unwrap_or(derived);
+        set(key, bound.value, bound.origin);
+    }
+    // What is there to pace an ensemble has nothing to do; Kafka's own keys are taken as they are.
+    for key in ["initLimit", "syncLimit", "admin.enableServer", "admin.serverPort"] {
+        given.remove(key);
+    }
+    given.retain(|key, _| !PROTECTIONS.iter().any(|prefix| key.starts_with(prefix)));
+    node.extend(given);
+    Ok(node)
+}
+
+/// A server of an ensemble.
+struct Server {
+    number: i32,
+    host: String,
+    port: u16,
+    /// Address and port of clients, where the line names them.
+    client_port: Option<(String, Setting)>,
+}
+
+/// Reads `server.1=host:2888:3888`, of which the second port has no use here.
+fn server(key: &str, Setting { value, origin }: &Setting) -> Result<Server, String> {
+    let number = key.strip_prefix(SERVER).and_then(|number| number.parse().ok());
+    let number = number.filter(|number| (1..=255).contains(number));
+    let (address, client_port) = value.split_once(';').unwrap_or((value, ""));
+    let (address, client_port) = (address.trim(), client_port.trim());
+    let client_port = (!client_port.is_empty()).then(|| {
+        let (host, port) = client_port.rsplit_once(':').unwrap_or(("", client_port));
+        (host.to_owned(), Setting { value: port.to_owned(), origin: origin.clone() })
+    });
+    let mut parts = address.strip_suffix(":participant").unwrap_or(address).rsplitn(3, ':');
+    let mut port = || parts.next().and_then(|port| port.parse::<u16>().ok());
+    let port = port().and_then(|_election| port());
+    let host = parts.next();
+    match (number, host.filter(|host| !["", "0.0.0.0", "[::]"].contains(host)), port) {
+        (Some(number), Some(host), Some(port)) => {
+            Ok(Server { number, host: host.to_owned(), port, client_port })
+        }
+        _ => Err(format!(
+            "{origin}: {key}={value}: the same line is to be in the files of all servers, as server.N=HOST:2888:3888 with a HOST by which the others find it"
+        )),
+    }
+}
+
+/// The id of the cluster that an ensemble begins: all of its servers know it, for their files have the same voters.
+pub fn cluster_id(voters: &str) -> String {
+    let digest: [u8; 32] = Sha256::digest(voters).into();
+    digest.first_chunk().map_or(Uuid::ZERO, |bytes| Uuid(*bytes)).to_string()
+}
+
+/// The addresses of `host:port,host:port/chroot`.
+pub fn servers(connect: &str) -> Vec<(&str, u16)> {
+    let addresses = connect.split('/').next().unwrap_or_default().split(',').map(str::trim);
+    addresses.filter(|address| !address.is_empty()).map(address).collect()
+}
+
+fn address(text: &str) -> (&str, u16) {
+    let parsed = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    parsed.unwrap_or((text, ZOOKEEPER_PORT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{BrokerConfig, Roles, file_settings};
+    use super::*;
+
+    fn given(properties: &str) -> Vec<(String, Setting)> {
+        file_settings("f", properties).unwrap()
+    }
+
+    fn broker(properties: &str) -> BrokerConfig {
+        BrokerConfig::resolve(broker_settings(given(properties)), false).unwrap().config
+    }
+
+    #[test]
+    fn a_broker_of_old_finds_its_cluster_where_zookeeper_was() {
+        let config =
+            broker("broker.id=0\nzookeeper.connect=a:2181,b/kafka\nzookeeper.connection.timeout.ms=6000");
+        assert_eq!((config.node_id, config.process_roles), (0, Roles { broker: true, controller: false }));
+        assert_eq!(config.settings.text("controller.quorum.bootstrap.servers"), Some("a:2181,b:2181"));
+        assert_eq!(config.controller_listener_names, [ZOOKEEPER_LISTENER]);
+    }
+
+    #[test]
+    fn roles_win_over_zookeeper() {
+        let config = broker("process.roles=broker,controller\nzookeeper.connect=a:2181");
+        assert!(config.process_roles.controller && config.controller_listener_names == ["CONTROLLER"]);
+    }
+
+    #[test]
+    fn ports_and_hosts_of_old_are_listeners() {
+        let addresses = |properties| {
+            let config = broker(properties);
+            let [listener, told] = [&config.listeners[0], &config.advertised_listeners[0]];
+            format!("{}:{} {}:{}", listener.host, listener.port, told.host, told.port)
+        };
+        assert_eq!(addresses("port=9093"), ":9093 :9093");
+        assert_eq!(addresses("host.name=h\nadvertised.host.name=out"), "h:9092 out:9092");
+        assert_eq!(addresses("host.name=h\nadvertised.port=1"), "h:9092 h:1");
+        assert_eq!(addresses("port=1\nlisteners=PLAINTEXT://x:2"), "x:2 x:2");
+    }
+
+    #[test]
+    fn what_zookeeper_was_is_a_controller_at_its_port() {
+        let text = "dataDir=/z\nclientPort=2181\nmaxClientCnxns=0\nadmin.enableServer=false\ntickTime=2000";
+        let settings = |text| controller_settings(given(text), |_| None);
+        let resolved = BrokerConfig::resolve(settings(text).unwrap(), false).unwrap();
+        let config = resolved.config;
+        assert_eq!(resolved.notices, []);
+        assert_eq!(config.process_roles, Roles { broker: false, controller: true });
+        assert_eq!((config.listeners[0].name.as_str(), config.listeners[0].port), (ZOOKEEPER_LISTENER, 2181));
+        assert_eq!((config.log_dirs, config.ottla_http_listeners), (vec!["/z".to_owned()], Vec::new()));
+        assert_eq!(settings("clientPort=1"), Err("dataDir is not set".to_owned()));
+        assert!(settings("dataDir=/z").unwrap_err().starts_with("clientPort is not set"));
+    }
+
+    #[test]
+    fn ticks_and_words_are_those_of_the_file() {
+        let node = |text: &str| {
+            let text = format!("dataDir=/z\nclientPort=1\n{text}");
+            let settings = controller_settings(given(&text), |_| None).unwrap();
+            let resolved = BrokerConfig::resolve(settings, false).unwrap();
+            assert_eq!(resolved.notices, []);
+            resolved.config
+        };
+        let bounds = |text: &str| {
+            let config = node(text);
+            (config.ottla_zookeeper_min_session_timeout_ms, config.ottla_zookeeper_max_session_timeout_ms)
+        };
+        assert_eq!(bounds(""), (6_000, 60_000));
+        assert_eq!(bounds("tickTime=2000"), (4_000, 40_000));
+        assert_eq!(bounds("tickTime=2000\nmaxSessionTimeout=90000\nminSessionTimeout=-1"), (4_000, 90_000));
+        let words = |text: &str| node(text).ottla_zookeeper_4lw_commands_whitelist.join(" ");
+        assert_eq!(words("4lw.commands.whitelist=mntr,conf,ruok"), "srvr mntr conf ruok");
+        assert_eq!(words("4lw.commands.whitelist=*"), "*");
+    }
+
+    #[test]
+    fn a_file_that_asks_for_protection_starts_nothing_without_it() {
+        for line in [
+            "sessionRequireClientSASLAuth=true",
+            "requireClientAuthScheme=sasl",
+            "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+            "ssl.keyStore.location=/k",
+            "sslQuorum=true",
+            "enforce.auth.enabled=true",
+            "quorum.auth.enableSasl=true",
+        ] {
+            let text = format!("dataDir=/z\nclientPort=1\n{line}");
+            let refused = controller_settings(given(&text), |_| None).unwrap_err();
+            assert!(refused.starts_with(&format!("f:3: {line} asks for")), "{refused}");
+        }
+        let harmless = "dataDir=/z\nclientPort=1\nsslQuorum=false\nsessionRequireClientSASLAuth=false";
+        assert!(controller_settings(given(harmless), |_| None).is_ok());
+    }
+
+    #[test]
+    fn a_chroot_and_a_missing_number_are_told() {
+        let of = |text: &str| Connection::of(&given(text));
+        let connection = of("zookeeper.connect=a:2181,b/kafka/one/\nbroker.id=-1").unwrap();
+        assert_eq!(connection.servers, [("a".to_owned(), 2181), ("b".to_owned(), 2181)]);
+        assert_eq!((connection.chroot.as_str(), connection.is_numbered), ("/kafka/one", false));
+        let plain = of("zookeeper.connect=a\nbroker.id=0").unwrap();
+        assert_eq!((plain.chroot.as_str(), plain.is_numbered), ("/", true));
+        assert_eq!(of("zookeeper.connect=a\nprocess.roles=broker"), None);
+    }
+
+    #[test]
+    fn servers_of_an_ensemble_vote() {
+        let servers = "dataDir=/z/\nclientPort=2181\nserver.1=a:2888:3888\nserver.2=b:2889:3889:participant";
+        let settings = |text: &str, my_id: &str| {
+            controller_settings(given(text), |path| (path == "/z/myid").then(|| my_id.to_owned()))
+        };
+        let config = BrokerConfig::resolve(settings(servers, "1\n").unwrap(), false).unwrap().config;
+        assert_eq!(
+            (config.node_id, config.listeners[0].port, config.listeners[1].port),
+            (1_000_000_001, 2888, 2181)
+        );
+        let voters = config.settings.text("controller.quorum.voters").unwrap();
+        assert_eq!(voters, "1000000001@a:2888,1000000002@b:2889");
+        assert!(config.serves_zookeeper() && cluster_id(voters).len() == 22);
+        let official = "dataDir=/z/\nserver.1=a:2888:3888;2181\nserver.2=b:2888:3888;127.0.0.1:2182";
+        let port = |my_id| {
+            let settings = settings(official, my_id).unwrap();
+            let config = BrokerConfig::resolve(settings, false).unwrap().config;
+            format!("{}:{}", config.listeners[1].host, config.listeners[1].port)
+        };
+        assert_eq!((port("1"), port("2")), (":2181".to_owned(), "127.0.0.1:2182".to_owned()));
+        let missing = settings(servers, "3").unwrap_err();
+        assert!(missing.starts_with("/z/myid is to hold"), "{missing}");
+        for wrong in ["server.1=0.0.0.0:2888:3888", "server.x=a:1:2", "server.1=a", "server.1=a:1:2:observer"]
+        {
+            let refused = settings(&format!("dataDir=/z\nclientPort=1\n{wrong}"), "1").unwrap_err();
+            assert!(refused.starts_with(&format!("f:3: {wrong}: the same line")), "{refused}");
+        }
+    }
+}

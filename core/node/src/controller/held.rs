@@ -1,0 +1,114 @@
+//! [`Held`]: what clients ask of a broker while no controller decides. It waits for the next one, as in Apache Kafka's brokers.
+
+use ottla_base::ids::ConnectionId;
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_protocol::ErrorCode;
+
+use super::{ControllerRequest, ControllerResponse};
+use crate::coordinator::Token;
+use crate::request::RequestContext;
+
+/// How long it waits, ms.
+const HELD_MS: i64 = 60_000;
+/// When the next controller is looked for again, ms.
+const AGAIN_MS: i64 = 100;
+
+/// A client's request, with the version at which it came.
+pub type Ask = (RequestContext, ControllerRequest, i16);
+
+/// Those that another node decides.
+#[derive(Clone, Debug, Default)]
+pub struct Held {
+    /// With the time at which it is given up, and that at which it is asked again if nobody was there.
+    asked: SmallMap<Token, (Ask, Instant, Option<Instant>)>,
+}
+
+impl Held {
+    /// Keeps what is passed on until it is answered.
+    pub fn keep(&mut self, now: Instant, token: Token, ask: impl FnOnce() -> Ask) {
+        self.asked.or_insert_with(token, || (ask(), now.plus_ms(HELD_MS), None));
+    }
+
+    /// It is answered, or decided here after all.
+    pub fn forget(&mut self, token: Token) {
+        self.asked.remove(&token);
+    }
+
+    /// Nobody waits for these answers any more.
+    pub fn closed(&mut self, connection: ConnectionId) {
+        self.asked.retain(|token, _| token.connection != connection);
+    }
+
+    /// Nobody decides: what is said to that; nothing, while somebody else may be asked.
+    pub fn refused(
+        &mut self,
+        now: Instant,
+        token: Token,
+        refusal: ControllerResponse,
+    ) -> Option<ControllerResponse> {
+        let Some(((_, request, _), until, again_at)) = self.asked.get_mut(&token) else {
+            return Some(refusal);
+        };
+        if now < *until {
+            *again_at = Some(now.plus_ms(AGAIN_MS));
+            return None;
+        }
+        let late = request.refusal(ErrorCode::RequestTimedOut);
+        self.forget(token);
+        Some(late)
+    }
+
+    /// What is to be asked again: while nobody leads, only what is given up.
+    pub fn take_due(&mut self, now: Instant, has_leader: bool) -> Vec<(Token, Ask)> {
+        let due =
+            self.asked.iter_mut().filter(|(_, held)| due_at(held, has_leader).is_some_and(|at| at <= now));
+        due.map(|(token, (ask, _, again_at))| {
+            *again_at = None;
+            (*token, ask.clone())
+        })
+        .collect()
+    }
+
+    /// When that is.
+    pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
+        self.asked.values().filter_map(|held| due_at(held, has_leader)).min()
+    }
+}
+
+fn due_at((_, until, again_at): &(Ask, Instant, Option<Instant>), has_leader: bool) -> Option<Instant> {
+    again_at.map(|at| if has_leader { at } else { *until })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::messages::UnregisterBrokerRequest;
+
+    use super::*;
+
+    #[test]
+    fn a_request_waits_a_minute_for_a_controller() {
+        let token = Token { connection: ConnectionId(1), request: 1 };
+        let request = ControllerRequest::UnregisterBroker(UnregisterBrokerRequest { broker_id: 9 });
+        let nobody = request.refusal(ErrorCode::NotController);
+        let ask = || (RequestContext::anonymous("PLAINTEXT", "/h"), request.clone(), 0);
+        let mut held = Held::default();
+        let mut now = Instant(0);
+        held.keep(now, token, ask);
+        assert_eq!((held.deadline(true), held.take_due(now, true).len()), (None, 0));
+        while held.refused(now, token, nobody.clone()).is_none() {
+            now = held.deadline(true).expect("it is asked again");
+            assert_eq!(held.take_due(now, true).len(), 1);
+            held.keep(now, token, || panic!("it is kept"));
+        }
+        assert_eq!(now, Instant(60_000_000));
+
+        held.keep(now, token, ask);
+        assert!(held.refused(now, token, nobody.clone()).is_none());
+        assert_eq!(held.deadline(false), Some(now.plus_ms(HELD_MS)), "who leads is news, and not asked for");
+        held.closed(ConnectionId(2));
+        assert!(held.deadline(true).is_some());
+        held.closed(token.connection);
+        assert!(held.refused(now, token, nobody).is_some(), "nobody holds it any more");
+    }
+}

@@ -1,0 +1,222 @@
+//! Members of the classic protocol in a consumer group.
+//!
+//! None of them leads, and none waits for the others: a JoinGroup is one step of reconciliation,
+//! a SyncGroup fetches its result, and a Heartbeat says when the next step is due.
+
+use ottla_base::rng::Rng;
+use ottla_protocol::messages::leave_group_request::MemberIdentity;
+use ottla_protocol::messages::{
+    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest,
+    SyncGroupResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::migration::protocols;
+use crate::coordinator::Token;
+use crate::coordinator::group::classic_group::CONSUMER_PROTOCOL_TYPE;
+use crate::coordinator::group::join_group::{self, Client, MEMBER_ID_REQUIRED_VERSION};
+use crate::coordinator::group::modern::{Downgrade, Draft, GroupKind, Member, MemberState};
+use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupResponse, leave_group, sync_group};
+
+impl GroupCoordinator {
+    /// The consumer group with this id, if it has members.
+    pub(crate) fn living_consumer_group(&self, cx: &Cx<'_>, id: &Str) -> Option<Draft> {
+        let group =
+            cx.tip.modern_group(id).filter(|it| it.kind == GroupKind::Consumer && !it.members.is_empty())?;
+        Some(self.draft(cx.now, id, group.clone()))
+    }
+
+    pub(crate) fn join_consumer_group(
+        &mut self,
+        mut draft: Draft,
+        rng: &mut Rng,
+        token: Token,
+        client: &Client,
+        request: &JoinGroupRequest,
+    ) -> Decided {
+        let reply = |response| Decided::reply(token, GroupResponse::JoinGroup(response));
+        match draft.classic_join(rng, client, request) {
+            Ok(response) => self.keep(draft).and(reply(response)),
+            Err(error) => reply(join_group::refusal(client.version, Str::default(), error)),
+        }
+    }
+
+    pub(crate) fn sync_consumer_group(
+        &mut self,
+        mut draft: Draft,
+        token: Token,
+        request: &SyncGroupRequest,
+    ) -> Decided {
+        let response = self.classic_sync(&mut draft, request).unwrap_or_else(sync_group::refusal);
+        self.keep(draft).and(Decided::reply(token, GroupResponse::SyncGroup(response)))
+    }
+
+    pub(crate) fn beat_in_consumer_group(
+        &mut self,
+        mut draft: Draft,
+        token: Token,
+        request: &HeartbeatRequest,
+    ) -> Decided {
+        let error_code = self.classic_beat(&mut draft, request).err().map_or(0, ErrorCode::code);
+        let response = HeartbeatResponse { error_code, ..HeartbeatResponse::default() };
+        self.keep(draft).and(Decided::reply(token, GroupResponse::Heartbeat(response)))
+    }
+
+    /// An administrator removes members of either protocol in this way.
+    pub(crate) fn leave_consumer_group(
+        &mut self,
+        mut draft: Draft,
+        token: Token,
+        version: i16,
+        leaving: &[MemberIdentity],
+    ) -> Decided {
+        let (mut gone, mut answers) = (Vec::new(), Vec::new());
+        for identity in leaving {
+            let instance_id = identity.group_instance_id.as_ref();
+            let owner = instance_id.and_then(|id| draft.group.static_member(id));
+            let member_id = owner.filter(|_| identity.member_id.is_empty()).unwrap_or(&identity.member_id);
+            let error =
+                draft.identify(member_id, instance_id).err().map_or(ErrorCode::None, |error| error.code);
+            gone.extend(error.is_none().then(|| member_id.detached()));
+            answers.push(leave_group::left(identity, error));
+        }
+        if !gone.is_empty() {
+            draft.remove(&gone);
+        }
+        let response = GroupResponse::LeaveGroup(leave_group::respond(version, answers));
+        self.keep(draft).and(Decided::reply(token, response))
+    }
+
+    fn classic_sync(
+        &mut self,
+        draft: &mut Draft,
+        request: &SyncGroupRequest,
+    ) -> Result<SyncGroupResponse, ErrorCode> {
+        let member_id = request.member_id.detached();
+        let member =
+            draft.classic_member(&member_id, request.group_instance_id.as_ref(), request.generation_id)?;
+        let protocol = protocols(&member).first().map(|protocol| &protocol.name);
+        if request.protocol_type.as_ref().is_some_and(|asked| asked != CONSUMER_PROTOCOL_TYPE)
+            || request.protocol_name.as_ref().is_some_and(|asked| Some(asked) != protocol)
+        {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        if member.current.epoch < draft.group.target_epoch.number
+            && member.current.state != MemberState::Unrevoked
+        {
+            return Err(self.ask_to_rejoin(draft, member_id, &member));
+        }
+        draft.extend_session(&member_id);
+        self.timers.cancel(&Timer::Rejoin { group: draft.id.clone(), member: member_id });
+        Ok(SyncGroupResponse {
+            protocol_type: request.protocol_type.clone(),
+            protocol_name: request.protocol_name.clone(),
+            assignment: draft.classic_assignment(&member),
+            ..SyncGroupResponse::default()
+        })
+    }
+
+    fn classic_beat(&self, draft: &mut Draft, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+        let member_id = request.member_id.detached();
+        let member =
+            draft.classic_member(&member_id, request.group_instance_id.as_ref(), request.generation_id)?;
+        draft.extend_session(&member_id);
+        if draft.group.members.values().all(Member::is_classic) {
+            // The migration policy forbade a downgrade, and no other heartbeat would assign.
+            draft.update_epoch(false);
+            draft.assign_partitions();
+        }
+        let has_a_step = match member.current.state {
+            MemberState::Stable => false,
+            MemberState::Unrevoked => true,
+            MemberState::Unreleased => {
+                !draft.group.target(&member_id).iter().any(|unit| draft.is_taken(unit, &member_id, &member))
+            }
+        };
+        if has_a_step || member.current.epoch < draft.group.target_epoch.number {
+            return Err(self.ask_to_rejoin(draft, member_id, &member));
+        }
+        Ok(())
+    }
+
+    /// The rebalance timeout counts from the first time that the member is told.
+    fn ask_to_rejoin(&self, draft: &mut Draft, member_id: Str, member: &Member) -> ErrorCode {
+        let timer = Timer::Rejoin { group: draft.id.clone(), member: member_id };
+        if !self.timers.is_set(&timer) {
+            draft.set_timer(timer, member.metadata.rebalance_timeout_ms);
+        }
+        ErrorCode::RebalanceInProgress
+    }
+}
+
+impl Draft {
+    fn classic_join(
+        &mut self,
+        rng: &mut Rng,
+        client: &Client,
+        request: &JoinGroupRequest,
+    ) -> Result<JoinGroupResponse, ErrorCode> {
+        if !self.accepts_protocols(request) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        let is_new = request.member_id.is_empty();
+        let member_id = if is_new { rng.uuid().to_string().into() } else { request.member_id.detached() };
+        let instance_id = request.group_instance_id.as_ref();
+        match instance_id {
+            Some(instance_id) if is_new => self.take_over(&member_id, instance_id),
+            Some(_) => _ = self.identify(&member_id, instance_id).map_err(|error| error.code)?,
+            None => {}
+        }
+        self.check_room(&member_id).map_err(|error| error.code)?;
+        if is_new && instance_id.is_none() && client.version >= MEMBER_ID_REQUIRED_VERSION {
+            return Ok(join_group::refusal(client.version, member_id, ErrorCode::MemberIdRequired));
+        }
+        let joining = client.member(member_id.clone(), request);
+        let (metadata, owned) = self.read_classic(&joining).ok_or(ErrorCode::UnknownServerError)?;
+        let old = self.member(&member_id).unwrap_or_default().metadata;
+        let has_resubscribed = metadata.topics != old.topics || !old.regex.is_empty();
+        self.describe_member(&member_id, metadata);
+        self.update_epoch(has_resubscribed);
+        if self.may_downgrade() {
+            self.downgrade = Some(Downgrade::Replaced);
+        } else {
+            self.assign_partitions();
+        }
+        let current = self.reconcile(&member_id, Some(&owned), has_resubscribed);
+        self.extend_session(&member_id);
+        let timer = Timer::Rejoin { group: self.id.clone(), member: member_id.clone() };
+        self.set_timer(timer, request.rebalance_timeout_ms);
+        Ok(JoinGroupResponse {
+            generation_id: current.epoch,
+            protocol_type: Some(CONSUMER_PROTOCOL_TYPE.into()),
+            protocol_name: joining.protocols.first().map(|protocol| protocol.name.clone()),
+            member_id,
+            ..JoinGroupResponse::default()
+        })
+    }
+
+    /// The classic members need a protocol in common, for the day of a downgrade.
+    fn accepts_protocols(&self, request: &JoinGroupRequest) -> bool {
+        let is_common = |name: &Str| {
+            let mut classic = self.group.members.values().filter(|member| member.is_classic());
+            classic.all(|member| protocols(member).iter().any(|protocol| protocol.name == *name))
+        };
+        ["upgrade", "downgrade"].iter().any(|direction| self.cluster.broker.allows_group_migration(direction))
+            && request.protocol_type == CONSUMER_PROTOCOL_TYPE
+            && request.protocols.iter().any(|protocol| is_common(&protocol.name))
+    }
+
+    fn classic_member(
+        &self,
+        member_id: &Str,
+        instance_id: Option<&Str>,
+        generation_id: i32,
+    ) -> Result<Member, ErrorCode> {
+        match self.identify(member_id, instance_id).map_err(|error| error.code)? {
+            member if !member.is_classic() => Err(ErrorCode::UnknownMemberId),
+            member if member.current.epoch != generation_id => Err(ErrorCode::IllegalGeneration),
+            member => Ok(member),
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! A group changes between the classic and the consumer protocol while its members go on reading.
+//!
+//! The first member of the consumer protocol upgrades it; the last one to go downgrades it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_protocol::records::embedded::consumer_protocol_assignment::TopicPartition;
+use ottla_protocol::records::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use ottla_protocol::records::group::consumer_group_member_metadata_value::{
+    ClassicMemberMetadata, ClassicProtocol,
+};
+use ottla_protocol::{Decoder, Encoder, ErrorCode, Message, Str};
+
+use crate::coordinator::Token;
+use crate::coordinator::group::classic_group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupState};
+use crate::coordinator::group::member::{ClassicGroupMember, MemberProtocol};
+use crate::coordinator::group::modern::{
+    Change, CurrentAssignment, Downgrade, Draft, GroupEpoch, Member, MemberMetadata, Source, TargetEpoch,
+    Units, by_topic,
+};
+use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::{Decided, GroupCoordinator, GroupResponse, GroupState, Undo, refuse_parked};
+use crate::request::ApiError;
+
+const MALFORMED: &str = "the embedded consumer protocol is malformed";
+const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation \
+                               or switch to a default assignor before re-attempting the upgrade";
+
+impl Draft {
+    /// Fills a new consumer group with the members of a classic one. Its generation is their epoch.
+    pub(in crate::coordinator::group) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<(), ApiError> {
+        let adopted = if !self.cluster.broker.allows_group_migration("upgrade") {
+            Err("online upgrade is disabled")
+        } else if !classic.uses_consumer_group_protocol() {
+            Err("the group does not use the consumer embedded protocol")
+        } else if classic.member_count() > usize::try_from(self.setting("max.size")).unwrap_or(0) {
+            Err("the group size exceeds the consumer group maximum size")
+        } else {
+            classic.members().try_for_each(|member| self.adopt(member, classic.generation_id))
+        };
+        if let Err(reason) = adopted {
+            let sentence =
+                format!("Cannot upgrade classic group {} to consumer group because {reason}.", self.id);
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, sentence));
+        }
+        let (number, metadata_hash) = (classic.generation_id, self.metadata_hash());
+        self.write(Change::Epoch(Some(GroupEpoch {
+            number: number.max(1),
+            metadata_hash,
+            ..GroupEpoch::FIRST
+        })));
+        self.write(Change::TargetEpoch(Some(TargetEpoch { number, timestamp: 0 })));
+        Ok(())
+    }
+
+    fn adopt(&mut self, member: &ClassicGroupMember, epoch: i32) -> Result<(), &'static str> {
+        let assignment = match member.assignment.is_empty() {
+            true => ConsumerProtocolAssignment::default(),
+            false => unembed(&member.assignment).ok_or(MALFORMED)?.0,
+        };
+        if assignment.user_data.is_some_and(|data| !data.is_empty()) {
+            return Err(CUSTOM_ASSIGNOR);
+        }
+        let (metadata, _) = self.read_classic(member).ok_or(MALFORMED)?;
+        let mut units =
+            self.units_by_name(assignment.assigned_partitions.iter().map(|it| (&it.topic, &it.partitions)));
+        // A leader may have assigned a partition twice. Apache Kafka could not load such a log.
+        units.retain(|unit| self.group.holders(unit.clone()).next().is_none());
+        let assigned = units.iter().map(|unit| (unit.clone(), epoch)).collect();
+        let current = CurrentAssignment { epoch, previous_epoch: epoch, assigned, ..Default::default() };
+        self.describe_member(&member.member_id, metadata);
+        self.write(Change::Target(member.member_id.clone(), Some(Arc::new(units))));
+        self.write(Change::Current(member.member_id.clone(), Some(Arc::new(current))));
+        self.extend_session(&member.member_id);
+        Ok(())
+    }
+
+    /// A classic member's description and owned partitions, if its subscription can be read.
+    pub(super) fn read_classic(&self, member: &ClassicGroupMember) -> Option<(MemberMetadata, Units)> {
+        let (subscription, _) = unembed::<ConsumerProtocolSubscription>(&member.protocols.first()?.metadata)?;
+        let owned =
+            self.units_by_name(subscription.owned_partitions.iter().map(|it| (&it.topic, &it.partitions)));
+        let protocols = member.protocols.iter().cloned();
+        let metadata = MemberMetadata {
+            instance_id: member.group_instance_id.clone(),
+            rack_id: subscription.rack_id.filter(|rack| !rack.is_empty()),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            rebalance_timeout_ms: member.rebalance_timeout_ms,
+            topics: subscription.topics.into_iter().collect(),
+            classic: Some(ClassicMemberMetadata {
+                session_timeout_ms: member.session_timeout_ms,
+                supported_protocols: protocols
+                    .map(|it| ClassicProtocol { name: it.name, metadata: it.metadata })
+                    .collect(),
+            }),
+            ..MemberMetadata::default()
+        };
+        Some((metadata, owned))
+    }
+
+    fn units_by_name<'a>(&self, topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Units {
+        let known = topics.filter_map(|(name, partitions)| Some((self.image().topic(name)?.id, partitions)));
+        known.flat_map(|(id, partitions)| Source::Topic(id).units(partitions)).collect()
+    }
+
+    /// A member's partitions as a leader would have written them, in the version that it speaks.
+    pub(super) fn classic_assignment(&self, member: &Member) -> Bytes {
+        let subscription =
+            protocols(member).first().and_then(|it| unembed::<ConsumerProtocolSubscription>(&it.metadata));
+        let version = subscription.map_or(0, |(_, version)| version);
+        let topics = by_topic(member.current.assigned.keys(), |id, partitions| {
+            Some(TopicPartition { topic: self.image().topic_by_id(id)?.name.clone(), partitions })
+        });
+        let assigned_partitions = topics.into_iter().flatten().collect();
+        let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
+        let mut encoder = Encoder::new();
+        encoder.put_i16(version);
+        assignment.encode(&mut encoder, version).and_then(|()| encoder.into_bytes()).unwrap_or_default()
+    }
+
+    /// Whether only classic members are left, and may have a classic group again.
+    pub(crate) fn may_downgrade(&self) -> bool {
+        let (members, broker) = (&self.group.members, &self.cluster.broker);
+        (1..=usize::try_from(broker.group_max_size).unwrap_or(0)).contains(&members.size())
+            && members.values().all(Member::is_classic)
+            && broker.allows_group_migration("downgrade")
+    }
+
+    fn to_classic(&self) -> ClassicGroup {
+        let mut classic = ClassicGroup::new(self.now.wall);
+        for (member_id, member) in &self.group.members {
+            let metadata = &member.metadata;
+            let protocols = protocols(member).iter().cloned();
+            classic.insert(ClassicGroupMember {
+                member_id: member_id.clone(),
+                group_instance_id: metadata.instance_id.clone(),
+                client_id: metadata.client_id.clone(),
+                client_host: metadata.client_host.clone(),
+                rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+                session_timeout_ms: metadata.classic.as_ref().map_or(0, |it| it.session_timeout_ms),
+                protocol_type: CONSUMER_PROTOCOL_TYPE.into(),
+                protocols: protocols
+                    .map(|it| MemberProtocol { name: it.name, metadata: it.metadata })
+                    .collect(),
+                assignment: self.classic_assignment(member),
+                awaiting_sync: None,
+                is_new: false,
+                awaiting_join: None,
+            });
+        }
+        classic.init_next_generation(self.now.wall);
+        classic.generation_id = self.group.epoch.number;
+        classic.transition_to(ClassicGroupState::Stable, self.now.wall);
+        classic
+    }
+}
+
+impl GroupCoordinator {
+    /// Drops the classic group that had this id, if any. Its waiting members have to join again.
+    pub(crate) fn drop_upgraded(&mut self, id: &Str) -> Vec<(Token, GroupResponse)> {
+        let mut replies = Vec::new();
+        if let Some(mut classic) = self.groups.remove(id) {
+            refuse_parked(&mut classic, ErrorCode::RebalanceInProgress, &mut replies);
+            self.undo = Some(Undo::Upgrade { group: id.clone(), classic: Box::new(classic) });
+        }
+        replies
+    }
+
+    /// Ends the consumer group of a draft, and goes on with its members in a classic one.
+    pub(crate) fn downgrade(&mut self, mut draft: Draft) -> Decided {
+        let id = &draft.id;
+        self.timers.cancel(&Timer::Join { group: id.clone() });
+        self.timers.cancel(&Timer::Sync { group: id.clone() });
+        self.groups.insert(id.clone(), draft.to_classic());
+        self.undo = Some(Undo::Downgrade { group: id.clone() });
+        let Some(mut turn) = self.turn(&GroupState::default(), draft.now, id) else { return Decided::none() };
+        draft.records.extend(draft.group.tombstones(id));
+        turn.decided.records = draft.records;
+        turn.write_group();
+        for member in draft.group.members.keys() {
+            turn.timers.cancel(&Timer::Rejoin { group: id.clone(), member: member.clone() });
+            turn.extend_session(member);
+        }
+        if draft.downgrade == Some(Downgrade::Removed) || draft.group.state() != "Stable" {
+            turn.prepare_rebalance();
+        }
+        turn.decided
+    }
+}
+
+/// The protocols of a classic member, in its order of preference.
+pub(super) fn protocols(member: &Member) -> &[ClassicProtocol] {
+    member.metadata.classic.as_ref().map_or(&[], |classic| &classic.supported_protocols)
+}
+
+/// Reads a version and a message. Later versions only add fields, and are read as the last known.
+fn unembed<M: Message>(bytes: &Bytes) -> Option<(M, i16)> {
+    let mut decoder = Decoder::new(bytes.clone());
+    let version = decoder.i16().ok()?.min(M::SPEC.versions.last);
+    Some((M::decode(&mut decoder, version).ok()?, version))
+}

@@ -1,0 +1,189 @@
+//! The assignors of partitions: `uniform` and `range` of consumer groups, `simple` of share groups.
+//!
+//! Each returns one target for every member, in the order of their ids. Members are known here by
+//! their places in that order.
+
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::{Str, Uuid};
+
+use super::{GroupKind, ModernGroup, Source, Unit, Units};
+use crate::metadata::MetadataImage;
+
+/// Levelling one pool can unbalance another that shares members with it; this bounds the work.
+const ROUNDS_MAX: usize = 16;
+
+/// Even loads with few moves. With equal subscriptions, loads differ by at most one partition.
+pub fn uniform(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
+    let mut pools = pools(group, image);
+    let mut loads = vec![0; group.members.size()];
+    pools.iter().for_each(|pool| pool.count(&mut loads));
+    pools.iter_mut().for_each(|pool| pool.fill(&mut loads));
+    for _ in 0..ROUNDS_MAX {
+        if pools.iter_mut().map(|pool| pool.level(&mut loads)).sum::<usize>() == 0 {
+            break;
+        }
+    }
+    targets(group, pools)
+}
+
+/// Like `uniform`, but partitions are shared so that every subscriber has at least one.
+pub fn simple(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
+    let mut pools = pools(group, image);
+    for pool in &mut pools {
+        let mut loads = vec![0; group.members.size()];
+        pool.count(&mut loads);
+        pool.fill(&mut loads);
+        pool.level(&mut loads);
+    }
+    targets(group, pools)
+}
+
+/// Consecutive partitions of each topic, so that topics of one size are read side by side.
+pub fn range(group: &ModernGroup, image: &MetadataImage) -> Vec<Units> {
+    let instances: Vec<_> = group.members.values().map(|member| &member.metadata.instance_id).collect();
+    let mut targets = vec![Units::new(); instances.len()];
+    for Topic { id, partitions, mut subscribers } in topics(group, image) {
+        // A static member keeps its place when it comes back under another member id.
+        subscribers.sort_by_key(|member| (instances[*member].is_none(), instances[*member]));
+        let mut rest = &partitions[..];
+        for (served, member) in subscribers.iter().enumerate() {
+            let (own, after) = rest.split_at(rest.len().div_ceil(subscribers.len() - served));
+            targets[*member].extend(Source::Topic(id).units(own));
+            rest = after;
+        }
+    }
+    targets
+}
+
+struct Topic {
+    id: Uuid,
+    partitions: Vec<i32>,
+    subscribers: Vec<usize>,
+}
+
+/// The subscribed topics that exist. A share group gets only partitions in which it has state.
+fn topics(group: &ModernGroup, image: &MetadataImage) -> Vec<Topic> {
+    let mut by_name: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
+    for (place, member) in group.members.values().enumerate() {
+        for name in group.topics_of(&member.metadata) {
+            by_name.entry(name).or_default().push(place);
+        }
+    }
+    let topics = by_name.into_iter().filter_map(|(name, mut subscribers)| {
+        let topic = image.topic(name)?;
+        let partitions = match group.kind {
+            GroupKind::Share => {
+                group.share_partitions.initialized.get(&topic.id)?.partitions.iter().copied().collect()
+            }
+            _ => topic.partitions.keys().copied().collect(),
+        };
+        subscribers.dedup();
+        Some(Topic { id: topic.id, partitions, subscribers })
+    });
+    topics.collect()
+}
+
+/// The partitions of all topics that have the same subscribers.
+struct Pool {
+    /// Each with the number of readers that it still lacks.
+    units: Vec<(Unit, usize)>,
+    /// For each subscriber, its places in `units`.
+    held: BTreeMap<usize, BTreeSet<usize>>,
+}
+
+/// The pools, those with the least choice first. Members begin with their last targets.
+fn pools(group: &ModernGroup, image: &MetadataImage) -> Vec<Pool> {
+    let mut by_subscribers: BTreeMap<(usize, Vec<usize>), Vec<Unit>> = BTreeMap::new();
+    for Topic { id, partitions, subscribers } in topics(group, image) {
+        by_subscribers
+            .entry((subscribers.len(), subscribers))
+            .or_default()
+            .extend(Source::Topic(id).units(&partitions));
+    }
+    let mut pools = Vec::new();
+    let mut places = BTreeMap::new();
+    for ((count, subscribers), mut units) in by_subscribers {
+        // Members give up their last units first: in this order, some of every topic.
+        units.sort_by_key(|unit| unit.partition);
+        places.extend(units.iter().enumerate().map(|(place, unit)| (unit.clone(), (pools.len(), place))));
+        let readers = if group.kind == GroupKind::Share { count.div_ceil(units.len().max(1)) } else { 1 };
+        pools.push(Pool {
+            units: units.into_iter().map(|unit| (unit, readers)).collect(),
+            held: subscribers.into_iter().map(|member| (member, BTreeSet::new())).collect(),
+        });
+    }
+    for (member, member_id) in group.members.keys().enumerate() {
+        for (pool, place) in group.target(member_id).iter().filter_map(|unit| places.get(unit)) {
+            pools[*pool].offer(member, *place);
+        }
+    }
+    pools
+}
+
+impl Pool {
+    /// Gives a unit to a member, if it lacks a reader and the member may have it.
+    fn offer(&mut self, member: usize, place: usize) -> bool {
+        let (_, lacking) = &mut self.units[place];
+        let is_taken = *lacking > 0 && self.held.get_mut(&member).is_some_and(|held| held.insert(place));
+        *lacking -= usize::from(is_taken);
+        is_taken
+    }
+
+    fn count(&self, loads: &mut [usize]) {
+        for (member, held) in &self.held {
+            loads[*member] += held.len();
+        }
+    }
+
+    fn by_load(&self, loads: &[usize]) -> BTreeSet<(usize, usize)> {
+        self.held.keys().map(|member| (loads[*member], *member)).collect()
+    }
+
+    /// Gives the units that lack readers to the members with the least load.
+    fn fill(&mut self, loads: &mut [usize]) {
+        let mut by_load = self.by_load(loads);
+        for place in 0..self.units.len() {
+            for _ in 0..self.units[place].1 {
+                if let Some(&(_, member)) = by_load.iter().find(|(_, member)| self.offer(*member, place)) {
+                    shift(&mut by_load, loads, member, 1);
+                }
+            }
+        }
+    }
+
+    /// Moves units from the most to the least loaded member while that helps; returns how many.
+    fn level(&mut self, loads: &mut [usize]) -> usize {
+        let (mut by_load, mut moves) = (self.by_load(loads), 0);
+        while let (Some(&(least, to)), Some(&(most, from))) = (by_load.first(), by_load.last())
+            && most > least + 1
+        {
+            let Some(&place) = self.held[&from].iter().rfind(|place| !self.held[&to].contains(place)) else {
+                // Its load comes from other pools.
+                by_load.pop_last();
+                continue;
+            };
+            self.held.entry(from).or_default().remove(&place);
+            self.held.entry(to).or_default().insert(place);
+            shift(&mut by_load, loads, from, -1);
+            shift(&mut by_load, loads, to, 1);
+            moves += 1;
+        }
+        moves
+    }
+}
+
+fn shift(by_load: &mut BTreeSet<(usize, usize)>, loads: &mut [usize], member: usize, step: isize) {
+    by_load.remove(&(loads[member], member));
+    loads[member] = loads[member].saturating_add_signed(step);
+    by_load.insert((loads[member], member));
+}
+
+fn targets(group: &ModernGroup, pools: Vec<Pool>) -> Vec<Units> {
+    let mut targets = vec![Units::new(); group.members.size()];
+    for Pool { units, held } in pools {
+        for (member, places) in held {
+            targets[member].extend(places.into_iter().map(|place| units[place].0.clone()));
+        }
+    }
+    targets
+}

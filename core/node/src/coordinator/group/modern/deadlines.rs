@@ -1,0 +1,77 @@
+//! Members that are silent or slow are removed.
+//!
+//! A record that makes a timer pointless does not cancel it, since its append may fail. A timer
+//! that fires looks at the group instead.
+
+use ottla_base::time::Now;
+use ottla_protocol::Str;
+
+use super::{Draft, MemberState, ModernGroup};
+use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::{Decided, GroupCoordinator, GroupState, Undo};
+
+impl Draft {
+    /// Begins a member's session anew.
+    pub fn extend_session(&mut self, member_id: &Str) {
+        let classic = self.group.members.get(member_id).and_then(|member| member.metadata.classic.as_ref());
+        let timeout_ms =
+            classic.map_or_else(|| self.setting("session.timeout.ms"), |it| it.session_timeout_ms);
+        self.set_timer(Timer::Session { group: self.id.clone(), member: member_id.clone() }, timeout_ms);
+    }
+
+    /// Starts the rebalance timeout of a member, if it has to give up units.
+    pub(super) fn watch_revocation(&mut self, member_id: &Str) {
+        let Ok(member) = self.member(member_id) else { return };
+        if member.current.state == MemberState::Unrevoked && !member.is_classic() {
+            let timer = Timer::Revocation { group: self.id.clone(), member: member_id.clone() };
+            self.set_timer(timer, member.metadata.rebalance_timeout_ms);
+        }
+    }
+
+    pub fn set_timer(&mut self, timer: Timer, in_ms: i32) {
+        self.timers.push((timer, self.now.monotonic.plus_ms(in_ms.into())));
+    }
+}
+
+impl GroupCoordinator {
+    /// Gives every member in the log a whole session.
+    pub(crate) fn load_modern_groups(&mut self, now: Now, state: &GroupState) {
+        for (id, group) in state.modern_groups() {
+            let mut draft = self.draft(now, id, group.clone());
+            for member_id in group.members.keys() {
+                draft.extend_session(member_id);
+                draft.watch_revocation(member_id);
+            }
+            self.keep(draft);
+        }
+    }
+
+    pub(crate) fn modern_deadline_passed(
+        &mut self,
+        now: Now,
+        id: &Str,
+        group: &ModernGroup,
+        timer: &Timer,
+    ) -> Decided {
+        let mut draft = self.draft(now, id, group.clone());
+        let find = |member_id: &Str| group.members.get_key_value(member_id);
+        let late = match timer {
+            Timer::Session { member, .. } => find(member),
+            Timer::Revocation { member, .. } => {
+                find(member).filter(|(_, it)| !it.current.revoking.is_empty())
+            }
+            Timer::Rejoin { member, .. } => find(member).filter(|(_, it)| it.is_classic()),
+            Timer::FirstAssignment { .. } => {
+                draft.assign_tasks();
+                None
+            }
+            _ => None,
+        };
+        if let Some((member_id, _)) = late {
+            draft.remove(std::slice::from_ref(member_id));
+        }
+        let decided = self.keep(draft);
+        self.undo = Some(Undo::Deadline { group: id.clone(), timer: timer.clone() });
+        decided
+    }
+}

@@ -1,0 +1,295 @@
+//! [`Draft`]: a copy of one group while a decision changes it.
+
+use std::sync::Arc;
+
+use ottla_base::planted::Planted;
+use ottla_base::time::{Instant, Now};
+use ottla_base::trace::TraceEvent;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::group::member_tombstones;
+use super::{Change, GroupEpoch, GroupKind, Member, MemberMetadata, ModernGroup, TargetEpoch, Units, digest};
+use crate::config::{BrokerConfig, GroupSettings};
+use crate::coordinator::Token;
+use crate::coordinator::group::classic_group::ClassicGroupState;
+use crate::coordinator::group::streams::Layout;
+use crate::coordinator::group::timers::Timer;
+use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupRecord, GroupResponse, GroupState};
+use crate::metadata::{MetadataImage, Published};
+use crate::request::ApiError;
+
+/// The surroundings of a coordinator.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    pub broker: Arc<BrokerConfig>,
+    pub published: Arc<Published>,
+    /// The offset of the last image that may have changed the matches of a regular expression.
+    pub names_offset: i64,
+}
+
+/// The soft state of a group with members. The next coordinator does without it.
+#[derive(Clone, Debug, Default)]
+pub struct Notes {
+    /// The offset of the image with which the group's metadata hash was found to be right.
+    hashed_at: Option<i64>,
+    /// Until then, the state of a share group's new partitions is not asked for again.
+    pub initializing_until: Instant,
+    /// The layout of a streams group's topology, and the offset of the image that it is for.
+    pub layout: Option<(i64, Arc<Layout>)>,
+    /// Until then, a streams group that was empty waits for more members.
+    pub delayed_until: Instant,
+    /// The member that asked the whole stream application to stop.
+    pub shutdown_by: Option<Str>,
+}
+
+/// A group with the records that a decision has for it so far. Dropping it changes nothing.
+pub struct Draft {
+    pub id: Str,
+    pub group: ModernGroup,
+    pub notes: Notes,
+    pub cluster: Cluster,
+    pub now: Now,
+    pub planted: Planted,
+    pub records: Vec<GroupRecord>,
+    pub timers: Vec<(Timer, Instant)>,
+    /// The group is to become a classic one.
+    pub downgrade: Option<Downgrade>,
+}
+
+/// How a consumer group lost its last member of the consumer protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Downgrade {
+    /// Its partitions need new owners.
+    Removed,
+    /// A static member of the classic protocol has taken its place.
+    Replaced,
+}
+
+impl GroupState {
+    /// The group, if it exists and is of this kind.
+    pub fn group_of_kind(&self, id: &str, kind: GroupKind) -> Result<&ModernGroup, ApiError> {
+        let sentence = match self.modern_group(id) {
+            Some(group) if group.kind == kind => return Ok(group),
+            None if !self.has_group(id) => format!("Group {id} not found."),
+            _ => format!("Group {id} is not a {} group.", kind.name()),
+        };
+        Err(ApiError::new(ErrorCode::GroupIdNotFound, sentence))
+    }
+}
+
+impl GroupCoordinator {
+    pub(crate) fn draft(&self, now: Now, id: &Str, group: ModernGroup) -> Draft {
+        Draft {
+            id: id.detached(),
+            notes: self.notes.get(id).filter(|_| !group.members.is_empty()).cloned().unwrap_or_default(),
+            group,
+            cluster: self.cluster.clone(),
+            now,
+            planted: self.config.planted,
+            records: Vec::new(),
+            timers: Vec::new(),
+            downgrade: None,
+        }
+    }
+
+    /// The group that a heartbeat with `member_epoch` is for. Joining creates or converts it.
+    pub(crate) fn open(
+        &self,
+        cx: &Cx<'_>,
+        id: &Str,
+        kind: GroupKind,
+        member_epoch: i32,
+    ) -> Result<Draft, ApiError> {
+        let refusal = match cx.tip.group_of_kind(id, kind) {
+            Ok(group) => return Ok(self.draft(cx.now, id, group.clone())),
+            Err(refusal) if member_epoch < 0 || cx.tip.is_other_group(id) => return Err(refusal),
+            Err(refusal) => refusal,
+        };
+        let mut draft = self.draft(cx.now, id, ModernGroup::new(kind));
+        let Some(classic) = self.view(cx.tip, id) else {
+            let unknown = || ApiError::new(refusal.code, format!("{kind:?} group {id} not found."));
+            return if member_epoch > 0 { Err(unknown()) } else { Ok(draft) };
+        };
+        draft.records.push(GroupRecord::GroupMetadata { group: draft.id.clone(), value: None });
+        match kind {
+            _ if member_epoch > 0 => return Err(refusal),
+            GroupKind::Consumer | GroupKind::Streams if classic.is(ClassicGroupState::Empty) => {}
+            GroupKind::Consumer => draft.upgrade(&classic)?,
+            GroupKind::Share | GroupKind::Streams => return Err(refusal),
+        }
+        Ok(draft)
+    }
+
+    /// Lets `decide` work on a draft, and keeps the draft unless the request is refused.
+    pub(crate) fn answer(
+        &mut self,
+        token: Token,
+        draft: Result<Draft, ApiError>,
+        decide: impl FnOnce(&mut Draft) -> Result<GroupResponse, ApiError>,
+        refusal: impl FnOnce(ApiError) -> GroupResponse,
+    ) -> Decided {
+        match draft.and_then(|mut draft| Ok((decide(&mut draft)?, draft))) {
+            Ok((response, draft)) => self.keep(draft).and(Decided::reply(token, response)),
+            Err(error) => Decided::reply(token, refusal(error)),
+        }
+    }
+
+    /// Takes over the soft part of a draft; its records are the decision.
+    pub(crate) fn keep(&mut self, mut draft: Draft) -> Decided {
+        for (timer, deadline) in draft.timers.drain(..) {
+            self.timers.set(timer, deadline);
+        }
+        self.notes.remove(&draft.id);
+        if draft.downgrade.is_some() {
+            return self.downgrade(draft);
+        }
+        let Draft { id, group, notes, records, .. } = draft;
+        if !records.is_empty() {
+            self.traces.push(group.trace(&id));
+        }
+        let replies = self.drop_upgraded(&id);
+        if !group.members.is_empty() {
+            self.notes.insert(id, notes);
+        }
+        Decided { replies, ..Decided::records(records) }
+    }
+}
+
+impl ModernGroup {
+    /// Where the group stands, for `/events`.
+    pub fn trace(&self, id: &Str) -> TraceEvent {
+        TraceEvent::GroupChanged {
+            group: id.clone(),
+            state: Str::from_static(self.state()),
+            generation_id: self.epoch.number,
+            members: self.members.size(),
+        }
+    }
+}
+
+impl Draft {
+    pub fn image(&self) -> &MetadataImage {
+        &self.cluster.published.image
+    }
+
+    /// The number in force for this group under a key such as `session.timeout.ms`.
+    pub fn setting(&self, name: &str) -> i32 {
+        let settings = GroupSettings { broker: &self.cluster.broker, image: self.image(), group: &self.id };
+        settings.number(self.group.kind.name(), name)
+    }
+
+    pub fn write(&mut self, change: Change) {
+        self.group.apply(change.clone());
+        self.records.push(GroupRecord::Modern { group: self.id.clone(), kind: self.group.kind, change });
+    }
+
+    pub fn member(&self, member_id: &Str) -> Result<Member, ApiError> {
+        self.group.members.get(member_id).cloned().ok_or_else(|| {
+            let sentence = format!("Member {member_id} is not a member of group {}.", self.id);
+            ApiError::new(ErrorCode::UnknownMemberId, sentence)
+        })
+    }
+
+    /// Refuses a new member of a full group.
+    pub fn check_room(&self, member_id: &Str) -> Result<(), ApiError> {
+        if self.group.members.contains_key(member_id) {
+            return Ok(());
+        }
+        let (kind, max) = (self.group.kind.name(), self.setting("max.size"));
+        if self.group.members.size() < usize::try_from(max).unwrap_or(0) {
+            return Ok(());
+        }
+        let sentence = format!("The {kind} group has reached its maximum capacity of {max} members.");
+        Err(ApiError::new(ErrorCode::GroupMaxSizeReached, sentence))
+    }
+
+    /// Records a member's description if it is new or has changed, and returns whether so.
+    pub fn describe_member(&mut self, member_id: &Str, metadata: MemberMetadata) -> bool {
+        let old = self.group.members.get(member_id).map(|member| member.metadata.clone());
+        if old.as_deref() == Some(&metadata) {
+            return false;
+        }
+        self.write(Change::Member(member_id.clone(), Some(Arc::new(metadata))));
+        self.release_regex(&old.unwrap_or_default().regex);
+        true
+    }
+
+    /// Writes a member's tombstones and nothing else.
+    pub fn erase(&mut self, member_id: &Str) {
+        member_tombstones(member_id).into_iter().for_each(|change| self.write(change));
+    }
+
+    /// Removes members, whose units are free at once.
+    pub fn remove(&mut self, member_ids: &[Str]) {
+        for member_id in member_ids {
+            let Ok(member) = self.member(member_id) else { continue };
+            self.erase(member_id);
+            self.release_regex(&member.metadata.regex);
+        }
+        if self.may_downgrade() {
+            self.downgrade = Some(Downgrade::Removed);
+        } else {
+            self.update_epoch(true);
+        }
+    }
+
+    fn release_regex(&mut self, regex: &Str) {
+        if self.group.regexes.contains_key(regex) && !self.group.uses_regex(regex) {
+            self.write(Change::Regex(regex.clone(), None));
+        }
+    }
+
+    /// Raises the group epoch if the members `have_changed`, or the topics have.
+    pub fn update_epoch(&mut self, have_changed: bool) {
+        self.update_epoch_to(self.group.epoch, have_changed);
+    }
+
+    /// The same, also if `facts` are not those of the present epoch.
+    pub fn update_epoch_to(&mut self, mut facts: GroupEpoch, have_changed: bool) {
+        let offset = Some(self.cluster.published.offset);
+        if have_changed || self.notes.hashed_at != offset {
+            facts.metadata_hash = self.metadata_hash();
+        }
+        if have_changed || facts != self.group.epoch {
+            self.write(Change::Epoch(Some(GroupEpoch { number: facts.number.saturating_add(1), ..facts })));
+        } else {
+            // Not noted beside a record, whose append may fail.
+            self.notes.hashed_at = offset;
+        }
+    }
+
+    /// Has the next heartbeat look at the topics again.
+    pub fn doubt_metadata_hash(&mut self) {
+        self.notes.hashed_at = None;
+    }
+
+    /// Covers all that assignors know of topics: ids and numbers of partitions. 0 without topics.
+    pub fn metadata_hash(&self) -> i64 {
+        let topics = self.group.subscribed_topics().into_iter().filter_map(|name| self.image().topic(name));
+        topics.fold(0, |hash, topic| {
+            let initialized = self.group.share_partitions.initialized.get(&topic.id);
+            let initialized = initialized.map_or(0, |topic| topic.partitions.len());
+            let facts = [topic.id.as_u128(), topic.partitions.size() as u128, initialized as u128];
+            hash ^ digest(facts.map(u128::to_be_bytes))
+        })
+    }
+
+    /// Whether new targets are needed, and `assignment.interval.ms` has passed since the last.
+    pub fn is_assignment_due(&self) -> bool {
+        let last = self.group.target_epoch.timestamp;
+        // A timestamp in the future is of another clock, and delays nothing.
+        let pause = || last..last.saturating_add(self.setting("assignment.interval.ms").into());
+        self.group.needs_targets() && (last == 0 || !pause().contains(&self.now.wall))
+    }
+
+    /// Records the targets that have changed; `targets` has one for each member, in their order.
+    pub fn set_targets(&mut self, targets: Vec<Units>) {
+        for (member_id, target) in self.group.members.clone().keys().zip(targets) {
+            if self.group.targets.get(member_id).is_none_or(|old| **old != target) {
+                self.write(Change::Target(member_id.clone(), Some(Arc::new(target))));
+            }
+        }
+        let epoch = TargetEpoch { number: self.group.epoch.number, timestamp: self.now.wall.max(0) };
+        self.write(Change::TargetEpoch(Some(epoch)));
+    }
+}

@@ -1,0 +1,312 @@
+//! [`ModernGroup`]: a consumer, share or streams group as the log describes it.
+
+use std::sync::Arc;
+
+use ottla_base::time::Timestamp;
+use ottla_base::tree::{BTreeSet, RedBlackTreeMapSync as Map};
+use ottla_protocol::Str;
+use ottla_protocol::records::group::{
+    ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionValue, GroupKey,
+    StreamsGroupTopologyValue,
+};
+
+use super::{CurrentAssignment, Member, MemberMetadata, Unit, Units};
+use crate::coordinator::group::{GroupRecord, SharePartitions, streams};
+
+/// The kinds of groups in which the coordinator assigns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    /// Each partition has one reader (KIP-848).
+    Consumer,
+    /// Partitions are queues with any number of readers (KIP-932).
+    Share,
+    /// The tasks of a stream application (KIP-1071).
+    Streams,
+}
+
+impl GroupKind {
+    /// The group type and protocol type in ListGroups, and the prefix of configuration keys.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+}
+
+/// One record of such a group. `None` is a tombstone.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Change {
+    /// Its tombstone ends the group.
+    Epoch(Option<GroupEpoch>),
+    /// By member id. Its tombstone removes the member.
+    Member(Str, Option<Arc<MemberMetadata>>),
+    /// Follows the targets that it dates.
+    TargetEpoch(Option<TargetEpoch>),
+    /// By member id.
+    Target(Str, Option<Arc<Units>>),
+    /// By member id.
+    Current(Str, Option<Arc<CurrentAssignment>>),
+    /// The topics that a regular expression matches, in a consumer group.
+    Regex(Str, Option<Arc<ConsumerGroupRegularExpressionValue>>),
+    /// In a share group.
+    SharePartitions(Option<Arc<SharePartitions>>),
+    /// In a streams group.
+    Topology(Option<Arc<StreamsGroupTopologyValue>>),
+}
+
+impl Change {
+    /// Whether the record has no value.
+    pub fn is_tombstone(&self) -> bool {
+        matches!(
+            self,
+            Self::Epoch(None)
+                | Self::Member(_, None)
+                | Self::TargetEpoch(None)
+                | Self::Target(_, None)
+                | Self::Current(_, None)
+                | Self::Regex(_, None)
+                | Self::SharePartitions(None)
+                | Self::Topology(None)
+        )
+    }
+}
+
+/// The group epoch, and the facts beside the members whose change raises it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupEpoch {
+    /// The epoch itself.
+    pub number: i32,
+    /// Of the topics that the group uses.
+    pub metadata_hash: i64,
+    /// The epoch of a topology whose topics are all in place, or −1.
+    pub validated_topology_epoch: i32,
+    /// `streams.num.standby.replicas`
+    pub standby_replicas: Option<i32>,
+}
+
+impl GroupEpoch {
+    /// Epoch 0 stands for joining, so a group begins at 1.
+    pub const FIRST: Self =
+        Self { number: 1, metadata_hash: 0, validated_topology_epoch: -1, standby_replicas: None };
+}
+
+/// When the targets were computed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TargetEpoch {
+    /// The group epoch then.
+    pub number: i32,
+    /// In ms; 0 when not known.
+    pub timestamp: Timestamp,
+}
+
+impl TargetEpoch {
+    const FIRST: Self = Self { number: 1, timestamp: 0 };
+}
+
+/// A consumer, share or streams group. Cloning is O(1).
+#[derive(Clone, Debug, PartialEq)]
+pub struct ModernGroup {
+    /// Which of the three.
+    pub kind: GroupKind,
+    /// The group epoch.
+    pub epoch: GroupEpoch,
+    /// The assignment epoch.
+    pub target_epoch: TargetEpoch,
+    /// By member id.
+    pub members: Map<Str, Member>,
+    /// By member id.
+    pub targets: Map<Str, Arc<Units>>,
+    /// The matches of the members' regular expressions.
+    pub regexes: Map<Str, Arc<ConsumerGroupRegularExpressionValue>>,
+    /// The partitions in which a share group has state.
+    pub share_partitions: Arc<SharePartitions>,
+    /// Of a streams group.
+    pub topology: Arc<StreamsGroupTopologyValue>,
+    index: Index,
+}
+
+/// Follows from the members, and spares a heartbeat a walk over all of them.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Index {
+    /// (`group.instance.id`, member id). While a compacted log is replayed, an instance id or a
+    /// unit may have two members for a moment.
+    instances: Map<(Str, Str), ()>,
+    holders: Map<(Unit, Str), ()>,
+    /// Subscribers by topic.
+    topics: Map<Str, usize>,
+    /// Subscribers by regular expression.
+    regexes: Map<Str, usize>,
+    endpoints_digest: i32,
+}
+
+impl ModernGroup {
+    pub(crate) fn new(kind: GroupKind) -> Self {
+        Self {
+            kind,
+            epoch: GroupEpoch::FIRST,
+            target_epoch: TargetEpoch::FIRST,
+            members: Map::default(),
+            targets: Map::default(),
+            regexes: Map::default(),
+            share_partitions: Arc::default(),
+            topology: Arc::default(),
+            index: Index::default(),
+        }
+    }
+
+    /// Kafka's name for its state.
+    pub fn state(&self) -> &'static str {
+        let has_reached = |member: &Member| member.current.has_reached(self.target_epoch.number);
+        match self.kind {
+            _ if self.members.is_empty() => "Empty",
+            GroupKind::Share => "Stable",
+            GroupKind::Streams if self.epoch.validated_topology_epoch != self.topology.epoch => "NotReady",
+            _ if self.needs_targets() => "Assigning",
+            _ if self.members.values().all(has_reached) => "Stable",
+            _ => "Reconciling",
+        }
+    }
+
+    /// Whether the group has changed since its targets were computed.
+    pub fn needs_targets(&self) -> bool {
+        self.epoch.number > self.target_epoch.number
+    }
+
+    /// The units that a member is to have in the end.
+    pub fn target(&self, member_id: &str) -> &Units {
+        static NONE: Units = Units::new();
+        self.targets.get(member_id).map_or(&NONE, |target| target)
+    }
+
+    /// The id of the member that has this `group.instance.id`.
+    pub fn static_member(&self, instance_id: &Str) -> Option<&Str> {
+        members_under(&self.index.instances, instance_id.clone()).next()
+    }
+
+    /// The ids of the members that may be working on `unit`.
+    pub fn holders(&self, unit: Unit) -> impl Iterator<Item = &Str> {
+        members_under(&self.index.holders, unit)
+    }
+
+    /// The topics that one member subscribes to, by name or by regular expression.
+    pub fn topics_of<'a>(&'a self, member: &'a MemberMetadata) -> impl Iterator<Item = &'a Str> {
+        let matched = self.regexes.get(&member.regex).into_iter().flat_map(|matches| &matches.topics);
+        member.topics.iter().chain(matched)
+    }
+
+    /// The topics that any member reads.
+    pub fn subscribed_topics(&self) -> BTreeSet<&Str> {
+        if self.members.is_empty() {
+            return BTreeSet::new();
+        }
+        let matched = self.regexes.values().flat_map(|matches| &matches.topics);
+        let inputs = self.topology.subtopologies.iter().flat_map(streams::inputs);
+        self.index.topics.keys().chain(matched).chain(inputs).collect()
+    }
+
+    pub(super) fn uses_regex(&self, regex: &Str) -> bool {
+        self.index.regexes.contains_key(regex)
+    }
+
+    /// Changes whenever an endpoint or its tasks change; 0 without endpoints. Unlike a counter in
+    /// memory, it means the same to the next coordinator.
+    pub fn endpoints_digest(&self) -> i32 {
+        self.index.endpoints_digest
+    }
+
+    /// The records that end the group, in an order that Apache Kafka's replay accepts.
+    pub(crate) fn tombstones(&self, id: &Str) -> Vec<GroupRecord> {
+        let record = |change| GroupRecord::Modern { group: id.clone(), kind: self.kind, change };
+        let of_members = self.members.keys().flat_map(member_tombstones);
+        let of_regexes = self.regexes.keys().map(|regex| Change::Regex(regex.clone(), None));
+        let mut records: Vec<_> =
+            of_members.chain(of_regexes).chain([Change::TargetEpoch(None)]).map(record).collect();
+        records.extend(match self.kind {
+            // Apache Kafka 4.0 wrote this record. Left behind, it would revive the group there.
+            GroupKind::Consumer => {
+                let key = GroupKey::from(ConsumerGroupPartitionMetadataKey { group_id: id.clone() });
+                key.encode().ok().map(|key| GroupRecord::Other { key, value: None })
+            }
+            GroupKind::Share => Some(record(Change::SharePartitions(None))),
+            GroupKind::Streams => Some(record(Change::Topology(None))),
+        });
+        records.push(record(Change::Epoch(None)));
+        records
+    }
+
+    /// Applies one record. Any order is accepted, since compaction keeps only the last of a key.
+    pub(crate) fn apply(&mut self, change: Change) {
+        match change {
+            Change::Epoch(epoch) => self.epoch = epoch.unwrap_or(GroupEpoch::FIRST),
+            Change::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or(TargetEpoch::FIRST),
+            Change::Member(id, metadata) => {
+                let current = self.members.get(&id).cloned().unwrap_or_default().current;
+                self.set_member(id, metadata.map(|metadata| Member { metadata, current }));
+            }
+            Change::Current(id, None) if !self.members.contains_key(&id) => {}
+            Change::Current(id, current) => {
+                let metadata = self.members.get(&id).cloned().unwrap_or_default().metadata;
+                self.set_member(id, Some(Member { metadata, current: current.unwrap_or_default() }));
+            }
+            Change::Target(id, target) => set(&mut self.targets, id, target),
+            Change::Regex(regex, matches) => set(&mut self.regexes, regex, matches),
+            Change::SharePartitions(partitions) => self.share_partitions = partitions.unwrap_or_default(),
+            Change::Topology(topology) => self.topology = topology.unwrap_or_default(),
+        }
+    }
+
+    fn set_member(&mut self, id: Str, member: Option<Member>) {
+        let absent = Member::default();
+        self.index.update(&id, self.members.get(&id).unwrap_or(&absent), member.as_ref().unwrap_or(&absent));
+        set(&mut self.members, id, member);
+    }
+}
+
+impl Index {
+    fn update(&mut self, id: &Str, old: &Member, new: &Member) {
+        let stays = |unit| old.current.assigned.contains_key(unit) && new.current.assigned.contains_key(unit);
+        for (member, step) in [(old, -1), (new, 1)] {
+            let entry = (step > 0).then_some(());
+            self.endpoints_digest ^= streams::endpoint_digest(id, member);
+            for unit in member.current.held().filter(|unit| !stays(*unit)) {
+                set(&mut self.holders, (unit.clone(), id.clone()), entry);
+            }
+            if Arc::ptr_eq(&old.metadata, &new.metadata) {
+                continue;
+            }
+            if let Some(instance_id) = &member.metadata.instance_id {
+                set(&mut self.instances, (instance_id.clone(), id.clone()), entry);
+            }
+            for topic in &member.metadata.topics {
+                count(&mut self.topics, topic, step);
+            }
+            if !member.metadata.regex.is_empty() {
+                count(&mut self.regexes, &member.metadata.regex, step);
+            }
+        }
+    }
+}
+
+/// The records that remove a member, in the order that Apache Kafka's replay insists on.
+pub(super) fn member_tombstones(id: &Str) -> [Change; 3] {
+    [Change::Current(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
+}
+
+fn members_under<K: Ord + Clone>(pairs: &Map<(K, Str), ()>, key: K) -> impl Iterator<Item = &Str> {
+    let from_key = pairs.range((key.clone(), Str::default())..);
+    from_key.map_while(move |((its, member_id), ())| (*its == key).then_some(member_id))
+}
+
+fn set<K: Ord, V>(map: &mut Map<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert_mut(key, value),
+        None => _ = map.remove_mut(&key),
+    }
+}
+
+fn count(counts: &mut Map<Str, usize>, key: &Str, step: isize) {
+    let count = counts.get(key).copied().unwrap_or(0).saturating_add_signed(step);
+    set(counts, key.clone(), (count > 0).then_some(count));
+}

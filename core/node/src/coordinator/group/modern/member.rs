@@ -1,0 +1,207 @@
+//! A member of a consumer, share or streams group, and the units of work that it holds.
+
+use std::sync::Arc;
+
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::records::group::consumer_group_member_metadata_value::ClassicMemberMetadata;
+use ottla_protocol::{Str, Uuid};
+
+use crate::request::RequestContext;
+
+/// The member epoch of a heartbeat that joins.
+pub const JOIN_EPOCH: i32 = 0;
+/// The member epoch of a heartbeat that leaves.
+pub const LEAVE_EPOCH: i32 = -1;
+/// The member epoch of a static member that is away, and keeps its partitions for one session.
+pub const STATIC_LEAVE_EPOCH: i32 = -2;
+
+/// A unit of work: a partition of a topic, or a task of a stream application.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Unit {
+    /// The topic or the subtopology.
+    pub source: Source,
+    /// The index within it.
+    pub partition: i32,
+}
+
+/// Units in the order of their sources.
+pub type Units = BTreeSet<Unit>;
+
+/// The thing that is partitioned.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    /// In consumer and share groups.
+    Topic(Uuid),
+    /// In streams groups.
+    Subtopology(Role, Str),
+}
+
+/// How a member runs a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// It processes the input.
+    Active,
+    /// It keeps a copy of the state.
+    Standby,
+    /// It copies the state in order to take over.
+    Warmup,
+}
+
+impl Role {
+    /// In the order in which messages and records list them.
+    pub const ALL: [Self; 3] = [Self::Active, Self::Standby, Self::Warmup];
+}
+
+impl Source {
+    /// The units with these indexes.
+    pub fn units(self, partitions: &[i32]) -> impl Iterator<Item = Unit> {
+        partitions.iter().map(move |partition| self.unit(*partition))
+    }
+
+    /// The unit with this index.
+    pub fn unit(&self, partition: i32) -> Unit {
+        Unit { source: self.clone(), partition }
+    }
+}
+
+/// Partitions as messages and records list them: one `entry` for each topic.
+pub fn by_topic<'a, T>(
+    units: impl IntoIterator<Item = &'a Unit>,
+    entry: impl Fn(Uuid, Vec<i32>) -> T,
+) -> Vec<T> {
+    let entries =
+        by_source(&mut units.into_iter()).into_iter().filter_map(|(source, partitions)| match source {
+            Source::Topic(id) => Some(entry(*id, partitions)),
+            Source::Subtopology(..) => None,
+        });
+    entries.collect()
+}
+
+/// The tasks of one role as messages and records list them: one `entry` for each subtopology.
+pub fn by_subtopology<'a, T>(
+    units: impl IntoIterator<Item = &'a Unit>,
+    role: Role,
+    entry: impl Fn(Str, Vec<i32>) -> T,
+) -> Vec<T> {
+    let entries =
+        by_source(&mut units.into_iter()).into_iter().filter_map(|(source, partitions)| match source {
+            Source::Subtopology(its, id) if *its == role => Some(entry(id.clone(), partitions)),
+            _ => None,
+        });
+    entries.collect()
+}
+
+fn by_source<'a>(units: &mut dyn Iterator<Item = &'a Unit>) -> BTreeMap<&'a Source, Vec<i32>> {
+    let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for unit in units {
+        sources.entry(&unit.source).or_default().push(unit.partition);
+    }
+    sources
+}
+
+/// The two records of a member. In a compacted log either may come first.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Member {
+    /// The member's description of itself.
+    pub metadata: Arc<MemberMetadata>,
+    /// How far it has come towards its target.
+    pub current: Arc<CurrentAssignment>,
+}
+
+impl Member {
+    /// Whether it speaks JoinGroup and SyncGroup, in a consumer group.
+    pub fn is_classic(&self) -> bool {
+        self.metadata.classic.is_some()
+    }
+}
+
+/// A member's description of itself. Fields that its kind of group lacks have their defaults.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MemberMetadata {
+    /// `group.instance.id`
+    pub instance_id: Option<Str>,
+    /// `client.rack`
+    pub rack_id: Option<Str>,
+    /// `client.id`
+    pub client_id: Str,
+    /// As Kafka prints it (`/127.0.0.1`).
+    pub client_host: Str,
+    /// How long it may take to give up units.
+    pub rebalance_timeout_ms: i32,
+    /// Subscribed by name.
+    pub topics: BTreeSet<Str>,
+    /// Subscribed by regular expression; empty for none.
+    pub regex: Str,
+    /// `group.remote.assignor`
+    pub server_assignor: Option<Str>,
+    /// Set for a member of the classic protocol.
+    pub classic: Option<ClassicMemberMetadata>,
+    /// Of the topology that it runs.
+    pub topology_epoch: i32,
+    /// Members of one process share a state directory.
+    pub process_id: Str,
+    /// `application.server`: host and port for interactive queries.
+    pub endpoint: Option<(Str, u16)>,
+    /// `client.tag.*`
+    pub client_tags: BTreeMap<Str, Str>,
+}
+
+impl MemberMetadata {
+    /// A copy with the fields that all heartbeats carry. Null and −1 mean "unchanged".
+    pub(crate) fn updated(
+        &self,
+        context: &RequestContext,
+        rack_id: Option<&Str>,
+        rebalance_timeout_ms: i32,
+    ) -> Self {
+        Self {
+            client_id: context.client_id.as_ref().map(Str::detached).unwrap_or_default(),
+            client_host: context.host.clone(),
+            rack_id: rack_id.or(self.rack_id.as_ref()).map(Str::detached),
+            rebalance_timeout_ms: match rebalance_timeout_ms {
+                -1 => self.rebalance_timeout_ms,
+                given => given,
+            },
+            ..self.clone()
+        }
+    }
+}
+
+/// The units that a member holds, each with the epoch in which it got it (KIP-1251).
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CurrentAssignment {
+    /// The member epoch.
+    pub epoch: i32,
+    /// Still accepted, since the answer with the new epoch may have been lost.
+    pub previous_epoch: i32,
+    /// The step that comes next.
+    pub state: MemberState,
+    /// The member may work on these.
+    pub assigned: BTreeMap<Unit, i32>,
+    /// The member has to give these up, and has not confirmed it.
+    pub revoking: BTreeMap<Unit, i32>,
+}
+
+impl CurrentAssignment {
+    /// All units that the member may still be working on.
+    pub fn held(&self) -> impl Iterator<Item = &Unit> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+
+    /// Whether it is the whole target of `target_epoch`.
+    pub fn has_reached(&self, target_epoch: i32) -> bool {
+        self.state == MemberState::Stable && self.epoch == target_epoch
+    }
+}
+
+/// Where a member stands on its way to a target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MemberState {
+    /// It has the target of its epoch.
+    #[default]
+    Stable,
+    /// It has to give up units.
+    Unrevoked,
+    /// It waits for units that other members hold.
+    Unreleased,
+}

@@ -1,0 +1,116 @@
+//! A member's steps from the units that it holds to its target.
+
+use std::sync::Arc;
+
+use ottla_base::planted::Mutation;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{
+    Change, CurrentAssignment, Draft, GroupKind, JOIN_EPOCH, Member, MemberState, Role, Source, Unit, Units,
+};
+use crate::request::ApiError;
+
+impl Draft {
+    /// The sender of a heartbeat, unless its epoch fences it; a blank member for a new one.
+    /// `owned` is its own account of its units, if the heartbeat has one.
+    pub fn sender(&self, member_id: &Str, epoch: i32, owned: Option<&Units>) -> Result<Member, ApiError> {
+        if epoch == JOIN_EPOCH {
+            return Ok(self.member(member_id).unwrap_or_default());
+        }
+        let member = self.member(member_id)?;
+        let CurrentAssignment { epoch: known, previous_epoch, assigned, .. } = &*member.current;
+        let owns_no_more = || owned.is_some_and(|owned| owned.iter().all(|unit| assigned.contains_key(unit)));
+        let missed_an_answer = epoch < *known && epoch == *previous_epoch && owns_no_more();
+        if epoch == *known || missed_an_answer {
+            return Ok(member);
+        }
+        let (relation, remark) = match self.group.kind {
+            _ if epoch > *known => ("greater", String::new()),
+            GroupKind::Share => {
+                ("smaller", format!(", and it does not match the previous member epoch ({previous_epoch})"))
+            }
+            _ => ("smaller", String::new()),
+        };
+        let sentence = format!(
+            "The {} group member has a {relation} member epoch ({epoch}) than the one known by the group \
+             coordinator ({known}){remark}. The member must abandon all its partitions and rejoin.",
+            self.group.kind.name()
+        );
+        Err(ApiError::new(ErrorCode::FencedMemberEpoch, sentence))
+    }
+
+    /// Takes a member one step towards its target, and returns where it stands then.
+    pub fn reconcile(
+        &mut self,
+        member_id: &Str,
+        owned: Option<&Units>,
+        has_resubscribed: bool,
+    ) -> Arc<CurrentAssignment> {
+        let member = self.member(member_id).unwrap_or_default();
+        if member.current.has_reached(self.group.target_epoch.number) && !has_resubscribed {
+            return member.current;
+        }
+        let next = Arc::new(self.step(member_id, &member, owned));
+        if next != member.current {
+            self.write(Change::Current(member_id.clone(), Some(next.clone())));
+            self.watch_revocation(member_id);
+        }
+        next
+    }
+
+    fn step(&self, member_id: &Str, member: &Member, owned: Option<&Units>) -> CurrentAssignment {
+        let current = &*member.current;
+        let may_own = |units: &BTreeMap<Unit, i32>| {
+            units.keys().any(|unit| owned.is_none_or(|owned| owned.contains(unit)))
+        };
+        let topics = self.group.topics_of(&member.metadata).filter_map(|name| self.image().topic(name));
+        let topics: BTreeSet<_> = topics.map(|topic| topic.id).collect();
+        // The target may be older than the member's subscription.
+        let is_subscribed = |unit: &Unit| !matches!(unit.source, Source::Topic(id) if !topics.contains(&id));
+        let target = self.group.target(member_id);
+
+        // One revocation is finished before a newer target begins another.
+        let is_revoking = may_own(&current.revoking);
+        let stays = |unit: &Unit| is_subscribed(unit) && (is_revoking || target.contains(unit));
+        let (mut assigned, mut revoking): (BTreeMap<_, _>, _) =
+            current.assigned.clone().into_iter().partition(|(unit, _)| stays(unit));
+        if is_revoking {
+            revoking.extend(current.revoking.clone());
+        }
+        let previous_epoch = current.epoch;
+        if may_own(&revoking) {
+            let state = MemberState::Unrevoked;
+            return CurrentAssignment { epoch: current.epoch, previous_epoch, state, assigned, revoking };
+        }
+
+        let (epoch, mut state) = (self.group.target_epoch.number, MemberState::Stable);
+        for unit in target.iter().filter(|unit| is_subscribed(unit) && !current.assigned.contains_key(unit)) {
+            if self.is_taken(unit, member_id, member) {
+                state = MemberState::Unreleased;
+            } else {
+                assigned.insert(unit.clone(), epoch);
+            }
+        }
+        CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }
+    }
+
+    /// Whether another member has to give up something before this one may have `unit`.
+    pub fn is_taken(&self, unit: &Unit, member_id: &Str, member: &Member) -> bool {
+        if self.group.kind == GroupKind::Share || self.planted.is(Mutation::AssignedBeforeRevoked) {
+            return false;
+        }
+        let others = |unit| self.group.holders(unit).filter(|holder| *holder != member_id);
+        let Source::Subtopology(role, subtopology) = &unit.source else {
+            return others(unit.clone()).next().is_some();
+        };
+        // A task is active once in the group, and has one state directory in a process.
+        Role::ALL.into_iter().any(|its| {
+            let holders = others(Source::Subtopology(its, subtopology.clone()).unit(unit.partition));
+            holders.filter_map(|holder| self.group.members.get(holder)).any(|other| {
+                (*role, its) == (Role::Active, Role::Active)
+                    || other.metadata.process_id == member.metadata.process_id
+            })
+        })
+    }
+}

@@ -1,0 +1,174 @@
+//! OffsetCommit: where a consumer is.
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::planted::Mutation;
+use ottla_base::time::Timestamp;
+use ottla_base::trace::TraceEvent;
+use ottla_protocol::messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition};
+use ottla_protocol::messages::offset_commit_response::{
+    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use ottla_protocol::records::group::OffsetCommitValue;
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use super::classic_group::ClassicGroupState;
+use super::record::GroupRecord;
+use super::request::{GroupResponse, refuse_commit};
+use super::turn::Turn;
+use super::{Cx, Decided, GroupCoordinator};
+use crate::coordinator::{Producer, Token};
+
+/// From here on a group that does not exist is said not to, whatever its protocol (KIP-848).
+const GROUP_ID_NOT_FOUND_VERSION: i16 = 9;
+
+/// The sender of an OffsetCommit or a TxnOffsetCommit.
+pub struct Committer<'a> {
+    pub group_id: &'a Str,
+    pub member_id: &'a Str,
+    pub instance_id: Option<&'a Str>,
+    /// Its generation or member epoch; negative for none.
+    pub epoch: i32,
+    /// Of the request.
+    pub version: i16,
+}
+
+impl Committer<'_> {
+    /// An administrator, a consumer without a group, or a producer from before KIP-447.
+    pub fn is_anonymous(&self) -> bool {
+        self.epoch < 0 && self.member_id.is_empty() && self.instance_id.is_none()
+    }
+}
+
+impl GroupCoordinator {
+    pub(super) fn offset_commit(
+        &mut self,
+        cx: &Cx<'_>,
+        token: Token,
+        (version, producer): (i16, Option<Producer>),
+        request: &OffsetCommitRequest,
+    ) -> Decided {
+        let reply = |response| GroupResponse::OffsetCommit(response);
+        let by = Committer {
+            group_id: &request.group_id,
+            member_id: &request.member_id,
+            instance_id: request.group_instance_id.as_ref(),
+            epoch: request.generation_id_or_member_epoch,
+            version,
+        };
+        let partitions = request
+            .topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it.partition_index)));
+        if let Err(error) = self.validate_commit(cx, &by, producer.is_some(), partitions) {
+            return Decided::reply(token, reply(refuse_commit(request, error)));
+        }
+        let expire_timestamp = match request.retention_time_ms {
+            -1 => -1,
+            retention_ms => cx.now.wall.saturating_add(retention_ms),
+        };
+        let metadata_max = usize::try_from(self.config.offset_metadata_max_bytes).unwrap_or(0);
+        let group = request.group_id.detached();
+        let mut records = Vec::new();
+        let mut topics = Vec::with_capacity(request.topics.len());
+        for topic in &request.topics {
+            let name = topic.name.detached();
+            let mut partitions = Vec::with_capacity(topic.partitions.len());
+            for partition in &topic.partitions {
+                let metadata = partition.committed_metadata.as_ref();
+                // Java's length, in UTF-16 units.
+                let too_large = metadata.is_some_and(|text| text.encode_utf16().count() > metadata_max);
+                let error = if too_large { ErrorCode::OffsetMetadataTooLarge } else { ErrorCode::None };
+                if !too_large {
+                    let mut value = commit_value(partition, topic.topic_id, cx.now.wall, expire_timestamp);
+                    if self.config.planted.is(Mutation::CommitOneTooHigh) {
+                        value.offset = value.offset.saturating_add(1);
+                    }
+                    records.push(GroupRecord::offset_commit(&group, &name, partition.partition_index, value));
+                    self.traces.push(TraceEvent::OffsetCommitted {
+                        group: group.clone(),
+                        partition: TopicPartition {
+                            topic: name.clone(),
+                            partition: partition.partition_index,
+                        },
+                        offset: partition.committed_offset,
+                    });
+                }
+                partitions.push(OffsetCommitResponsePartition {
+                    partition_index: partition.partition_index,
+                    error_code: error.code(),
+                });
+            }
+            topics.push(OffsetCommitResponseTopic {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions,
+            });
+        }
+        let response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
+        Decided { producer, ..Decided::write(records, token, reply(response)) }
+    }
+
+    /// Whether the sender may commit these (topic, partition), in a group of any kind. An error
+    /// is for the whole request.
+    pub(super) fn validate_commit<'a>(
+        &mut self,
+        cx: &Cx<'_>,
+        by: &Committer<'_>,
+        is_transactional: bool,
+        partitions: impl Iterator<Item = (&'a Str, i32)>,
+    ) -> Result<(), ErrorCode> {
+        if let Some(group) = cx.tip.modern_group(by.group_id) {
+            return group.validate_commit(&self.cluster.published.image, by, is_transactional, partitions);
+        }
+        match self.turn(cx.tip, cx.now, by.group_id) {
+            Some(mut turn) => turn.validate_commit(by, is_transactional),
+            // A consumer without a group, or an administrator: the commit makes a simple group.
+            None if by.epoch < 0 => Ok(()),
+            None if !is_transactional && by.version >= GROUP_ID_NOT_FOUND_VERSION => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
+            None => Err(ErrorCode::IllegalGeneration),
+        }
+    }
+}
+
+impl Turn<'_> {
+    /// Members commit in their generation, any client into an empty group. A commit outside a
+    /// transaction keeps the member's session alive.
+    fn validate_commit(&mut self, by: &Committer<'_>, is_transactional: bool) -> Result<(), ErrorCode> {
+        if by.epoch < 0 && self.group.is(ClassicGroupState::Empty) || is_transactional && by.is_anonymous() {
+            return Ok(());
+        }
+        self.group.validate_member(by.member_id, by.instance_id)?;
+        if by.epoch != self.group.generation_id {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+        match self.group.state() {
+            _ if is_transactional => {}
+            // The member knows the generation, but its partitions are being given away.
+            ClassicGroupState::CompletingRebalance => return Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance => {
+                self.extend_session(by.member_id);
+            }
+            ClassicGroupState::Empty | ClassicGroupState::Dead => {}
+        }
+        Ok(())
+    }
+}
+
+fn commit_value(
+    partition: &OffsetCommitRequestPartition,
+    topic_id: Uuid,
+    now: Timestamp,
+    expire_timestamp: Timestamp,
+) -> OffsetCommitValue {
+    OffsetCommitValue {
+        offset: partition.committed_offset,
+        leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.committed_metadata.as_ref().map(Str::detached).unwrap_or_default(),
+        // In version 1 a client may say when.
+        commit_timestamp: if partition.commit_timestamp < 0 { now } else { partition.commit_timestamp },
+        expire_timestamp,
+        topic_id,
+    }
+}

@@ -1,0 +1,146 @@
+//! The sticky assignor of tasks: even loads, and tasks stay where their state is.
+
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::Str;
+
+use super::Layout;
+use crate::coordinator::group::modern::{ModernGroup, Role, Source, Unit, Units};
+
+/// One target for every member, in the order of their ids. A task with state gets standbys in as
+/// many other processes as are asked for and there are.
+pub(super) fn sticky(group: &ModernGroup, layout: &Layout) -> Vec<Units> {
+    let (mut all, mut stateful) = (Vec::new(), Vec::new());
+    for subtopology in &group.topology.subtopologies {
+        let id = &subtopology.subtopology_id;
+        let tasks = (0..layout.tasks.get(id).copied().unwrap_or(0)).map(|partition| (id, partition));
+        stateful.extend(tasks.clone().filter(|_| !subtopology.state_changelog_topics.is_empty()));
+        all.extend(tasks);
+    }
+    let mut plan = Plan::new(group);
+    let standbys = usize::try_from(group.epoch.standby_replicas.unwrap_or(0)).unwrap_or(0);
+    let other_processes = plan.seats.iter().filter(|seat| seat.rank == 0).count().saturating_sub(1);
+    plan.place(Role::Active, all);
+    plan.place(Role::Standby, stateful.repeat(standbys.min(other_processes)));
+    plan.seats.into_iter().map(|seat| seat.target).collect()
+}
+
+/// Subtopology and partition.
+type Task<'a> = (&'a Str, i32);
+
+fn unit(role: Role, (subtopology, partition): Task<'_>) -> Unit {
+    Unit { source: Source::Subtopology(role, subtopology.clone()), partition }
+}
+
+struct Seat<'a> {
+    process: &'a Str,
+    /// The member's place within its process. Ties go by it, so that processes take turns.
+    rank: usize,
+    target: Units,
+}
+
+#[derive(Default)]
+struct Plan<'a> {
+    seats: Vec<Seat<'a>>,
+    /// The members that had each unit in their last target.
+    previous: BTreeMap<&'a Unit, Vec<usize>>,
+    /// (load, rank, member)
+    by_load: BTreeSet<(usize, usize, usize)>,
+    /// (task, process): a process has a task in one role at most.
+    placed: BTreeSet<(Task<'a>, &'a Str)>,
+}
+
+impl<'a> Plan<'a> {
+    fn new(group: &'a ModernGroup) -> Self {
+        let (mut plan, mut ranks) = (Self::default(), BTreeMap::new());
+        for (place, (member_id, member)) in group.members.iter().enumerate() {
+            let process = &member.metadata.process_id;
+            let rank = *ranks.entry(process).and_modify(|rank| *rank += 1).or_insert(0);
+            plan.seats.push(Seat { process, rank, target: Units::new() });
+            plan.by_load.insert((0, rank, place));
+            for unit in group.target(member_id) {
+                plan.previous.entry(unit).or_default().push(place);
+            }
+        }
+        plan
+    }
+
+    fn place(&mut self, role: Role, mut tasks: Vec<Task<'a>>) {
+        let (total, members) = (self.placed.len() + tasks.len(), self.seats.len().max(1));
+        let quota = total / members;
+        let above = self.seats.iter().filter(|seat| seat.target.len() > quota).count();
+        // So many members may have one task more than the quota.
+        let mut spare = (total % members).saturating_sub(above);
+        // In this order a member that has too many keeps some tasks of every subtopology.
+        tasks.sort_by_key(|(subtopology, partition)| (*partition, *subtopology));
+        for former_role in [Role::Active, Role::Standby] {
+            tasks.retain(|task| {
+                let formers = self.previous.get(&unit(former_role, *task)).into_iter().flatten();
+                let formers = formers.filter(|member| self.fits(**member, *task));
+                match formers.map(|member| (self.seats[*member].target.len(), *member)).min() {
+                    Some((load, member)) if load < quota || load == quota && spare > 0 => {
+                        spare -= usize::from(load == quota);
+                        self.give(member, role, *task);
+                        false
+                    }
+                    _ => true,
+                }
+            });
+        }
+        // In this order the tasks of each subtopology go round the members.
+        tasks.sort_unstable();
+        for task in tasks {
+            if let Some(&(.., member)) = self.by_load.iter().find(|(.., member)| self.fits(*member, task)) {
+                self.give(member, role, task);
+            }
+        }
+    }
+
+    fn fits(&self, member: usize, task: Task<'a>) -> bool {
+        !self.placed.contains(&(task, self.seats[member].process))
+    }
+
+    fn give(&mut self, member: usize, role: Role, task: Task<'a>) {
+        let seat = &mut self.seats[member];
+        self.by_load.remove(&(seat.target.len(), seat.rank, member));
+        seat.target.insert(unit(role, task));
+        self.by_load.insert((seat.target.len(), seat.rank, member));
+        self.placed.insert((task, seat.process));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_protocol::records::group::streams_group_topology_value::{Subtopology, TopicInfo};
+
+    use super::*;
+    use crate::coordinator::group::modern::{Change, GroupKind, MemberMetadata, by_subtopology};
+
+    /// Assigns six tasks with state: the active and standby tasks of each member.
+    fn assign(group: &mut ModernGroup) -> Vec<[Vec<i32>; 2]> {
+        let targets = sticky(group, &Layout { tasks: [("0".into(), 6)].into(), ..Layout::default() });
+        group.targets = group.members.keys().cloned().zip(targets.into_iter().map(Arc::new)).collect();
+        let of = |target: &Units, role| by_subtopology(target, role, |_, partitions| partitions).concat();
+        group.targets.values().map(|target| [of(target, Role::Active), of(target, Role::Standby)]).collect()
+    }
+
+    #[test]
+    fn standbys_are_in_another_process_and_take_over() {
+        let mut group = ModernGroup::new(GroupKind::Streams);
+        group.epoch.standby_replicas = Some(2);
+        let state_changelog_topics = vec![TopicInfo::default()];
+        let subtopology =
+            Subtopology { subtopology_id: "0".into(), state_changelog_topics, ..Default::default() };
+        Arc::make_mut(&mut group.topology).subtopologies.push(subtopology);
+        for (member, process) in [("a", "one"), ("b", "one"), ("c", "two")] {
+            let metadata = MemberMetadata { process_id: process.into(), ..Default::default() };
+            group.apply(Change::Member(member.into(), Some(Arc::new(metadata))));
+        }
+        let first = assign(&mut group);
+        assert_eq!(first, [[vec![0, 3], vec![1]], [vec![2, 5], vec![4]], [vec![1, 4], vec![0, 2, 3, 5]]]);
+        assert_eq!(assign(&mut group), first, "nothing moves without a reason");
+        group.apply(Change::Member("c".into(), None));
+        assert_eq!(assign(&mut group), [[vec![0, 1, 3], vec![]], [vec![2, 4, 5], vec![]]]);
+    }
+}

@@ -1,0 +1,230 @@
+//! [`Layout`]: how many tasks a topology has, and how many partitions its internal topics need.
+
+use ottla_base::tree::{BTreeMap, IntoTree as _};
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::streams_group_heartbeat_response::Status;
+use ottla_protocol::records::group::streams_group_topology_value::{
+    CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicInfo,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{StreamsStatus, inputs};
+use crate::metadata::MetadataImage;
+use crate::request::ApiError;
+
+/// The assignment of more tasks would not fit into a batch of the log.
+const TASKS_MAX: i64 = 100_000;
+/// Passes over a topology while sizes travel along its repartition topics.
+const PASSES_MAX: usize = 100;
+
+/// A topology laid over the topics that exist.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Layout {
+    /// The number of tasks by subtopology; empty while there is an obstacle.
+    pub tasks: BTreeMap<Str, i32>,
+    /// The number of partitions by topic; empty while there is an obstacle.
+    pub partitions: BTreeMap<Str, i32>,
+    /// Why no task can run yet.
+    pub obstacle: Option<Status>,
+    /// The internal topics to create.
+    pub missing: Vec<CreatableTopic>,
+}
+
+enum Fault {
+    /// No topics could make the topology work.
+    Invalid(String),
+    /// An administrator has to create or change topics.
+    Topics(StreamsStatus, String),
+}
+
+impl Layout {
+    /// Fails with STREAMS_INVALID_TOPOLOGY if no topics could make the topology work.
+    pub fn of(topology: &StreamsGroupTopologyValue, image: &MetadataImage) -> Result<Self, ApiError> {
+        match (Sizes { subtopologies: &topology.subtopologies, image, partitions: BTreeMap::new() }).lay_out()
+        {
+            Ok(layout) => Ok(layout),
+            Err(Fault::Topics(status, detail)) => {
+                Ok(Self { obstacle: Some(status.with(detail)), ..Self::default() })
+            }
+            Err(Fault::Invalid(reason)) => Err(ApiError::new(ErrorCode::StreamsInvalidTopology, reason)),
+        }
+    }
+}
+
+/// The numbers of partitions that are settled so far.
+struct Sizes<'a> {
+    subtopologies: &'a [Subtopology],
+    image: &'a MetadataImage,
+    partitions: BTreeMap<Str, i32>,
+}
+
+impl Sizes<'_> {
+    fn lay_out(mut self) -> Result<Layout, Fault> {
+        self.size_sources()?;
+        self.size_repartition_topics()?;
+        for subtopology in self.subtopologies {
+            subtopology.copartition_groups.iter().try_for_each(|group| self.align(subtopology, group))?;
+        }
+        let mut tasks = BTreeMap::new();
+        for subtopology in self.subtopologies {
+            let id = &subtopology.subtopology_id;
+            let Some(count) = self.widest_input(subtopology) else {
+                return Err(Fault::Invalid(format!("No source topics found for subtopology {id}")));
+            };
+            if tasks.insert(id.clone(), count).is_some() {
+                return Err(Fault::Invalid(format!("Subtopology {id} is defined twice.")));
+            }
+            self.partitions
+                .extend(subtopology.state_changelog_topics.iter().map(|it| (it.name.clone(), count)));
+        }
+        if tasks.values().map(|count| i64::from(*count)).sum::<i64>() > TASKS_MAX {
+            return Err(Fault::Invalid(format!("The topology has more than {TASKS_MAX} tasks.")));
+        }
+        let missing = self.missing_internal_topics()?;
+        if missing.is_empty() {
+            return Ok(Layout { tasks, partitions: self.partitions, ..Layout::default() });
+        }
+        let detail = format!("Internal topics are missing: {}", some_of(missing.iter().map(|it| &it.name)));
+        Ok(Layout {
+            obstacle: Some(StreamsStatus::MissingInternalTopics.with(detail)),
+            missing,
+            ..Layout::default()
+        })
+    }
+
+    fn existing(&self, topic: &str) -> Option<i32> {
+        self.image.topic(topic).and_then(|topic| topic.partitions.size().try_into().ok())
+    }
+
+    fn size(&self, topic: &Str) -> i32 {
+        self.partitions.get(topic).copied().unwrap_or(0)
+    }
+
+    fn widest_input(&self, subtopology: &Subtopology) -> Option<i32> {
+        inputs(subtopology).filter_map(|topic| self.partitions.get(topic).copied()).max()
+    }
+
+    fn size_sources(&mut self) -> Result<(), Fault> {
+        let mut missing = Vec::new();
+        for topic in self.subtopologies.iter().flat_map(|it| &it.source_topics).into_set() {
+            match self.existing(topic) {
+                Some(count) => _ = self.partitions.insert(topic.clone(), count),
+                None => missing.push(topic),
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let detail = format!("Source topics {} are missing.", some_of(missing.into_iter()));
+        Err(Fault::Topics(StreamsStatus::MissingSourceTopics, detail))
+    }
+
+    /// A repartition topic without a size of its own is as wide as the input of its writer.
+    fn size_repartition_topics(&mut self) -> Result<(), Fault> {
+        const FAILED: &str = "Failed to compute number of partitions for all repartition topics";
+        let mut read = self.subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
+        let fixed = read.clone().filter(|topic| topic.partitions > 0);
+        self.partitions.extend(fixed.map(|topic| (topic.name.clone(), topic.partitions)));
+        let mut writers: Vec<_> = self.subtopologies.iter().collect();
+        // Clients number subtopologies from the sources on, so this order needs few passes.
+        writers.sort_by_key(|writer| (writer.subtopology_id.len(), &writer.subtopology_id));
+        for _ in 0..PASSES_MAX {
+            writers.retain(|writer| {
+                let Some(count) = self.widest_input(writer) else { return true };
+                for sink in &writer.repartition_sink_topics {
+                    self.partitions.entry(sink.clone()).or_insert(count);
+                }
+                false
+            });
+        }
+        if writers.iter().flat_map(|it| &it.repartition_sink_topics).any(|sink| self.size(sink) == 0) {
+            let reason = "There may be loops in the topology that cannot be resolved";
+            return Err(Fault::Invalid(format!("{FAILED}. {reason}.")));
+        }
+        if read.any(|topic| self.size(&topic.name) == 0) {
+            let reason = "a repartition source topic is never used as a sink topic";
+            return Err(Fault::Invalid(format!("{FAILED}, because {reason}.")));
+        }
+        Ok(())
+    }
+
+    /// Topics that are joined need one size. Repartition topics without one of their own adapt.
+    fn align(&mut self, subtopology: &Subtopology, group: &CopartitionGroup) -> Result<(), Fault> {
+        let misfit = |detail| Err(Fault::Topics(StreamsStatus::IncorrectlyPartitionedTopics, detail));
+        let internal = pick(&subtopology.repartition_source_topics, &group.repartition_source_topics)?;
+        let mut leading = pick(&subtopology.source_topics, &group.source_topics)?;
+        if leading.is_empty() {
+            leading.extend(internal.iter().filter(|topic| topic.partitions > 0).map(|topic| &topic.name));
+        }
+        let leading = leading.into_iter().map(|topic| (topic, self.size(topic))).into_map();
+        let widest = internal.iter().map(|topic| self.size(&topic.name)).max();
+        let Some(count) = leading.values().next().copied().or(widest) else { return Ok(()) };
+        if leading.values().any(|its| *its != count) {
+            let sizes: Vec<_> = leading.iter().map(|(topic, size)| format!("{topic}={size}")).collect();
+            let sizes = sizes.join(", ");
+            return misfit(format!(
+                "Following topics do not have the same number of partitions: [{{{sizes}}}]"
+            ));
+        }
+        for TopicInfo { name, partitions, .. } in internal {
+            if *partitions > 0 && *partitions != count {
+                return misfit(format!(
+                    "Number of partitions [{partitions}] of repartition topic [{name}] doesn't match number \
+                     of partitions [{count}] of the source topic."
+                ));
+            }
+            self.partitions.insert(name.clone(), count);
+        }
+        Ok(())
+    }
+
+    fn missing_internal_topics(&self) -> Result<Vec<CreatableTopic>, Fault> {
+        let internal = self
+            .subtopologies
+            .iter()
+            .flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics));
+        let mut missing = Vec::new();
+        for (name, topic) in internal.map(|topic| (&topic.name, topic)).into_map() {
+            match (self.size(name), self.existing(name)) {
+                (expected, None) => missing.push(creatable(topic, expected)),
+                (expected, Some(found)) if found == expected => {}
+                (expected, Some(found)) => {
+                    let sizes = format!("expected {expected}, found {found}");
+                    let detail = format!("Existing topic {name} has different number of partitions: {sizes}");
+                    return Err(Fault::Topics(StreamsStatus::IncorrectlyPartitionedTopics, detail));
+                }
+            }
+        }
+        Ok(missing)
+    }
+}
+
+fn pick<'a, T>(topics: &'a [T], indexes: &[i16]) -> Result<Vec<&'a T>, Fault> {
+    let picked = indexes.iter().map(|index| {
+        let topic = usize::try_from(*index).ok().and_then(|index| topics.get(index));
+        topic.ok_or_else(|| {
+            Fault::Invalid(format!("A copartition group names topic {index} of {}.", topics.len()))
+        })
+    });
+    picked.collect()
+}
+
+fn creatable(topic: &TopicInfo, num_partitions: i32) -> CreatableTopic {
+    let configs = topic.topic_configs.iter().cloned();
+    CreatableTopic {
+        name: topic.name.clone(),
+        num_partitions,
+        replication_factor: if topic.replication_factor == 0 { -1 } else { topic.replication_factor },
+        configs: configs.map(|it| CreatableTopicConfig { name: it.key, value: Some(it.value) }).collect(),
+        assignments: Vec::new(),
+    }
+}
+
+/// The first three names, and how many more there are.
+fn some_of<'a>(mut names: impl Iterator<Item = &'a Str>) -> String {
+    let shown = names.by_ref().take(3).map(Str::as_str).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => shown,
+        more => format!("{shown} and {more} additional topics"),
+    }
+}

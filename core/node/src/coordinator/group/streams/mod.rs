@@ -1,0 +1,225 @@
+//! Streams groups (KIP-1071): members bring a topology, and the coordinator assigns its tasks.
+
+mod assignor;
+mod endpoints;
+mod layout;
+mod topology;
+
+use std::sync::Arc;
+
+pub(super) use endpoints::endpoint_digest;
+pub use layout::Layout;
+use ottla_protocol::messages::streams_group_heartbeat_response::{Status, TaskIds};
+use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ottla_protocol::{ErrorCode, Str};
+pub(super) use topology::inputs;
+
+use super::modern::{
+    Draft, GroupEpoch, GroupKind, JOIN_EPOCH, MemberMetadata, Role, Source, Units, by_subtopology,
+};
+use super::timers::Timer;
+use super::{Cx, Decided, GroupCoordinator, GroupResponse};
+use crate::coordinator::Token;
+use crate::request::ApiError;
+use crate::request::RequestContext;
+
+/// The conditions that a heartbeat's answer reports, by Kafka's numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamsStatus {
+    /// The member runs an older topology than the group.
+    StaleTopology = 0,
+    /// An input of the application does not exist.
+    MissingSourceTopics = 1,
+    /// Topics that have to have equally many partitions do not.
+    IncorrectlyPartitionedTopics = 2,
+    /// Repartition or changelog topics are yet to be created.
+    MissingInternalTopics = 3,
+    /// A member has asked all members to stop.
+    ShutdownApplication = 4,
+    /// New targets are computed a moment later.
+    AssignmentDelayed = 5,
+}
+
+impl StreamsStatus {
+    fn with(self, detail: impl Into<Str>) -> Status {
+        Status { status_code: self as i8, status_detail: detail.into() }
+    }
+}
+
+impl GroupCoordinator {
+    pub(super) fn streams_group_heartbeat(
+        &mut self,
+        cx: &Cx<'_>,
+        token: Token,
+        context: &RequestContext,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Decided {
+        let draft = self.open(cx, &request.group_id, GroupKind::Streams, request.member_epoch);
+        let refusal = |error| GroupKind::Streams.refuse_heartbeat(error);
+        self.answer(token, draft, |draft| draft.streams_heartbeat(context, request), refusal)
+    }
+}
+
+impl Draft {
+    fn streams_heartbeat(
+        &mut self,
+        context: &RequestContext,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<GroupResponse, ApiError> {
+        let (member_id, member_epoch) = (request.member_id.detached(), request.member_epoch);
+        let mut response = StreamsGroupHeartbeatResponse {
+            member_id: member_id.clone(),
+            member_epoch,
+            ..Default::default()
+        };
+        if request.shutdown_application {
+            self.notes.shutdown_by.get_or_insert_with(|| member_id.clone());
+        }
+        if member_epoch < JOIN_EPOCH {
+            self.member(&member_id)?;
+            self.remove(&[member_id]);
+            return Ok(GroupResponse::StreamsGroupHeartbeat { response, create: Vec::new() });
+        }
+        let owned = owned_tasks(request);
+        let old = self.sender(&member_id, member_epoch, owned.as_ref())?;
+        self.check_room(&member_id)?;
+        if let Some(topology) = &request.topology {
+            self.accept_topology(topology)?;
+        }
+        let layout = self.layout()?;
+        check_tasks(&layout, owned.as_ref())?;
+        self.delay_first_assignment();
+
+        let metadata = described(&old.metadata, context, request);
+        let topology_epoch = metadata.topology_epoch;
+        let has_changed = self.describe_member(&member_id, metadata);
+        let facts = GroupEpoch {
+            validated_topology_epoch: if layout.obstacle.is_none() { self.group.topology.epoch } else { -1 },
+            standby_replicas: Some(self.setting("num.standby.replicas")),
+            ..self.group.epoch
+        };
+        self.update_epoch_to(facts, has_changed);
+        self.assign_tasks();
+        let current = self.reconcile(&member_id, owned.as_ref(), false);
+        self.extend_session(&member_id);
+
+        response.member_epoch = current.epoch;
+        response.heartbeat_interval_ms = self.setting("heartbeat.interval.ms");
+        response.status = Some(self.statuses(topology_epoch, &layout));
+        // A member that reports other tasks may have missed the answer that changed them.
+        let may_have_missed = owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
+        if member_epoch == JOIN_EPOCH || may_have_missed || current.assigned != old.current.assigned {
+            let entry = |subtopology_id, partitions| TaskIds { subtopology_id, partitions };
+            [response.active_tasks, response.standby_tasks, response.warmup_tasks] =
+                Role::ALL.map(|role| Some(by_subtopology(current.assigned.keys(), role, entry)));
+        }
+        response.endpoint_information_epoch = self.group.endpoints_digest();
+        if request.endpoint_information_epoch != response.endpoint_information_epoch {
+            response.partitions_by_user_endpoint = Some(endpoints::partitions(&self.group, self.image()));
+        }
+        Ok(GroupResponse::StreamsGroupHeartbeat { response, create: layout.missing.clone() })
+    }
+
+    fn layout(&mut self) -> Result<Arc<Layout>, ApiError> {
+        let offset = self.cluster.published.offset;
+        let layout = match self.notes.layout.take() {
+            Some((its, layout)) if its == offset => layout,
+            _ => Arc::new(Layout::of(&self.group.topology, self.image())?),
+        };
+        self.notes.layout = Some((offset, layout.clone()));
+        Ok(layout)
+    }
+
+    /// The first member waits for others, so that it does not restore state only to give it away.
+    fn delay_first_assignment(&mut self) {
+        if self.group.members.is_empty() {
+            let delay_ms = self.setting("initial.rebalance.delay.ms");
+            self.notes.delayed_until = self.now.monotonic.plus_ms(delay_ms.into());
+            self.set_timer(Timer::FirstAssignment { group: self.id.clone() }, delay_ms);
+        }
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.now.monotonic < self.notes.delayed_until
+    }
+
+    /// Computes new targets if they are due, for the layout that the last heartbeat saw.
+    pub(super) fn assign_tasks(&mut self) {
+        if let Some((_, layout)) = &self.notes.layout
+            && !self.is_delayed()
+            && self.is_assignment_due()
+        {
+            self.set_targets(assignor::sticky(&self.group, layout));
+        }
+    }
+
+    fn statuses(&self, topology_epoch: i32, layout: &Layout) -> Vec<Status> {
+        let stale = (topology_epoch < self.group.topology.epoch).then(|| {
+            StreamsStatus::StaleTopology.with(format!(
+                "The member's topology epoch {topology_epoch} is behind the group's topology epoch {}.",
+                self.group.topology.epoch
+            ))
+        });
+        let delayed = self.group.needs_targets().then(|| {
+            let cause = if self.is_delayed() { "initial rebalance delay" } else { "assignment interval" };
+            StreamsStatus::AssignmentDelayed
+                .with(format!("Assignment delayed due to the configured {cause}."))
+        });
+        let shutdown = self.notes.shutdown_by.as_ref().map(|member_id| {
+            StreamsStatus::ShutdownApplication.with(format!(
+                "Streams group member {member_id} encountered a fatal error and requested a shutdown for \
+                 the entire application."
+            ))
+        });
+        [stale, delayed, layout.obstacle.clone(), shutdown].into_iter().flatten().collect()
+    }
+}
+
+fn described(
+    old: &MemberMetadata,
+    context: &RequestContext,
+    request: &StreamsGroupHeartbeatRequest,
+) -> MemberMetadata {
+    let mut metadata = old.updated(context, request.rack_id.as_ref(), request.rebalance_timeout_ms);
+    if let Some(topology) = &request.topology {
+        metadata.topology_epoch = topology.epoch;
+    }
+    if let Some(process_id) = &request.process_id {
+        metadata.process_id = process_id.detached();
+    }
+    if let Some(endpoint) = &request.user_endpoint {
+        metadata.endpoint = Some((endpoint.host.detached(), endpoint.port));
+    }
+    if let Some(tags) = &request.client_tags {
+        metadata.client_tags = tags.iter().map(|tag| (tag.key.detached(), tag.value.detached())).collect();
+    }
+    metadata
+}
+
+fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Units> {
+    let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    let mut owned = Units::new();
+    for (role, list) in Role::ALL.into_iter().zip(lists) {
+        for tasks in list.as_ref()? {
+            owned.extend(Source::Subtopology(role, tasks.subtopology_id.clone()).units(&tasks.partitions));
+        }
+    }
+    Some(owned)
+}
+
+/// Refuses tasks that the topology does not have.
+fn check_tasks(layout: &Layout, owned: Option<&Units>) -> Result<(), ApiError> {
+    for unit in owned.filter(|_| layout.obstacle.is_none()).into_iter().flatten() {
+        let Source::Subtopology(_, id) = &unit.source else { continue };
+        let sentence = match layout.tasks.get(id) {
+            Some(count) if (0..*count).contains(&unit.partition) => continue,
+            Some(count) => format!(
+                "Task {} for subtopology {id} is invalid. Number of tasks for this subtopology: {count}",
+                unit.partition
+            ),
+            None => format!("Subtopology {id} does not exist in the topology."),
+        };
+        return Err(ApiError::new(ErrorCode::InvalidRequest, sentence));
+    }
+    Ok(())
+}

@@ -1,0 +1,111 @@
+//! Consumer groups over time, and over their log.
+
+use ottla_base::rng::Rng;
+
+use super::*;
+use crate::coordinator::group::GroupConfig;
+use crate::coordinator::group::tests::harness::{Log, Member, replayed};
+
+/// `a` has been told to give partition 1 to `b`.
+fn revoking() -> House {
+    let mut house = House::new().with_topic(2);
+    assert_eq!(house.beat("a", 0, &[]), Ok((2, vec![0, 1])));
+    assert_eq!(house.beat("b", 0, &[]), Ok((2, vec![])), "the assignment interval has not passed");
+    house.pass(1_000);
+    assert_eq!(house.beat("a", 2, &[0, 1]), Ok((2, vec![0])));
+    house
+}
+
+#[test]
+fn a_member_that_does_not_revoke_is_removed_also_by_the_next_coordinator() {
+    let first = revoking();
+    let next = House::load(first.log.clone(), GroupConfig::default(), 5_000, 1).with_topic(2);
+    for mut house in [first, next] {
+        house.pass(9_999);
+        assert_eq!(house.beat("a", 2, &[0, 1]), Ok((2, vec![0])));
+        assert_eq!(house.beat("b", 2, &[]), Ok((3, vec![])));
+        house.pass(1);
+        assert_eq!(house.beat("a", 2, &[0]), Err(ErrorCode::UnknownMemberId));
+        assert_eq!(house.beat("b", 3, &[]), Ok((4, vec![0, 1])));
+    }
+}
+
+#[test]
+fn a_session_ends_even_if_the_first_attempt_to_write_that_fails() {
+    let mut house = revoking();
+    assert_eq!(house.beat("a", 2, &[0]), Ok((3, vec![0])));
+    house.log.failure = Some(ErrorCode::NotEnoughReplicas);
+    house.pass(44_000);
+    assert_eq!((house.member_ids(), house.log.failure), (vec!["a", "b"], None));
+    house.pass(500);
+    assert_eq!(house.member_ids(), ["a"]);
+}
+
+#[test]
+fn an_empty_group_goes_with_its_last_offset() {
+    let mut house = revoking();
+    let member = Member { member_id: "a".into(), generation_id: 2, ..Member::new() };
+    assert_eq!(house.commit(&member, "t", 7), ErrorCode::None);
+    house.pass(6 * 24 * 3_600_000);
+    assert_eq!((house.group().state(), house.committed(GROUP, "t")), ("Empty", 7));
+    house.pass(2 * 24 * 3_600_000);
+    assert_eq!(replayed(&house.log), Default::default());
+}
+
+#[test]
+fn a_change_of_protocol_that_is_not_written_has_not_happened() {
+    let (mut house, mut old) = (House::new().with_topic(2), Member::new());
+    old.protocols[0].1 = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".to_vec();
+    let token = house.join_with_id(&mut old);
+    house.pass(3_000);
+    old.learn(&house.joined(token));
+    assert_eq!(house.sync_error(&old), ErrorCode::None);
+
+    house.log.failure = Some(ErrorCode::NotEnoughReplicas);
+    assert_eq!(house.beat("new", 0, &[]), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(house.heartbeat(&old), ErrorCode::None);
+    house.beat("new", 0, &[]).unwrap();
+    house.log.failure = Some(ErrorCode::NotEnoughReplicas);
+    assert_eq!(house.beat("new", -1, &[]), Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!((house.member_ids().len(), house.runtime.coordinator().state_of(GROUP)), (2, None));
+    house.beat("new", -1, &[]).unwrap();
+    assert_eq!(house.described(GROUP), "PreparingRebalance 1");
+}
+
+/// The log after the cleaner has come as far as `end`.
+fn compacted(log: &Log, end: usize, keeps_tombstones: bool) -> Log {
+    let (clean, dirty) = log.records.split_at(end);
+    let kept = clean.iter().enumerate().filter(|(at, (key, value))| {
+        (keeps_tombstones || value.is_some()) && clean[at + 1..].iter().all(|(later, _)| later != key)
+    });
+    Log { records: kept.map(|(_, record)| record).chain(dirty).cloned().collect(), ..Log::default() }
+}
+
+#[test]
+fn no_partition_has_two_owners_and_a_compacted_log_says_the_same() {
+    for seed in 0..20 {
+        let (mut house, mut rng) = (House::new().with_topic(7), Rng::from_seed(seed));
+        let mut members: [(i32, Vec<i32>); 4] = Default::default();
+        for _ in 0..80 {
+            house.pass(rng.below(300) as i64);
+            house.log.failure = rng.chance(1, 10).then_some(ErrorCode::NotEnoughReplicas);
+            let at = rng.below(4) as usize;
+            let (id, member) = (at.to_string(), &mut members[at]);
+            if rng.chance(1, 8) {
+                *member = Default::default();
+                let _ = house.beat(&id, -1, &[]);
+                continue;
+            }
+            let is_lost = rng.chance(1, 6);
+            match house.beat(&id, member.0, &member.1) {
+                Ok(told) if !is_lost => *member = told,
+                Ok(_) | Err(ErrorCode::CoordinatorNotAvailable) => {}
+                Err(_) => *member = Default::default(),
+            }
+            let owners = |partition| members.iter().filter(|(_, owned)| owned.contains(&partition)).count();
+            assert!((0..7).all(|partition| owners(partition) <= 1), "seed {seed}: {members:?}");
+        }
+        let end = rng.below(house.log.end() as u64) as usize;
+        assert_eq!(replayed(&compacted(&house.log, end, seed % 2 == 0)), *house.runtime.tip(), "seed {seed}");
+    }
+}

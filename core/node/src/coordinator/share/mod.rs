@@ -1,0 +1,211 @@
+//! The share coordinator over one partition of `__share_group_state` (KIP-932).
+//!
+//! It stores the progress of share groups for the leaders of their partitions, and fences a leader
+//! that was replaced. Its log is not compacted: it is cut below the oldest snapshot that is needed.
+
+mod record;
+mod state;
+mod wire;
+
+use std::sync::Arc;
+
+use ottla_base::time::{Instant, Now};
+use ottla_base::tree::RedBlackTreeMapSync;
+use ottla_protocol::ErrorCode;
+
+pub use self::record::ShareRecord;
+pub use self::state::{ShareKey, ShareState, StateBatch, Stored, flattened};
+pub(crate) use self::wire::StateApi;
+use super::{Action, Coordinator, DecideCx, Decision, ReplayAt, Token, write_error};
+use crate::config::BrokerConfig;
+use crate::metadata::Published;
+use crate::request::ApiError;
+
+/// The content of one partition of `__share_group_state`.
+pub type ShareStates = RedBlackTreeMapSync<ShareKey, Stored>;
+
+/// One operation on one share-partition.
+#[derive(Clone, Debug)]
+pub struct StateRequest {
+    pub key: ShareKey,
+    pub operation: Operation,
+    /// The part of it that the operation names.
+    pub state: ShareState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// Begins anew with a state epoch and a start offset.
+    Initialize,
+    /// Reads for the leader of a leader epoch, and fences earlier ones.
+    Read,
+    /// Changes the state.
+    Write,
+    Delete,
+    /// Reads for an administrator.
+    Summary,
+}
+
+#[derive(Clone, Debug)]
+pub struct StateResponse {
+    pub key: ShareKey,
+    /// The state, if it was read.
+    pub outcome: Result<ShareState, ApiError>,
+}
+
+impl StateResponse {
+    pub fn refusal(key: ShareKey, error: ErrorCode) -> Self {
+        Self { key, outcome: Err(ApiError::standard(error)) }
+    }
+}
+
+/// The soft state beside [`ShareStates`].
+#[derive(Clone, Debug)]
+pub struct ShareCoordinator {
+    /// Says which partitions exist.
+    pub published: Arc<Published>,
+    updates_per_snapshot: i32,
+    prune_interval_ms: i64,
+    prune_at: Instant,
+    /// The log's end after the last pruning.
+    pruned_end: i64,
+    /// While pruning: the share-partitions that still need a newer snapshot, or a tombstone.
+    stale: Option<Vec<ShareKey>>,
+}
+
+type Cx<'a> = DecideCx<'a, ShareStates>;
+
+impl ShareCoordinator {
+    pub fn new(config: &BrokerConfig, published: Arc<Published>) -> Self {
+        Self {
+            published,
+            updates_per_snapshot: config.share_coordinator_snapshot_update_records_per_snapshot,
+            prune_interval_ms: config.share_coordinator_state_topic_prune_interval_ms.into(),
+            prune_at: Instant(0),
+            pruned_end: 0,
+            stale: None,
+        }
+    }
+
+    fn exists(&self, key: &ShareKey) -> bool {
+        self.published.image.partition(key.partition.topic_id, key.partition.partition).is_some()
+    }
+
+    fn check(&self, request: &StateRequest, known: Option<&ShareState>) -> Result<(), ApiError> {
+        use Operation::{Initialize, Read, Write};
+        let invalid = |sentence: &str| Err(ApiError::new(ErrorCode::InvalidRequest, sentence));
+        let is_older = |asked: i32, known: i32| asked != -1 && asked < known;
+        match (request.operation, known) {
+            _ if request.key.partition.partition < 0 => {
+                invalid("The partition id cannot be a negative number.")
+            }
+            (Read, None) => invalid("Read operation on uninitialized share partition not allowed."),
+            (Write, None) => invalid("Write operation on uninitialized share partition not allowed."),
+            (Read | Write, Some(known)) if is_older(request.state.leader_epoch, known.leader_epoch) => {
+                Err(ApiError::standard(ErrorCode::FencedLeaderEpoch))
+            }
+            (Initialize | Write, Some(known)) if is_older(request.state.state_epoch, known.state_epoch) => {
+                Err(ApiError::standard(ErrorCode::FencedStateEpoch))
+            }
+            _ if !self.exists(&request.key) => Err(ApiError::standard(ErrorCode::UnknownTopicOrPartition)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The record of a request that has passed its check, if it changes anything.
+    fn record(&self, cx: &Cx<'_>, request: StateRequest, stored: Option<&Stored>) -> Option<ShareRecord> {
+        let StateRequest { key, operation, state } = request;
+        let (stored, change) = match (operation, stored) {
+            // A repeated first initialisation must not undo the progress made since.
+            (Operation::Initialize, Some(it))
+                if state.start_offset < 0 && state.state_epoch == it.state.state_epoch =>
+            {
+                return None;
+            }
+            (Operation::Initialize, _) => {
+                let delivery_complete_count = if state.start_offset < 0 { -1 } else { 0 };
+                let leader_epoch = stored.map_or(0, |stored| stored.state.leader_epoch);
+                let state = ShareState { delivery_complete_count, leader_epoch, ..state };
+                return Some(ShareRecord::snapshot(key, stored, &state, cx.now.wall));
+            }
+            (Operation::Delete, Some(_)) => return Some(ShareRecord { key, value: None }),
+            (Operation::Read, Some(it)) if state.leader_epoch > it.state.leader_epoch => {
+                (it, ShareState { leader_epoch: state.leader_epoch, batches: Vec::new(), ..it.state })
+            }
+            (Operation::Write, Some(it)) => (it, ShareState { leader_epoch: it.state.leader_epoch, ..state }),
+            _ => return None,
+        };
+        Some(match stored.updates < self.updates_per_snapshot {
+            true => ShareRecord::update(key, stored, &change),
+            false => ShareRecord::snapshot(key, Some(stored), &stored.state.changed(&change), cx.now.wall),
+        })
+    }
+}
+
+impl Coordinator for ShareCoordinator {
+    type State = ShareStates;
+    type Record = ShareRecord;
+    type Request = StateRequest;
+    type Response = StateResponse;
+
+    fn decide(&mut self, cx: &mut Cx<'_>, token: Token, request: StateRequest) -> Decision<Self> {
+        let (key, stored) = (request.key.clone(), cx.tip.get(&request.key));
+        let known = stored.map(|stored| &stored.state);
+        if let Err(error) = self.check(&request, known) {
+            return Decision::reply(token, StateResponse { key, outcome: Err(error) });
+        }
+        let read = known.filter(|_| matches!(request.operation, Operation::Read | Operation::Summary));
+        let response = StateResponse { key, outcome: Ok(read.cloned().unwrap_or_default()) };
+        Decision::write(self.record(cx, request, stored).into_iter().collect(), token, response)
+    }
+
+    /// Prunes: one new snapshot a call, and then the cut. A log that has not grown gets none.
+    fn tick(&mut self, cx: &mut Cx<'_>) -> Decision<Self> {
+        let mut stale = self.stale.take().unwrap_or_else(|| {
+            let is_old = |stored: &Stored| {
+                stored.snapshot_offset < self.pruned_end && self.pruned_end < cx.next_offset
+            };
+            cx.tip
+                .iter()
+                .filter(|(key, stored)| is_old(stored) || !self.exists(key))
+                .map(|(key, _)| key.clone())
+                .collect()
+        });
+        if let Some(key) = stale.pop() {
+            self.stale = Some(stale);
+            return Decision::records(vec![match cx.tip.get(&key).filter(|_| self.exists(&key)) {
+                Some(stored) => ShareRecord::snapshot(key, Some(stored), &stored.state, cx.now.wall),
+                None => ShareRecord { key, value: None },
+            }]);
+        }
+        (self.prune_at, self.pruned_end) = (cx.now.monotonic.plus_ms(self.prune_interval_ms), cx.next_offset);
+        let needed = cx.tip.values().map(|stored| stored.snapshot_offset).min();
+        Decision::action(Action::DeleteRecordsBelow(needed.unwrap_or(cx.next_offset)))
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.prune_at)
+    }
+
+    fn replay(states: &mut ShareStates, at: ReplayAt, record: &ShareRecord) {
+        match record.applied(states.get(&record.key), at.offset) {
+            Some(stored) => states.insert_mut(record.key.clone(), stored),
+            None => _ = states.remove_mut(&record.key),
+        }
+    }
+
+    fn loaded(&mut self, now: Now, _: &ShareStates) {
+        self.prune_at = now.monotonic.plus_ms(self.prune_interval_ms);
+    }
+
+    fn append_failed(
+        &mut self,
+        _: Now,
+        error: ErrorCode,
+        replies: Vec<(Token, StateResponse)>,
+    ) -> Vec<(Token, StateResponse)> {
+        let refused =
+            |(token, it): (Token, StateResponse)| (token, StateResponse::refusal(it.key, write_error(error)));
+        replies.into_iter().map(refused).collect()
+    }
+}

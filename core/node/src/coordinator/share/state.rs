@@ -1,0 +1,145 @@
+//! [`ShareState`]: the durable part of a share group's progress in one partition.
+
+use ottla_base::ids::TopicIdPartition;
+use ottla_base::time::Timestamp;
+use ottla_base::tree::BTreeSet;
+use ottla_protocol::Str;
+
+/// A share group in one partition: a share-partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShareKey {
+    pub partition: TopicIdPartition,
+    pub group: Str,
+}
+
+impl ShareKey {
+    /// Reads the form that FindCoordinator takes: `group:topic id:partition`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.rsplitn(3, ':');
+        let (partition, topic_id) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let group = parts.next().filter(|group| !group.trim().is_empty())?;
+        Some(Self { partition: TopicIdPartition { topic_id, partition }, group: group.into() })
+    }
+}
+
+impl std::fmt::Display for ShareKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}:{}", self.group, self.partition.topic_id, self.partition.partition)
+    }
+}
+
+/// The whole state, or a change of it. In a change, −1 leaves an epoch or the offset as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareState {
+    /// Rises when an administrator sets the start offset.
+    pub state_epoch: i32,
+    /// Of the last partition leader that has read the state.
+    pub leader_epoch: i32,
+    /// Delivery is over for every record below; −1 until the group has begun.
+    pub start_offset: i64,
+    /// Records from the start offset on whose delivery is over; −1 if unknown.
+    pub delivery_complete_count: i32,
+    pub batches: Vec<StateBatch>,
+}
+
+/// Consecutive records that were delivered equally often, with the same outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateBatch {
+    pub first_offset: i64,
+    pub last_offset: i64,
+    /// One of the constants of this type.
+    pub delivery_state: i8,
+    pub delivery_count: i16,
+}
+
+impl StateBatch {
+    pub const AVAILABLE: i8 = 0;
+    pub const ACKNOWLEDGED: i8 = 2;
+    pub const ARCHIVED: i8 = 4;
+}
+
+/// Converts between the five types of this shape: ours, and those of two records and two messages.
+macro_rules! batches {
+    ($from:expr => $($to:ident)::+) => {
+        $from
+            .iter()
+            .map(|it| $($to)::+ {
+                first_offset: it.first_offset,
+                last_offset: it.last_offset,
+                delivery_state: it.delivery_state,
+                delivery_count: it.delivery_count,
+            })
+            .collect()
+    };
+}
+pub(super) use batches;
+
+/// A state with its place in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub state: ShareState,
+    pub snapshot_epoch: i32,
+    /// The log is needed from here on.
+    pub snapshot_offset: i64,
+    pub created_at: Timestamp,
+    /// Records since the snapshot.
+    pub updates: i32,
+}
+
+impl Default for ShareState {
+    fn default() -> Self {
+        Self {
+            state_epoch: 0,
+            leader_epoch: 0,
+            start_offset: -1,
+            delivery_complete_count: -1,
+            batches: Vec::new(),
+        }
+    }
+}
+
+impl ShareState {
+    /// The state after a change. Changes may come twice or late, so nothing goes back.
+    #[must_use]
+    pub fn changed(&self, change: &Self) -> Self {
+        let start_offset = self.start_offset.max(change.start_offset);
+        Self {
+            state_epoch: self.state_epoch,
+            leader_epoch: self.leader_epoch.max(change.leader_epoch),
+            start_offset,
+            delivery_complete_count: change.delivery_complete_count,
+            batches: flattened(self.batches.iter().chain(&change.batches), start_offset),
+        }
+    }
+}
+
+/// Batches from `start_offset` on, in order and without overlaps. Where several cover a record,
+/// the later delivery counts, and of one delivery the later state.
+pub fn flattened<'a>(batches: impl Iterator<Item = &'a StateBatch>, start_offset: i64) -> Vec<StateBatch> {
+    let mut edges = Vec::new();
+    for (number, batch) in batches.enumerate() {
+        let (first, end) = (batch.first_offset.max(start_offset), batch.last_offset.saturating_add(1));
+        if first < end {
+            edges.extend(
+                [first, end].map(|offset| (offset, (batch.delivery_count, batch.delivery_state, number))),
+            );
+        }
+    }
+    edges.sort_unstable();
+    let (mut open, mut flat, mut from) = (BTreeSet::new(), Vec::<StateBatch>::new(), start_offset);
+    for (offset, batch) in edges {
+        if let Some(&(delivery_count, delivery_state, _)) = open.last().filter(|_| from < offset) {
+            let before = flat.pop_if(|it| {
+                (it.last_offset + 1, it.delivery_count, it.delivery_state)
+                    == (from, delivery_count, delivery_state)
+            });
+            let first_offset = before.map_or(from, |before| before.first_offset);
+            flat.push(StateBatch { first_offset, last_offset: offset - 1, delivery_state, delivery_count });
+        }
+        from = offset;
+        if !open.remove(&batch) {
+            open.insert(batch);
+        }
+    }
+    flat
+}

@@ -1,0 +1,310 @@
+//! The transaction coordinator over one partition of `__transaction_state` (KIP-98, KIP-890).
+//!
+//! A producer's step is queued at its transactional id. [`TransactionCoordinator::advance`] then
+//! makes one decision at a time for that id, from the state at the tip: answer the first step, send
+//! markers, complete, time out, or forget. A new coordinator and a failed write need nothing more
+//! than another call of it.
+
+mod record;
+mod request;
+mod session;
+mod state;
+mod steps;
+
+use std::sync::Arc;
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::planted::{Mutation, Planted};
+use ottla_base::time::{Instant, Now};
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::{ErrorCode, Str};
+
+pub use self::record::TransactionRecord;
+pub use self::request::{
+    AddMode, AddPartitions, PartitionErrors, Step, TransactionRequest, TransactionResponse,
+};
+use self::session::{MarkerRound, Session, Speaker, Waiting};
+use self::state::NO_TIMEOUT;
+pub use self::state::{EPOCH_BUMP_VERSION, Transaction, TransactionState, Transactions};
+use self::steps::{Obstacle, Turn};
+use super::timers::Timers;
+use super::{Action, Coordinator, DecideCx, Decision, Producer, ReplayAt, Token, write_error};
+use crate::config::BrokerConfig;
+
+/// The pause before a failed marker, write or allocation is tried again.
+const RETRY_MS: i64 = 50;
+/// How long a step waits for a producer id.
+const ALLOCATION_WAIT_MS: i64 = 5_000;
+/// Steps that wait at one transactional id.
+const WAITING_MAX: usize = 1_000;
+
+type Cx<'a> = DecideCx<'a, Transactions>;
+type Decided = Decision<TransactionCoordinator>;
+
+/// The soft state beside [`Transactions`].
+#[derive(Clone, Debug)]
+pub struct TransactionCoordinator {
+    /// How long a step waits for the markers of the transaction before it.
+    marker_wait_ms: i64,
+    id_expiration_ms: i64,
+    /// The cluster's `transaction.version`.
+    pub cluster_version: i16,
+    planted: Planted,
+    sessions: BTreeMap<Str, Session>,
+    timers: Timers<Str>,
+    /// The id of the last write, for [`Coordinator::append_failed`].
+    written: Str,
+}
+
+/// The markers that end one transaction.
+#[derive(Clone, Debug)]
+pub struct Markers {
+    pub transactional_id: Str,
+    /// To be handed back in [`TransactionRequest::Marked`].
+    pub round: u64,
+    pub producer: Producer,
+    pub is_commit: bool,
+    /// The `transaction.version` that the transaction ends with.
+    pub version: i16,
+    pub partitions: BTreeSet<TopicPartition>,
+}
+
+/// A decision, or the time to look again; `Err(None)` waits for the outcome of an action.
+type Advanced = Result<Decided, Option<Instant>>;
+
+impl TransactionCoordinator {
+    pub fn new(config: &BrokerConfig, cluster_version: i16, planted: Planted) -> Self {
+        Self {
+            marker_wait_ms: config.add_partitions_to_txn_retry_backoff_max_ms.into(),
+            id_expiration_ms: config.transactional_id_expiration_ms.into(),
+            cluster_version,
+            planted,
+            sessions: BTreeMap::new(),
+            timers: Timers::default(),
+            written: Str::default(),
+        }
+    }
+
+    /// Another broker coordinates now: the refusals of all steps that wait.
+    pub fn unloaded(&mut self) -> Vec<(Token, TransactionResponse)> {
+        let refusals = std::mem::take(&mut self.sessions).into_iter().flat_map(|(id, session)| {
+            let waiting = session.waiting.into_iter();
+            waiting.map(move |it| (it.token, it.step.refusal(&id, ErrorCode::NotCoordinator)))
+        });
+        refusals.collect()
+    }
+
+    /// Makes the next decision for a transactional id, or sets its timer.
+    fn advance(&mut self, cx: &mut Cx<'_>, id: &Str) -> Decided {
+        let mut session = self.sessions.remove(id).unwrap_or_default();
+        if !cx.tip.get(id).is_some_and(|transaction| transaction.state.is_ending()) {
+            session.markers = None;
+        }
+        let mut turn = Turn {
+            id,
+            transaction: cx.tip.get(id).map(|transaction| &**transaction),
+            session: &mut session,
+            now: cx.now.wall,
+            cluster_version: self.cluster_version,
+            planted: self.planted,
+        };
+        let advanced = self.answer_first(cx.now.monotonic, &mut turn).or_else(|given_up_at| {
+            self.look_after(cx, &mut turn).map_err(|due_at| due_at.into_iter().chain(given_up_at).min())
+        });
+        if advanced.is_ok() || cx.tip.contains_key(id) || !session.waiting.is_empty() {
+            self.sessions.insert(id.clone(), session);
+        }
+        match advanced {
+            Ok(_) => self.timers.set(id.clone(), cx.now.monotonic),
+            Err(Some(at)) => self.timers.set(id.clone(), at),
+            Err(None) => self.timers.cancel(id),
+        }
+        advanced.unwrap_or_else(|_| Decided::none())
+    }
+
+    /// A step that meets markers under way waits for them briefly. Apache Kafka refuses it at
+    /// once, which costs most transactions a client's retry backoff.
+    fn answer_first(&mut self, now: Instant, turn: &mut Turn<'_>) -> Advanced {
+        let first = turn.session.waiting.pop_front().ok_or(None)?;
+        let (wait_ms, error, obstacle) = match turn.take(&first.step, first.token.connection) {
+            Ok((next, answer)) => {
+                let records = next.map(|next| self.record(turn.id, Some(next)));
+                return Ok(Decided::write(records.into_iter().collect(), first.token, answer));
+            }
+            Err(it @ Obstacle::Refused(error)) => (0, error, it),
+            Err(it @ Obstacle::Ending) => (self.marker_wait_ms, ErrorCode::ConcurrentTransactions, it),
+            Err(it @ Obstacle::NeedsProducerId) => {
+                (ALLOCATION_WAIT_MS, ErrorCode::CoordinatorLoadInProgress, it)
+            }
+        };
+        let until = first.since.plus_ms(wait_ms);
+        if until <= now {
+            return Ok(Decided::reply(first.token, first.step.refusal(turn.id, error)));
+        }
+        turn.session.waiting.push_front(first);
+        match obstacle {
+            Obstacle::NeedsProducerId => allocate(now, turn).map_err(|at| at.or(Some(until))),
+            _ => Err(Some(until)),
+        }
+    }
+
+    /// The coordinator's own steps: markers, the timeout, and the expiry of the id.
+    fn look_after(&mut self, cx: &mut Cx<'_>, turn: &mut Turn<'_>) -> Advanced {
+        let (now, known) = (cx.now, turn.transaction.ok_or(None)?);
+        if turn.session.retry_at > now.monotonic {
+            return Err(Some(turn.session.retry_at));
+        }
+        let next = match known.state {
+            state if state.is_ending() => return self.write_markers(cx, turn, known),
+            TransactionState::Ongoing => {
+                if known.timeout_ms == NO_TIMEOUT || self.planted.is(Mutation::TransactionNeverTimesOut) {
+                    return Err(None);
+                }
+                has_passed(now, known.started_at, known.timeout_ms.into())?;
+                let Ok(aborted) = turn.fence(known) else { return allocate(now.monotonic, turn) };
+                Some(aborted)
+            }
+            _ => has_passed(now, known.updated_at, self.id_expiration_ms).map(|()| None)?,
+        };
+        Ok(Decided::records(vec![self.record(turn.id, next)]))
+    }
+
+    /// Markers leave once the outcome is committed, and again until each of them is.
+    fn write_markers(&mut self, cx: &mut Cx<'_>, turn: &mut Turn<'_>, known: &Transaction) -> Advanced {
+        let markers = turn.session.markers.get_or_insert_with(|| MarkerRound {
+            round: cx.rng.next_u64(),
+            unsent: known.partitions.clone(),
+            unanswered: BTreeSet::new(),
+        });
+        if !markers.unsent.is_empty() {
+            let partitions = std::mem::take(&mut markers.unsent);
+            markers.unanswered.extend(partitions.iter().cloned());
+            return Ok(Decided::action(Action::WriteMarkers(Markers {
+                transactional_id: turn.id.clone(),
+                round: markers.round,
+                producer: known.producer,
+                is_commit: known.state == TransactionState::PrepareCommit,
+                version: known.version,
+                partitions,
+            })));
+        }
+        if !markers.unanswered.is_empty() {
+            return Err(None);
+        }
+        Ok(Decided::records(vec![self.record(turn.id, Some(known.completed(turn.now)))]))
+    }
+
+    fn record(&mut self, id: &Str, transaction: Option<Transaction>) -> TransactionRecord {
+        self.written = id.clone();
+        let is_flexible = self.cluster_version > 0 || transaction.as_ref().is_some_and(|it| it.version > 0);
+        TransactionRecord {
+            transactional_id: id.clone(),
+            transaction: transaction.map(Arc::new),
+            is_flexible,
+        }
+    }
+}
+
+fn allocate(now: Instant, turn: &mut Turn<'_>) -> Advanced {
+    if turn.session.retry_at > now {
+        return Err(Some(turn.session.retry_at));
+    }
+    match std::mem::replace(&mut turn.session.is_allocating, true) {
+        true => Err(None),
+        false => Ok(Decided::action(Action::AllocateProducerId(turn.id.clone()))),
+    }
+}
+
+/// Whether `span_ms` have passed on the wall clock; if not, when they will have.
+fn has_passed(now: Now, since: i64, span_ms: i64) -> Result<(), Option<Instant>> {
+    match since.saturating_add(span_ms).saturating_sub(now.wall) {
+        ..=0 => Ok(()),
+        left_ms => Err(Some(now.monotonic.plus_ms(left_ms.min(span_ms).max(1)))),
+    }
+}
+
+impl Coordinator for TransactionCoordinator {
+    type State = Transactions;
+    type Record = TransactionRecord;
+    type Request = TransactionRequest;
+    type Response = TransactionResponse;
+
+    fn decide(&mut self, cx: &mut Cx<'_>, token: Token, request: TransactionRequest) -> Decided {
+        let now = cx.now.monotonic;
+        let id = match request {
+            TransactionRequest::List => {
+                return Decided::read(token, TransactionResponse::Listed(Ok(cx.committed.clone())));
+            }
+            TransactionRequest::Describe(id) => {
+                let found = cx.committed.get(&id).cloned().ok_or(ErrorCode::TransactionalIdNotFound);
+                return Decided::read(token, TransactionResponse::Described(id, found));
+            }
+            TransactionRequest::Step(id, step) => {
+                let waiting = &mut self.sessions.entry(id.clone()).or_default().waiting;
+                if waiting.len() >= WAITING_MAX {
+                    return Decided::read(token, step.refusal(&id, ErrorCode::ConcurrentTransactions));
+                }
+                waiting.push_back(Waiting { token, step, since: now });
+                id
+            }
+            TransactionRequest::Marked { transactional_id, round, errors } => {
+                let session = self.sessions.entry(transactional_id.clone()).or_default();
+                if let Some(markers) = session.markers.as_mut().filter(|it| it.round == round) {
+                    markers.answered(errors);
+                    if self.planted.is(Mutation::MarkerNotRepeated) {
+                        markers.unsent.clear();
+                    }
+                    if !markers.unsent.is_empty() {
+                        session.retry_at = now.plus_ms(RETRY_MS);
+                    }
+                }
+                transactional_id
+            }
+            TransactionRequest::Allocated { transactional_id, producer_id } => {
+                let session = self.sessions.entry(transactional_id.clone()).or_default();
+                (session.spare_producer_id, session.is_allocating) = (producer_id, false);
+                if producer_id.is_none() {
+                    session.retry_at = now.plus_ms(RETRY_MS);
+                }
+                transactional_id
+            }
+        };
+        self.advance(cx, &id)
+    }
+
+    fn tick(&mut self, cx: &mut Cx<'_>) -> Decided {
+        self.timers.take_due(cx.now.monotonic).map_or_else(Decided::none, |id| self.advance(cx, &id))
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.timers.next()
+    }
+
+    fn replay(state: &mut Transactions, _: ReplayAt, record: &TransactionRecord) {
+        match &record.transaction {
+            Some(transaction) => state.insert_mut(record.transactional_id.clone(), transaction.clone()),
+            None => _ = state.remove_mut(&record.transactional_id),
+        }
+    }
+
+    fn loaded(&mut self, now: Now, state: &Transactions) {
+        for (id, transaction) in state {
+            if transaction.state == TransactionState::Ongoing {
+                self.sessions.entry(id.clone()).or_default().speaker = Speaker::Inherited(None);
+            }
+            self.timers.set(id.clone(), now.monotonic);
+        }
+    }
+
+    fn append_failed(
+        &mut self,
+        now: Now,
+        error: ErrorCode,
+        replies: Vec<(Token, TransactionResponse)>,
+    ) -> Vec<(Token, TransactionResponse)> {
+        if let Some(session) = self.sessions.get_mut(&self.written) {
+            session.retry_at = now.monotonic.plus_ms(RETRY_MS);
+        }
+        replies.into_iter().map(|(token, answer)| (token, answer.failed(write_error(error)))).collect()
+    }
+}

@@ -1,0 +1,119 @@
+//! The requests to a transaction coordinator, and its answers.
+
+use std::sync::Arc;
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Transaction, Transactions};
+use crate::coordinator::Producer;
+
+/// A request that the broker has checked: its partitions exist, and its timeout is allowed.
+#[derive(Clone, Debug)]
+pub enum TransactionRequest {
+    /// A producer takes a step under a transactional id.
+    Step(Str, Step),
+    Describe(Str),
+    List,
+    /// The outcome of [`Action::WriteMarkers`](crate::coordinator::Action), for some partitions.
+    Marked {
+        transactional_id: Str,
+        round: u64,
+        errors: PartitionErrors,
+    },
+    /// The outcome of [`Action::AllocateProducerId`](crate::coordinator::Action).
+    Allocated {
+        transactional_id: Str,
+        producer_id: Option<i64>,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub enum Step {
+    /// InitProducerId. A producer that names itself keeps its place (KIP-360). Without a timeout
+    /// the transactions are decided by two-phase commit.
+    Init {
+        timeout_ms: Option<i32>,
+        current: Option<Producer>,
+    },
+    Add(AddPartitions),
+    /// EndTxn, following a `transaction.version`.
+    End {
+        producer: Producer,
+        is_commit: bool,
+        version: i16,
+    },
+}
+
+/// AddPartitionsToTxn and AddOffsetsToTxn.
+#[derive(Clone, Debug)]
+pub struct AddPartitions {
+    pub producer: Producer,
+    pub partitions: BTreeSet<TopicPartition>,
+    pub mode: AddMode,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddMode {
+    /// The producer adds the partitions itself, before it writes.
+    Explicit,
+    /// A leader adds its partitions at the producer's first write (`transaction.version=2`).
+    Implicit,
+    /// A leader asks whether the producer has added its partitions.
+    Verify,
+}
+
+/// An outcome for each partition; [`ErrorCode::None`] is success.
+pub type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
+
+#[derive(Clone, Debug)]
+pub enum TransactionResponse {
+    /// To `Init` and `End`: the producer as it goes on.
+    Producer(Result<Producer, ErrorCode>),
+    Added(Str, PartitionErrors),
+    Described(Str, Result<Arc<Transaction>, ErrorCode>),
+    Listed(Result<Transactions, ErrorCode>),
+}
+
+impl TransactionRequest {
+    /// The answer of a broker that cannot decide.
+    pub fn refusal(&self, error: ErrorCode) -> TransactionResponse {
+        match self {
+            Self::Step(id, step) => step.refusal(id, error),
+            Self::Describe(id) => TransactionResponse::Described(id.clone(), Err(error)),
+            Self::List => TransactionResponse::Listed(Err(error)),
+            Self::Marked { .. } | Self::Allocated { .. } => TransactionResponse::Producer(Err(error)),
+        }
+    }
+}
+
+impl Step {
+    pub(super) fn refusal(&self, transactional_id: &Str, error: ErrorCode) -> TransactionResponse {
+        match self {
+            Self::Add(add) => add.answer(transactional_id, |_| error),
+            Self::Init { .. } | Self::End { .. } => TransactionResponse::Producer(Err(error)),
+        }
+    }
+}
+
+impl AddPartitions {
+    /// The answer that has `error` of each partition.
+    pub fn answer(&self, id: &Str, error: impl Fn(&TopicPartition) -> ErrorCode) -> TransactionResponse {
+        let errors = self.partitions.iter().map(|partition| (partition.clone(), error(partition)));
+        TransactionResponse::Added(id.clone(), errors.collect())
+    }
+}
+
+impl TransactionResponse {
+    /// The answer instead of this one, when its record was not committed.
+    #[must_use]
+    pub fn failed(self, error: ErrorCode) -> Self {
+        match self {
+            Self::Producer(_) => Self::Producer(Err(error)),
+            Self::Added(id, errors) => Self::Added(id, errors.into_keys().map(|it| (it, error)).collect()),
+            Self::Described(id, _) => Self::Described(id, Err(error)),
+            Self::Listed(_) => Self::Listed(Err(error)),
+        }
+    }
+}

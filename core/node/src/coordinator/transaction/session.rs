@@ -1,0 +1,92 @@
+//! [`Session`]: the soft state of one transactional id, which a new coordinator starts without.
+
+use std::collections::VecDeque;
+
+use ottla_base::ids::{ConnectionId, TopicPartition};
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeSet;
+use ottla_protocol::ErrorCode;
+
+use super::{PartitionErrors, Step};
+use crate::coordinator::{Producer, Token};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Session {
+    pub speaker: Speaker,
+    /// Steps that wait for markers or for a producer id, in the order of their arrival.
+    pub waiting: VecDeque<Waiting>,
+    pub markers: Option<MarkerRound>,
+    pub spare_producer_id: Option<i64>,
+    pub is_allocating: bool,
+    /// A marker, a write or an allocation has failed: none is tried again before this.
+    pub retry_at: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Waiting {
+    pub token: Token,
+    pub step: Step,
+    pub since: Instant,
+}
+
+/// The markers of one transaction.
+#[derive(Clone, Debug)]
+pub(super) struct MarkerRound {
+    /// Drawn, so that an answer for another transaction or an earlier coordinator does not count.
+    pub round: u64,
+    pub unsent: BTreeSet<TopicPartition>,
+    pub unanswered: BTreeSet<TopicPartition>,
+}
+
+impl MarkerRound {
+    /// Takes the answers of leaders; markers that failed are unsent again.
+    pub fn answered(&mut self, errors: PartitionErrors) {
+        for (partition, error) in errors {
+            // A partition that knows a newer epoch of the producer has ended this transaction.
+            let is_written = matches!(error, ErrorCode::None | ErrorCode::InvalidProducerEpoch);
+            if self.unanswered.remove(&partition) && !is_written {
+                self.unsent.insert(partition);
+            }
+        }
+    }
+}
+
+/// The connection by which a producer from before KIP-890 speaks to its coordinator.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Speaker {
+    #[default]
+    Unknown,
+    /// The open transaction began at another coordinator. Holds the last connection that was
+    /// asked to repeat its EndTxn.
+    Inherited(Option<ConnectionId>),
+    /// The newest connection of this producer; a node numbers connections as it accepts them.
+    Known(Producer, ConnectionId),
+}
+
+impl Speaker {
+    pub fn heard(&mut self, producer: Producer, connection: ConnectionId) {
+        if !self.has_left(producer, connection) {
+            *self = Self::Known(producer, connection);
+        }
+    }
+
+    /// Refuses an EndTxn that may have been on its way since an earlier transaction.
+    pub fn may_end(&mut self, producer: Producer, connection: ConnectionId) -> Result<(), ErrorCode> {
+        match self {
+            // A producer that waits for the answer asks again; an abandoned connection does not.
+            Self::Inherited(asked) if *asked != Some(connection) => {
+                *asked = Some(connection);
+                Err(ErrorCode::CoordinatorLoadInProgress)
+            }
+            _ if self.has_left(producer, connection) => Err(ErrorCode::InvalidTxnState),
+            _ => {
+                self.heard(producer, connection);
+                Ok(())
+            }
+        }
+    }
+
+    fn has_left(&self, producer: Producer, connection: ConnectionId) -> bool {
+        matches!(*self, Self::Known(known, newest) if known == producer && newest > connection)
+    }
+}

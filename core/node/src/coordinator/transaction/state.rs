@@ -1,0 +1,148 @@
+//! [`Transaction`]: the state of one transactional id, and the steps from one state to the next.
+
+use std::sync::Arc;
+
+use ottla_base::ids::TopicPartition;
+use ottla_base::time::Timestamp;
+use ottla_base::tree::{BTreeSet, RedBlackTreeMapSync};
+use ottla_protocol::Str;
+
+use crate::coordinator::Producer;
+
+/// From this `transaction.version` on, every end of a transaction begins a new epoch (KIP-890).
+pub const EPOCH_BUMP_VERSION: i16 = 2;
+/// The last epoch that a producer is given: one more is needed to fence it.
+pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
+/// The timeout of a transaction that an outside coordinator decides (KIP-939).
+pub(super) const NO_TIMEOUT: i32 = i32::MAX;
+
+/// The content of one partition of `__transaction_state`, by transactional id.
+pub type Transactions = RedBlackTreeMapSync<Str, Arc<Transaction>>;
+
+/// The current or last transaction of a transactional id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transaction {
+    /// The only producer that may write under this id.
+    pub producer: Producer,
+    /// The producer id before the last step: another one only if the epochs ran out there.
+    pub previous_producer_id: i64,
+    /// The producer id that follows once this transaction is complete, if the epochs ran out.
+    pub next_producer_id: Option<i64>,
+    /// The epoch with which a repeated InitProducerId would come. It is not written to the log.
+    pub last_epoch: Option<i16>,
+    pub timeout_ms: i32,
+    pub state: TransactionState,
+    pub partitions: BTreeSet<TopicPartition>,
+    /// −1 before the first transaction of a producer.
+    pub started_at: Timestamp,
+    pub updated_at: Timestamp,
+    /// The `transaction.version` that the last step followed.
+    pub version: i16,
+}
+
+/// How far a transaction is. The numbers are those of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransactionState {
+    Empty = 0,
+    Ongoing = 1,
+    PrepareCommit = 2,
+    PrepareAbort = 3,
+    CompleteCommit = 4,
+    CompleteAbort = 5,
+}
+
+impl TransactionState {
+    pub const ALL: [Self; 6] = [
+        Self::Empty,
+        Self::Ongoing,
+        Self::PrepareCommit,
+        Self::PrepareAbort,
+        Self::CompleteCommit,
+        Self::CompleteAbort,
+    ];
+
+    /// As DescribeTransactions and ListTransactions spell it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::Ongoing => "Ongoing",
+            Self::PrepareCommit => "PrepareCommit",
+            Self::PrepareAbort => "PrepareAbort",
+            Self::CompleteCommit => "CompleteCommit",
+            Self::CompleteAbort => "CompleteAbort",
+        }
+    }
+
+    /// Whether a filter may name it. Apache Kafka has two more states, which are never stored.
+    pub fn is_name(name: &str) -> bool {
+        Self::ALL.iter().any(|state| state.name() == name) || matches!(name, "Dead" | "PrepareEpochFence")
+    }
+
+    /// The outcome is decided, and markers are being written.
+    pub fn is_ending(self) -> bool {
+        matches!(self, Self::PrepareCommit | Self::PrepareAbort)
+    }
+
+    /// Whether the outcome is a commit; `None` while there is no outcome.
+    pub fn is_commit(self) -> Option<bool> {
+        match self {
+            Self::Empty | Self::Ongoing => None,
+            Self::PrepareCommit | Self::CompleteCommit => Some(true),
+            Self::PrepareAbort | Self::CompleteAbort => Some(false),
+        }
+    }
+}
+
+impl Transaction {
+    /// A producer that has begun no transaction yet.
+    pub fn empty(producer: Producer, timeout_ms: i32, now: Timestamp) -> Self {
+        Self {
+            producer,
+            previous_producer_id: producer.id,
+            next_producer_id: None,
+            last_epoch: None,
+            timeout_ms,
+            state: TransactionState::Empty,
+            partitions: BTreeSet::new(),
+            started_at: -1,
+            updated_at: now,
+            version: 0,
+        }
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.producer.epoch >= EPOCH_LAST
+    }
+
+    /// The producer as it goes on after this transaction.
+    pub(super) fn next_producer(&self) -> Producer {
+        self.next_producer_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
+    }
+
+    /// The same transaction in another state; a new one, if none was open.
+    pub(super) fn step(&self, state: TransactionState, version: i16, now: Timestamp) -> Self {
+        let is_open = self.state == TransactionState::Ongoing || self.state.is_ending();
+        Self {
+            previous_producer_id: self.producer.id,
+            state,
+            started_at: if is_open { self.started_at } else { now },
+            updated_at: now,
+            version,
+            ..self.clone()
+        }
+    }
+
+    /// Every partition has its marker.
+    pub(super) fn completed(&self, now: Timestamp) -> Self {
+        let state = match self.state {
+            TransactionState::PrepareCommit => TransactionState::CompleteCommit,
+            _ => TransactionState::CompleteAbort,
+        };
+        Self {
+            producer: self.next_producer(),
+            next_producer_id: None,
+            partitions: BTreeSet::new(),
+            ..self.step(state, self.version, now)
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The rules for a producer's steps: InitProducerId, AddPartitionsToTxn and EndTxn.
+
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::{Mutation, Planted};
+use ottla_base::time::Timestamp;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::session::Session;
+use super::state::{EPOCH_BUMP_VERSION, EPOCH_LAST, NO_TIMEOUT};
+use super::{AddMode, AddPartitions, Step, Transaction, TransactionResponse, TransactionState};
+use crate::coordinator::Producer;
+
+/// One transactional id at one moment.
+#[derive(Debug)]
+pub(super) struct Turn<'a> {
+    pub id: &'a Str,
+    pub transaction: Option<&'a Transaction>,
+    pub session: &'a mut Session,
+    pub now: Timestamp,
+    /// The cluster's `transaction.version`.
+    pub cluster_version: i16,
+    pub planted: Planted,
+}
+
+/// Why a step is not taken, or not yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    Refused(ErrorCode),
+    /// The last transaction's markers are still being written.
+    Ending,
+    NeedsProducerId,
+}
+
+/// The new state if there is one, and the answer.
+type Taken = Result<(Option<Transaction>, TransactionResponse), Obstacle>;
+
+const FENCED: Obstacle = Obstacle::Refused(ErrorCode::ProducerFenced);
+const UNKNOWN_PRODUCER: Obstacle = Obstacle::Refused(ErrorCode::InvalidProducerIdMapping);
+const INVALID_STATE: Obstacle = Obstacle::Refused(ErrorCode::InvalidTxnState);
+
+impl Turn<'_> {
+    pub fn take(&mut self, step: &Step, connection: ConnectionId) -> Taken {
+        match *step {
+            Step::Init { timeout_ms, current } => self.init(timeout_ms.unwrap_or(NO_TIMEOUT), current),
+            Step::Add(ref add) => self.add(add, connection),
+            Step::End { producer, is_commit, version: EPOCH_BUMP_VERSION.. } => self.end(producer, is_commit),
+            Step::End { producer, is_commit, .. } => self.end_within_epoch(producer, is_commit, connection),
+        }
+    }
+
+    fn init(&mut self, timeout_ms: i32, current: Option<Producer>) -> Taken {
+        let Some(known) = self.transaction else {
+            let producer = Producer { id: self.new_producer_id()?, epoch: 0 };
+            return goes_on(Transaction::empty(producer, timeout_ms, self.now));
+        };
+        let is_owner = current.is_none_or(|current| current == known.producer);
+        let is_repeated = current.is_some_and(|Producer { id, epoch }| {
+            let was_rotated = id == known.previous_producer_id && epoch >= EPOCH_LAST;
+            (id == known.producer.id || was_rotated) && Some(epoch) == known.last_epoch
+        });
+        let epoch = current.map(|current| current.epoch);
+        let (producer, last_epoch) = match known.state {
+            _ if !is_owner && !is_repeated => return Err(FENCED),
+            state if state.is_ending() => return Err(Obstacle::Ending),
+            // A request from an older epoch must not abort the transaction of a newer one.
+            TransactionState::Ongoing if !is_owner => return Err(FENCED),
+            TransactionState::Ongoing => {
+                let retry = TransactionResponse::Producer(Err(ErrorCode::ConcurrentTransactions));
+                return Ok((Some(self.fence(known)?), retry));
+            }
+            _ if !is_owner => (known.producer, known.last_epoch),
+            _ if known.is_exhausted() => (Producer { id: self.new_producer_id()?, epoch: 0 }, epoch),
+            _ => (known.producer.bumped(), epoch),
+        };
+        goes_on(Transaction {
+            previous_producer_id: current.unwrap_or(known.producer).id,
+            last_epoch,
+            version: known.version,
+            ..Transaction::empty(producer, timeout_ms, self.now)
+        })
+    }
+
+    fn add(&mut self, add: &AddPartitions, connection: ConnectionId) -> Taken {
+        let known = self.transaction.ok_or(UNKNOWN_PRODUCER)?;
+        if known.state.is_ending() && add.producer == known.next_producer() {
+            return Err(Obstacle::Ending);
+        }
+        check_owner(known, add.producer)?;
+        let version = match add.mode {
+            _ if known.state.is_ending() => return Err(Obstacle::Ending),
+            AddMode::Verify => {
+                let answer = add.answer(self.id, |partition| match known.partitions.contains(partition) {
+                    true => ErrorCode::None,
+                    false => ErrorCode::TransactionAbortable,
+                });
+                return Ok((None, answer));
+            }
+            AddMode::Implicit => EPOCH_BUMP_VERSION,
+            AddMode::Explicit => {
+                self.session.speaker.heard(add.producer, connection);
+                0
+            }
+        };
+        let is_new = known.state != TransactionState::Ongoing || !add.partitions.is_subset(&known.partitions);
+        let next = is_new.then(|| {
+            let mut next = known.step(TransactionState::Ongoing, version, self.now);
+            next.partitions.extend(add.partitions.iter().cloned());
+            next
+        });
+        Ok((next, add.answer(self.id, |_| ErrorCode::None)))
+    }
+
+    /// With KIP-890 the epoch names the transaction, so a repeated request is one epoch behind.
+    fn end(&mut self, producer: Producer, is_commit: bool) -> Taken {
+        let known = self.transaction.ok_or(UNKNOWN_PRODUCER)?;
+        let was_rotated = known.producer.epoch == 0
+            && producer == Producer { id: known.previous_producer_id, epoch: EPOCH_LAST };
+        if was_rotated || producer.bumped() == known.producer {
+            return if known.state.is_commit().is_some() { repeated(known, is_commit) } else { Err(FENCED) };
+        }
+        if known.state.is_ending() && producer == known.next_producer() {
+            return Err(Obstacle::Ending);
+        }
+        check_owner(known, producer)?;
+        // An abort needs no open transaction: the producer may not know whether a write arrived.
+        if is_commit && known.state != TransactionState::Ongoing {
+            return Err(INVALID_STATE);
+        }
+        goes_on(self.prepare(known, is_commit, EPOCH_BUMP_VERSION)?)
+    }
+
+    /// Before KIP-890 all transactions of a producer share an epoch. Only its connection tells a
+    /// late request of the last transaction from a request of this one.
+    fn end_within_epoch(&mut self, producer: Producer, is_commit: bool, connection: ConnectionId) -> Taken {
+        let known = self.transaction.ok_or(UNKNOWN_PRODUCER)?;
+        check_owner(known, producer)?;
+        if known.state != TransactionState::Ongoing {
+            return repeated(known, is_commit);
+        }
+        if !self.planted.is(Mutation::LateEndTxnAccepted) {
+            self.session.speaker.may_end(producer, connection).map_err(Obstacle::Refused)?;
+        }
+        goes_on(self.prepare(known, is_commit, 0)?)
+    }
+
+    /// Aborts an open transaction with an epoch that its producer does not have.
+    pub fn fence(&mut self, known: &Transaction) -> Result<Transaction, Obstacle> {
+        if self.cluster_version >= EPOCH_BUMP_VERSION {
+            return self.prepare(known, false, EPOCH_BUMP_VERSION);
+        }
+        Ok(Transaction {
+            producer: known.producer.bumped(),
+            last_epoch: None,
+            ..self.prepare(known, false, 0)?
+        })
+    }
+
+    fn prepare(
+        &mut self,
+        known: &Transaction,
+        is_commit: bool,
+        version: i16,
+    ) -> Result<Transaction, Obstacle> {
+        let state = if is_commit { TransactionState::PrepareCommit } else { TransactionState::PrepareAbort };
+        let mut next = known.step(state, version, self.now);
+        if version >= EPOCH_BUMP_VERSION {
+            next.next_producer_id = known.is_exhausted().then(|| self.new_producer_id()).transpose()?;
+            next.producer = known.producer.bumped();
+            next.last_epoch = Some(known.producer.epoch);
+        }
+        Ok(next)
+    }
+
+    fn new_producer_id(&mut self) -> Result<i64, Obstacle> {
+        self.session.spare_producer_id.take().ok_or(Obstacle::NeedsProducerId)
+    }
+}
+
+fn check_owner(known: &Transaction, producer: Producer) -> Result<(), Obstacle> {
+    if producer.id != known.producer.id {
+        return Err(UNKNOWN_PRODUCER);
+    }
+    if producer.epoch == known.producer.epoch { Ok(()) } else { Err(FENCED) }
+}
+
+fn goes_on(next: Transaction) -> Taken {
+    let answer = TransactionResponse::Producer(Ok(next.next_producer()));
+    Ok((Some(next), answer))
+}
+
+/// An EndTxn for a transaction that is not open succeeds if it asks for the outcome there is.
+fn repeated(known: &Transaction, is_commit: bool) -> Taken {
+    if known.state.is_commit() != Some(is_commit) {
+        return Err(INVALID_STATE);
+    }
+    Ok((None, TransactionResponse::Producer(Ok(known.next_producer()))))
+}

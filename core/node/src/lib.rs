@@ -1,0 +1,17 @@
+//! A node: the machines of a broker, a controller and ZooKeeper.
+//!
+//! [`broker::Node`] builds them, and [`machine`] says how a shell drives them.
+
+pub mod broker;
+pub mod config;
+pub mod controller;
+pub mod coordinator;
+pub mod machine;
+pub mod metadata;
+pub mod metrics;
+pub mod partition;
+pub mod quorum;
+pub mod replication;
+pub mod request;
+pub mod security;
+pub mod zookeeper;

@@ -1,0 +1,148 @@
+//! Access control entries (KIP-801).
+
+use std::ops::Bound;
+
+use ottla_base::tree::RedBlackTreeMapSync;
+use ottla_protocol::records::metadata::AccessControlEntryRecord;
+use ottla_protocol::{Str, Uuid};
+
+/// Kafka's names of the numbers in entries and filters, from 0; a number without a name is the first.
+pub const RESOURCE_TYPES: [&str; 8] =
+    ["UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
+/// The same.
+pub const PATTERN_TYPES: [&str; 5] = ["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
+/// The same.
+pub const OPERATIONS: [&str; 16] = [
+    "UNKNOWN",
+    "ANY",
+    "ALL",
+    "READ",
+    "WRITE",
+    "CREATE",
+    "DELETE",
+    "ALTER",
+    "DESCRIBE",
+    "CLUSTER_ACTION",
+    "DESCRIBE_CONFIGS",
+    "ALTER_CONFIGS",
+    "IDEMPOTENT_WRITE",
+    "CREATE_TOKENS",
+    "DESCRIBE_TOKENS",
+    "TWO_PHASE_COMMIT",
+];
+/// The same.
+pub const PERMISSION_TYPES: [&str; 4] = ["UNKNOWN", "ANY", "DENY", "ALLOW"];
+
+/// The pattern type of an entry for one name.
+pub const LITERAL: i8 = 3;
+/// The pattern type of an entry for all names that begin alike.
+pub const PREFIXED: i8 = 4;
+/// Every resource of a type, or every host.
+pub const WILDCARD: &str = "*";
+
+/// The name of a number.
+pub fn named(names: &[&'static str], number: i8) -> &'static str {
+    let at = usize::try_from(number).ok().and_then(|at| names.get(at));
+    at.or(names.first()).copied().unwrap_or_default()
+}
+
+/// One access control entry; numbers are Kafka's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acl {
+    /// `ResourceType`.
+    pub resource_type: i8,
+    /// Name or prefix.
+    pub resource_name: Str,
+    /// `PatternType`: 3 literal, 4 prefixed.
+    pub pattern_type: i8,
+    /// `User:…`.
+    pub principal: Str,
+    /// An address, or `*`.
+    pub host: Str,
+    /// `AclOperation`.
+    pub operation: i8,
+    /// 2 deny, 3 allow.
+    pub permission_type: i8,
+}
+
+impl Acl {
+    /// As a record states it.
+    pub fn from_record(record: &AccessControlEntryRecord) -> Self {
+        Self {
+            resource_type: record.resource_type,
+            resource_name: record.resource_name.detached(),
+            pattern_type: record.pattern_type,
+            principal: record.principal.detached(),
+            host: record.host.detached(),
+            operation: record.operation,
+            permission_type: record.permission_type,
+        }
+    }
+
+    /// As a record.
+    pub fn to_record(&self, id: Uuid) -> AccessControlEntryRecord {
+        AccessControlEntryRecord {
+            id,
+            resource_type: self.resource_type,
+            resource_name: self.resource_name.clone(),
+            pattern_type: self.pattern_type,
+            principal: self.principal.clone(),
+            host: self.host.clone(),
+            operation: self.operation,
+            permission_type: self.permission_type,
+        }
+    }
+}
+
+/// All entries by id.
+pub type AclsImage = RedBlackTreeMapSync<Uuid, Acl>;
+
+/// The entries by resource type, pattern type and name, so that a decision reads only its own.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, AclsImage>>);
+
+impl AclIndex {
+    /// The entries that hold for a resource: of its name, of the wildcard, and of its prefixes.
+    pub fn of<'a>(&'a self, resource_type: i8, name: &'a str) -> impl Iterator<Item = &'a Acl> {
+        let [literal, prefixed] = [LITERAL, PREFIXED].map(|pattern| self.0.get(&(resource_type, pattern)));
+        let mut bound = Bound::Included(name);
+        let prefixes = std::iter::from_fn(move || {
+            loop {
+                let (prefix, acls) = prefixed?.range::<str, _>((Bound::Unbounded, bound)).next_back()?;
+                if name.starts_with(&**prefix) {
+                    bound = Bound::Excluded(prefix);
+                    return Some(acls);
+                }
+                // No prefix of the name sorts between this entry and what the two have in common.
+                let common = name.chars().zip(prefix.chars()).take_while(|(one, other)| one == other);
+                bound = Bound::Included(name.get(..common.map(|(letter, _)| letter.len_utf8()).sum())?);
+            }
+        });
+        let exact = [name, WILDCARD].into_iter().filter_map(move |name| literal?.get(name));
+        exact.chain(prefixes).flat_map(AclsImage::values)
+    }
+
+    pub(super) fn insert(&mut self, id: Uuid, acl: &Acl) {
+        self.change(acl, |acls| acls.insert_mut(id, acl.clone()));
+    }
+
+    pub(super) fn remove(&mut self, id: Uuid, acl: &Acl) {
+        self.change(acl, |acls| _ = acls.remove_mut(&id));
+    }
+
+    /// Leaves no empty map behind, so that equal entries make equal indexes.
+    fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut AclsImage)) {
+        let kind = (acl.resource_type, acl.pattern_type);
+        let mut names = self.0.get(&kind).cloned().unwrap_or_default();
+        let mut acls = names.get(&acl.resource_name).cloned().unwrap_or_default();
+        change(&mut acls);
+        match acls.is_empty() {
+            true => _ = names.remove_mut(&acl.resource_name),
+            false => names.insert_mut(acl.resource_name.clone(), acls),
+        }
+        match names.is_empty() {
+            true => _ = self.0.remove_mut(&kind),
+            false => self.0.insert_mut(kind, names),
+        }
+    }
+}

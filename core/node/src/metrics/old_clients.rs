@@ -1,0 +1,70 @@
+//! The clients that speak versions which Apache Kafka 4 has removed (KIP-896): whom a team has to renew.
+
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::{ApiKey, Str};
+
+use super::count;
+
+/// Entries that are kept: clients choose their names themselves.
+const ENTRIES_MAX: usize = 1_000;
+/// Characters that are kept of a name.
+const NAME_MAX: usize = 128;
+
+/// A client, and one such version that it has used.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OldClient {
+    pub client_id: Str,
+    /// Its library's name and release, which only clients since Kafka 2.4 tell (KIP-511).
+    pub software: (Str, Str),
+    pub address: Str,
+    pub api: &'static str,
+    pub version: i16,
+}
+
+impl OldClient {
+    pub fn new(client_id: &str, software: (&str, &str), address: &str, api: ApiKey, version: i16) -> Self {
+        let kept = |name: &str| match name {
+            "" => Str::from("unknown"),
+            name => name.chars().take(NAME_MAX).collect::<String>().into(),
+        };
+        Self {
+            client_id: kept(client_id),
+            software: (kept(software.0), kept(software.1)),
+            address: address.trim_start_matches('/').into(),
+            api: api.name(),
+            version,
+        }
+    }
+}
+
+/// On how many connections each was met.
+#[derive(Clone, Debug, Default)]
+pub struct OldClients(pub(super) BTreeMap<OldClient, u64>);
+
+impl OldClients {
+    /// Counts a connection. True the first time that this client is met, with any API.
+    pub fn meet(&mut self, client: &OldClient) -> bool {
+        if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(client) {
+            return false;
+        }
+        let is_new =
+            self.0.keys().all(|met| (&met.client_id, &met.address) != (&client.client_id, &client.address));
+        count(self.0.entry(client.clone()).or_default(), 1);
+        is_new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_is_news_once_and_names_take_bounded_room() {
+        let client = |name: &str, api| OldClient::new(name, ("", ""), "/10.0.0.7", api, 0);
+        let mut met = OldClients::default();
+        let news = [ApiKey::Fetch, ApiKey::Fetch, ApiKey::Produce].map(|api| met.meet(&client("agent", api)));
+        assert_eq!((news, met.0[&client("agent", ApiKey::Fetch)]), ([true, false, false], 2));
+        (0..2 * ENTRIES_MAX).for_each(|n| _ = met.meet(&client(&n.to_string(), ApiKey::Fetch)));
+        assert_eq!(met.0.len(), ENTRIES_MAX);
+    }
+}

@@ -1,0 +1,188 @@
+//! Reading for a share group: a member acquires records, and gets the batches that hold them.
+//!
+//! Only batch headers are looked at. The records leave as one slice of a segment, as for a Fetch.
+
+mod in_flight;
+
+use std::ops::Range;
+
+use ottla_base::time::Instant;
+use ottla_log::{FetchIsolation, LogError, LogStore};
+use ottla_protocol::{ErrorCode, Str};
+
+pub use self::in_flight::{AcknowledgeType, Acknowledgements, InFlight, not_in_flight};
+use super::Partition;
+use crate::config::{ShareGroupConfig, ShareOffsetReset};
+use crate::machine::Cx;
+use crate::metrics::count;
+
+/// The room that a ShareFetch has left.
+#[derive(Clone, Copy, Debug)]
+pub struct Appetite {
+    pub records: i64,
+    pub bytes: u64,
+    /// A partition with fewer bytes to read is left alone.
+    pub min_bytes: u64,
+    /// `records` is a limit even within a batch (KIP-1206).
+    pub is_exact: bool,
+    /// Nothing was acquired yet, so the first batch may exceed `bytes`.
+    pub is_first: bool,
+}
+
+/// The records that a member has acquired in one partition.
+#[derive(Clone, Debug)]
+pub struct Acquired<S: LogStore> {
+    /// Whole batches, and their bytes.
+    pub records: (S::Slice, u32),
+    /// Ascending, each with its delivery count.
+    pub ranges: Vec<(Range<i64>, i16)>,
+}
+
+/// One member's turn at one partition.
+#[derive(Debug)]
+pub struct Acquisition<'a> {
+    pub window: &'a mut InFlight,
+    pub config: &'a ShareGroupConfig,
+    pub member: &'a Str,
+    pub appetite: &'a mut Appetite,
+}
+
+impl<S: LogStore> Partition<S> {
+    /// Where a share group begins that has no start offset.
+    pub fn reset_offset(&mut self, cx: &mut Cx<'_, S>, reset: ShareOffsetReset) -> Result<i64, ErrorCode> {
+        let high_watermark = self.high_watermark();
+        let since = match reset {
+            ShareOffsetReset::Earliest => return Ok(self.log_start_offset()),
+            ShareOffsetReset::Latest => return Ok(high_watermark),
+            ShareOffsetReset::ByDuration(age_ms) => cx.now.wall.saturating_sub(age_ms).max(0),
+        };
+        let found = self.log.fetch_offset_by_timestamp(cx.store, cx.compressors, since);
+        Ok(found
+            .map_err(|error| self.log_error(cx, &error))?
+            .map_or(high_watermark, |it| it.offset.min(high_watermark)))
+    }
+
+    /// Locks records for a member; `None` if there are none to be had now.
+    pub fn acquire(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        mut turn: Acquisition<'_>,
+    ) -> Result<Option<Acquired<S>>, ErrorCode> {
+        self.leading()?;
+        self.try_acquire(cx, &mut turn).map_err(|error| self.log_error(cx, &error))
+    }
+
+    fn try_acquire(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        turn: &mut Acquisition<'_>,
+    ) -> Result<Option<Acquired<S>>, LogError> {
+        let isolation = if turn.config.is_read_committed {
+            FetchIsolation::TxnCommitted
+        } else {
+            FetchIsolation::HighWatermark
+        };
+        turn.window.pass_over(0..self.log.log_start_offset());
+        let bound = self.log.upper_bound(cx.store, isolation)?;
+        let first = turn.window.available(0, turn.config).map(|(offsets, _)| offsets.start);
+        let Some(mut offset) = first.filter(|offset| *offset < bound.offset) else { return Ok(None) };
+        let read =
+            self.log.read(cx.store, offset, turn.appetite.bytes, isolation, turn.appetite.is_first, None)?;
+        let at = read.fetch_offset.at;
+        if self.log.bytes_between(at, bound.at) < turn.appetite.min_bytes {
+            return Ok(None);
+        }
+        let Some(segment) = self.log.segments().iter().rfind(|it| it.base_offset == at.segment_base_offset)
+        else {
+            return Ok(None);
+        };
+        let until = cx.now.monotonic.plus_ms(turn.config.record_lock_duration_ms.into());
+        let (mut position, mut held, mut ranges) = (at.position, None::<Range<u64>>, Vec::new());
+        let mut wanted = Wanted { records: turn.appetite.records, is_exact: turn.appetite.is_exact };
+        while position < at.position.saturating_add(read.size)
+            && wanted.records > 0
+            && turn.window.available(offset, turn.config).is_some()
+            && let Some(batch) = segment.batch_at(cx.store, position)?
+        {
+            let header = &batch.header;
+            let is_aborted = header.is_transactional()
+                && read.aborted_transactions.iter().any(|it| {
+                    it.producer_id == header.producer_id
+                        && (it.first_offset..it.last_offset).contains(&header.base_offset)
+                });
+            let is_void = is_aborted || header.is_control() || header.records_count == 0;
+            // A compressed legacy message does not say where it begins.
+            let first = if header.is_legacy() { offset } else { header.base_offset };
+            turn.window.pass_over(offset..if is_void { header.next_offset() } else { first });
+            if turn.take(first..header.next_offset(), until, &mut wanted, &mut ranges) {
+                held = Some(held.map_or(position, |held| held.start)..batch.end());
+            }
+            (offset, position) = (header.next_offset(), batch.end());
+        }
+        let Some(held) = held else { return Ok(None) };
+        let size = held.end - held.start;
+        let slice = segment.slice(cx.store, held)?;
+        (turn.appetite.bytes, turn.appetite.is_first) = (turn.appetite.bytes.saturating_sub(size), false);
+        count(&mut self.meters.bytes_out, size);
+        Ok(Some(Acquired { records: (slice, size.try_into().unwrap_or(u32::MAX)), ranges }))
+    }
+}
+
+/// The records that a member may still get of this partition.
+struct Wanted {
+    records: i64,
+    is_exact: bool,
+}
+
+impl Acquisition<'_> {
+    /// Acquires the available records of one batch; false if there are none.
+    fn take(
+        &mut self,
+        batch: Range<i64>,
+        until: Instant,
+        wanted: &mut Wanted,
+        ranges: &mut Vec<(Range<i64>, i16)>,
+    ) -> bool {
+        let mut from = batch.start;
+        while let Some((free, deliveries)) =
+            self.window.available(from, self.config).filter(|(free, _)| free.start < batch.end)
+        {
+            let count = deliveries.saturating_add(1);
+            if let Some(portion) =
+                self.portion(deliveries, (free.end - free.start).max(batch.end - batch.start))
+            {
+                let records = match ranges.last() {
+                    None => portion,
+                    Some((_, last)) if *last == count => wanted.records,
+                    Some(_) => 0,
+                };
+                *wanted = Wanted { records: records.min(wanted.records), is_exact: true };
+            }
+            let end = match wanted.is_exact {
+                true => free.end.min(free.start.saturating_add(wanted.records)),
+                // A batch that was begun is handed out whole, even past the window.
+                false if self.window.is_untouched(free.start) => batch.end,
+                false => free.end,
+            };
+            let taken = free.start..end.min(batch.end);
+            if taken.is_empty() {
+                break;
+            }
+            self.window.acquire(taken.clone(), self.member, until);
+            wanted.records -= taken.end - taken.start;
+            self.appetite.records -= taken.end - taken.start;
+            from = taken.end;
+            let before = ranges.pop_if(|(last, of_last)| (last.end, *of_last) == (taken.start, count));
+            ranges.push((before.map_or(taken.start, |(last, _)| last.start)..taken.end, count));
+        }
+        from > batch.start
+    }
+
+    /// Records that keep coming back go out in ever smaller portions, and alone the last time.
+    /// One that kills its consumer then does not take its neighbours to the archive.
+    fn portion(&self, deliveries: i16, neighbours: i64) -> Option<i64> {
+        let (deliveries, limit) = (i32::from(deliveries), self.config.delivery_count_limit);
+        let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;
+        Some(if deliveries + 1 >= limit { 1 } else { neighbours.checked_shr(halvings).unwrap_or(0).max(1) })
+    }
+}

@@ -1,0 +1,273 @@
+//! [`InFlight`]: the records of a partition that a share group has begun and not finished.
+
+use std::ops::Range;
+
+use ottla_base::time::Instant;
+pub use ottla_client::share_consumer::AcknowledgeType;
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::config::ShareGroupConfig;
+use crate::coordinator::share::{ShareState, StateBatch, flattened};
+use crate::request::ApiError;
+
+/// The window from the start offset to the last record that was acquired, as runs without holes.
+///
+/// Changes take effect at once and are marked; [`InFlight::take_changes`] hands them to the share
+/// coordinator, and the window moves on when [`InFlight::saved`] says that it has them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InFlight {
+    start_offset: i64,
+    runs: Vec<Run>,
+    /// The coordinator does not know the start offset yet.
+    is_new: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Run {
+    offsets: Range<i64>,
+    state: RecordState,
+    deliveries: i16,
+    is_changed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum RecordState {
+    Available,
+    Acquired {
+        member: Str,
+        until: Instant,
+    },
+    Acknowledged,
+    /// Rejected, delivered too often, or no record for a consumer.
+    Archived,
+}
+
+/// Ascending ranges of offsets, each with the member's word.
+pub type Acknowledgements = Vec<(Range<i64>, AcknowledgeType)>;
+
+impl InFlight {
+    /// The stored state; `reset_offset` counts if the group has not begun.
+    pub fn new(state: &ShareState, reset_offset: i64) -> Self {
+        let is_new = state.start_offset < 0;
+        let start_offset = if is_new { reset_offset } else { state.start_offset };
+        let mut window = Self { start_offset, runs: Vec::new(), is_new };
+        for batch in flattened(state.batches.iter(), start_offset) {
+            for run in window.runs_of(batch.first_offset..batch.last_offset + 1) {
+                run.deliveries = batch.delivery_count;
+                run.state = match batch.delivery_state {
+                    ..StateBatch::ACKNOWLEDGED => RecordState::Available,
+                    StateBatch::ACKNOWLEDGED => RecordState::Acknowledged,
+                    _ => RecordState::Archived,
+                };
+            }
+        }
+        window.saved();
+        window
+    }
+
+    fn end_offset(&self) -> i64 {
+        self.runs.last().map_or(self.start_offset, |run| run.offsets.end)
+    }
+
+    /// The first records from `from` on that may be acquired, and their deliveries so far. New
+    /// records count as far as the window has room.
+    pub(super) fn available(&self, from: i64, config: &ShareGroupConfig) -> Option<(Range<i64>, i16)> {
+        let later = self.runs.iter().skip(self.runs.partition_point(|run| run.offsets.end <= from));
+        let again = later
+            .filter(|run| run.state == RecordState::Available)
+            .map(|run| (run.offsets.clone(), run.deliveries));
+        let new =
+            self.end_offset()..self.start_offset.saturating_add(config.partition_max_record_locks.into());
+        let mut all =
+            again.chain([(new, 0)]).map(|(offsets, count)| (offsets.start.max(from)..offsets.end, count));
+        all.find(|(offsets, _)| !offsets.is_empty())
+    }
+
+    /// Whether no record from `offset` on was acquired yet.
+    pub(super) fn is_untouched(&self, offset: i64) -> bool {
+        offset >= self.end_offset()
+    }
+
+    pub(super) fn acquire(&mut self, offsets: Range<i64>, member: &Str, until: Instant) {
+        for run in self.runs_of(offsets) {
+            run.state = RecordState::Acquired { member: member.clone(), until };
+            run.deliveries = run.deliveries.saturating_add(1);
+        }
+    }
+
+    /// The log has nothing for consumers at these offsets.
+    pub(super) fn pass_over(&mut self, offsets: Range<i64>) {
+        for run in self.runs_of(offsets).iter_mut().filter(|run| run.state == RecordState::Available) {
+            (run.state, run.is_changed) = (RecordState::Archived, true);
+        }
+    }
+
+    /// Takes all of a member's acknowledgements, or none.
+    pub fn acknowledge(
+        &mut self,
+        now: Instant,
+        config: &ShareGroupConfig,
+        member: &Str,
+        acknowledgements: &Acknowledgements,
+    ) -> Result<(), ApiError> {
+        let refuse = |sentence: &str| Err(ApiError::new(ErrorCode::InvalidRecordState, sentence));
+        let mut next = self.clone();
+        for (offsets, word) in acknowledgements {
+            if offsets.end > self.end_offset() {
+                return Err(self.never_acquired(offsets));
+            }
+            for run in next.runs_of(offsets.clone()) {
+                let RecordState::Acquired { member: holder, until } = &mut run.state else {
+                    return refuse(
+                        "The batch cannot be acknowledged. The batch is not in the acquired state.",
+                    );
+                };
+                match word {
+                    _ if holder != member => return refuse("Member is not the owner of batch record"),
+                    AcknowledgeType::Renew if !config.renew_acknowledge_enable => {
+                        return refuse("Renewing acquisition locks is not enabled for the group.");
+                    }
+                    AcknowledgeType::Renew => *until = now.plus_ms(config.record_lock_duration_ms.into()),
+                    AcknowledgeType::Release => run.release(config),
+                    AcknowledgeType::Accept => {
+                        (run.state, run.is_changed) = (RecordState::Acknowledged, true);
+                    }
+                    AcknowledgeType::Gap | AcknowledgeType::Reject => {
+                        (run.state, run.is_changed) = (RecordState::Archived, true);
+                    }
+                }
+            }
+        }
+        *self = next;
+        Ok(())
+    }
+
+    fn never_acquired(&self, offsets: &Range<i64>) -> ApiError {
+        if self.runs.is_empty() {
+            return not_in_flight();
+        }
+        let which = if offsets.start >= self.end_offset() { "first" } else { "last" };
+        ApiError::new(
+            ErrorCode::InvalidRequest,
+            format!("Batch record not found. The {which} offset in request is past acquired records."),
+        )
+    }
+
+    /// Ends the locks that `has_ended` says so of, by their member and their deadline.
+    pub fn release(&mut self, config: &ShareGroupConfig, has_ended: impl Fn(&Str, Instant) -> bool) {
+        for run in &mut self.runs {
+            if matches!(&run.state, RecordState::Acquired { member, until } if has_ended(member, *until)) {
+                run.release(config);
+            }
+        }
+    }
+
+    /// When the first lock runs out.
+    pub fn deadline(&self) -> Option<Instant> {
+        let until =
+            |run: &Run| if let RecordState::Acquired { until, .. } = run.state { Some(until) } else { None };
+        self.runs.iter().filter_map(until).min()
+    }
+
+    /// The changes since the last call, with epochs still to be filled in. The first acquisition
+    /// counts as one: a later leader must not begin at a later end of the log.
+    pub fn take_changes(&mut self) -> Option<ShareState> {
+        self.runs.dedup_by(|next, run| {
+            let is_alike = (&run.state, run.deliveries, run.is_changed)
+                == (&next.state, next.deliveries, next.is_changed);
+            if is_alike {
+                run.offsets.end = next.offsets.end;
+            }
+            is_alike
+        });
+        let changed =
+            self.runs.iter_mut().filter_map(|run| std::mem::take(&mut run.is_changed).then(|| run.stored()));
+        let batches: Vec<_> = changed.collect();
+        let has_begun = !self.runs.is_empty() && std::mem::take(&mut self.is_new);
+        let complete: i64 = self
+            .runs
+            .iter()
+            .filter(|run| run.is_complete())
+            .map(|run| run.offsets.end - run.offsets.start)
+            .sum();
+        (has_begun || !batches.is_empty()).then(|| ShareState {
+            start_offset: self.start_offset,
+            delivery_complete_count: complete.try_into().unwrap_or(i32::MAX),
+            batches,
+            ..ShareState::default()
+        })
+    }
+
+    /// The coordinator has all changes that were taken.
+    pub fn saved(&mut self) {
+        let done = self.runs.iter().take_while(|run| run.is_complete() && !run.is_changed).count();
+        self.start_offset =
+            self.runs.drain(..done).next_back().map_or(self.start_offset, |run| run.offsets.end);
+    }
+
+    /// The runs of exactly these offsets, as far as they are not below the window.
+    fn runs_of(&mut self, offsets: Range<i64>) -> &mut [Run] {
+        if offsets.is_empty() {
+            return &mut [];
+        }
+        let new = self.end_offset()..offsets.end;
+        if !new.is_empty() {
+            self.runs.push(Run {
+                offsets: new,
+                state: RecordState::Available,
+                deliveries: 0,
+                is_changed: false,
+            });
+        }
+        let places = self.split_at(offsets.start)..self.split_at(offsets.end);
+        self.runs.get_mut(places).unwrap_or_default()
+    }
+
+    /// The place of the first run from `offset` on.
+    fn split_at(&mut self, offset: i64) -> usize {
+        let place = self.runs.partition_point(|run| run.offsets.end <= offset);
+        let Some(run) = self.runs.get_mut(place).filter(|run| run.offsets.start < offset) else {
+            return place;
+        };
+        let rest = Run { offsets: offset..run.offsets.end, ..run.clone() };
+        run.offsets.end = offset;
+        self.runs.insert(place + 1, rest);
+        place + 1
+    }
+}
+
+/// The refusal of an acknowledgement for records that this leader has not handed out.
+pub fn not_in_flight() -> ApiError {
+    ApiError::new(
+        ErrorCode::InvalidRecordState,
+        "Batch record not found. The request batch offsets are not found in the cache.",
+    )
+}
+
+impl Run {
+    fn is_complete(&self) -> bool {
+        matches!(self.state, RecordState::Acknowledged | RecordState::Archived)
+    }
+
+    fn release(&mut self, config: &ShareGroupConfig) {
+        let may_return = i32::from(self.deliveries) < config.delivery_count_limit;
+        self.state = if may_return { RecordState::Available } else { RecordState::Archived };
+        self.is_changed = true;
+    }
+
+    /// Locks are not stored: a new leader sees the records as they were before.
+    fn stored(&self) -> StateBatch {
+        let (delivery_state, delivery_count) = match self.state {
+            RecordState::Available => (StateBatch::AVAILABLE, self.deliveries),
+            RecordState::Acquired { .. } => (StateBatch::AVAILABLE, self.deliveries - 1),
+            RecordState::Acknowledged => (StateBatch::ACKNOWLEDGED, self.deliveries),
+            RecordState::Archived => (StateBatch::ARCHIVED, self.deliveries),
+        };
+        StateBatch {
+            first_offset: self.offsets.start,
+            last_offset: self.offsets.end - 1,
+            delivery_state,
+            delivery_count,
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! `kafka-storage format --add-scram`: a user that a cluster begins with (KIP-900).
+
+use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
+use ottla_base::rng::Rng;
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::records::MetadataRecord;
+use ottla_protocol::records::metadata::UserScramCredentialRecord;
+
+use super::Mechanism;
+use super::scram::{ITERATIONS, Scram};
+
+/// One argument of `--add-scram`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct FirstUser {
+    scram: Scram,
+    name: String,
+    password: String,
+    salt: Option<Vec<u8>>,
+    salted_password: Option<Vec<u8>>,
+    iterations: i32,
+}
+
+impl FirstUser {
+    /// Reads `SCRAM-SHA-256=[name=alice,password=secret]`. The error quotes no password.
+    pub fn parse(argument: &str) -> Result<Self, String> {
+        const FORM: &str = "--add-scram is written as 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'";
+        let (mechanism, list) =
+            argument.trim().strip_suffix(']').and_then(|it| it.split_once("=[")).ok_or(FORM)?;
+        let Ok(Mechanism::Scram(scram)) = Mechanism::parse(mechanism) else {
+            return Err(format!("The add-scram mechanism {mechanism} is not supported."));
+        };
+        let mut given = BTreeMap::new();
+        for pair in list.split(',') {
+            let (key, value) = pair.split_once('=').ok_or(FORM)?;
+            given.insert(
+                key.trim(),
+                value.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(value),
+            );
+        }
+        let mut bytes = |key| {
+            let decoded = given.remove(key).map(|text| BASE64.decode(text));
+            decoded.transpose().map_err(|_| format!("The {key} of add-scram is not Base64"))
+        };
+        let (salt, salted_password) = (bytes("salt")?, bytes("saltedpassword")?);
+        let name = given.remove("name").ok_or("You must supply 'name' to add-scram")?.to_owned();
+        let password = match (given.remove("password"), &salted_password, &salt) {
+            (Some(password), None, _) => password.to_owned(),
+            (None, Some(_), Some(_)) => String::new(),
+            (None, Some(_), None) => {
+                return Err("You must supply 'salt' with 'saltedpassword' to add-scram".into());
+            }
+            _ => return Err("You must supply one of 'password' or 'saltedpassword' to add-scram".into()),
+        };
+        let iterations = given.remove("iterations").map_or(Some(*ITERATIONS.start()), |it| it.parse().ok());
+        let iterations = iterations.filter(|iterations| ITERATIONS.contains(iterations));
+        let iterations = iterations.ok_or("The iterations of add-scram are a number from 4096 to 16384")?;
+        match given.is_empty() {
+            true => Ok(Self { scram, name, password, salt, salted_password, iterations }),
+            false => Err("add-scram takes name, password, iterations, salt and saltedpassword only".into()),
+        }
+    }
+
+    /// The credential as the metadata log has it.
+    pub fn record(&self, rng: &mut Rng) -> MetadataRecord {
+        let Self { scram, iterations, .. } = *self;
+        let salt = self.salt.clone().unwrap_or_else(|| rng.uuid().to_string().into_bytes());
+        let salted = || scram.salted(self.password.as_bytes(), &salt, iterations);
+        let (stored_key, server_key) = scram.keys(&self.salted_password.clone().unwrap_or_else(salted));
+        let (name, mechanism, salt) = (self.name.as_str().into(), scram as i8, salt.into());
+        UserScramCredentialRecord { name, mechanism, salt, stored_key, server_key, iterations }.into()
+    }
+}
+
+impl std::fmt::Debug for FirstUser {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name)
+    }
+}

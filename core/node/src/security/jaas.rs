@@ -1,0 +1,156 @@
+//! JAAS: the syntax of `sasl.jaas.config`, and of the file that `java.security.auth.login.config`
+//! names. Complaints never quote the text, which holds passwords.
+
+use ottla_base::tree::BTreeMap;
+
+use super::{Keys, Mechanism};
+
+/// The key of a JAAS line.
+pub const KEY: &str = "sasl.jaas.config";
+
+/// A login module with its options.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Module {
+    class: String,
+    options: BTreeMap<String, String>,
+}
+
+/// The sections of a file, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct File(BTreeMap<String, Vec<Module>>);
+
+impl Module {
+    /// The module of a mechanism: from the JAAS line if there is one, else from a file's section.
+    pub fn find(keys: &Keys, section: &[Self], mechanism: Mechanism) -> Result<Option<Self>, String> {
+        let modules = match keys.get(KEY) {
+            Some(line) => Reader(line).modules().map_err(|sentence| keys.blame(KEY, sentence))?,
+            None => section.to_vec(),
+        };
+        // In Java any module that gives a name and a password serves PLAIN and SCRAM alike.
+        let own = modules.iter().find(|module| module.class.ends_with(mechanism.login_module()));
+        Ok(own.or(modules.first()).cloned())
+    }
+
+    /// The value of an option.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        self.options.get(name).map(String::as_str)
+    }
+
+    /// The options that begin with `prefix`, without it.
+    pub fn prefixed<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.options.iter().filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, &**value)))
+    }
+}
+
+impl File {
+    /// Reads a file. The error names path and line.
+    pub fn parse(path: &str, text: &str) -> Result<Self, String> {
+        let mut reader = Reader(text);
+        reader.sections().map(Self).map_err(|sentence| {
+            let line = 1 + text.matches('\n').count() - reader.0.matches('\n').count();
+            format!("{path}:{line}: {sentence}")
+        })
+    }
+
+    /// The modules of a section, such as `KafkaClient`.
+    pub fn section(&self, name: &str) -> &[Module] {
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The modules of `{listener}.KafkaServer`, or else of `KafkaServer`.
+    pub fn of_listener(&self, listener: &str) -> &[Module] {
+        match self.section(&format!("{}.KafkaServer", listener.to_ascii_lowercase())) {
+            [] => self.section("KafkaServer"),
+            own => own,
+        }
+    }
+}
+
+/// The text that is not read yet.
+struct Reader<'a>(&'a str);
+
+impl Reader<'_> {
+    fn sections(&mut self) -> Result<BTreeMap<String, Vec<Module>>, &'static str> {
+        let mut sections = BTreeMap::new();
+        while self.peek().is_some() {
+            let name = self.word().filter(|_| self.take('{')).ok_or("a section begins as KafkaServer {")?;
+            sections.insert(name, self.modules()?);
+            if !self.take('}') {
+                return Err("a section ends with };");
+            }
+            self.take(';');
+        }
+        Ok(sections)
+    }
+
+    fn modules(&mut self) -> Result<Vec<Module>, &'static str> {
+        let mut modules = Vec::new();
+        while self.peek().is_some_and(|next| next != '}') {
+            let class = self.word().ok_or("Login module not specified in JAAS config")?;
+            let flag = self.word().unwrap_or_default().to_ascii_lowercase();
+            if !["required", "requisite", "sufficient", "optional"].contains(&flag.as_str()) {
+                return Err("the name of a login module is followed by the word required");
+            }
+            let mut options = BTreeMap::new();
+            while !self.take(';') {
+                let name = self.word().ok_or("JAAS config entry not terminated by semi-colon")?;
+                let value = self.take('=').then(|| self.word()).flatten();
+                options.insert(name, value.ok_or("an option is written as name=\"value\"")?);
+            }
+            modules.push(Module { class, options });
+        }
+        Ok(modules)
+    }
+
+    /// The next letter after blanks and comments.
+    fn peek(&mut self) -> Option<char> {
+        loop {
+            self.0 = self.0.trim_start();
+            let end = match self.0.get(..2) {
+                Some("//") => "\n",
+                Some("/*") => "*/",
+                _ => return self.0.chars().next(),
+            };
+            self.0 = self.0.split_once(end).map_or("", |(_, rest)| rest);
+        }
+    }
+
+    fn take(&mut self, sign: char) -> bool {
+        self.peek();
+        self.0.strip_prefix(sign).map(|rest| self.0 = rest).is_some()
+    }
+
+    fn word(&mut self) -> Option<String> {
+        if let Some(quote) = ['"', '\''].into_iter().find(|quote| self.take(*quote)) {
+            return self.quoted(quote);
+        }
+        let end = self.0.find(|letter: char| letter.is_whitespace() || "={};".contains(letter));
+        let (word, rest) = self.0.split_at(end.unwrap_or(self.0.len()));
+        self.0 = rest;
+        (!word.is_empty()).then(|| word.to_owned())
+    }
+
+    fn quoted(&mut self, quote: char) -> Option<String> {
+        let (mut word, mut letters) = (String::new(), self.0.chars());
+        loop {
+            word.push(match letters.next()? {
+                letter if letter == quote => break,
+                '\\' => match letters.next()? {
+                    'n' => '\n',
+                    'r' => '\r',
+                    't' => '\t',
+                    letter => letter,
+                },
+                letter => letter,
+            });
+        }
+        self.0 = letters.as_str();
+        Some(word)
+    }
+}
+
+impl std::fmt::Debug for Module {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.class)
+    }
+}

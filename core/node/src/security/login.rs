@@ -1,0 +1,140 @@
+//! The client's side of SASL: frames in, frames out.
+//!
+//! The shell runs a [`Login`] on a link before it sends the owner's frames, and again before the
+//! session ends. The machine that owns the link sees none of it.
+
+use bytes::Bytes;
+use ottla_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use ottla_protocol::{Decoder, Encoder, ErrorCode, Request, Response, encode_request};
+
+use super::Mechanism;
+use super::scram::Hello;
+
+/// Of all requests of a login. [`Network`](ottla_client::network::Network) uses no negative one.
+const CORRELATION_ID: i32 = -0x5a51;
+/// Of SaslHandshake and SaslAuthenticate: brokers have both since Kafka 2.2.
+const VERSION: i16 = 1;
+
+/// What a client logs in with.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Credentials {
+    pub mechanism: Mechanism,
+    /// A user's name, or the id of a delegation token. OAUTHBEARER has none.
+    pub name: String,
+    /// A password, or a bearer token.
+    pub secret: String,
+    /// The name and the secret are those of a delegation token.
+    pub is_token: bool,
+}
+
+/// One login.
+#[derive(Clone, Debug)]
+pub struct Login {
+    credentials: Credentials,
+    hello: Hello,
+    awaited: Awaited,
+}
+
+#[derive(Clone, Debug)]
+enum Awaited {
+    Handshake,
+    Challenge,
+    /// The server's last message, which has to be this.
+    Last(String),
+}
+
+/// What follows an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// Send this frame, which has its length in front.
+    Send(Bytes),
+    /// The login holds for so many ms; 0 is for ever.
+    Done(i64),
+}
+
+impl Login {
+    /// A login and its first step. `nonce` is printable, without commas, and not to be guessed.
+    pub fn begin(credentials: Credentials, nonce: &str) -> (Self, Progress) {
+        let first = send(&SaslHandshakeRequest { mechanism: credentials.mechanism.name().into() });
+        let hello = Hello::new(&credentials.name, credentials.is_token, nonce);
+        (Self { credentials, hello, awaited: Awaited::Handshake }, first)
+    }
+
+    /// Whether a frame, without its length, answers a login.
+    pub fn is_answer(frame: &[u8]) -> bool {
+        frame.starts_with(&CORRELATION_ID.to_be_bytes())
+    }
+
+    /// Takes an answer. The error is the server's sentence, or one about the server.
+    pub fn answered(&mut self, frame: Bytes) -> Result<Progress, String> {
+        let Credentials { mechanism, name, secret, .. } = &self.credentials;
+        let (message, awaited) = match (&self.awaited, *mechanism) {
+            (Awaited::Handshake, mechanism) => {
+                check_handshake(mechanism, &decode(frame)?)?;
+                let nothing = Awaited::Last(String::new());
+                match mechanism {
+                    Mechanism::Plain => (format!("\0{name}\0{secret}"), nothing),
+                    Mechanism::Scram(_) => (self.hello.message(), Awaited::Challenge),
+                    Mechanism::OAuthBearer => (format!("n,,\u{1}auth=Bearer {secret}\u{1}\u{1}"), nothing),
+                }
+            }
+            (Awaited::Challenge, Mechanism::Scram(scram)) => {
+                let proved = self.hello.prove(scram, secret, &said(frame)?.0);
+                let (proof, signature) = proved.ok_or("Invalid SCRAM server first message")?;
+                (proof, Awaited::Last(signature))
+            }
+            (awaited, mechanism) => {
+                let (last, lifetime_ms) = said(frame)?;
+                return match awaited {
+                    Awaited::Last(expected) if *expected == last => Ok(Progress::Done(lifetime_ms)),
+                    _ if mechanism == Mechanism::OAuthBearer => Err(last),
+                    _ => Err("Invalid server signature in server final message".to_owned()),
+                };
+            }
+        };
+        self.awaited = awaited;
+        Ok(send(&SaslAuthenticateRequest { auth_bytes: message.into() }))
+    }
+}
+
+fn check_handshake(mechanism: Mechanism, answer: &SaslHandshakeResponse) -> Result<(), String> {
+    let (name, enabled) = (mechanism.name(), answer.mechanisms.join(", "));
+    match ErrorCode::from_code(answer.error_code) {
+        Some(ErrorCode::None) => Ok(()),
+        Some(ErrorCode::UnsupportedSaslMechanism) => Err(format!(
+            "Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are [{enabled}]"
+        )),
+        _ => Err(format!(
+            "Unexpected handshake request with client mechanism {name}, enabled mechanisms are [{enabled}]"
+        )),
+    }
+}
+
+/// The server's message, and the lifetime of the session.
+fn said(frame: Bytes) -> Result<(String, i64), String> {
+    let answer: SaslAuthenticateResponse = decode(frame)?;
+    match answer.error_code {
+        0 => Ok((String::from_utf8_lossy(&answer.auth_bytes).into_owned(), answer.session_lifetime_ms)),
+        _ => Err(answer.error_message.map_or_else(|| "Authentication failed".to_owned(), String::from)),
+    }
+}
+
+fn decode<R: Response>(frame: Bytes) -> Result<R, String> {
+    let mut input = Decoder::new(frame);
+    input.i32().and_then(|_correlation_id| R::decode(&mut input, VERSION)).map_err(|error| error.to_string())
+}
+
+fn send(request: &impl Request) -> Progress {
+    let mut output = Encoder::new();
+    let encoded = encode_request(&mut output, VERSION, CORRELATION_ID, Some("ottla".into()), request);
+    // Neither request has a field that this version lacks.
+    Progress::Send(encoded.and_then(|()| output.into_bytes()).unwrap_or_default())
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials").field("name", &self.name).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,147 @@
+//! OAUTHBEARER (RFC 7628, KIP-255, KIP-768): JSON Web Tokens and their claims.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use ottla_base::json::{Json, quoted};
+use ottla_base::time::Timestamp;
+
+use super::jaas::Module;
+use super::{Keys, User};
+
+/// Where the identity provider's public keys are.
+pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+
+/// The identity provider's public keys, which the shell fetches and applies.
+pub trait Signers: Debug + Send + Sync {
+    /// Whether one of the keys has signed `text`; `algorithm` and `key_id` are the token's word.
+    fn have_signed(&self, algorithm: &str, key_id: Option<&str>, text: &[u8], signature: &[u8]) -> bool;
+}
+
+/// What a listener asks of a token.
+#[derive(Clone, Debug)]
+pub(super) struct Validator {
+    /// Without any, tokens are unsigned: Kafka's default, for development.
+    signers: Option<Arc<dyn Signers>>,
+    subject_claim: String,
+    issuer: Option<String>,
+    audiences: Vec<String>,
+    skew_ms: i64,
+}
+
+impl Validator {
+    pub fn new(
+        keys: &Keys,
+        module: Option<&Module>,
+        signers: Option<Arc<dyn Signers>>,
+    ) -> Result<Self, String> {
+        keys.refuse_plugin("sasl.oauthbearer.jwt.validator.class")?;
+        let handler = keys.get("sasl.server.callback.handler.class");
+        let wants_unsigned = handler.is_none_or(|class| class.contains("Unsecured"))
+            && module.is_some_and(|module| module.prefixed("unsecured").next().is_some());
+        if signers.is_none() && !wants_unsigned {
+            return Err(
+                keys.blame(JWKS_URL, "OAUTHBEARER needs the address or file of the keys that sign tokens")
+            );
+        }
+        let unsigned_claim = module.and_then(|module| module.option("unsecuredValidatorPrincipalClaimName"));
+        let subject_claim = keys.get("sasl.oauthbearer.sub.claim.name").or(unsigned_claim);
+        Ok(Self {
+            signers,
+            subject_claim: subject_claim.unwrap_or("sub").to_owned(),
+            issuer: keys.get("sasl.oauthbearer.expected.issuer").map(str::to_owned),
+            audiences: keys
+                .list("sasl.oauthbearer.expected.audience")
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            skew_ms: keys.number("sasl.oauthbearer.clock.skew.seconds", 30)?.saturating_mul(1_000),
+        })
+    }
+
+    pub fn is_unsigned(&self) -> bool {
+        self.signers.is_none()
+    }
+
+    /// The user that a token names. The error is for the operator, not for the client.
+    pub fn validate(&self, token: &str, now: Timestamp) -> Result<User, &'static str> {
+        let claims = self.signed_claims(token).ok_or("the token is not signed by a known key")?;
+        let expires = time(&claims, "exp").ok_or("the token has no exp")?;
+        if expires.saturating_add(self.skew_ms) <= now {
+            return Err("the token has expired");
+        }
+        if time(&claims, "nbf").is_some_and(|first| first.saturating_sub(self.skew_ms) > now) {
+            return Err("the token is not valid yet");
+        }
+        if self.issuer.is_some() && claims.text("iss") != self.issuer.as_deref() {
+            return Err("the token's iss is not sasl.oauthbearer.expected.issuer");
+        }
+        let is_expected = |one: &Json| matches!(one, Json::Text(name) if self.audiences.contains(name));
+        let is_meant = match claims.get("aud") {
+            _ if self.is_unsigned() => true,
+            None => self.audiences.is_empty(),
+            Some(Json::List(audiences)) => audiences.iter().any(is_expected),
+            Some(audience) => is_expected(audience),
+        };
+        if !is_meant {
+            return Err("the token's aud is not in sasl.oauthbearer.expected.audience");
+        }
+        let subject = claims.text(&self.subject_claim).filter(|name| !name.trim().is_empty());
+        Ok(User { expires: Some(expires), ..User::named(subject.ok_or("the token has no subject")?) })
+    }
+
+    fn signed_claims(&self, token: &str) -> Option<Json> {
+        let (signed, signature) = token.rsplit_once('.')?;
+        let (header, claims) = signed.split_once('.')?;
+        let (header, signature) = (json(header)?, decode(signature)?);
+        let algorithm = header.text("alg").filter(|_| header.get("crit").is_none())?;
+        let is_signed = match &self.signers {
+            Some(signers) => {
+                signers.have_signed(algorithm, header.text("kid"), signed.as_bytes(), &signature)
+            }
+            None => algorithm == "none" && signature.is_empty(),
+        };
+        is_signed.then(|| json(claims)).flatten()
+    }
+}
+
+/// The user to act as, and the token, of a client's first message.
+pub(super) fn parse_message(message: &str) -> Option<(&str, &str)> {
+    let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\u{1}")?;
+    let (scheme, token) =
+        pairs.split('\u{1}').find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
+    scheme
+        .eq_ignore_ascii_case("bearer")
+        .then(|| (acts_as.strip_prefix("a=").unwrap_or(acts_as), token.trim()))
+}
+
+/// The unsigned token that a module's `unsecuredLogin…` options describe, if it has any.
+pub fn unsigned_token(module: &Module, now: Timestamp) -> Option<String> {
+    let claim = |(name, value)| format!("{}:{},", quoted(name), quoted(value));
+    let claims: String = module.prefixed("unsecuredLoginStringClaim_").map(claim).collect();
+    let lifetime = module.option("unsecuredLoginLifetimeSeconds").and_then(|seconds| seconds.parse().ok());
+    let issued = now / 1_000;
+    let all =
+        format!("{{{claims}\"iat\":{issued},\"exp\":{}}}", issued.saturating_add(lifetime.unwrap_or(3_600)));
+    (!claims.is_empty()).then(|| format!("{}.{}.", BASE64.encode(r#"{"alg":"none"}"#), BASE64.encode(all)))
+}
+
+/// When a token says that it ends. Nothing of it is checked.
+pub fn expiry(token: &str) -> Option<Timestamp> {
+    time(&json(token.split('.').nth(1)?)?, "exp")
+}
+
+/// Base64url, with or without padding.
+pub fn decode(text: &str) -> Option<Vec<u8>> {
+    BASE64.decode(text.trim_end_matches('=')).ok()
+}
+
+fn json(part: &str) -> Option<Json> {
+    Json::parse(std::str::from_utf8(&decode(part)?).ok()?)
+}
+
+fn time(claims: &Json, name: &str) -> Option<Timestamp> {
+    let Json::Word(seconds) = claims.get(name)? else { return None };
+    Some((seconds.parse::<f64>().ok()? * 1_000.0) as Timestamp)
+}

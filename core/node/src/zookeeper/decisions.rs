@@ -1,0 +1,343 @@
+//! [`Decisions`]: what the leader of the ensemble decides, on the decide/replay runtime: sessions, their ends, and what becomes of znodes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use ottla_base::time::{Instant, Now};
+use ottla_protocol::ErrorCode;
+
+use super::acl::Id;
+use super::error::Code;
+use super::kafka_tree::{self, Verdict};
+use super::operations::{Asker, Done, Draft};
+use super::request::Operation;
+use super::transaction::{Change, Transaction};
+use super::tree::{PASSWORD_BYTES, Session, Tree};
+use crate::controller::ControllerRequest;
+use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
+use crate::metadata::{MetadataImage, Published};
+
+/// How often it is looked for znodes that have outlived their use (`znode.container.checkIntervalMs`).
+const OUTLIVED_INTERVAL_MS: i64 = 60_000;
+/// How many of them go at once.
+const OUTLIVED_MAX: usize = 1_000;
+/// Changes of Kafka's znodes that are one transaction: all of a publication, unless that is of very many partitions.
+const MIRRORED_MAX: usize = 10_000;
+/// The upper byte of a session's number: the rest is the transaction that opened it, so that no two are the same.
+const SESSION_MARK: i64 = 1 << 56;
+
+/// What the leader is asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ask {
+    OpenSession {
+        timeout_ms: i32,
+    },
+    /// A client comes back to its session.
+    ResumeSession {
+        id: i64,
+        password: [u8; PASSWORD_BYTES],
+        timeout_ms: i32,
+    },
+    CloseSession {
+        id: i64,
+    },
+    Write {
+        session: i64,
+        ids: Vec<Id>,
+        operations: Vec<Operation>,
+        is_multi: bool,
+    },
+    /// To be answered once all from before is committed.
+    Sync,
+    /// Kafka's znodes are to show the newest metadata. Nobody is answered.
+    Mirror,
+    /// What a client has left for the controller is done. Nobody is answered.
+    Remove {
+        path: String,
+    },
+}
+
+/// What it says, and up to where a server has to be to pass it on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outcome {
+    pub zxid: i64,
+    pub answer: Answer,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Answer {
+    Session {
+        id: i64,
+        timeout_ms: i32,
+        password: [u8; PASSWORD_BYTES],
+    },
+    Done(Vec<Done>),
+    Refused(Code),
+    /// The controller decides, if there is anything to decide; then this was done.
+    Asks(Vec<ControllerRequest>, String, Done),
+}
+
+/// What the leader knows besides the tree: who was heard of, and Kafka's metadata.
+#[derive(Clone, Debug)]
+pub struct Decisions {
+    epoch: i32,
+    metadata: Arc<Published>,
+    /// The metadata that Kafka's znodes show, or will once all changes are made. Nobody can see them while there is no session.
+    mirrored: Option<MetadataImage>,
+    changes: VecDeque<kafka_tree::Change>,
+    /// Who asks: the server of a client.
+    pub server: i32,
+    alive: BTreeMap<i64, Alive>,
+    /// When to look at a session again; it may have been heard of since.
+    due: BTreeSet<(Instant, i64)>,
+    /// When to look for znodes that have outlived their use, if any may.
+    look_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Alive {
+    /// Where its client is; −1 if nobody has said.
+    server: i32,
+    timeout_ms: i32,
+    until: Instant,
+}
+
+impl Ask {
+    /// Whether the controller may have to decide.
+    pub fn is_kafkas(&self) -> bool {
+        matches!(self, Self::Write { operations, .. } if operations.iter().any(|one| one.as_kafkas().is_some()))
+    }
+}
+
+impl Decisions {
+    /// Of the leader of an epoch.
+    pub fn new(epoch: i32, metadata: Arc<Published>) -> Self {
+        Self {
+            epoch,
+            metadata,
+            mirrored: None,
+            changes: VecDeque::new(),
+            server: -1,
+            alive: BTreeMap::new(),
+            due: BTreeSet::new(),
+            look_at: None,
+        }
+    }
+
+    /// There is new metadata.
+    pub fn publish(&mut self, tree: &Tree, metadata: Arc<Published>) {
+        self.metadata = metadata;
+        if let Some(before) = self.mirrored.take().filter(|_| !self.alive.is_empty()) {
+            self.changes.extend(kafka_tree::changes(Some(&before), &self.metadata));
+            self.mirrored = Some(self.metadata.image.clone());
+        } else if !self.alive.is_empty() {
+            self.open_mirror(tree);
+        }
+    }
+
+    /// Somebody will look at the znodes.
+    pub fn open_mirror(&mut self, tree: &Tree) {
+        if self.mirrored.is_none() && self.metadata.offset >= tree.metadata_offset.max(0) {
+            self.changes = kafka_tree::everything(tree, &self.metadata).into();
+            self.mirrored = Some(self.metadata.image.clone());
+        }
+    }
+
+    /// Whether [`Ask::Mirror`] has something to do.
+    pub fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    fn mirror(&mut self, cx: &DecideCx<'_, Tree>) -> Option<Transaction> {
+        let (mut draft, count) = (self.draft(cx), self.changes.len().min(MIRRORED_MAX));
+        self.changes.drain(..count).for_each(|change| draft.mirror(change));
+        if !draft.is_empty() && self.changes.is_empty() {
+            draft.change(Change::Mirrored { offset: self.metadata.offset });
+        }
+        draft.finish()
+    }
+
+    /// What the controller is to decide instead, if that is so.
+    fn judge(&self, tree: &Tree, operation: &Operation) -> Result<Option<Vec<ControllerRequest>>, Code> {
+        let Some(write) = operation.as_kafkas() else { return Ok(None) };
+        let znode = |path: &str| tree.get(path).and_then(|znode| znode.data.clone());
+        match kafka_tree::verdict(&self.metadata.image, &write, &znode) {
+            Verdict::Plain | Verdict::Leave(_) => Ok(None),
+            Verdict::Ask(requests) => Ok(Some(requests)),
+            Verdict::Refuse(code) => Err(code),
+        }
+    }
+
+    /// A session's client is alive.
+    pub fn heard(&mut self, now: Instant, id: i64) {
+        if let Some(alive) = self.alive.get_mut(&id) {
+            alive.until = now.plus_ms(alive.timeout_ms.into());
+        }
+    }
+
+    fn expect(&mut self, now: Instant, id: i64, timeout_ms: i32) {
+        let until = now.plus_ms(timeout_ms.into());
+        self.alive.insert(id, Alive { server: self.server, timeout_ms, until });
+        self.due.insert((until, id));
+    }
+
+    /// What a client said to a server that it has left is not done after what it said to the next.
+    fn has_moved(&self, id: i64) -> bool {
+        self.alive.get(&id).is_some_and(|alive| ![-1, self.server].contains(&alive.server))
+    }
+
+    fn draft(&self, cx: &DecideCx<'_, Tree>) -> Draft {
+        let zxid = cx.tip.zxid.max(i64::from(self.epoch) << 32).saturating_add(1);
+        Draft::new(cx.tip, zxid, cx.now.wall)
+    }
+
+    /// The end of a session whose client is gone or has said good-bye.
+    fn close(&mut self, cx: &DecideCx<'_, Tree>, id: i64) -> Option<Transaction> {
+        self.alive.remove(&id);
+        cx.tip.session(id)?;
+        let mut draft = self.draft(cx);
+        draft.close_session(id);
+        draft.finish()
+    }
+
+    fn write(
+        &mut self,
+        cx: &DecideCx<'_, Tree>,
+        asker: Asker<'_>,
+        operations: &[Operation],
+        is_multi: bool,
+    ) -> (Option<Transaction>, Answer) {
+        if cx.tip.session(asker.session).is_none() {
+            return (None, Answer::Refused(Code::SessionExpired));
+        }
+        if self.has_moved(asker.session) {
+            return (None, Answer::Refused(Code::SessionMoved));
+        }
+        let (mut draft, mut done) = (self.draft(cx), Vec::with_capacity(operations.len()));
+        for operation in operations {
+            let one = draft.perform(asker, operation);
+            match one.and_then(|one| Ok((one, self.judge(draft.tree(), operation)?))) {
+                Ok((one, None)) => done.push(one),
+                Ok((one, Some(requests))) if !is_multi => {
+                    let path = operation.path().to_owned();
+                    return (None, Answer::Asks(requests, path, one));
+                }
+                // The controller's log and this one cannot change at once.
+                Ok(_) => return (None, Answer::Refused(Code::Unimplemented)),
+                Err(code) if is_multi => {
+                    let at = done.len();
+                    let of = |index: usize| match index.cmp(&at) {
+                        std::cmp::Ordering::Less => 0,
+                        std::cmp::Ordering::Equal => code.number(),
+                        std::cmp::Ordering::Greater => Code::RuntimeInconsistency.number(),
+                    };
+                    let all = (0..operations.len()).map(|index| Done::Failed(of(index)));
+                    return (None, Answer::Done(all.collect()));
+                }
+                Err(code) => return (None, Answer::Refused(code)),
+            }
+        }
+        (draft.finish(), Answer::Done(done))
+    }
+}
+
+impl Coordinator for Decisions {
+    type State = Tree;
+    type Record = Transaction;
+    type Request = Ask;
+    type Response = Outcome;
+
+    fn decide(&mut self, cx: &mut DecideCx<'_, Tree>, token: Token, request: Ask) -> Decision<Self> {
+        let now = cx.now.monotonic;
+        let (transaction, answer) = match request {
+            Ask::OpenSession { timeout_ms } => {
+                let mut password = [0; PASSWORD_BYTES];
+                let bits = u128::from(cx.rng.next_u64()) << 64 | u128::from(cx.rng.next_u64());
+                password.copy_from_slice(&bits.to_be_bytes());
+                let mut draft = self.draft(cx);
+                let id = draft.open_session(SESSION_MARK, Session { timeout_ms, password });
+                self.expect(now, id, timeout_ms);
+                (draft.finish(), Answer::Session { id, timeout_ms, password })
+            }
+            Ask::ResumeSession { id, password, timeout_ms } => match cx.tip.session(id) {
+                Some(session) if session.password == password => {
+                    self.expect(now, id, timeout_ms);
+                    (None, Answer::Session { id, timeout_ms, password })
+                }
+                _ => (None, Answer::Refused(Code::SessionExpired)),
+            },
+            Ask::CloseSession { id } if self.has_moved(id) => (None, Answer::Refused(Code::SessionMoved)),
+            Ask::CloseSession { id } => (self.close(cx, id), Answer::Done(Vec::new())),
+            Ask::Write { session, ids, operations, is_multi } => {
+                self.heard(now, session);
+                let written = self.write(cx, Asker { session, ids: &ids }, &operations, is_multi);
+                if written.0.as_ref().is_some_and(Transaction::has_fleeting) {
+                    self.look_at.get_or_insert(now.plus_ms(OUTLIVED_INTERVAL_MS));
+                }
+                written
+            }
+            Ask::Sync => (None, Answer::Done(Vec::new())),
+            Ask::Mirror => return Decision::records(self.mirror(cx).into_iter().collect()),
+            Ask::Remove { path } => {
+                let mut draft = self.draft(cx);
+                draft.remove(&path);
+                return Decision::records(draft.finish().into_iter().collect());
+            }
+        };
+        let zxid = transaction.as_ref().map_or(cx.tip.zxid, |transaction| transaction.zxid);
+        Decision::write(transaction.into_iter().collect(), token, Outcome { zxid, answer })
+    }
+
+    fn tick(&mut self, cx: &mut DecideCx<'_, Tree>) -> Decision<Self> {
+        let now = cx.now.monotonic;
+        if self.look_at.is_some_and(|at| at <= now) {
+            let outlived: Vec<_> =
+                cx.tip.outlived(cx.now.wall).take(OUTLIVED_MAX).map(str::to_owned).collect();
+            let more = outlived.len() == OUTLIVED_MAX;
+            self.look_at =
+                cx.tip.has_fleeting().then(|| now.plus_ms(if more { 1 } else { OUTLIVED_INTERVAL_MS }));
+            let mut draft = self.draft(cx);
+            outlived.into_iter().for_each(|path| draft.change(Change::Delete { path }));
+            return Decision::records(draft.finish().into_iter().collect());
+        }
+        let Some((_, id)) = self.due.pop_first() else { return Decision::none() };
+        match self.alive.get(&id) {
+            Some(alive) if alive.until > now => {
+                self.due.insert((alive.until, id));
+                Decision::none()
+            }
+            Some(_) => Decision::records(self.close(cx, id).into_iter().collect()),
+            None => Decision::none(),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.due.first().map(|(at, _)| *at).into_iter().chain(self.look_at).min()
+    }
+
+    fn replay(state: &mut Tree, _at: ReplayAt, record: &Transaction) {
+        record.changes.iter().for_each(|change| state.replay(record.zxid, record.time, change));
+    }
+
+    /// Whoever led before knew who was alive: everybody has the whole time from now on.
+    fn loaded(&mut self, now: Now, state: &Tree) {
+        self.server = -1;
+        for (id, session) in state.sessions() {
+            self.expect(now.monotonic, id, session.timeout_ms);
+        }
+        self.look_at = state.has_fleeting().then(|| now.monotonic.plus_ms(OUTLIVED_INTERVAL_MS));
+    }
+
+    fn append_failed(
+        &mut self,
+        _now: Now,
+        _error: ErrorCode,
+        replies: Vec<(Token, Outcome)>,
+    ) -> Vec<(Token, Outcome)> {
+        (self.mirrored, self.changes) = (None, VecDeque::new());
+        let refuse = |(token, outcome): (Token, Outcome)| {
+            (token, Outcome { answer: Answer::Refused(Code::ConnectionLoss), ..outcome })
+        };
+        replies.into_iter().map(refuse).collect()
+    }
+}

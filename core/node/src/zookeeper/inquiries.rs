@@ -1,0 +1,230 @@
+//! What the controller is asked for those who write to Kafka's znodes.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_base::ids::ConnectionId;
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::DescribeQuorumRequest;
+use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+
+use super::ZooKeeper;
+use super::decisions::{Answer, Ask, Outcome};
+use super::error::Code;
+use super::kafka_tree::{self, Verdict};
+use super::operations::Done;
+use super::replica::NOBODY;
+use crate::broker::{Message, RequestContext};
+use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
+use crate::coordinator::Token;
+use crate::machine::Cx;
+use crate::quorum::raft::rpc;
+use crate::quorum::{METADATA_TOPIC, OpenError};
+
+/// How long it is waited before a controller is looked for again, ms.
+const RETRY_MS: i64 = 500;
+/// How long at most for metadata that the controller of another node has written, ms.
+const METADATA_MS: i64 = 2_000;
+
+/// What it has not answered.
+#[derive(Clone, Debug, Default)]
+pub struct Inquiries {
+    next: u64,
+    open: BTreeMap<u64, Then>,
+    /// When to look again at what clients have left, because there was no controller.
+    pub again_at: Option<Instant>,
+    /// Those that wait for the metadata to come up to an offset, and until when.
+    behind: Vec<(i64, Instant, Written)>,
+}
+
+/// Who has written where, and what is said to that.
+type Written = (Token, String, Done);
+
+/// What follows the answer.
+#[derive(Clone, Debug)]
+pub enum Then {
+    /// More is asked for the client, and it hears that it has written to this path.
+    Answer(VecDeque<ControllerRequest>, Written),
+    /// The same, once this node has the metadata in which it was done.
+    CatchUp(Written),
+    /// The znode in which it was asked for is removed.
+    Remove(String),
+}
+
+impl Inquiries {
+    fn begin(&mut self, then: Then) -> Token {
+        self.next = self.next.saturating_add(1);
+        self.open.insert(self.next, then);
+        Token { connection: ConnectionId::ZOOKEEPER, request: self.next }
+    }
+
+    /// When something is to be done without an answer.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.behind.iter().map(|(_, until, ..)| *until).chain(self.again_at).min()
+    }
+}
+
+impl<S: LogStore> ZooKeeper<S> {
+    /// Asks one after the other, and tells the client then.
+    pub(super) fn inquire_all(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        mut requests: VecDeque<ControllerRequest>,
+        written: Written,
+    ) {
+        match requests.pop_front() {
+            Some(request) => self.inquire(cx, request, Then::Answer(requests, written)),
+            None => self.settled(cx, written),
+        }
+    }
+
+    pub(super) fn inquire(&mut self, cx: &mut Cx<'_, S>, request: ControllerRequest, then: Then) {
+        let token = self.inquiries.begin(then);
+        cx.effects.tell(Message::Controller(ControllerEvent::Request {
+            token,
+            context: RequestContext::anonymous("", "/127.0.0.1"),
+            request,
+            version: None,
+        }));
+    }
+
+    /// The controller has answered, and the metadata that it speaks of is here.
+    pub(super) fn informed(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        number: u64,
+        response: &ControllerResponse,
+    ) -> Result<(), OpenError> {
+        let Some(then) = self.inquiries.open.remove(&number) else { return Ok(()) };
+        match (then, refusal(response)) {
+            (Then::Answer(more, written), None) if !more.is_empty() || self.has_active_controller() => {
+                self.inquire_all(cx, more, written);
+            }
+            (Then::Answer(_, written), None) => {
+                let token = self.inquiries.begin(Then::CatchUp(written));
+                cx.effects.tell(Message::Controller(ControllerEvent::Quorum {
+                    token,
+                    version: 2,
+                    request: rpc::Request::DescribeQuorum(describe_metadata()),
+                    is_of_broker: true,
+                }));
+            }
+            (Then::CatchUp(written), _) => {
+                let until = cx.now.monotonic.plus_ms(METADATA_MS);
+                let end_offset = end_offset(response).unwrap_or(i64::MAX);
+                self.inquiries.behind.push((end_offset, until, written));
+                self.settle_up(cx);
+            }
+            (Then::Answer(_, (token, ..)), Some(code)) => {
+                let outcome = Outcome { zxid: self.tree.zxid, answer: Answer::Refused(code) };
+                self.answered(cx, token, outcome);
+            }
+            (Then::Remove(_), Some(Code::ConnectionLoss)) => {
+                self.inquiries.again_at = Some(cx.now.monotonic.plus_ms(RETRY_MS));
+            }
+            (Then::Remove(path), _) => self.replica.submit(cx, NOBODY, Ask::Remove { path })?,
+        }
+        Ok(())
+    }
+
+    /// The controller has done what a client wrote, and the znodes show it.
+    pub(super) fn settled(&mut self, cx: &mut Cx<'_, S>, (token, path, mut done): Written) {
+        let Some(tip) = self.replica.tip() else { return };
+        if let (Done::Created { stat, .. } | Done::DataSet(stat), Some(znode)) = (&mut done, tip.get(&path)) {
+            *stat = znode.stat();
+        }
+        let outcome = Outcome { zxid: tip.zxid, answer: Answer::Done(vec![done]) };
+        self.answered(cx, token, outcome);
+    }
+
+    /// Whether what the controller has done is here before its answer.
+    fn has_active_controller(&self) -> bool {
+        self.replica.metadata().leader_id == self.config.node_id
+    }
+
+    /// Answers those whose metadata is here.
+    pub(super) fn settle_up(&mut self, cx: &mut Cx<'_, S>) {
+        let (now, offset) = (cx.now.monotonic, self.replica.metadata().offset);
+        let is_here = |(end_offset, until, _): &mut (i64, Instant, Written)| {
+            *end_offset <= offset.saturating_add(1) || *until <= now
+        };
+        let here: Vec<_> = self.inquiries.behind.extract_if(.., is_here).collect();
+        here.into_iter().for_each(|(.., written)| self.settled(cx, written));
+    }
+
+    /// Asks the controller for what clients have left for it, where that is this server's part.
+    pub(super) fn take_up(&mut self, cx: &mut Cx<'_, S>) {
+        self.inquiries.again_at = None;
+        if !self.replica.leads() {
+            self.inquiries.behind.clear();
+            return self.inquiries.open.clear();
+        }
+        for path in kafka_tree::left(&self.tree) {
+            let is_it = |then: &Then| matches!(then, Then::Remove(other) if *other == path);
+            if self.inquiries.open.values().any(is_it) {
+                continue;
+            }
+            let data = self.tree.get(&path).and_then(|znode| znode.data.clone()).unwrap_or_default();
+            let write = kafka_tree::Write::Create { path: &path, data: &data };
+            if let Verdict::Leave(request) =
+                kafka_tree::verdict(&self.replica.metadata().image, &write, &|_| None)
+            {
+                self.inquire(cx, request, Then::Remove(path));
+            }
+        }
+    }
+}
+
+fn describe_metadata() -> DescribeQuorumRequest {
+    let partitions = vec![PartitionData { partition_index: 0 }];
+    DescribeQuorumRequest { topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions }] }
+}
+
+/// Up to where the metadata is committed.
+fn end_offset(response: &ControllerResponse) -> Option<i64> {
+    let ControllerResponse::Quorum(rpc::Response::DescribeQuorum(response)) = response else { return None };
+    let partition = response.topics.first()?.partitions.first()?;
+    (partition.error_code == 0).then_some(partition.high_watermark)
+}
+
+/// Why the controller did not do it, in ZooKeeper's words.
+fn refusal(response: &ControllerResponse) -> Option<Code> {
+    let codes: Vec<i16> = match response {
+        ControllerResponse::CreateTopics(response) => {
+            response.topics.iter().map(|topic| topic.error_code).collect()
+        }
+        ControllerResponse::DeleteTopics(response) => {
+            response.responses.iter().map(|topic| topic.error_code).collect()
+        }
+        ControllerResponse::CreatePartitions(response) => {
+            response.results.iter().map(|topic| topic.error_code).collect()
+        }
+        ControllerResponse::AlterConfigs(response) => {
+            response.responses.iter().map(|resource| resource.error_code).collect()
+        }
+        ControllerResponse::AlterClientQuotas(response) => {
+            response.entries.iter().map(|entry| entry.error_code).collect()
+        }
+        ControllerResponse::AlterUserScramCredentials(response) => {
+            response.results.iter().map(|result| result.error_code).collect()
+        }
+        ControllerResponse::AlterPartitionReassignments(response) => {
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let partitions = partitions.map(|partition| partition.error_code);
+            std::iter::once(response.error_code).chain(partitions).collect()
+        }
+        ControllerResponse::ElectLeaders(response) => vec![response.error_code],
+        ControllerResponse::Failed(error) => vec![error.code()],
+        _ => Vec::new(),
+    };
+    let code = codes.into_iter().find(|code| *code != 0)?;
+    Some(match ErrorCode::from_code(code) {
+        Some(ErrorCode::TopicAlreadyExists) => Code::NodeExists,
+        Some(ErrorCode::UnknownTopicOrPartition) => Code::NoNode,
+        Some(ErrorCode::NotController | ErrorCode::RequestTimedOut | ErrorCode::KafkaStorageError) => {
+            Code::ConnectionLoss
+        }
+        _ => Code::BadArguments,
+    })
+}

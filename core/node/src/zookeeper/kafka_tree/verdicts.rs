@@ -1,0 +1,270 @@
+//! From a client's write to what the controller is asked: what Kafka 2.0's tools did by writing, its brokers do by deciding.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ottla_base::json::Json;
+use ottla_protocol::Str;
+use ottla_protocol::messages::alter_client_quotas_request::{
+    AlterClientQuotasRequest, EntityData, EntryData, OpData,
+};
+use ottla_protocol::messages::alter_configs_request::{
+    AlterConfigsRequest, AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use ottla_protocol::messages::alter_user_scram_credentials_request::{
+    AlterUserScramCredentialsRequest, ScramCredentialDeletion,
+};
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
+
+use super::configs::{CLIENT_ID, DEFAULT, MECHANISMS, USER, credential_text, unescaped, upsertion};
+use super::{Verdict, Write};
+use crate::controller::ControllerRequest;
+use crate::metadata::quotas::QuotaEntity;
+use crate::metadata::{ConfigResourceType, MetadataImage, TopicImage};
+use crate::zookeeper::error::Code;
+
+/// How long the controller may take, in ms.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// What a write to one of Kafka's znodes asks for. `znode` reads the tree as it is: a topic's settings are written before the topic.
+pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) -> Option<Bytes>) -> Verdict {
+    let (Write::Create { path, data } | Write::SetData { path, data }) = write else {
+        // A client that gives up what it asked for finds it gone already.
+        return Verdict::Refuse(Code::NoAuth);
+    };
+    let parts: Vec<&str> = path.split('/').skip(1).collect();
+    let asked = match parts.as_slice() {
+        ["brokers", "topics", topic] => topic_written(image, topic, data, znode),
+        ["config", "topics", topic] if image.topic(topic).is_none() => Some(Verdict::Plain),
+        ["config", "topics", topic] => configs(ConfigResourceType::Topic, topic, data),
+        ["config", "brokers", broker] => {
+            configs(ConfigResourceType::Broker, if *broker == DEFAULT { "" } else { broker }, data)
+        }
+        // Parents on the way to what is written next.
+        ["config", "users", _] | ["config", "users", _, "clients"] if data.is_empty() => Some(Verdict::Plain),
+        ["config", "users", user] => client_settings(image, [(USER, *user)].into_iter(), data),
+        ["config", "users", user, "clients", client] => {
+            client_settings(image, [(USER, *user), (CLIENT_ID, *client)].into_iter(), data)
+        }
+        ["config", "clients", client] => client_settings(image, [(CLIENT_ID, *client)].into_iter(), data),
+        ["admin", "delete_topics", topic] => {
+            let topics = vec![DeleteTopicState { name: Some((*topic).into()), ..Default::default() }];
+            let request = DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
+            Some(Verdict::Leave(ControllerRequest::DeleteTopics(request)))
+        }
+        ["admin", "reassign_partitions"] => reassignment(data),
+        ["admin", "preferred_replica_election"] => election(data),
+        _ => Some(Verdict::Refuse(Code::NoAuth)),
+    };
+    asked.unwrap_or(Verdict::Refuse(Code::BadArguments))
+}
+
+fn ask(request: ControllerRequest) -> Verdict {
+    Verdict::Ask(vec![request])
+}
+
+fn json(data: &[u8]) -> Option<Json> {
+    Json::parse(std::str::from_utf8(data).ok()?)
+}
+
+fn number<N: std::str::FromStr>(value: &Json) -> Option<N> {
+    let Json::Word(word) = value else { return None };
+    word.parse().ok()
+}
+
+fn text(value: &Json) -> Option<Str> {
+    let Json::Text(text) = value else { return None };
+    Some(text.as_str().into())
+}
+
+fn items(value: &Json) -> Option<&[Json]> {
+    let Json::List(items) = value else { return None };
+    Some(items)
+}
+
+fn ids(value: &Json) -> Option<Vec<i32>> {
+    items(value)?.iter().map(number).collect()
+}
+
+/// A new topic, or more partitions of one.
+fn topic_written(
+    image: &MetadataImage,
+    name: &str,
+    data: &[u8],
+    znode: &dyn Fn(&str) -> Option<Bytes>,
+) -> Option<Verdict> {
+    let data = json(data)?;
+    let Json::Object(members) = data.get("partitions")? else { return None };
+    let partition = |(index, replicas): &(String, Json)| Some((index.parse().ok()?, ids(replicas)?));
+    let placed: BTreeMap<i32, Vec<i32>> = members.iter().map(partition).collect::<Option<_>>()?;
+    match image.topic(name) {
+        Some(topic) => more_partitions(topic, placed),
+        None => {
+            let written = znode(&format!("/config/topics/{name}"));
+            let configs = written.map_or_else(|| Some(Vec::new()), |data| config(&data))?;
+            let assignments = placed.into_iter();
+            let topic = CreatableTopic {
+                name: name.into(),
+                num_partitions: -1,
+                replication_factor: -1,
+                assignments: assignments
+                    .map(|(partition_index, broker_ids)| CreatableReplicaAssignment {
+                        partition_index,
+                        broker_ids,
+                    })
+                    .collect(),
+                configs: configs
+                    .into_iter()
+                    .map(|(name, value)| CreatableTopicConfig { name, value: Some(value) })
+                    .collect(),
+            };
+            let request =
+                CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+            Some(ask(ControllerRequest::CreateTopics(request)))
+        }
+    }
+}
+
+/// Those that are there stay where they are.
+fn more_partitions(topic: &TopicImage, mut placed: BTreeMap<i32, Vec<i32>>) -> Option<Verdict> {
+    let count = i32::try_from(placed.len()).ok()?;
+    for (index, partition) in &topic.partitions {
+        if placed.remove(index)? != partition.replicas {
+            return None;
+        }
+    }
+    if placed.is_empty() {
+        return Some(Verdict::Ask(Vec::new()));
+    }
+    let new = placed.into_values().map(|broker_ids| CreatePartitionsAssignment { broker_ids });
+    let topic = CreatePartitionsTopic { name: topic.name.clone(), count, assignments: Some(new.collect()) };
+    let request =
+        CreatePartitionsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
+    Some(ask(ControllerRequest::CreatePartitions(request)))
+}
+
+/// The settings in `{"version":1,"config":{…}}`.
+fn config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
+    let data = json(data)?;
+    let Json::Object(members) = data.get("config")? else { return None };
+    members.iter().map(|(key, value)| Some((key.as_str().into(), text(value)?))).collect()
+}
+
+/// All settings of a topic or broker: what is not named is unset.
+fn configs(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict> {
+    let configs = config(data)?.into_iter();
+    let resource = AlterConfigsResource {
+        resource_type: kind.code(),
+        resource_name: name.into(),
+        configs: configs.map(|(name, value)| AlterableConfig { name, value: Some(value) }).collect(),
+    };
+    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+    Some(ask(ControllerRequest::AlterConfigs(request)))
+}
+
+/// All settings of users and clients: limits, and credentials of a user.
+fn client_settings<'a>(
+    image: &MetadataImage,
+    parts: impl Iterator<Item = (&'a str, &'a str)>,
+    data: &[u8],
+) -> Option<Verdict> {
+    let entity = parts.map(|(kind, part)| Some((Str::from(kind), unescaped(part)?)));
+    let entity: QuotaEntity = entity.collect::<Option<_>>()?;
+    let mut wanted: BTreeMap<Str, Str> = config(data)?.into_iter().collect();
+    let mut requests = credentials(image, &entity, &mut wanted)?;
+    let limits = image.client_quotas.entities.get(&entity);
+    let gone = limits.into_iter().flat_map(|limits| limits.keys()).filter(|key| !wanted.contains_key(*key));
+    let mut ops: Vec<OpData> =
+        gone.map(|key| OpData { key: key.clone(), value: 0.0, remove: true }).collect();
+    for (key, value) in &wanted {
+        let value = value.trim().parse().ok()?;
+        if limits.and_then(|limits| limits.get(key)) != Some(&value) {
+            ops.push(OpData { key: key.clone(), value, remove: false });
+        }
+    }
+    if !ops.is_empty() {
+        let entity = entity.into_iter();
+        let entity =
+            entity.map(|(entity_type, entity_name)| EntityData { entity_type, entity_name }).collect();
+        let entries = vec![EntryData { entity, ops }];
+        let request = AlterClientQuotasRequest { entries, validate_only: false };
+        requests.push(ControllerRequest::AlterClientQuotas(request));
+    }
+    Some(Verdict::Ask(requests))
+}
+
+/// What changes of a user's credentials, which are taken out of what is wanted: one at a time, as the controller has it. Only users have any.
+fn credentials(
+    image: &MetadataImage,
+    entity: &QuotaEntity,
+    wanted: &mut BTreeMap<Str, Str>,
+) -> Option<Vec<ControllerRequest>> {
+    let user = entity.get(USER).and_then(Option::as_ref).filter(|_| entity.len() == 1);
+    let mut requests = Vec::new();
+    for (mechanism, key) in MECHANISMS {
+        let text = wanted.remove(key);
+        let Some(user) = user else {
+            if text.is_some() {
+                return None;
+            }
+            continue;
+        };
+        let mut request = AlterUserScramCredentialsRequest::default();
+        match (image.scram.get(&(mechanism, user.clone())), text) {
+            (Some(known), Some(text)) if credential_text(known) == *text => continue,
+            (None, None) => continue,
+            (_, Some(text)) => request.upsertions.push(upsertion(user, mechanism, &text)?),
+            (Some(_), None) => {
+                request.deletions.push(ScramCredentialDeletion { name: user.clone(), mechanism });
+            }
+        }
+        requests.push(ControllerRequest::AlterUserScramCredentials(request));
+    }
+    Some(requests)
+}
+
+/// `{"partitions":[{"topic":…,"partition":…}]}`, with what else an item says.
+fn partitions(data: &[u8]) -> Option<BTreeMap<Str, Vec<(i32, Json)>>> {
+    let mut topics: BTreeMap<Str, Vec<(i32, Json)>> = BTreeMap::new();
+    for item in items(json(data)?.get("partitions")?)? {
+        let place = (number(item.get("partition")?)?, item.clone());
+        topics.entry(text(item.get("topic")?)?).or_default().push(place);
+    }
+    Some(topics)
+}
+
+fn reassignment(data: &[u8]) -> Option<Verdict> {
+    let mut topics = Vec::new();
+    for (name, partitions) in partitions(data)? {
+        let one = |(partition_index, item): (i32, Json)| {
+            Some(ReassignablePartition { partition_index, replicas: Some(ids(item.get("replicas")?)?) })
+        };
+        let partitions = partitions.into_iter().map(one).collect::<Option<_>>()?;
+        topics.push(ReassignableTopic { name, partitions });
+    }
+    let request = AlterPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics, ..Default::default() };
+    Some(ask(ControllerRequest::AlterPartitionReassignments(request)))
+}
+
+fn election(data: &[u8]) -> Option<Verdict> {
+    let topics = partitions(data)?.into_iter().map(|(topic, partitions)| {
+        let partitions: BTreeSet<i32> = partitions.into_iter().map(|(index, _)| index).collect();
+        TopicPartitions { topic, partitions: partitions.into_iter().collect() }
+    });
+    let request = ElectLeadersRequest {
+        election_type: 0,
+        topic_partitions: Some(topics.collect()),
+        timeout_ms: TIMEOUT_MS,
+    };
+    Some(Verdict::Leave(ControllerRequest::ElectLeaders(request)))
+}

@@ -1,0 +1,235 @@
+//! From metadata to znodes, with the JSON that Kafka 2.0 wrote.
+
+use std::collections::BTreeMap;
+
+use ottla_base::json::quoted;
+
+use super::Change;
+use super::configs::{DEFAULT, of_clients};
+use crate::broker::cluster_view;
+use crate::metadata::{
+    BrokerRegistration, ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage,
+    PartitionRegistration, Published, TopicImage,
+};
+
+/// Znodes that Kafka 2.0's brokers made at their start, for others to write below.
+const ROOTS: [&str; 12] = [
+    "/admin/delete_topics",
+    "/brokers/ids",
+    "/brokers/seqid",
+    "/brokers/topics",
+    "/config/brokers",
+    "/config/changes",
+    "/config/clients",
+    "/config/topics",
+    "/config/users",
+    "/consumers",
+    "/isr_change_notification",
+    "/log_dir_event_notification",
+];
+/// Names of the security protocols, by their numbers.
+const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+
+/// What has to change where the znodes of `before` are; everything, without it.
+pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change> {
+    let image = &after.image;
+    let (empty, everything) = (MetadataImage::default(), MetadataDelta::everything(image));
+    let mut changes = Vec::new();
+    let (before, delta) = match before {
+        Some(before) => (before, &after.delta),
+        None => {
+            changes.extend(ROOTS.map(|path| put(path, String::new())));
+            let id = quoted(&image.cluster_id);
+            changes.push(put("/cluster/id", format!(r#"{{"version":"1","id":{id}}}"#)));
+            (&empty, &everything)
+        }
+    };
+    controller(after, &mut changes);
+    for id in &delta.brokers_changed {
+        let path = format!("/brokers/ids/{id}");
+        changes.push(match image.broker(*id).filter(|broker| !broker.fenced) {
+            Some(broker) => put(path, registration(broker)),
+            None => Change::Remove { path },
+        });
+    }
+    for name in delta.topics_deleted.values() {
+        changes.extend(
+            ["brokers", "config"].map(|root| Change::Remove { path: format!("/{root}/topics/{name}") }),
+        );
+    }
+    for (id, partitions) in &delta.partitions_changed {
+        if let Some(topic) = image.topic_by_id(*id) {
+            topic_changes(before, topic, partitions.iter().copied(), &mut changes);
+        }
+    }
+    for id in &delta.topics_created {
+        if let Some(topic) = image.topic_by_id(*id) {
+            changes.push(config(image, ConfigResource::new(ConfigResourceType::Topic, topic.name.clone())));
+        }
+    }
+    changes.extend(delta.configs_changed.iter().filter_map(|resource| settings(image, resource)));
+    if delta.client_quotas_changed || delta.scram_changed {
+        client_changes(before, image, &mut changes);
+    }
+    if has_moved(before, image, delta) {
+        changes.push(reassignments(image));
+    }
+    changes
+}
+
+/// Whether a reassignment has begun, ended or changed.
+fn has_moved(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) -> bool {
+    let is_moving = |image: &MetadataImage, topic, partition| {
+        image.partition(topic, partition).is_some_and(PartitionRegistration::is_reassigning)
+    };
+    let changed =
+        delta.partitions_changed.iter().flat_map(|(id, all)| all.iter().map(move |one| (*id, *one)));
+    let deleted = delta.topics_deleted.keys().filter_map(|id| before.topic_by_id(*id));
+    changed.into_iter().any(|(topic, one)| is_moving(before, topic, one) || is_moving(after, topic, one))
+        || deleted.flat_map(|topic| topic.partitions.values()).any(PartitionRegistration::is_reassigning)
+}
+
+fn put(path: impl Into<String>, data: String) -> Change {
+    Change::Put { path: path.into(), data: data.into() }
+}
+
+/// The broker that clients of old ask for what only the controller does: the active one if it is a broker, else any that passes it on.
+fn controller(after: &Published, changes: &mut Vec<Change>) {
+    let image = &after.image;
+    let is_broker = image.broker(after.leader_id).is_some_and(|broker| !broker.fenced);
+    let id = if is_broker { after.leader_id } else { cluster_view::controller_id(image) };
+    changes.push(match id {
+        -1 => Change::Remove { path: "/controller".to_owned() },
+        id => put("/controller", format!(r#"{{"version":1,"brokerid":{id},"timestamp":"0"}}"#)),
+    });
+    changes.push(put("/controller_epoch", after.epoch.to_string()));
+}
+
+/// Times are not in the metadata.
+fn registration(broker: &BrokerRegistration) -> String {
+    let protocol =
+        |number: i16| usize::try_from(number).ok().and_then(|number| PROTOCOLS.get(number).copied());
+    let protocols = broker.endpoints.iter().map(|endpoint| {
+        format!(
+            "{}:{}",
+            quoted(&endpoint.name),
+            quoted(protocol(endpoint.security_protocol).unwrap_or_default())
+        )
+    });
+    let addresses = broker.endpoints.iter();
+    let addresses = addresses.map(|one| quoted(&format!("{}://{}:{}", one.name, one.host, one.port)));
+    let plain = broker.endpoints.iter().find(|endpoint| endpoint.security_protocol == 0);
+    let (host, port) = plain.map_or(("null".to_owned(), -1), |one| (quoted(&one.host), i32::from(one.port)));
+    let rack = broker.rack.as_ref().map_or_else(String::new, |rack| format!(r#""rack":{},"#, quoted(rack)));
+    format!(
+        r#"{{"listener_security_protocol_map":{{{}}},"endpoints":[{}],{rack}"jmx_port":-1,"host":{host},"timestamp":"0","port":{port},"version":4}}"#,
+        protocols.collect::<Vec<_>>().join(","),
+        addresses.collect::<Vec<_>>().join(",")
+    )
+}
+
+fn topic_changes(
+    before: &MetadataImage,
+    topic: &TopicImage,
+    partitions: impl Iterator<Item = i32>,
+    changes: &mut Vec<Change>,
+) {
+    let old = before.topic_by_id(topic.id);
+    let mut is_placed_anew = old.is_none();
+    let mut states = Vec::new();
+    for index in partitions {
+        let Some(partition) = topic.partitions.get(&index) else { continue };
+        let known = old.and_then(|old| old.partitions.get(&index));
+        is_placed_anew |= known.is_none_or(|known| known.replicas != partition.replicas);
+        // In which epoch of the controller a leader was elected the metadata does not say.
+        let state = format!(
+            r#"{{"controller_epoch":1,"leader":{},"version":1,"leader_epoch":{},"isr":{}}}"#,
+            partition.leader,
+            partition.leader_epoch,
+            list(&partition.isr)
+        );
+        states.push(put(format!("/brokers/topics/{}/partitions/{index}/state", topic.name), state));
+    }
+    if is_placed_anew {
+        let partitions = topic.partitions.iter();
+        let partitions = partitions.map(|(index, one)| format!(r#""{index}":{}"#, list(&one.replicas)));
+        let partitions = partitions.collect::<Vec<_>>().join(",");
+        let data = format!(r#"{{"version":1,"partitions":{{{partitions}}}}}"#);
+        changes.push(put(format!("/brokers/topics/{}", topic.name), data));
+    }
+    changes.append(&mut states);
+}
+
+fn list(ids: &[i32]) -> String {
+    format!("[{}]", ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
+}
+
+/// Of topics and brokers; other kinds of resources came later.
+fn settings(image: &MetadataImage, resource: &ConfigResource) -> Option<Change> {
+    let has_any = image.configs.resources.contains_key(resource);
+    match ConfigResourceType::from_code(resource.kind)? {
+        ConfigResourceType::Topic if image.topic(&resource.name).is_some() => {
+            Some(config(image, resource.clone()))
+        }
+        ConfigResourceType::Broker if has_any => Some(config(image, resource.clone())),
+        ConfigResourceType::Broker => Some(Change::Remove { path: config_path(resource) }),
+        _ => None,
+    }
+}
+
+fn config_path(resource: &ConfigResource) -> String {
+    match resource.kind == ConfigResourceType::Topic.code() {
+        true => format!("/config/topics/{}", resource.name),
+        false if resource.name.is_empty() => format!("/config/brokers/{DEFAULT}"),
+        false => format!("/config/brokers/{}", resource.name),
+    }
+}
+
+fn config(image: &MetadataImage, resource: ConfigResource) -> Change {
+    let values = image.configs.of(&resource).into_iter();
+    let values = values.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    put(config_path(&resource), config_text(&values))
+}
+
+fn config_text(values: &BTreeMap<String, String>) -> String {
+    let values = values.iter().map(|(key, value)| format!("{}:{}", quoted(key), quoted(value)));
+    format!(r#"{{"version":1,"config":{{{}}}}}"#, values.collect::<Vec<_>>().join(","))
+}
+
+fn client_changes(before: &MetadataImage, after: &MetadataImage, changes: &mut Vec<Change>) {
+    let (old, new) = (of_clients(before), of_clients(after));
+    for path in old.keys().filter(|path| !new.contains_key(*path)) {
+        let below = format!("{path}/");
+        // What is below stays.
+        changes.push(
+            match new.range(below.clone()..).next().is_some_and(|(other, _)| other.starts_with(&below)) {
+                true => put(path.clone(), config_text(&BTreeMap::new())),
+                false => Change::Remove { path: path.clone() },
+            },
+        );
+    }
+    let is_new = |(path, values): &(&String, &BTreeMap<String, String>)| old.get(*path) != Some(*values);
+    changes.extend(new.iter().filter(is_new).map(|(path, values)| put(path.clone(), config_text(values))));
+}
+
+/// What is under way, as long as anything is.
+fn reassignments(image: &MetadataImage) -> Change {
+    let path = "/admin/reassign_partitions".to_owned();
+    let mut moving = Vec::new();
+    for topic in image.topics_by_name() {
+        for (index, partition) in topic.partitions.iter().filter(|(_, partition)| partition.is_reassigning())
+        {
+            let replicas = partition.replicas.iter().filter(|id| !partition.removing_replicas.contains(id));
+            let replicas = list(&replicas.copied().collect::<Vec<_>>());
+            let topic = quoted(&topic.name);
+            moving.push(format!(r#"{{"topic":{topic},"partition":{index},"replicas":{replicas}}}"#));
+        }
+    }
+    match moving.is_empty() {
+        true => Change::Remove { path },
+        false => Change::Put {
+            path,
+            data: format!(r#"{{"version":1,"partitions":[{}]}}"#, moving.join(",")).into(),
+        },
+    }
+}

@@ -1,0 +1,129 @@
+//! [`Links`]: a server's connections to the others of its ensemble.
+
+use bytes::Bytes;
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_client::network::{Lane, LinkEffect, LinkEvent, Network, Reply, RequestId, Target};
+use ottla_protocol::ApiKey;
+use ottla_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+
+use super::decisions::Outcome;
+use super::wire::{self, Batch};
+use crate::controller::peers;
+use crate::quorum::raft::rpc::{Request, VERSIONS};
+use crate::quorum::raft::{Failure, Peer, QuorumEvent};
+
+/// What it says goes in envelopes (KIP-590) to the listeners of controllers: Apache Kafka's refuse them.
+#[derive(Clone, Debug)]
+pub struct Links {
+    network: Network,
+    sent: SmallMap<RequestId, Sent>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Sent {
+    /// By the quorum, which knows it by this number.
+    ByQuorum(u64, ApiKey),
+    /// With what was asked here of the leader.
+    Batch(u64),
+}
+
+/// What came back.
+#[derive(Clone, Debug)]
+pub enum Answered {
+    Quorum(QuorumEvent),
+    /// Nothing, if the leader is not there or is none.
+    Batch(u64, Option<Vec<Outcome>>),
+}
+
+impl Links {
+    pub fn new(node_id: i32) -> Self {
+        Self { network: Network::new(format!("zookeeper-{node_id}")), sent: SmallMap::new() }
+    }
+
+    /// One replica asks another.
+    pub fn ask(&mut self, now: Instant, to: &Peer, correlation: u64, request: &Request, timeout_ms: i64) {
+        let (api, lane) = (request.api_key(), Lane::Data);
+        let version = newest(api);
+        let target = Target { host: to.host.clone(), port: to.port };
+        let id = match (request, request.encode(version)) {
+            // It is answered by whoever accepts connections.
+            (Request::ApiVersions(request), _) => {
+                self.network.send_on(now, (&target, lane), (0, version), request.clone(), timeout_ms, true)
+            }
+            (_, Ok(body)) => {
+                self.send(now, (&target, lane), wire::of_quorum(api, version, &body), timeout_ms)
+            }
+            (_, Err(_)) => return,
+        };
+        self.sent.insert(id, Sent::ByQuorum(correlation, api));
+    }
+
+    /// Asks the leader for clients.
+    pub fn pass_on(
+        &mut self,
+        now: Instant,
+        to: &Peer,
+        lane: Lane,
+        number: u64,
+        batch: &Batch,
+        timeout_ms: i64,
+    ) {
+        let target = Target { host: to.host.clone(), port: to.port };
+        let id = self.send(now, (&target, lane), batch.encode(), timeout_ms);
+        self.sent.insert(id, Sent::Batch(number));
+    }
+
+    fn send(&mut self, now: Instant, link: (&Target, Lane), data: Bytes, timeout_ms: i64) -> RequestId {
+        let envelope = EnvelopeRequest { request_data: data, ..EnvelopeRequest::default() };
+        self.network.send_on(now, link, (0, 0), envelope, timeout_ms, true)
+    }
+
+    pub fn handle(&mut self, event: LinkEvent) {
+        self.network.handle(event);
+    }
+
+    pub fn tick(&mut self, now: Instant) {
+        self.network.tick(now);
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        self.network.deadline()
+    }
+
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.network.take_effects()
+    }
+
+    pub fn take_answers(&mut self) -> Vec<Answered> {
+        let replies = self.network.take_replies().into_iter();
+        replies.filter_map(|reply| Some(answer(self.sent.remove(&reply.id)?, reply))).collect()
+    }
+}
+
+fn answer(sent: Sent, reply: Reply) -> Answered {
+    let open = |reply: &Reply| {
+        let answer: EnvelopeResponse = reply.decode().ok()?;
+        answer.response_data.filter(|_| answer.error_code == 0)
+    };
+    match sent {
+        Sent::Batch(number) => {
+            let outcomes = open(&reply).and_then(|data| wire::decode_outcomes(&data).ok());
+            Answered::Batch(number, outcomes)
+        }
+        Sent::ByQuorum(correlation, api) => {
+            let outcome = match (api, &reply.body) {
+                (ApiKey::ApiVersions, _) | (_, Err(_)) => peers::read(api, reply.version, reply.body),
+                _ => open(&reply)
+                    .ok_or(Failure::Disconnected)
+                    .and_then(|data| peers::read(api, newest(api), Ok(data))),
+            };
+            Answered::Quorum(QuorumEvent::Response { correlation, outcome })
+        }
+    }
+}
+
+/// All of them are of Ottla's, and of one version.
+fn newest(api: ApiKey) -> i16 {
+    VERSIONS.into_iter().find(|(key, ..)| *key == api).map_or(0, |(.., newest)| newest)
+}

@@ -1,0 +1,336 @@
+//! ZooKeeper: its client protocol (3.4 to 3.9), its znodes and sessions, without IO.
+//!
+//! [`ZooKeeper`] is the machine that serves the clients of one node. What they write is decided by the leader of a log of its own
+//! (`replica`, `decisions`, `operations`), which alone gives out zxids; what they read comes from the tree that is committed here.
+//! In the znodes that were Kafka's it writes down what the metadata says, and a client's write there is the controller's to decide (`kafka_tree`,
+//! `inquiries`).
+//! A client's requests are answered in order, a read sees the client's writes before it, and a watch fires before the reply that shows why.
+
+#![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
+#![cfg_attr(
+    test,
+    allow(
+        clippy::unwrap_used,
+        clippy::expect_used,
+        clippy::indexing_slicing,
+        clippy::arithmetic_side_effects
+    )
+)]
+
+mod acl;
+mod answer;
+mod chroot;
+mod client;
+mod decisions;
+mod error;
+mod four_letter_words;
+mod inquiries;
+pub mod jute;
+mod kafka_tree;
+mod links;
+mod operations;
+mod passing_on;
+mod path;
+mod replica;
+mod request;
+mod serving;
+#[cfg(test)]
+#[allow(clippy::expect_used)]
+mod tests;
+mod transaction;
+mod tree;
+mod watches;
+pub(crate) mod wire;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::Mutation;
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+use ottla_client::network::LinkEvent;
+use ottla_log::LogStore;
+
+use self::client::{Client, Counters};
+use self::decisions::{Answer, Outcome};
+use self::inquiries::Inquiries;
+use self::replica::{News, Replica};
+pub use self::request::op;
+pub use self::serving::WORD_ANSWERED;
+use self::transaction::{Change, Transaction};
+use self::tree::Tree;
+use self::watches::{EventType, Watches};
+use crate::config::BrokerConfig;
+use crate::controller::ControllerResponse;
+use crate::coordinator::Token;
+use crate::machine::{Chunk, Cx, Effect, Frame, Machine, SyncOutcome};
+use crate::metadata::Published;
+use crate::quorum::OpenError;
+use crate::quorum::raft::{Quorum, QuorumEvent};
+
+/// The ZooKeeper whose clients find here what they expect.
+const VERSION: &str = concat!("3.9.4-ottla-", env!("CARGO_PKG_VERSION"));
+
+/// What can happen to it.
+#[derive(Clone, Debug)]
+pub enum ZooKeeperEvent {
+    /// A client came, from this address, and said its first word.
+    Connected { connection: ConnectionId, host: String },
+    /// A whole frame arrived, without its length prefix; of four letters, one of the words.
+    Received { connection: ConnectionId, frame: Bytes },
+    /// A client went. Its session goes on.
+    Closed(ConnectionId),
+    /// New metadata was committed.
+    Metadata(Arc<Published>),
+    /// The controller has answered.
+    Informed { request: u64, response: ControllerResponse },
+    /// Asks whether any consumer keeps its group here.
+    MetOldConsumer(Token),
+    /// Another server of the ensemble asks.
+    Asked { token: Token, data: Bytes },
+    /// Something happened to a link to another server.
+    Link(LinkEvent),
+    /// A sync of the log ended.
+    Synced { token: u64, outcome: SyncOutcome },
+    /// A deadline passed.
+    Tick,
+}
+
+/// A node's part of the ensemble.
+#[derive(Clone, Debug)]
+pub struct ZooKeeper<S: LogStore> {
+    config: Arc<BrokerConfig>,
+    replica: Replica<S>,
+    /// What is committed and was told: what clients read.
+    tree: Tree,
+    watches: Watches,
+    clients: BTreeMap<ConnectionId, Client>,
+    /// The connections of the sessions that are here.
+    sessions: BTreeMap<i64, ConnectionId>,
+    /// Clients with something to go on with.
+    runnable: BTreeSet<ConnectionId>,
+    /// Clients whose answers wait for this server to come as far.
+    behind: BTreeSet<ConnectionId>,
+    inquiries: Inquiries,
+    counters: Counters,
+}
+
+impl<S: LogStore> ZooKeeper<S> {
+    /// Opens its log, beside that of the metadata. It serves once somebody leads.
+    pub fn open(
+        cx: &mut Cx<'_, S>,
+        config: Arc<BrokerConfig>,
+        metadata: &Quorum<S>,
+        published: Arc<Published>,
+        mut rng: Rng,
+    ) -> Result<Self, OpenError> {
+        let (replica, tree) = Replica::open(cx, metadata, published, &mut rng)?;
+        Ok(Self {
+            config,
+            replica,
+            tree,
+            watches: Watches::default(),
+            clients: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            runnable: BTreeSet::new(),
+            behind: BTreeSet::new(),
+            inquiries: Inquiries::default(),
+            counters: Counters { since: cx.now.wall, ..Counters::default() },
+        })
+    }
+
+    fn try_handle(&mut self, cx: &mut Cx<'_, S>, event: ZooKeeperEvent) -> Result<(), OpenError> {
+        match event {
+            ZooKeeperEvent::Connected { connection, host } => {
+                self.clients.insert(connection, Client::new(cx.now, &host));
+            }
+            ZooKeeperEvent::Received { connection, frame } => self.received(cx, connection, &frame),
+            ZooKeeperEvent::Closed(connection) => self.forget(connection),
+            ZooKeeperEvent::Metadata(published) => {
+                let had_leader = self.replica.has_leader();
+                self.replica.publish(cx, published)?;
+                if !had_leader {
+                    self.runnable.extend(self.clients.keys());
+                }
+                self.settle_up(cx);
+            }
+            ZooKeeperEvent::Informed { request, response } => self.informed(cx, request, &response)?,
+            ZooKeeperEvent::MetOldConsumer(token) => {
+                let answer = kafka_tree::has_consumers(&self.tree).then(Bytes::new);
+                replica::reply(cx, token, answer);
+            }
+            ZooKeeperEvent::Asked { token, data } => self.replica.asked(cx, token, &data)?,
+            ZooKeeperEvent::Link(event) => self.replica.linked(cx, event)?,
+            ZooKeeperEvent::Synced { token, outcome } => {
+                self.replica.handle(cx, QuorumEvent::Synced { token, outcome })?;
+            }
+            ZooKeeperEvent::Tick => {
+                self.replica.tick(cx)?;
+                if self.inquiries.again_at.is_some_and(|at| at <= cx.now.monotonic) {
+                    self.take_up(cx);
+                }
+                self.settle_up(cx);
+            }
+        }
+        self.settle(cx)
+    }
+
+    /// Hears all news, and lets clients go on, until there is nothing more to do.
+    fn settle(&mut self, cx: &mut Cx<'_, S>) -> Result<(), OpenError> {
+        loop {
+            if let Some(news) = self.replica.take_news() {
+                self.hear(cx, news)?;
+            } else if let Some(connection) = self.runnable.pop_first() {
+                self.advance(cx, connection)?;
+            } else {
+                return Ok(());
+            }
+        }
+    }
+
+    fn hear(&mut self, cx: &mut Cx<'_, S>, news: News) -> Result<(), OpenError> {
+        match news {
+            News::Committed(transaction) => {
+                self.commit(cx, &transaction);
+                self.runnable.append(&mut self.behind);
+                if transaction.changes.iter().any(kafka_tree::is_left) {
+                    self.take_up(cx);
+                }
+            }
+            News::Answered(token, Outcome { answer: Answer::Asks(requests, path, done), .. }) => {
+                self.inquire_all(cx, requests.into(), (token, path, done));
+            }
+            News::Answered(token, outcome) => self.answered(cx, token, outcome),
+            News::Replaced(tree) => {
+                self.tree = tree;
+                self.send_away(cx, "this server was far behind");
+            }
+            News::CutOff => {
+                self.send_away(cx, "nobody leads: ottla.zookeeper.listeners is for every controller");
+            }
+            News::LeaderChanged => {
+                self.runnable.extend(self.clients.keys());
+                self.take_up(cx);
+                if self.tree.sessions().next().is_some() {
+                    self.replica.open_mirror(cx)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// All look for another server, and go on with their sessions there.
+    fn send_away(&mut self, cx: &mut Cx<'_, S>, reason: &str) {
+        let clients: Vec<ConnectionId> = self.clients.keys().copied().collect();
+        clients.into_iter().for_each(|connection| self.close(cx, connection, reason));
+    }
+
+    /// The leader has answered a client, here or at another server.
+    fn answered(&mut self, cx: &mut Cx<'_, S>, token: Token, outcome: Outcome) {
+        if token.connection == ConnectionId::ZOOKEEPER {
+            return self.replica.answered(cx, token.request, outcome);
+        }
+        if let Some(client) = self.clients.get_mut(&token.connection) {
+            client.answered(token.request, outcome);
+            self.runnable.insert(token.connection);
+        }
+    }
+
+    /// Applies what is committed, and tells whoever watches.
+    fn commit(&mut self, cx: &mut Cx<'_, S>, transaction: &Transaction) {
+        let Transaction { zxid, time, changes } = transaction;
+        for change in changes {
+            let events = match change {
+                Change::Create { path, .. } => {
+                    vec![
+                        (path.as_str(), EventType::Created),
+                        (path::parent(path), EventType::ChildrenChanged),
+                    ]
+                }
+                Change::Delete { path } => {
+                    vec![
+                        (path.as_str(), EventType::Deleted),
+                        (path::parent(path), EventType::ChildrenChanged),
+                    ]
+                }
+                Change::SetData { path, .. } => vec![(path.as_str(), EventType::DataChanged)],
+                Change::CloseSession { id } => {
+                    if let Some(connection) = self.sessions.get(id).copied()
+                        && self.clients.get(&connection).is_some_and(|client| !client.is_leaving())
+                    {
+                        self.close(cx, connection, "its session has expired");
+                    }
+                    Vec::new()
+                }
+                Change::OpenSession { .. } | Change::SetAcl { .. } | Change::Mirrored { .. } => Vec::new(),
+            };
+            let acl_before =
+                events.first().and_then(|(path, _)| self.tree.get(path)).map(|znode| znode.acl.clone());
+            self.tree.replay(*zxid, *time, change);
+            for (path, event) in events {
+                if cx.traces.planted().is(Mutation::WatchForgotten) && event == EventType::DataChanged {
+                    continue;
+                }
+                let acl = self.tree.get(path).map(|znode| znode.acl.clone()).or_else(|| acl_before.clone());
+                for connection in self.watches.trigger(path, event) {
+                    let ids = self.clients.get(&connection).map_or(&[][..], |client| &client.ids);
+                    // Who may not read a znode does not learn from a watch what becomes of it.
+                    if acl.as_ref().is_none_or(|acl| acl::check(acl, acl::READ, ids).is_ok()) {
+                        let chroot =
+                            self.clients.get(&connection).and_then(|client| client.chroot.as_deref());
+                        let path = chroot::shown(chroot, path);
+                        self.send(cx, connection, answer::event(*zxid, event, &path));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends a frame with its length in front.
+    fn send(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, body: Bytes) {
+        let length = i32::try_from(body.len()).unwrap_or(i32::MAX).to_be_bytes();
+        self.push(cx, connection, vec![Bytes::copy_from_slice(&length), body]);
+    }
+
+    fn push(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, pieces: Vec<Bytes>) {
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        client.counters.sent = client.counters.sent.saturating_add(1);
+        self.counters.sent = self.counters.sent.saturating_add(1);
+        let len = pieces.iter().map(Bytes::len).sum();
+        let chunks = pieces.into_iter().map(Chunk::Bytes).collect();
+        cx.effects.push(Effect::Send { connection, frame: Frame { chunks, len } });
+    }
+
+    /// Sends a client away, once it has what was sent before.
+    fn close(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, reason: &str) {
+        self.forget(connection);
+        cx.effects.push(Effect::Close { connection, reason: reason.to_owned() });
+    }
+
+    /// A client is gone. Its session is not.
+    fn forget(&mut self, connection: ConnectionId) {
+        self.watches.forget(connection);
+        self.behind.remove(&connection);
+        self.runnable.remove(&connection);
+        let Some(client) = self.clients.remove(&connection) else { return };
+        if self.sessions.get(&client.session) == Some(&connection) {
+            self.sessions.remove(&client.session);
+        }
+    }
+}
+
+impl<S: LogStore> Machine<S> for ZooKeeper<S> {
+    type Event = ZooKeeperEvent;
+
+    fn handle(&mut self, cx: &mut Cx<'_, S>, event: ZooKeeperEvent) {
+        if let Err(error) = self.try_handle(cx, event) {
+            cx.effects.push(Effect::Halt { reason: format!("ZooKeeper: {error}") });
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.replica.deadline().into_iter().chain(self.inquiries.deadline()).min()
+    }
+}

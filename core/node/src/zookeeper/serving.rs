@@ -1,0 +1,277 @@
+//! From a client's frames to its answers, in their order.
+
+use bytes::Bytes;
+use ottla_base::ids::ConnectionId;
+use ottla_base::planted::Mutation;
+use ottla_base::time::Instant;
+use ottla_log::LogStore;
+
+use super::client::{Asked, Client, Phase, Written};
+use super::decisions::{Answer, Ask};
+use super::error::Code;
+use super::jute::Writer;
+use super::request::{Body, Connect, Operation, Request};
+use super::{ZooKeeper, acl, answer, chroot};
+use crate::coordinator::Token;
+use crate::machine::{Cx, Effect};
+use crate::quorum::OpenError;
+
+/// Why a connection ends that a health check has opened: nothing to tell an operator.
+pub const WORD_ANSWERED: &str = "a four letter word was answered";
+/// `jute.maxbuffer`: the longest frame of a client.
+pub(super) const FRAME_BYTES_MAX: usize = 0xf_ffff;
+
+impl<S: LogStore> ZooKeeper<S> {
+    pub(super) fn received(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, frame: &Bytes) {
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        client.counters.received = client.counters.received.saturating_add(1);
+        self.counters.received = self.counters.received.saturating_add(1);
+        if frame.len() > FRAME_BYTES_MAX {
+            self.close(cx, connection, "a frame is longer than jute.maxbuffer");
+        } else if client.is_stranger() {
+            self.greet(cx, connection, frame);
+        } else if let Ok(mut request) = Request::read(frame) {
+            if let Some(chroot) = chroot::of(&self.tree)
+                && chroot::leave(chroot, &mut request)
+            {
+                client.chroot = Some(chroot.to_owned());
+            }
+            client.waiting.push_back((cx.now.monotonic, request));
+            if !cx.traces.planted().is(Mutation::ClientNotHeardOf) {
+                self.replica.heard(cx.now.monotonic, client.session);
+            }
+            self.runnable.insert(connection);
+        } else {
+            self.close(cx, connection, "a request has no header");
+        }
+    }
+
+    /// The first frame: somebody wants a session, a new one or its own, or to know how things are.
+    fn greet(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, frame: &Bytes) {
+        if let Ok(word) = <[u8; 4]>::try_from(&frame[..]) {
+            let text = self.say(cx.now, word);
+            self.push(cx, connection, vec![Bytes::from(text)]);
+            return self.close(cx, connection, WORD_ANSWERED);
+        }
+        let Ok(asked) = Connect::read(frame) else {
+            return self.close(cx, connection, "its first frame is no ConnectRequest");
+        };
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        let least = self.config.ottla_zookeeper_min_session_timeout_ms;
+        let most = self.config.ottla_zookeeper_max_session_timeout_ms.max(least);
+        client.timeout_ms = asked.timeout_ms.clamp(least, most);
+        client.phase = Phase::Greeted(asked);
+        self.runnable.insert(connection);
+    }
+
+    /// Goes on with a client: sends the answers that are ready, and does what it asked next.
+    pub(super) fn advance(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId) -> Result<(), OpenError> {
+        while let Some(client) = self.clients.get_mut(&connection) {
+            let is_early = cx.traces.planted().is(Mutation::AnsweredBeforeSeen);
+            if let Some(written) = client.next_answered(if is_early { i64::MAX } else { self.tree.zxid }) {
+                self.answer(cx, connection, written);
+            } else if let Phase::Greeted(asked) = &client.phase {
+                if !self.replica.has_leader() {
+                    // It has no session yet, and nobody leads for ever where the other controllers keep no znodes.
+                    self.replica.heard(cx.now.monotonic, 0);
+                    return Ok(());
+                }
+                let asked = asked.clone();
+                self.connect(cx, connection, asked)?;
+            } else if let Some((since, request)) = next(client, self.replica.has_leader()) {
+                self.perform(cx, connection, since, request)?;
+            } else {
+                if client.writes.front().is_some_and(|written| written.outcome.is_some()) {
+                    self.behind.insert(connection);
+                }
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    fn connect(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        connection: ConnectionId,
+        asked: Connect,
+    ) -> Result<(), OpenError> {
+        let Connect { last_zxid_seen, session, password, knows_read_only, .. } = asked;
+        if last_zxid_seen > self.tree.zxid {
+            let reason =
+                format!("it has seen zxid {last_zxid_seen:#x}, and the last here is {:#x}", self.tree.zxid);
+            self.close(cx, connection, &reason);
+            return Ok(());
+        }
+        // What it has asked by another connection is asked before.
+        if let Some(before) = self.sessions.get(&session).copied()
+            && self.tree.session(session).is_some_and(|known| known.password == password)
+        {
+            self.close(cx, before, "its client has another connection");
+        }
+        let Some(client) = self.clients.get_mut(&connection) else { return Ok(()) };
+        client.phase = Phase::Connecting { knows_read_only };
+        let timeout_ms = client.timeout_ms;
+        let ask = match session {
+            0 => Ask::OpenSession { timeout_ms },
+            id => Ask::ResumeSession { id, password, timeout_ms },
+        };
+        self.ask(cx, connection, (cx.now.monotonic, Asked::Session), ask)
+    }
+
+    fn ask(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        connection: ConnectionId,
+        (since, asked): (Instant, Asked),
+        ask: Ask,
+    ) -> Result<(), OpenError> {
+        let Some(client) = self.clients.get_mut(&connection) else { return Ok(()) };
+        let token = Token { connection, request: client.asked(since, asked) };
+        self.replica.submit(cx, token, ask)
+    }
+
+    fn perform(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        connection: ConnectionId,
+        since: Instant,
+        request: Request,
+    ) -> Result<(), OpenError> {
+        let Some(client) = self.clients.get_mut(&connection) else { return Ok(()) };
+        let (xid, session) = (request.xid, client.session);
+        let mut missed = Vec::new();
+        let body = match request.body {
+            Body::Write { operations, is_multi } => {
+                let is_kafkas = is_kafkas(&operations);
+                let ask = Ask::Write { session, ids: client.ids.clone(), operations, is_multi };
+                return self.ask(cx, connection, (since, Asked::Write { xid, is_multi, is_kafkas }), ask);
+            }
+            Body::Sync { path } => {
+                return self.ask(cx, connection, (since, Asked::Sync { xid, path }), Ask::Sync);
+            }
+            Body::CloseSession => {
+                return self.ask(
+                    cx,
+                    connection,
+                    (since, Asked::Close { xid }),
+                    Ask::CloseSession { id: session },
+                );
+            }
+            Body::Ping => Ok(Writer::default()),
+            Body::Auth { scheme, auth } => {
+                acl::authenticate(&scheme, auth.as_deref(), &client.host).map(|id| {
+                    if !client.ids.contains(&id) {
+                        client.ids.push(id);
+                    }
+                    Writer::default()
+                })
+            }
+            Body::Read(read) => {
+                answer::read((connection, client), &self.tree, &mut self.watches, &read, &mut missed)
+            }
+            Body::Refused(code) => Err(code),
+        };
+        let chroot = self.clients.get(&connection).and_then(|client| client.chroot.clone());
+        for (event, path) in missed {
+            let path = chroot::shown(chroot.as_deref(), &path);
+            self.send(cx, connection, answer::event(self.tree.zxid, event, &path));
+        }
+        let is_refused = matches!(body, Err(Code::AuthFailed | Code::Unimplemented));
+        self.reply(cx, connection, (since, xid), body.map_err(Code::number));
+        if is_refused {
+            self.close(cx, connection, "it was refused");
+        }
+        Ok(())
+    }
+
+    fn reply(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        connection: ConnectionId,
+        (since, xid): (Instant, i32),
+        body: Result<Writer, i32>,
+    ) {
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        let (ms, zxid) = (cx.now.monotonic.ms_since(since), self.tree.zxid);
+        client.counters.replied(cx.now, ms, xid, zxid);
+        self.counters.replied(cx.now, ms, xid, zxid);
+        self.send(cx, connection, answer::reply(xid, zxid, body));
+        cx.effects.push(Effect::Served(connection));
+    }
+
+    /// What the leader has said to a write.
+    fn answer(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, written: Written) {
+        let Written { since, request, outcome, .. } = written;
+        let Some(outcome) = outcome else { return };
+        let (xid, body) = match (request, outcome.answer) {
+            (Asked::Session, answer) => return self.connected(cx, connection, answer),
+            (_, Answer::Refused(code)) if code.ends_connection() => {
+                return self.close(cx, connection, "what became of its request another server knows");
+            }
+            (Asked::Close { xid }, Answer::Done(_)) => {
+                self.reply(cx, connection, (since, xid), Ok(Writer::default()));
+                return self.close(cx, connection, "its session was closed");
+            }
+            (Asked::Sync { xid, path }, Answer::Done(_)) => {
+                let mut body = Writer::default();
+                body.buffer(path.as_deref().map(str::as_bytes));
+                (xid, Ok(body))
+            }
+            (Asked::Write { xid, is_multi, .. }, Answer::Done(mut done)) => {
+                if let Some(chroot) =
+                    self.clients.get(&connection).and_then(|client| client.chroot.as_deref())
+                {
+                    chroot::show(chroot, &mut done);
+                }
+                (xid, Ok(answer::written(&done, is_multi)))
+            }
+            (
+                Asked::Close { xid } | Asked::Sync { xid, .. } | Asked::Write { xid, .. },
+                Answer::Refused(code),
+            ) => (xid, Err(code.number())),
+            (_, Answer::Session { .. } | Answer::Asks(..)) => return,
+        };
+        self.reply(cx, connection, (since, xid), body);
+    }
+
+    fn connected(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, answer: Answer) {
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        let Phase::Connecting { knows_read_only } = client.phase else { return };
+        match answer {
+            Answer::Session { id, timeout_ms, password } => {
+                (client.phase, client.session) = (Phase::Open, id);
+                self.sessions.insert(id, connection);
+                let frame = answer::connected(Some((id, timeout_ms, password)), knows_read_only);
+                self.send(cx, connection, frame);
+            }
+            // It looks elsewhere, with the session that it may have.
+            Answer::Refused(Code::ConnectionLoss) => self.close(cx, connection, "nobody leads"),
+            Answer::Refused(_) | Answer::Done(_) | Answer::Asks(..) => {
+                self.send(cx, connection, answer::connected(None, knows_read_only));
+                self.close(cx, connection, "its session has expired");
+            }
+        }
+        cx.effects.push(Effect::Served(connection));
+    }
+}
+
+/// Whether the controller may have to decide: it takes its time, and others would pass.
+fn is_kafkas(operations: &[Operation]) -> bool {
+    operations.iter().any(|operation| operation.as_kafkas().is_some())
+}
+
+/// The next request, if it may be looked at: a write while somebody leads, anything else once the writes before it are answered.
+fn next(client: &mut Client, has_leader: bool) -> Option<(Instant, Request)> {
+    if client.phase != Phase::Open {
+        return None;
+    }
+    let may_go = match &client.waiting.front()?.1.body {
+        Body::Write { operations, .. } if is_kafkas(operations) => has_leader && client.writes.is_empty(),
+        Body::Write { .. } | Body::Sync { .. } | Body::CloseSession => {
+            has_leader && !client.waits_for_controller()
+        }
+        _ => client.writes.is_empty(),
+    };
+    if may_go { client.waiting.pop_front() } else { None }
+}

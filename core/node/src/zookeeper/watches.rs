@@ -1,0 +1,215 @@
+//! [`Watches`]: which client wants to hear of what. They live as long as the connection; a client that comes back says what it was watching.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_base::ids::ConnectionId;
+
+use super::path;
+
+/// What a client watches a path for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Kinds(u8);
+
+/// What happened to a znode (`Watcher.Event.EventType`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventType {
+    Created = 1,
+    Deleted = 2,
+    DataChanged = 3,
+    ChildrenChanged = 4,
+}
+
+/// The watches of all clients of a server.
+#[derive(Clone, Debug, Default)]
+pub struct Watches {
+    by_path: BTreeMap<String, BTreeMap<ConnectionId, Kinds>>,
+    by_client: BTreeMap<ConnectionId, BTreeSet<String>>,
+    /// Paths with a recursive watch; only while there are some does an event look at the paths above it.
+    recursive: usize,
+}
+
+impl Kinds {
+    /// Once: the znode is created, deleted, or has other data.
+    pub const DATA: Self = Self(1);
+    /// Once: it is deleted, or has other children.
+    pub const CHILDREN: Self = Self(2);
+    /// Both, until it is removed.
+    pub const PERSISTENT: Self = Self(4);
+    /// What happens to this znode and all below, until it is removed.
+    pub const RECURSIVE: Self = Self(8);
+
+    /// `Watcher.WatcherType`
+    pub fn of_type(number: i32) -> Option<Self> {
+        Some(match number {
+            1 => Self::CHILDREN,
+            2 => Self::DATA,
+            3 => Self(Self::CHILDREN.0 | Self::DATA.0 | Self::PERSISTENT.0 | Self::RECURSIVE.0),
+            4 => Self::PERSISTENT,
+            5 => Self::RECURSIVE,
+            _ => return None,
+        })
+    }
+
+    fn and(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    fn or(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    fn is_none(self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl EventType {
+    /// Who hears of it at the znode itself.
+    fn heard_by(self) -> Kinds {
+        match self {
+            Self::Created | Self::DataChanged => Kinds::DATA.or(Kinds::PERSISTENT).or(Kinds::RECURSIVE),
+            Self::Deleted => Kinds::DATA.or(Kinds::CHILDREN).or(Kinds::PERSISTENT).or(Kinds::RECURSIVE),
+            Self::ChildrenChanged => Kinds::CHILDREN.or(Kinds::PERSISTENT),
+        }
+    }
+}
+
+impl Watches {
+    /// A client wants to hear of a path.
+    pub fn add(&mut self, client: ConnectionId, path: &str, kinds: Kinds) {
+        self.change(client, path, |known| known.or(kinds));
+    }
+
+    /// It does not any more. False if it never wanted to.
+    pub fn remove(&mut self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
+        let has = self.has(client, path, kinds);
+        if has {
+            self.change(client, path, |known| known.without(kinds));
+        }
+        has
+    }
+
+    pub fn has(&self, client: ConnectionId, path: &str, kinds: Kinds) -> bool {
+        let known = self.by_path.get(path).and_then(|clients| clients.get(&client));
+        known.is_some_and(|known| !known.and(kinds).is_none())
+    }
+
+    /// A client is gone.
+    pub fn forget(&mut self, client: ConnectionId) {
+        for path in self.by_client.get(&client).cloned().unwrap_or_default() {
+            self.change(client, &path, |_| Kinds::default());
+        }
+    }
+
+    /// Something happened to a znode: who hears of it, each once. What was wanted once is gone with it.
+    pub fn trigger(&mut self, path: &str, event: EventType) -> Vec<ConnectionId> {
+        let mut heard = BTreeSet::new();
+        let one_shot = event.heard_by().and(Kinds::DATA.or(Kinds::CHILDREN));
+        let clients = self.by_path.get(path).into_iter().flatten();
+        let hearing = clients.filter(|(_, kinds)| !kinds.and(event.heard_by()).is_none());
+        heard.extend(hearing.map(|(client, _)| *client));
+        for client in &heard {
+            self.change(*client, path, |known| known.without(one_shot));
+        }
+        if self.recursive > 0 && event != EventType::ChildrenChanged {
+            let mut above = path;
+            while above != path::ROOT {
+                above = path::parent(above);
+                let clients = self.by_path.get(above).into_iter().flatten();
+                let hearing = clients.filter(|(_, kinds)| !kinds.and(Kinds::RECURSIVE).is_none());
+                heard.extend(hearing.map(|(client, _)| *client));
+            }
+        }
+        heard.into_iter().collect()
+    }
+
+    fn change(&mut self, client: ConnectionId, path: &str, change: impl FnOnce(Kinds) -> Kinds) {
+        let clients = self.by_path.entry(path.to_owned()).or_default();
+        let before = clients.get(&client).copied().unwrap_or_default();
+        let after = change(before);
+        if after.is_none() {
+            clients.remove(&client);
+        } else {
+            clients.insert(client, after);
+        }
+        if clients.is_empty() {
+            self.by_path.remove(path);
+        }
+        let recursive = |kinds: Kinds| usize::from(!kinds.and(Kinds::RECURSIVE).is_none());
+        self.recursive = self.recursive.saturating_add(recursive(after)).saturating_sub(recursive(before));
+        let paths = self.by_client.entry(client).or_default();
+        if after.is_none() {
+            paths.remove(path);
+        } else if before.is_none() {
+            paths.insert(path.to_owned());
+        }
+        if paths.is_empty() {
+            self.by_client.remove(&client);
+        }
+    }
+
+    /// Watched paths, and by whom.
+    pub fn by_path(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = ConnectionId>)> {
+        self.by_path.iter().map(|(path, clients)| (path.as_str(), clients.keys().copied()))
+    }
+
+    /// Clients that watch, and what.
+    pub fn by_client(&self) -> impl Iterator<Item = (ConnectionId, &BTreeSet<String>)> {
+        self.by_client.iter().map(|(client, paths)| (*client, paths))
+    }
+
+    /// How many watches there are in all.
+    pub fn count(&self) -> usize {
+        self.by_client.values().map(BTreeSet::len).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ONE: ConnectionId = ConnectionId(1);
+    const TWO: ConnectionId = ConnectionId(2);
+
+    #[test]
+    fn a_watch_fires_once_and_a_persistent_one_always() {
+        let mut watches = Watches::default();
+        watches.add(ONE, "/a", Kinds::DATA);
+        watches.add(TWO, "/a", Kinds::PERSISTENT);
+        assert_eq!(watches.trigger("/a", EventType::ChildrenChanged), [TWO]);
+        assert_eq!(watches.trigger("/a", EventType::DataChanged), [ONE, TWO]);
+        assert_eq!(watches.trigger("/a", EventType::Deleted), [TWO]);
+        assert!(
+            watches.remove(TWO, "/a", Kinds::PERSISTENT) && !watches.remove(TWO, "/a", Kinds::PERSISTENT)
+        );
+        assert_eq!((watches.count(), watches.by_path.len()), (0, 0));
+    }
+
+    #[test]
+    fn data_and_children_are_watched_apart() {
+        let mut watches = Watches::default();
+        watches.add(ONE, "/a", Kinds::DATA);
+        watches.add(ONE, "/a", Kinds::CHILDREN);
+        assert_eq!(watches.trigger("/a", EventType::ChildrenChanged), [ONE]);
+        assert_eq!(watches.trigger("/a", EventType::ChildrenChanged), []);
+        assert_eq!(watches.trigger("/a", EventType::Deleted), [ONE]);
+        assert_eq!(watches.trigger("/a", EventType::Created), []);
+    }
+
+    #[test]
+    fn a_recursive_watch_hears_of_all_below_but_not_of_children() {
+        let mut watches = Watches::default();
+        watches.add(ONE, "/a", Kinds::RECURSIVE);
+        watches.add(ONE, "/a/b/c", Kinds::DATA);
+        assert_eq!(watches.trigger("/a/b/c", EventType::Created), [ONE], "once");
+        assert_eq!(watches.trigger("/a", EventType::DataChanged), [ONE]);
+        assert_eq!(watches.trigger("/a", EventType::ChildrenChanged), []);
+        assert_eq!(watches.trigger("/ab", EventType::Created), []);
+        watches.forget(ONE);
+        assert_eq!((watches.trigger("/a/b", EventType::Created), watches.recursive), (vec![], 0));
+    }
+}

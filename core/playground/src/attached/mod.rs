@@ -1,0 +1,235 @@
+//! [`Attached`]: the terminals and pictures of a playground, of a cluster that is elsewhere.
+//!
+//! Its clock is that on the wall. Tools and an [`Observer`] speak to real nodes over links that whoever drives it opens; what the node that the page came
+//! from tells of itself ([`Feed`]) says when to look again. The past can be looked at, and not changed.
+
+mod detail;
+mod draft;
+mod observer;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use ottla_base::feed::Feed;
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::{Instant, Timestamp};
+use ottla_base::trace::TraceEvent;
+use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_protocol::{Str, Uuid};
+use ottla_sim::ProcessId;
+
+pub use self::detail::inspect;
+use self::observer::Observer;
+use super::{Input, Moment, Playground, TimelineView, View};
+
+/// Pictures that are kept; from then on every other one goes.
+const PAST_MAX: usize = 600;
+/// Moments that are remembered; the oldest go first.
+const MOMENTS_MAX: usize = 300;
+
+/// A link: of a program, or of the observer.
+pub type Line = (Option<ProcessId>, LinkId);
+
+/// A playground whose cluster is elsewhere.
+#[derive(Clone, Debug)]
+pub struct Attached {
+    playground: Playground,
+    observer: Observer,
+    /// The one that the page came from.
+    node: i32,
+    /// It does not tell of itself any more.
+    is_lost: bool,
+    /// Nodes at the other end of programs' links.
+    nodes: SmallMap<(ProcessId, LinkId), i32>,
+    /// Generations of groups, as the node tells them.
+    generations: SmallMap<Str, i32>,
+    past: VecDeque<View>,
+    /// What of it is shown; else what there is now.
+    shown: Option<usize>,
+    moments: Vec<Moment>,
+    revision: u32,
+}
+
+impl Attached {
+    /// To a cluster of which `node` is one, at `wall_start`, ms.
+    pub fn new(node: i32, wall_start: Timestamp) -> Self {
+        Self {
+            playground: Playground::elsewhere(wall_start),
+            observer: Observer::default(),
+            node,
+            is_lost: false,
+            nodes: SmallMap::new(),
+            generations: SmallMap::new(),
+            past: VecDeque::new(),
+            shown: None,
+            moments: Vec::new(),
+            revision: 0,
+        }
+    }
+
+    /// Does what a user does, now.
+    pub fn input(&mut self, input: Input) {
+        self.playground.input(input);
+    }
+
+    /// The node tells of itself.
+    pub fn hear(&mut self, news: Vec<Feed>) {
+        let now = Instant(self.playground.now_us());
+        self.is_lost &= news.is_empty();
+        let mut traces = Vec::new();
+        for feed in news {
+            let Feed::Happened { event, .. } = feed else { continue };
+            if let TraceEvent::GroupChanged { group, generation_id, .. } = &event {
+                self.generations.insert(group.clone(), *generation_id);
+            }
+            traces.push((now, self.node, event));
+        }
+        if !traces.is_empty() {
+            self.observer.hurry(now);
+        }
+        self.playground.watcher.hear(&self.playground.world, traces);
+    }
+
+    /// The node does not tell of itself any more: nothing else is known to be gone.
+    pub fn lose(&mut self) {
+        self.is_lost = true;
+        self.learn(self.playground.elsewhere.clone().unwrap_or_default());
+    }
+
+    /// Something happened on a link.
+    pub fn arrive(&mut self, (owner, link): Line, event: LinkEvent) {
+        let Some(process) = owner else {
+            return self.observer.handle(Instant(self.playground.now_us()), Some(event));
+        };
+        let line = (process, link);
+        if let (LinkEvent::Received(_, frame), Some(node)) = (&event, self.nodes.get(&line)) {
+            self.playground.world.see(line, *node, frame, true);
+        }
+        self.playground.world.arrive(process, event);
+    }
+
+    /// What is asked of links since the last call; [`node_of`](Self::node_of) says where a new one leads.
+    pub fn take_effects(&mut self) -> Vec<(Line, LinkEffect)> {
+        let own = self.observer.take_effects().into_iter();
+        let mut effects: Vec<_> = own.map(|effect| ((None, link_of(&effect)), effect)).collect();
+        for (process, effect) in self.playground.world.take_outside() {
+            let line = (process, link_of(&effect));
+            match &effect {
+                LinkEffect::Open { target, .. } => _ = self.nodes.insert(line, self.node_of(target)),
+                LinkEffect::Send { frame, .. } => {
+                    if let Some(node) = self.nodes.get(&line) {
+                        self.playground.world.see(line, *node, &frame.slice(4.min(frame.len())..), false);
+                    }
+                }
+                LinkEffect::Close { .. } => _ = self.nodes.remove(&line),
+            }
+            effects.push(((Some(process), line.1), effect));
+        }
+        effects
+    }
+
+    /// The node that an address leads to: the one that is known by it, or by its port, or the one that the page came from, whatever it is called in a note.
+    pub fn node_of(&self, target: &Target) -> i32 {
+        let known = || self.observer.nodes();
+        let exact = known().find(|(_, other)| *other == target);
+        let found = exact.or_else(|| known().find(|(_, other)| other.port == target.port));
+        found.map_or(self.node, |(id, _)| id)
+    }
+
+    /// Lets everything happen up to `now_us`, µs since the beginning.
+    pub fn advance(&mut self, now_us: u64) {
+        self.playground.advance(now_us);
+        self.observer.handle(Instant(now_us), None);
+        if let Some(view) = self.observer.take_view() {
+            self.learn(view);
+        }
+        let news = self.playground.take_moments();
+        if !news.is_empty() {
+            self.moments.extend(news);
+            self.moments.drain(..self.moments.len().saturating_sub(MOMENTS_MAX));
+            self.revision += 1;
+        }
+    }
+
+    /// When something is due next.
+    pub fn next_event_at(&self) -> Option<u64> {
+        let observer = self.observer.deadline().map(|at| at.0);
+        self.playground.next_event_at().into_iter().chain(observer).min()
+    }
+
+    fn learn(&mut self, mut view: View) {
+        view.now_us = self.playground.now_us();
+        // The others believe in it until its session has ended.
+        let lost = view.brokers.iter_mut().filter(|broker| self.is_lost && broker.id == self.node);
+        lost.for_each(|own| own.is_running = false);
+        for group in &mut view.groups {
+            group.generation = self.generations.get(group.id.as_str()).copied().unwrap_or(-1);
+        }
+        self.playground.watcher.look_at_cluster(&view);
+        let is_same = |last: &View| View { now_us: view.now_us, ..last.clone() } == view;
+        if !self.past.back().is_some_and(is_same) {
+            self.past.push_back(view.clone());
+            self.revision += 1;
+        }
+        if self.past.len() > PAST_MAX && self.shown.is_none() {
+            let mut at = 0;
+            self.past.retain(|_| {
+                at += 1;
+                at % 2 == 1
+            });
+        }
+        self.playground.elsewhere = Some(view);
+    }
+
+    /// Shows how everything stood at `at_us`, or stands now, until [`follow`](Self::follow).
+    pub fn seek(&mut self, at_us: u64) {
+        self.shown = Some(self.past.partition_point(|view| view.now_us <= at_us).saturating_sub(1));
+    }
+
+    /// Shows what there is now.
+    pub fn follow(&mut self) {
+        self.shown = None;
+    }
+
+    /// What there is to be seen. Terminals are never in the past.
+    pub fn view(&self) -> View {
+        let now = self.playground.view();
+        match self.shown.and_then(|at| self.past.get(at)) {
+            Some(past) => View { terminals: now.terminals, ..past.clone() },
+            None => now,
+        }
+    }
+
+    /// What there is to be seen of it besides [`Attached::view`].
+    pub fn playground(&self) -> &Playground {
+        &self.playground
+    }
+
+    /// Changes whenever [`Attached::timeline`] does for another reason than time.
+    pub fn revision(&self) -> u32 {
+        self.revision
+    }
+
+    /// The past.
+    pub fn timeline(&self) -> TimelineView {
+        TimelineView {
+            begins_us: self.past.front().map_or(0, |first| first.now_us),
+            ends_us: self.playground.now_us(),
+            moments: self.moments.clone(),
+            ..TimelineView::default()
+        }
+    }
+}
+
+fn link_of(effect: &LinkEffect) -> LinkId {
+    match effect {
+        LinkEffect::Open { link, .. } | LinkEffect::Send { link, .. } | LinkEffect::Close { link } => *link,
+    }
+}
+
+/// The name of a topic, by its id.
+pub fn name_of_topic(view: &View, id: Uuid) -> Option<String> {
+    let id = id.to_string();
+    view.topics.iter().find(|topic| topic.id == id).map(|topic| topic.name.clone())
+}

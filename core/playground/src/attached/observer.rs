@@ -1,0 +1,200 @@
+//! [`Observer`]: asks a cluster how it stands, again and again, as any client may.
+
+use ottla_base::time::Instant;
+use ottla_client::{Destination, LinkEffect, LinkEvent, Reply, SessionConfig, Target};
+use ottla_node::quorum::METADATA_TOPIC;
+use ottla_protocol::Str;
+use ottla_protocol::messages::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::{
+    DescribeClusterRequest, DescribeGroupsRequest, DescribeLogDirsRequest, ListGroupsRequest,
+    OffsetFetchRequest,
+};
+use ottla_tools::admin::{Admin, Turn};
+use ottla_tools::partitions::{EARLIEST, LATEST, ask_metadata, ask_offsets};
+
+use super::draft::Draft;
+use crate::View;
+use crate::view::TAIL_BYTES;
+
+/// Between two looks, ms, when nothing is heard ...
+const QUIET_MS: i64 = 1_000;
+/// ... and when something is.
+const BUSY_MS: i64 = 150;
+/// Bytes of records of one answer at most.
+const RECORDS_BYTES_MAX: i32 = 4 << 20;
+
+/// Looks at a cluster in steps of requests, all of whose answers are awaited together.
+#[derive(Clone, Debug)]
+pub struct Observer {
+    admin: Admin,
+    step: Step,
+    /// Its requests were sent.
+    is_asked: bool,
+    draft: Draft,
+    /// What was seen last, until somebody takes it.
+    view: Option<View>,
+    ended_at: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    /// Who is there, who leads, and which topics there are.
+    Cluster,
+    /// Where logs begin and end, how far replicas are behind, and which groups there are.
+    Offsets,
+    /// The newest records, and how groups stand.
+    Records,
+}
+
+impl Default for Observer {
+    fn default() -> Self {
+        let bootstrap = vec![Target { host: "localhost".into(), port: 9092 }];
+        let config = SessionConfig {
+            bootstrap,
+            client_id: "playground".into(),
+            request_timeout_ms: 5_000,
+            retry_backoff_ms: QUIET_MS,
+            ..SessionConfig::default()
+        };
+        Self {
+            admin: Admin::with(config),
+            step: Step::Cluster,
+            is_asked: false,
+            draft: Draft::default(),
+            view: None,
+            ended_at: Instant(0),
+        }
+    }
+}
+
+impl Observer {
+    /// Takes what a link says, and does what is due.
+    pub fn handle(&mut self, now: Instant, event: Option<LinkEvent>) {
+        self.admin.take(now, event);
+        loop {
+            match self.admin.turn(now) {
+                Turn::Wait => return,
+                Turn::Ask => {
+                    // Somebody did not answer, and may be gone.
+                    if std::mem::replace(&mut self.is_asked, true) {
+                        self.step = Step::Cluster;
+                    }
+                    self.ask(now);
+                }
+                Turn::Answers(replies) => {
+                    self.is_asked = false;
+                    self.answered(now, &replies);
+                }
+                Turn::GaveUp(_) => self.begin(now),
+            }
+        }
+    }
+
+    fn begin(&mut self, now: Instant) {
+        (self.step, self.is_asked) = (Step::Cluster, false);
+        self.admin.proceed(now);
+    }
+
+    /// Something has happened there: it looks again soon.
+    pub fn hurry(&mut self, now: Instant) {
+        self.admin.hurry(self.ended_at.plus_ms(BUSY_MS).max(now));
+    }
+
+    fn ask(&mut self, now: Instant) {
+        let admin = &mut self.admin;
+        match self.step {
+            Step::Cluster => {
+                ask_metadata(now, admin, None);
+                let cluster = DescribeClusterRequest {
+                    endpoint_type: 1,
+                    include_fenced_brokers: true,
+                    ..DescribeClusterRequest::default()
+                };
+                admin.ask(now, &Destination::Any, (2, 2), cluster);
+                let partitions = vec![PartitionData { partition_index: 0 }];
+                let quorum = TopicData { topic_name: METADATA_TOPIC.into(), partitions };
+                let quorum = DescribeQuorumRequest { topics: vec![quorum] };
+                admin.ask(now, &Destination::Any, (0, 2), quorum);
+            }
+            Step::Offsets => {
+                ask_offsets(now, admin, &self.draft.leaders, EARLIEST);
+                ask_offsets(now, admin, &self.draft.leaders, LATEST);
+                for broker in &self.draft.alive {
+                    let to = Destination::Node(*broker);
+                    admin.ask(now, &to, (1, 4), DescribeLogDirsRequest { topics: None });
+                    admin.ask(now, &to, (4, 5), ListGroupsRequest::default());
+                }
+            }
+            Step::Records => {
+                for (leader, wanted) in self.draft.unread() {
+                    let topics = wanted.into_iter().map(|(topic, partitions)| FetchTopic {
+                        topic,
+                        partitions: partitions.into_iter().map(tail).collect(),
+                        ..FetchTopic::default()
+                    });
+                    let (topics, max_bytes) = (topics.collect(), RECORDS_BYTES_MAX);
+                    let request = FetchRequest { max_bytes, topics, ..FetchRequest::default() };
+                    admin.ask(now, &Destination::Node(leader), (4, 12), request);
+                }
+                for (broker, group) in &self.draft.groups {
+                    let to = Destination::Node(*broker);
+                    let groups: Vec<Str> = vec![group.clone()];
+                    admin.ask(now, &to, (0, 6), DescribeGroupsRequest { groups, ..Default::default() });
+                    let (group_id, topics) = (group.clone(), None);
+                    admin.ask(
+                        now,
+                        &to,
+                        (2, 7),
+                        OffsetFetchRequest { group_id, topics, ..Default::default() },
+                    );
+                }
+            }
+        }
+    }
+
+    /// Who has answered nonsense, or leads no longer, is asked again from the beginning.
+    fn answered(&mut self, now: Instant, replies: &[Reply]) {
+        let next = match self.step {
+            Step::Cluster => self.draft.take_cluster(replies).map(|()| Some(Step::Offsets)),
+            Step::Offsets => self.draft.take_offsets(replies).map(|()| Some(Step::Records)),
+            Step::Records => self.draft.take_records(replies).map(|()| None),
+        };
+        if let Ok(Some(next)) = next {
+            self.step = next;
+            return self.admin.proceed(now);
+        }
+        if next.is_ok() {
+            self.view = Some(self.draft.draw());
+        }
+        self.begin(now);
+        self.admin.again(now);
+        self.ended_at = now;
+    }
+
+    /// What was seen since the last call.
+    pub fn take_view(&mut self) -> Option<View> {
+        self.view.take()
+    }
+
+    /// Brokers, and where they listen.
+    pub fn nodes(&self) -> impl Iterator<Item = (i32, &Target)> {
+        self.admin.cluster().brokers.iter().map(|(id, target)| (*id, target))
+    }
+
+    /// When it wants to be woken.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.admin.deadline()
+    }
+
+    /// What to do with its links.
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.admin.take_effects()
+    }
+}
+
+/// A partition from an offset on.
+fn tail((partition, fetch_offset): (i32, i64)) -> FetchPartition {
+    let partition_max_bytes = i32::try_from(TAIL_BYTES).unwrap_or(i32::MAX);
+    FetchPartition { partition, fetch_offset, partition_max_bytes, ..FetchPartition::default() }
+}

@@ -1,0 +1,74 @@
+//! Groups of console consumers, as people start and stop them.
+
+use crate::{Input, Playground};
+
+const AT: &str = "--bootstrap-server localhost:9092";
+
+fn wait(playground: &mut Playground, ms: u64) {
+    playground.advance(playground.now_us() + ms * 1_000);
+}
+
+fn say(playground: &mut Playground, terminal: u8, text: &str, ms: u64) {
+    playground.input(Input::Line { terminal, text: text.into() });
+    wait(playground, ms);
+}
+
+/// What was printed in a terminal since the last command.
+fn printed(playground: &Playground, terminal: usize) -> Vec<String> {
+    let lines = &playground.view().terminals[terminal].lines;
+    lines.iter().map(|line| line.text.clone()).collect()
+}
+
+fn count(playground: &Playground, terminal: usize, prefix: &str) -> usize {
+    printed(playground, terminal).iter().filter(|line| line.starts_with(prefix)).count()
+}
+
+/// A topic of two partitions, and a producer with keys in terminal 0.
+fn with_producer(seed: u64) -> Playground {
+    let mut playground = Playground::new(seed);
+    (1..=2).for_each(|terminal| playground.input(Input::OpenTerminal { terminal }));
+    say(&mut playground, 0, &format!("kafka-topics.sh --create --topic exam --partitions 2 {AT}"), 5_000);
+    let properties = "--reader-property parse.key=true --reader-property key.separator=:";
+    say(&mut playground, 0, &format!("kafka-console-producer.sh --topic exam {properties} {AT}"), 2_000);
+    playground
+}
+
+#[test]
+fn a_group_knows_its_idle_partitions_too() {
+    for apart_ms in [300, 1_000, 2_500] {
+        let mut playground = with_producer(apart_ms);
+        let consume = format!("kafka-console-consumer.sh --topic exam --group readers {AT}");
+        say(&mut playground, 1, &format!("{consume} --from-beginning"), apart_ms);
+        say(&mut playground, 2, &format!("{consume} --from-beginning"), 15_000);
+        // All of them in one partition; nothing comes to the other.
+        (0..10).for_each(|n| say(&mut playground, 0, &format!("same:early {n}"), 10));
+        wait(&mut playground, 2_000);
+        (1..=2).for_each(|terminal| playground.input(Input::Interrupt { terminal }));
+        wait(&mut playground, 3_000);
+        (0..50).for_each(|n| say(&mut playground, 0, &format!("{n}:late {n}"), 10));
+        wait(&mut playground, 2_000);
+        say(&mut playground, 1, &consume, 10_000);
+        let read = count(&playground, 1, "late ");
+        assert_eq!(read, 50, "{apart_ms} ms apart: {:?}", printed(&playground, 1));
+    }
+}
+
+#[test]
+fn partitions_and_topics_that_are_new_are_read_by_consumers_that_run() {
+    let mut playground = with_producer(7);
+    let often = "--command-property metadata.max.age.ms=1000 --from-beginning";
+    say(&mut playground, 1, &format!("kafka-console-consumer.sh --include exam.* {often} {AT}"), 6_000);
+    say(&mut playground, 0, "a:first", 2_000);
+    assert_eq!(count(&playground, 1, "first"), 1, "{:?}", printed(&playground, 1));
+    say(&mut playground, 2, &format!("kafka-topics.sh --alter --topic exam --partitions 9 {AT}"), 3_000);
+    say(&mut playground, 2, &format!("kafka-topics.sh --create --topic exam-two {AT}"), 10_000);
+    playground.input(Input::Interrupt { terminal: 0 });
+    wait(&mut playground, 1_000);
+    let properties = "--reader-property parse.key=true --reader-property key.separator=:";
+    say(&mut playground, 0, &format!("kafka-console-producer.sh --topic exam {properties} {AT}"), 2_000);
+    (0..30).for_each(|n| say(&mut playground, 0, &format!("{n}:second {n}"), 10));
+    say(&mut playground, 2, &format!("kafka-console-producer.sh --topic exam-two {AT}"), 2_000);
+    say(&mut playground, 2, "third", 5_000);
+    let read = (count(&playground, 1, "second "), count(&playground, 1, "third"));
+    assert_eq!(read, (30, 1), "{:?}", printed(&playground, 1));
+}

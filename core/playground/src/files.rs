@@ -1,0 +1,41 @@
+//! [`Files`]: what terminals have written.
+
+use ottla_base::small_map::SmallMap;
+
+/// Bytes in all.
+const BYTES_MAX: usize = 1 << 20;
+
+/// Texts by absolute path.
+#[derive(Clone, Debug, Default)]
+pub struct Files {
+    texts: SmallMap<String, String>,
+}
+
+impl Files {
+    /// What a file holds.
+    pub fn read(&self, path: &str) -> Option<&str> {
+        self.texts.get(path).map(String::as_str)
+    }
+
+    /// Writes a file anew. The error is the system's.
+    pub fn write(&mut self, path: String, text: String) -> Result<(), String> {
+        let others = self.texts.iter().filter(|(other, _)| **other != path);
+        if others.map(|(_, text)| text.len()).sum::<usize>() + text.len() > BYTES_MAX {
+            return Err(format!("{path}: No space left on device"));
+        }
+        self.texts.insert(path, text);
+        Ok(())
+    }
+
+    /// False if there was none.
+    pub fn remove(&mut self, path: &str) -> bool {
+        self.texts.remove(path).is_some()
+    }
+
+    /// Names of those in a directory.
+    pub fn within(&self, directory: &str) -> impl Iterator<Item = &str> {
+        let below = format!("{}/", directory.trim_end_matches('/'));
+        let names = self.texts.keys().filter_map(move |path| path.strip_prefix(below.as_str()));
+        names.filter(|name| !name.contains('/'))
+    }
+}

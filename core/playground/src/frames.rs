@@ -1,0 +1,229 @@
+//! What frames say: their messages read again, in a few words for a picture and field by field.
+
+use bytes::Bytes;
+use ottla_log::record::{batch_tree, batch_views};
+use ottla_node::broker::cluster_view::is_internal;
+use ottla_protocol::messages::alter_partition_request::AlterPartitionRequest;
+use ottla_protocol::messages::fetch_request::FetchRequest;
+use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_protocol::messages::offset_commit_request::OffsetCommitRequest;
+use ottla_protocol::messages::produce_request::ProduceRequest;
+use ottla_protocol::messages::produce_response::ProduceResponse;
+use ottla_protocol::tree::{Node, request_tree, response_tree};
+use ottla_protocol::{
+    ApiKey, Decoder, ErrorCode, Message, Records, ResponseHeader, Str, Uuid, decode_request_header,
+};
+use ottla_sim::world::Flight;
+use serde::{Deserialize, Serialize};
+
+/// Fields that are shown at most.
+const FIELDS_MAX: usize = 600;
+
+/// A field of a frame, or what holds some.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldView {
+    /// In how many others it is.
+    pub depth: u8,
+    /// As Kafka names it.
+    pub name: String,
+    /// Empty where it holds others.
+    pub value: String,
+    /// Its bytes: the first of them ...
+    pub from: u32,
+    /// ... and the first behind them.
+    pub to: u32,
+}
+
+/// What a frame holds behind its header.
+pub fn body<M: Message>(flight: &Flight) -> Option<M> {
+    let question = flight.question?;
+    let mut decoder = Decoder::new(flight.frame.clone());
+    if flight.is_response {
+        ResponseHeader::decode(&mut decoder, question.api.response_header_version(question.version)).ok()?;
+    } else {
+        decode_request_header(&mut decoder).ok()?;
+    }
+    M::decode(&mut decoder, question.version).ok()
+}
+
+/// What a frame says that was not known before, in a few words; nothing where it only asks for more, or says that it is alive. What brokers copy of their
+/// own topics is left out.
+pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
+    let said = match (flight.question?.api, flight.is_response) {
+        (ApiKey::Produce, false) => produced(flight, names),
+        (ApiKey::Produce, true) => acknowledged(flight, names),
+        (ApiKey::Fetch, false) => wanted(flight, names),
+        (ApiKey::Fetch, true) => fetched(flight, names),
+        (ApiKey::OffsetCommit, false) => committed(flight, names),
+        (ApiKey::AlterPartition, false) => in_sync(flight, names),
+        (ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::BrokerHeartbeat, _) => return None,
+        _ => None,
+    };
+    // What is too long to be read again, or says all by its name.
+    let Some(said) = said else { return Some(String::new()) };
+    let (first, others) = said.split_first()?;
+    Some(if others.is_empty() { first.clone() } else { format!("{first} +{}", others.len()) })
+}
+
+/// Whether a frame is routine, and the first partition that a Produce or Fetch is about.
+pub fn cargo(flight: &Flight, names: Names<'_>) -> (bool, Option<String>) {
+    let partition = |said: &String| said.split_once(' ').map(|(partition, _)| partition.to_owned());
+    match (flight.question.map(|question| question.api), flight.is_response) {
+        (Some(ApiKey::Fetch), true) => match fetched(flight, names) {
+            Some(said) => {
+                let records = said.iter().find(|said| !said.contains(" HW "));
+                (records.is_none(), records.or(said.first()).and_then(partition))
+            }
+            // Only records make an answer too long to be read again.
+            None => (false, None),
+        },
+        (Some(api @ (ApiKey::Fetch | ApiKey::Produce)), _) => {
+            (api == ApiKey::Fetch, news(flight, names).as_ref().and_then(partition))
+        }
+        _ => (news(flight, names).is_none(), None),
+    }
+}
+
+/// Names of topics by their ids.
+pub type Names<'a> = &'a dyn Fn(Uuid) -> Option<String>;
+
+/// The topic's name, which newer messages do not tell.
+pub fn name_of(names: Names<'_>, name: &Str, id: Uuid) -> String {
+    names(id).unwrap_or_else(|| name.to_string())
+}
+
+/// What only brokers read and write: the metadata's log has no name in the metadata.
+fn is_own(name: &str) -> bool {
+    name.is_empty() || is_internal(name)
+}
+
+fn produced(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
+    let request: ProduceRequest = body(flight)?;
+    let topics = request.topic_data.iter().flat_map(|topic| {
+        topic.partition_data.iter().map(|partition| {
+            let count: i32 = match &partition.records {
+                Records::Bytes(bytes) => {
+                    batch_views(bytes).flatten().map(|batch| batch.header().records_count).sum()
+                }
+                _ => 0,
+            };
+            format!("{}-{} ×{count}", name_of(names, &topic.name, topic.topic_id), partition.index)
+        })
+    });
+    Some(topics.collect())
+}
+
+fn acknowledged(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
+    let response: ProduceResponse = body(flight)?;
+    let topics = response.responses.iter().flat_map(|topic| {
+        topic.partition_responses.iter().map(|partition| match partition.error_code {
+            0 => {
+                format!(
+                    "{}-{} @{}",
+                    name_of(names, &topic.name, topic.topic_id),
+                    partition.index,
+                    partition.base_offset
+                )
+            }
+            code => error(code),
+        })
+    });
+    Some(topics.collect())
+}
+
+/// With fetch sessions only what has changed is in a Fetch.
+fn wanted(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
+    let request: FetchRequest = body(flight)?;
+    let topics = request.topics.iter().map(|topic| (name_of(names, &topic.topic, topic.topic_id), topic));
+    let topics = topics.filter(|(name, _)| !is_own(name)).flat_map(|(name, topic)| {
+        let partitions = topic.partitions.iter();
+        partitions.map(move |partition| format!("{name}-{} {}…", partition.partition, partition.fetch_offset))
+    });
+    Some(topics.collect())
+}
+
+fn fetched(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
+    let response: FetchResponse = body(flight)?;
+    let topics = response.responses.iter().map(|topic| (name_of(names, &topic.topic, topic.topic_id), topic));
+    let topics = topics.filter(|(name, _)| !is_own(name)).flat_map(|(name, topic)| {
+        topic.partitions.iter().map(move |partition| {
+            let name = format!("{name}-{}", partition.partition_index);
+            let batches = match &partition.records {
+                Records::Bytes(bytes) => batch_views(bytes).flatten().map(|batch| *batch.header()).collect(),
+                _ => Vec::new(),
+            };
+            match (partition.error_code, batches.first(), batches.last()) {
+                (0, Some(first), Some(last)) if first.base_offset < last.last_offset() => {
+                    format!("{name} {}–{}", first.base_offset, last.last_offset())
+                }
+                (0, Some(first), _) => format!("{name} {}", first.base_offset),
+                (0, ..) => format!("{name} HW {}", partition.high_watermark),
+                (code, ..) => error(code),
+            }
+        })
+    });
+    Some(topics.collect())
+}
+
+fn committed(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
+    let request: OffsetCommitRequest = body(flight)?;
+    let topics = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| {
+            let name = name_of(names, &topic.name, topic.topic_id);
+            format!("{name}-{} @{}", partition.partition_index, partition.committed_offset)
+        })
+    });
+    Some(topics.collect())
+}
+
+fn in_sync(flight: &Flight, names: Names<'_>) -> Option<Vec<String>> {
+    let request: AlterPartitionRequest = body(flight)?;
+    let topics = request.topics.iter().map(|topic| (name_of(names, &Str::default(), topic.topic_id), topic));
+    let topics = topics.filter(|(name, _)| !is_own(name)).flat_map(|(name, topic)| {
+        topic.partitions.iter().map(move |partition| {
+            let brokers = partition.new_isr_with_epochs.iter().map(|broker| broker.broker_id);
+            let isr: Vec<String> =
+                partition.new_isr.iter().copied().chain(brokers).map(|id| id.to_string()).collect();
+            format!("{name}-{} ISR {}", partition.partition_index, isr.join(","))
+        })
+    });
+    Some(topics.collect())
+}
+
+fn error(code: i16) -> String {
+    ErrorCode::from_code(code).unwrap_or_default().name().to_owned()
+}
+
+/// Every field of a frame with its bytes, those of record batches included.
+pub fn fields(flight: &Flight) -> Vec<FieldView> {
+    let Some(question) = flight.question else { return Vec::new() };
+    let frame = flight.frame.clone();
+    let (nodes, _) = match flight.is_response {
+        true => response_tree(question.api, question.version, frame),
+        false => request_tree(frame),
+    };
+    let mut fields = Vec::new();
+    flatten(&nodes, 0, &flight.frame, &mut fields);
+    fields
+}
+
+fn flatten(nodes: &[Node], depth: u8, frame: &Bytes, fields: &mut Vec<FieldView>) {
+    for node in nodes {
+        if fields.len() == FIELDS_MAX {
+            return;
+        }
+        let number = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
+        let mut name = node.name.clone();
+        if let Some(first) = name.get_mut(..1) {
+            first.make_ascii_lowercase();
+        }
+        let (from, to) = (number(node.range.start), number(node.range.end));
+        fields.push(FieldView { depth, name, value: node.value.clone(), from, to });
+        flatten(&node.children, depth + 1, frame, fields);
+        // They stand at the end of their field, behind their length.
+        let records = node.value.strip_suffix(" bytes of records").and_then(|length| length.parse().ok());
+        if let Some(start) = records.and_then(|length: usize| node.range.end.checked_sub(length)) {
+            flatten(&batch_tree(frame, start..node.range.end), depth + 1, frame, fields);
+        }
+    }
+}

@@ -1,0 +1,381 @@
+//! [`Goal`]: what a lesson wants to come true, as a few words: `log-end exam-topic 5`.
+
+use std::fmt;
+use std::str::{FromStr, SplitWhitespace};
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::tree::IntoTree as _;
+use ottla_tools::FIRST_READ_MAX;
+use serde::{Deserialize, Serialize};
+
+use super::receipts::{Reading, Receipts};
+use super::shell::Terminal;
+use super::view::{CellView, GroupView, LineKind, OffsetView, TopicView};
+
+/// Something that is true of a cluster, or is not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Goal {
+    /// `log-end TOPIC RECORDS`: the ends of its logs add up to that.
+    LogEnd { topic: String, records: i64 },
+    /// `partitions TOPIC COUNT`: it has so many.
+    Partitions { topic: String, count: usize },
+    /// `filled TOPIC COUNT`: records are in so many of its partitions, at least.
+    Filled { topic: String, count: usize },
+    /// `first-read TOPIC OFFSET`: the first record that a console consumer printed has that offset.
+    FirstRead { topic: String, offset: i64 },
+    /// `read TOPIC RECORDS`: a console consumer has printed so many, at least.
+    Read { topic: String, records: usize },
+    /// `reordered TOPIC`: a console consumer has printed a newer record before an older one, of another partition.
+    Reordered { topic: String },
+    /// `key-together TOPIC RECORDS`: a key has so many records, at least, and all are in one partition.
+    KeyTogether { topic: String, records: usize },
+    /// `key-split TOPIC`: a key has records in two partitions.
+    KeySplit { topic: String },
+    /// `members GROUP COUNT`: it is stable, and has so many members.
+    Members { group: String, count: usize },
+    /// `idle GROUP COUNT`: it is stable, and so many of its members have no partition.
+    Idle { group: String, count: usize },
+    /// `lag GROUP RECORDS`: of what it reads so many are not committed, at least.
+    Lag { group: String, records: i64 },
+    /// `caught-up GROUP`: it has committed all that there is.
+    CaughtUp { group: String },
+    /// `isr TOPIC COUNT`: each of its partitions has so many replicas in sync.
+    Isr { topic: String, count: usize },
+    /// `leader-epoch TOPIC EPOCH`: a partition has come that far, at least.
+    LeaderEpoch { topic: String, epoch: i32 },
+    /// `empty GROUP`: it has no members, and has had some.
+    Empty { group: String },
+    /// `committed GROUP OFFSET`: it has committed that offset in all partitions that it reads.
+    Committed { group: String, offset: i64 },
+    /// `twice GROUP RECORDS`: so many records were printed by more than one of its members, at least.
+    Twice { group: String, records: usize },
+    /// `skipped GROUP`: its members have left out a record, and printed a later one.
+    Skipped { group: String },
+    /// `offline TOPIC`: a partition has no leader.
+    Offline { topic: String },
+    /// `lost TOPIC RECORDS`: so many records were acknowledged, at least, and the next leader does not have them.
+    Lost { topic: String, records: usize },
+    /// `kept TOPIC RECORDS`: so many records were acknowledged, at least, and the next leader has them.
+    Kept { topic: String, records: usize },
+    /// `accepted TOPIC ISR`: a record was acknowledged while so many replicas were in sync.
+    Accepted { topic: String, isr: usize },
+    /// `refused TOPIC ERROR`: a record was not, for that reason: `NOT_ENOUGH_REPLICAS`.
+    Refused { topic: String, error: String },
+    /// `preferred TOPIC`: each partition is led by its first replica.
+    Preferred { topic: String },
+    /// `resent TOPIC COPIES`: a record was sent again and acknowledged, and is there so often.
+    Resent { topic: String, copies: usize },
+    /// `key-count TOPIC KEY RECORDS`: exactly so many of its newest records have that key.
+    KeyCount { topic: String, key: String, records: usize },
+    /// `log-start TOPIC OFFSET`: each of its partitions begins there, or later.
+    LogStart { topic: String, offset: i64 },
+    /// `warned WORD`: a terminal shows a warning or an error with that word.
+    Warned { word: String },
+    /// `host-read TOPIC`: a console consumer outside of the containers has printed a record.
+    HostRead { topic: String },
+}
+
+/// What a goal looks at.
+#[derive(Debug)]
+pub struct Sight<'a> {
+    /// All that are not the brokers' own.
+    pub topics: &'a [TopicView],
+    /// All.
+    pub groups: &'a [GroupView],
+    /// What console consumers have printed first.
+    pub readings: Vec<&'a Reading>,
+    /// What producers were told.
+    pub receipts: &'a Receipts,
+    /// All, closed ones too.
+    pub terminals: &'a [Terminal],
+}
+
+impl Goal {
+    /// Whether it is true now.
+    pub fn holds(&self, sight: &Sight<'_>) -> bool {
+        let topic = |name: &String| sight.topics.iter().find(|topic| topic.name == *name);
+        let group = |name: &String| sight.groups.iter().find(|group| group.id == *name);
+        let stable = |name: &String| group(name).filter(|group| group.state == "Stable");
+        let mut read = sight.readings.iter().map(|reading| &reading.records);
+        match self {
+            Self::LogEnd { topic: name, records } => topic(name).is_some_and(|topic| ends(topic) == *records),
+            Self::Partitions { topic: name, count } => {
+                topic(name).is_some_and(|topic| topic.partitions.len() == *count)
+            }
+            Self::Filled { topic: name, count } => topic(name).is_some_and(|topic| {
+                let led = topic.partitions.iter().filter_map(|partition| partition.led());
+                led.filter(|replica| replica.log_end_offset > replica.log_start_offset).count() >= *count
+            }),
+            Self::FirstRead { topic, offset } => {
+                read.any(|read| read.first().is_some_and(|(of, _, first)| of == topic && first == offset))
+            }
+            Self::Read { topic, records } => {
+                read.any(|read| read.iter().filter(|(of, ..)| of == topic).count() >= *records)
+            }
+            Self::Reordered { topic: name } => topic(name).is_some_and(|topic| {
+                read.any(|read| {
+                    let written = read.iter().filter(|(of, ..)| of == name);
+                    let written = written.filter_map(|(_, index, offset)| written_at(topic, *index, *offset));
+                    !written.is_sorted()
+                })
+            }),
+            Self::KeyTogether { topic: name, records } => topic(name).is_some_and(|topic| {
+                places(topic).into_values().any(|places| places.len() == 1 && places[0].1 >= *records)
+            }),
+            Self::KeySplit { topic: name } => {
+                topic(name).is_some_and(|topic| places(topic).into_values().any(|places| places.len() > 1))
+            }
+            Self::Members { group, count } => {
+                stable(group).is_some_and(|group| group.members.len() == *count)
+            }
+            Self::Idle { group, count } => stable(group).is_some_and(|group| {
+                group.members.iter().filter(|member| member.partitions.is_empty()).count() == *count
+            }),
+            Self::Lag { group: name, records } => {
+                group(name).is_some_and(|group| lag(group, sight.topics) >= *records)
+            }
+            Self::CaughtUp { group: name } => {
+                group(name).is_some_and(|group| !group.offsets.is_empty() && lag(group, sight.topics) == 0)
+            }
+            Self::Isr { topic: name, count } => {
+                topic(name).is_some_and(|topic| topic.partitions.iter().all(|one| one.isr.len() == *count))
+            }
+            Self::LeaderEpoch { topic: name, epoch } => {
+                topic(name).is_some_and(|topic| topic.partitions.iter().any(|one| one.leader_epoch >= *epoch))
+            }
+            Self::Empty { group: name } => {
+                group(name).is_some_and(|group| group.state == "Empty" && group.generation > 0)
+            }
+            Self::Committed { group: name, offset } => group(name).is_some_and(|group| {
+                !group.offsets.is_empty() && group.offsets.iter().all(|one| one.committed == *offset)
+            }),
+            Self::Twice { group, records } => {
+                let mut printed: Vec<_> = sight.printed_by(group).collect();
+                printed.sort_unstable();
+                let again = printed.chunk_by(|a, b| a == b).filter(|same| same.len() > 1);
+                again.count() >= *records
+            }
+            Self::Skipped { group: name } => group(name).is_some_and(|group| {
+                group.offsets.iter().any(|one| {
+                    let printed = sight.printed_by(name).filter_map(|(topic, index, offset)| {
+                        (topic == one.topic && index == one.partition).then_some(offset)
+                    });
+                    let printed = printed.into_set();
+                    // What comes after the last of them may be on its way.
+                    let last = printed.last().copied().unwrap_or(0);
+                    sight.knows_all_of(name) && (0..last).any(|offset| !printed.contains(&offset))
+                })
+            }),
+            Self::Offline { topic: name } => {
+                topic(name).is_some_and(|topic| topic.partitions.iter().any(|one| one.leader < 0))
+            }
+            Self::Lost { topic: name, records } => {
+                topic(name).is_some_and(|topic| sight.receipts.lost(topic) >= *records)
+            }
+            Self::Kept { topic: name, records } => {
+                topic(name).is_some_and(|topic| sight.receipts.kept(topic) >= *records)
+            }
+            Self::Resent { topic: name, copies } => topic(name).is_some_and(|topic| {
+                cells(topic).filter(|(_, cell)| sight.receipts.is_resent(name, cell)).any(|(_, resent)| {
+                    let is_copy =
+                        |cell: &CellView| (cell.timestamp, &cell.value) == (resent.timestamp, &resent.value);
+                    cells(topic).filter(|(_, cell)| is_copy(cell)).count() == *copies
+                })
+            }),
+            Self::KeyCount { topic: name, key, records } => topic(name).is_some_and(|topic| {
+                ends(topic) > 0
+                    && cells(topic).filter(|(_, cell)| cell.key.as_ref() == Some(key)).count() == *records
+            }),
+            Self::LogStart { topic: name, offset } => topic(name).is_some_and(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .all(|one| one.led().is_some_and(|led| led.log_start_offset >= *offset))
+            }),
+            Self::Warned { word } => {
+                let mut lines = sight.terminals.iter().flat_map(Terminal::lines);
+                lines.any(|line| line.kind == LineKind::Err && line.text.contains(word))
+            }
+            Self::HostRead { topic } => {
+                let on_host = sight.readings.iter().filter(|reading| reading.is_on_host);
+                on_host.flat_map(|reading| &reading.records).any(|(of, ..)| of == topic)
+            }
+            Self::Accepted { topic, isr } => sight.receipts.is_accepted_by(topic, *isr),
+            Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
+            Self::Preferred { topic: name } => topic(name).is_some_and(|topic| {
+                let first = |replicas: &[super::ReplicaView]| replicas.first().map(|replica| replica.broker);
+                topic.partitions.iter().all(|one| first(&one.replicas) == Some(one.leader))
+            }),
+        }
+    }
+}
+
+impl Sight<'_> {
+    /// Whether none of its members has printed more than is remembered.
+    fn knows_all_of(&self, group: &str) -> bool {
+        let mut readings = self.readings.iter().filter(|reading| *reading.group == *group);
+        readings.all(|reading| reading.records.len() < FIRST_READ_MAX)
+    }
+
+    /// What members of a group have printed, in whatever order.
+    fn printed_by(&self, group: &str) -> impl Iterator<Item = (&str, i32, i64)> {
+        let readings = self.readings.iter().filter(move |reading| *reading.group == *group);
+        let records = readings.flat_map(|reading| &reading.records);
+        records.map(|(topic, partition, offset)| (&**topic, *partition, *offset))
+    }
+}
+
+fn ends(topic: &TopicView) -> i64 {
+    let led = topic.partitions.iter().filter_map(|partition| partition.led());
+    led.map(|replica| replica.log_end_offset).sum()
+}
+
+/// Of all partitions of the topics that a group reads; where nothing is committed, all that there is.
+fn lag(group: &GroupView, topics: &[TopicView]) -> i64 {
+    let committed = |topic: &TopicView, index: i32| {
+        let is_it = |offset: &&OffsetView| offset.topic == topic.name && offset.partition == index;
+        group.offsets.iter().find(is_it).map(|offset| offset.committed)
+    };
+    let read = topics.iter().filter(|topic| group.offsets.iter().any(|offset| offset.topic == topic.name));
+    let partitions = read.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+    let lags = partitions.filter_map(|(topic, partition)| {
+        let replica = partition.led()?;
+        let from = committed(topic, partition.index).unwrap_or(replica.log_start_offset);
+        Some((replica.high_watermark - from).max(0))
+    });
+    lags.sum()
+}
+
+fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
+    let led = topic.partitions.iter().filter_map(|partition| Some((partition.index, partition.led()?)));
+    led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))
+}
+
+fn written_at(topic: &TopicView, index: i32, offset: i64) -> Option<i64> {
+    let cell = cells(topic).find(|(of, cell)| *of == index && cell.offset == offset);
+    cell.map(|(_, cell)| cell.timestamp)
+}
+
+/// The partitions that a key's records are in, and how many there.
+fn places(topic: &TopicView) -> SmallMap<&str, Vec<(i32, usize)>> {
+    let mut keys: SmallMap<&str, Vec<(i32, usize)>> = SmallMap::new();
+    for (index, cell) in cells(topic) {
+        let Some(key) = cell.key.as_deref() else { continue };
+        let places = keys.or_default(key);
+        match places.iter_mut().find(|(of, _)| *of == index) {
+            Some((_, records)) => *records += 1,
+            None => places.push((index, 1)),
+        }
+    }
+    keys
+}
+
+/// The words that it was read from.
+impl fmt::Display for Goal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (verb, name, rest) = match self {
+            Self::LogEnd { topic, records } => ("log-end", topic, records.to_string()),
+            Self::Partitions { topic, count } => ("partitions", topic, count.to_string()),
+            Self::Filled { topic, count } => ("filled", topic, count.to_string()),
+            Self::FirstRead { topic, offset } => ("first-read", topic, offset.to_string()),
+            Self::Read { topic, records } => ("read", topic, records.to_string()),
+            Self::Reordered { topic } => ("reordered", topic, String::new()),
+            Self::KeyTogether { topic, records } => ("key-together", topic, records.to_string()),
+            Self::KeySplit { topic } => ("key-split", topic, String::new()),
+            Self::Members { group, count } => ("members", group, count.to_string()),
+            Self::Idle { group, count } => ("idle", group, count.to_string()),
+            Self::Lag { group, records } => ("lag", group, records.to_string()),
+            Self::CaughtUp { group } => ("caught-up", group, String::new()),
+            Self::Isr { topic, count } => ("isr", topic, count.to_string()),
+            Self::LeaderEpoch { topic, epoch } => ("leader-epoch", topic, epoch.to_string()),
+            Self::Empty { group } => ("empty", group, String::new()),
+            Self::Committed { group, offset } => ("committed", group, offset.to_string()),
+            Self::Twice { group, records } => ("twice", group, records.to_string()),
+            Self::Skipped { group } => ("skipped", group, String::new()),
+            Self::Offline { topic } => ("offline", topic, String::new()),
+            Self::Lost { topic, records } => ("lost", topic, records.to_string()),
+            Self::Kept { topic, records } => ("kept", topic, records.to_string()),
+            Self::Accepted { topic, isr } => ("accepted", topic, isr.to_string()),
+            Self::Refused { topic, error } => ("refused", topic, error.clone()),
+            Self::Preferred { topic } => ("preferred", topic, String::new()),
+            Self::Resent { topic, copies } => ("resent", topic, copies.to_string()),
+            Self::KeyCount { topic, key, records } => ("key-count", topic, format!("{key} {records}")),
+            Self::LogStart { topic, offset } => ("log-start", topic, offset.to_string()),
+            Self::Warned { word } => ("warned", word, String::new()),
+            Self::HostRead { topic } => ("host-read", topic, String::new()),
+        };
+        f.write_str(format!("{verb} {name} {rest}").trim_end())
+    }
+}
+
+impl FromStr for Goal {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut words = text.split_whitespace();
+        let verb = words.next().unwrap_or_default();
+        let name =
+            words.next().map(str::to_owned).ok_or_else(|| format!("{text}: of which topic or group?"))?;
+        let goal = match verb {
+            "log-end" => Self::LogEnd { topic: name, records: number(text, &mut words)? },
+            "partitions" => Self::Partitions { topic: name, count: number(text, &mut words)? },
+            "filled" => Self::Filled { topic: name, count: number(text, &mut words)? },
+            "first-read" => Self::FirstRead { topic: name, offset: number(text, &mut words)? },
+            "read" => Self::Read { topic: name, records: number(text, &mut words)? },
+            "reordered" => Self::Reordered { topic: name },
+            "key-together" => Self::KeyTogether { topic: name, records: number(text, &mut words)? },
+            "key-split" => Self::KeySplit { topic: name },
+            "members" => Self::Members { group: name, count: number(text, &mut words)? },
+            "idle" => Self::Idle { group: name, count: number(text, &mut words)? },
+            "lag" => Self::Lag { group: name, records: number(text, &mut words)? },
+            "caught-up" => Self::CaughtUp { group: name },
+            "isr" => Self::Isr { topic: name, count: number(text, &mut words)? },
+            "leader-epoch" => Self::LeaderEpoch { topic: name, epoch: number(text, &mut words)? },
+            "empty" => Self::Empty { group: name },
+            "committed" => Self::Committed { group: name, offset: number(text, &mut words)? },
+            "twice" => Self::Twice { group: name, records: number(text, &mut words)? },
+            "skipped" => Self::Skipped { group: name },
+            "offline" => Self::Offline { topic: name },
+            "lost" => Self::Lost { topic: name, records: number(text, &mut words)? },
+            "kept" => Self::Kept { topic: name, records: number(text, &mut words)? },
+            "accepted" => Self::Accepted { topic: name, isr: number(text, &mut words)? },
+            "refused" => {
+                let error = words.next().ok_or_else(|| format!("{text}: for what reason?"))?;
+                Self::Refused { topic: name, error: error.to_owned() }
+            }
+            "preferred" => Self::Preferred { topic: name },
+            "resent" => Self::Resent { topic: name, copies: number(text, &mut words)? },
+            "key-count" => {
+                let key = words.next().ok_or_else(|| format!("{text}: of which key?"))?.to_owned();
+                Self::KeyCount { topic: name, key, records: number(text, &mut words)? }
+            }
+            "log-start" => Self::LogStart { topic: name, offset: number(text, &mut words)? },
+            "warned" => Self::Warned { word: name },
+            "host-read" => Self::HostRead { topic: name },
+            _ => return Err(format!("{text}: there is no goal `{verb}`")),
+        };
+        words.next().map_or(Ok(goal), |surplus| Err(format!("{text}: what is `{surplus}`?")))
+    }
+}
+
+fn number<T: FromStr>(text: &str, words: &mut SplitWhitespace<'_>) -> Result<T, String> {
+    words.next().and_then(|word| word.parse().ok()).ok_or_else(|| format!("{text}: a number is missing"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn goals_are_a_few_words() {
+        let goal: Goal = "log-end exam-topic 5".parse().unwrap();
+        assert_eq!(goal, Goal::LogEnd { topic: "exam-topic".into(), records: 5 });
+        assert_eq!("key-split t".parse(), Ok(Goal::KeySplit { topic: "t".into() }));
+        for words in ["log-end exam-topic 5", "key-split t", "refused t NOT_ENOUGH_REPLICAS", "idle g 1"] {
+            assert_eq!(words.parse::<Goal>().unwrap().to_string(), words);
+        }
+        for wrong in ["", "log-end", "log-end t", "log-end t x", "log-end t 5 6", "win t"] {
+            assert!(wrong.parse::<Goal>().is_err(), "{wrong}");
+        }
+    }
+}

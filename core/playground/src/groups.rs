@@ -1,0 +1,84 @@
+//! [`GroupPasts`]: how groups fared, looked at once a virtual second.
+
+use std::collections::VecDeque;
+
+use ottla_base::small_map::SmallMap;
+use serde::{Deserialize, Serialize};
+
+use super::view::GroupView;
+
+/// Virtual µs between two looks.
+const LOOK_US: u64 = 1_000_000;
+/// Looks that are remembered.
+const LOOKS_MAX: usize = 60;
+/// Ways in which partitions were shared out that are remembered.
+const SHARES_MAX: usize = 30;
+
+/// What is remembered of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupPast {
+    /// For each of the last seconds when it was, and the lag of each partition that had one.
+    pub lags: VecDeque<(u64, Vec<(String, i32, i64)>)>,
+    /// Who had which partitions, in order.
+    pub shares: VecDeque<ShareView>,
+}
+
+/// Partitions as a group had shared them out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShareView {
+    /// Since when, virtual µs.
+    pub from_us: u64,
+    /// The group's.
+    pub generation: i32,
+    /// Topic, partition, and the id of the member that has it.
+    pub owners: Vec<(String, i32, String)>,
+}
+
+/// What is remembered of all groups.
+#[derive(Clone, Debug, Default)]
+pub struct GroupPasts {
+    by_id: SmallMap<String, GroupPast>,
+    look_at_us: u64,
+}
+
+impl GroupPasts {
+    /// Whether it is time to look again.
+    pub fn is_due(&mut self, now_us: u64) -> bool {
+        let is_due = now_us >= self.look_at_us;
+        if is_due {
+            self.look_at_us = now_us - now_us % LOOK_US + LOOK_US;
+        }
+        is_due
+    }
+
+    /// Looks at the groups that there are.
+    pub fn look(&mut self, now_us: u64, groups: Vec<GroupView>) {
+        self.by_id.retain(|id, _| groups.iter().any(|group| group.id == *id));
+        for group in groups {
+            let past = self.by_id.or_default(group.id);
+            let lags =
+                group.offsets.iter().map(|offset| (offset.topic.clone(), offset.partition, offset.lag));
+            past.lags.push_back((now_us, lags.collect()));
+            if past.lags.len() > LOOKS_MAX {
+                past.lags.pop_front();
+            }
+            let owners = group.members.iter().flat_map(|member| {
+                member.partitions.iter().map(|(topic, index)| (topic.clone(), *index, member.id.clone()))
+            });
+            let share = ShareView { from_us: now_us, generation: group.generation, owners: owners.collect() };
+            let is_same =
+                |last: &ShareView| (last.generation, &last.owners) == (share.generation, &share.owners);
+            if !past.shares.back().is_some_and(is_same) {
+                past.shares.push_back(share);
+            }
+            if past.shares.len() > SHARES_MAX {
+                past.shares.pop_front();
+            }
+        }
+    }
+
+    /// By group.
+    pub fn view(&self) -> Vec<(String, GroupPast)> {
+        self.by_id.iter().map(|(id, past)| (id.clone(), past.clone())).collect()
+    }
+}

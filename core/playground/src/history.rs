@@ -1,0 +1,53 @@
+//! [`HistoryView`]: what was said and done lately, for the pictures of space and time and of bytes.
+
+use ottla_base::small_map::SmallMap;
+use serde::{Deserialize, Serialize};
+
+use super::moments::DeedView;
+use super::shell::Terminal;
+use super::view::{self, FlightView, MessageKind, Place};
+use super::{Machines, frames};
+
+/// Frames that are told at most.
+const FRAMES_MAX: usize = 40;
+
+/// What was said and done lately.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryView {
+    /// Frames that said something new, the oldest first.
+    pub frames: Vec<SaidView>,
+    /// What brokers did, in order.
+    pub deeds: Vec<DeedView>,
+}
+
+/// A frame, and what it says.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SaidView {
+    /// The frame.
+    pub flight: FlightView,
+    /// In a few words: `exam-topic-0 @3`.
+    pub says: String,
+}
+
+/// Of frames those that said something new, and what brokers did meanwhile.
+pub fn of<'a>(
+    world: &Machines,
+    terminals: &[Terminal],
+    deeds: impl Iterator<Item = &'a DeedView>,
+    names: frames::Names<'_>,
+) -> HistoryView {
+    // Who has no fetch session says the same again and again.
+    let mut last: SmallMap<(Place, Place, bool), String> = SmallMap::new();
+    let said = world.flights().filter_map(|(number, flight)| {
+        let says = frames::news(flight, names)?;
+        let flight = view::of_flight(number, flight, terminals)?;
+        let is_fetch = flight.kind == MessageKind::Fetch;
+        let way = (flight.from, flight.to, flight.is_response);
+        let is_again = is_fetch && last.insert(way, says.clone()).is_some_and(|last| last == says);
+        (!is_again).then_some(SaidView { flight, says })
+    });
+    let mut frames: Vec<SaidView> = said.collect();
+    frames.drain(..frames.len().saturating_sub(FRAMES_MAX));
+    let since = frames.first().map_or(0, |first| first.flight.sent_us);
+    HistoryView { frames, deeds: deeds.filter(|deed| deed.at_us >= since).cloned().collect() }
+}

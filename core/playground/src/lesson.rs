@@ -1,0 +1,360 @@
+//! [`Lesson`]: a level as data, and how far a playground has come with it.
+//!
+//! A lesson is one JSON file, which `docs/playground.md` describes. Its commands are lines as a
+//! visitor types them; `#2` goes on in terminal 2, `^C` and `^D` are those keys, and `+5` waits for
+//! five virtual seconds.
+
+use std::fmt;
+
+use ottla_base::json::{Json, Unread};
+use serde::{Deserialize, Serialize};
+
+use super::goal::{Goal, Sight};
+use super::receipts::Receipts;
+use super::shell::Terminal;
+use super::{Input, Session, View};
+
+/// What a line has time for before the next one, virtual µs.
+const LINE_US: u64 = 3_000_000;
+/// Virtual µs between two looks at the goals.
+const LOOK_US: u64 = 250_000;
+/// Longer files are not read.
+const TEXT_MAX: usize = 200_000;
+/// Seconds that a lesson may wait at once.
+const WAIT_MAX: u64 = 600;
+
+/// A level.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lesson {
+    /// Of its world.
+    pub seed: u64,
+    /// What is typed before it begins.
+    pub setup: Vec<String>,
+    /// What is to come true, one after another.
+    pub goals: Vec<Goal>,
+    /// What must not.
+    pub forbid: Vec<Goal>,
+    /// What reaches the goals ...
+    pub solution: Vec<String>,
+    /// ... and what somebody may try who has not understood.
+    pub wrong: Vec<String>,
+    /// For each goal, how many lines of the solution lead to it. Empty if the file does not say.
+    pub parts: Vec<usize>,
+    /// What it is about, drawn: a name and cells in each row, `P0: 0 1 2`. `|HW` is a line with its name, `^c1` a flag, `~3` not committed, `x3` lost,
+    /// and `_` nothing.
+    pub picture: Vec<String>,
+    /// Its prose, by language.
+    pub texts: Vec<(String, LessonText)>,
+}
+
+/// The prose of a lesson in one language.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LessonText {
+    /// What it is about.
+    pub title: String,
+    /// Paragraphs. What stands between backquotes is code.
+    pub intro: Vec<String>,
+    /// For each goal one sentence ...
+    pub goals: Vec<String>,
+    /// ... for what is forbidden, too ...
+    pub forbid: Vec<String>,
+    /// ... and for each goal a hint.
+    pub hints: Vec<String>,
+    /// What is asked on the way.
+    pub predictions: Vec<Prediction>,
+}
+
+/// A question about what will happen, for which the clock stops.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prediction {
+    /// It comes once so many goals are reached.
+    pub after: usize,
+    /// What is asked.
+    pub question: String,
+    /// What may be answered ...
+    pub choices: Vec<String>,
+    /// ... which of it is right ...
+    pub right: usize,
+    /// ... and why.
+    pub why: String,
+}
+
+/// Why a file holds no lesson.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LessonFault {
+    /// From there on it is no JSON; both are counted from one.
+    NotJson { line: usize, column: usize },
+    /// It is JSON, and a member is wrong, as this says.
+    Content(String),
+}
+
+impl Lesson {
+    /// Reads a file.
+    pub fn parse(text: &str) -> Result<Self, LessonFault> {
+        if text.len() > TEXT_MAX {
+            return Err(LessonFault::Content(format!("it is longer than {TEXT_MAX} bytes")));
+        }
+        let json =
+            Json::read(text).map_err(|Unread { line, column, .. }| LessonFault::NotJson { line, column })?;
+        Self::of(&json).map_err(LessonFault::Content)
+    }
+
+    /// The error names the member that is wrong.
+    fn of(json: &Json) -> Result<Self, String> {
+        let goals = |name: &str| -> Result<Vec<Goal>, String> {
+            strings(json, name)?
+                .iter()
+                .map(|text| text.parse().map_err(|error| format!("{name}: {error}")))
+                .collect()
+        };
+        let seed = match json.get("seed") {
+            Some(Json::Word(word)) => word.parse().ok(),
+            _ => None,
+        };
+        let mut lesson = Self {
+            seed: seed.ok_or_else(|| "seed: a number is missing".to_owned())?,
+            setup: strings(json, "setup")?,
+            goals: goals("goals")?,
+            forbid: goals("forbid")?,
+            solution: Vec::new(),
+            parts: Vec::new(),
+            wrong: strings(json, "wrong")?,
+            picture: strings(json, "picture")?,
+            texts: Vec::new(),
+        };
+        if lesson.goals.is_empty() {
+            return Err("goals: there is none".to_owned());
+        }
+        lesson.read_solution(json)?;
+        if let Some(row) = lesson.picture.iter().find(|row| !row.contains(": ")) {
+            return Err(format!("picture: {row}: a name is missing, as in `P0: 0 1 2`"));
+        }
+        for language in ["ko", "en"] {
+            if let Some(json) = json.get(language) {
+                let text = LessonText::read(json, &lesson).map_err(|error| format!("{language}: {error}"))?;
+                lesson.texts.push((language.to_owned(), text));
+            }
+        }
+        match lesson.texts.is_empty() {
+            true => Err("it says nothing, neither in `ko` nor in `en`".to_owned()),
+            false => Ok(lesson),
+        }
+    }
+
+    /// A solution is a list of lines, or one such list for each goal.
+    fn read_solution(&mut self, json: &Json) -> Result<(), String> {
+        match json.get("solution") {
+            Some(Json::List(parts)) if matches!(parts.first(), Some(Json::List(_))) => {
+                if parts.len() != self.goals.len() {
+                    return Err(format!("solution: {} lists for {} goals", parts.len(), self.goals.len()));
+                }
+                for part in parts {
+                    self.solution.extend(texts(part, "solution")?);
+                    self.parts.push(self.solution.len());
+                }
+            }
+            _ => self.solution = strings(json, "solution")?,
+        }
+        Ok(())
+    }
+
+    /// How many lines its solution types.
+    pub fn par(&self) -> usize {
+        self.solution.iter().filter(|line| !line.starts_with(['+', '#', '^'])).count()
+    }
+
+    /// A session in which it begins.
+    pub fn begin(&self) -> Session {
+        let mut session = Session::new(self.seed);
+        type_lines(&mut session, &self.setup);
+        if !self.setup.is_empty() {
+            session.input(Input::Line { terminal: 0, text: "clear".to_owned() });
+        }
+        session.input(Input::Learn { goals: self.goals.clone(), forbid: self.forbid.clone() });
+        session
+    }
+}
+
+impl fmt::Display for LessonFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotJson { line, column } => write!(f, "from line {line}, column {column} on it is no JSON"),
+            Self::Content(what) => f.write_str(what),
+        }
+    }
+}
+
+impl LessonText {
+    fn read(json: &Json, lesson: &Lesson) -> Result<Self, String> {
+        let Some(Json::Text(title)) = json.get("title") else {
+            return Err("title: a text is missing".to_owned());
+        };
+        let of_each = |name: &str, goals: &[Goal]| {
+            let texts = strings(json, name)?;
+            match texts.len() == goals.len() {
+                true => Ok(texts),
+                false => Err(format!("{name}: {} texts for {} goals", texts.len(), goals.len())),
+            }
+        };
+        Ok(Self {
+            title: title.clone(),
+            intro: strings(json, "intro")?,
+            goals: of_each("goals", &lesson.goals)?,
+            forbid: of_each("forbid", &lesson.forbid)?,
+            hints: of_each("hints", &lesson.goals)?,
+            predictions: Prediction::read_all(json, lesson.goals.len())
+                .map_err(|error| format!("predict: {error}"))?,
+        })
+    }
+}
+
+impl Prediction {
+    fn read_all(json: &Json, goals: usize) -> Result<Vec<Self>, String> {
+        match json.get("predict") {
+            None => Ok(Vec::new()),
+            Some(Json::List(items)) => items.iter().map(|item| Self::read(item, goals)).collect(),
+            Some(_) => Err("a list is wanted".to_owned()),
+        }
+    }
+
+    fn read(json: &Json, goals: usize) -> Result<Self, String> {
+        let text = |name: &str| match json.get(name) {
+            Some(Json::Text(text)) => Ok(text.clone()),
+            _ => Err(format!("{name}: a text is missing")),
+        };
+        // People count from one.
+        let place = |name: &str, max: usize| {
+            let number = match json.get(name) {
+                Some(Json::Word(word)) => word.parse::<usize>().ok(),
+                _ => None,
+            };
+            let number = number.filter(|number| (1..=max).contains(number));
+            number
+                .map(|number| number - 1)
+                .ok_or_else(|| format!("{name}: a number from 1 to {max} is wanted"))
+        };
+        let choices = strings(json, "choices")?;
+        Ok(Self {
+            after: place("before", goals)?,
+            question: text("question")?,
+            right: place("right", choices.len())?,
+            choices,
+            why: text("why")?,
+        })
+    }
+}
+
+/// A list of texts; one that is not there is empty.
+fn strings(json: &Json, name: &str) -> Result<Vec<String>, String> {
+    json.get(name).map_or(Ok(Vec::new()), |list| texts(list, name))
+}
+
+fn texts(list: &Json, name: &str) -> Result<Vec<String>, String> {
+    let error = || format!("{name}: a list of texts is wanted");
+    let Json::List(items) = list else { return Err(error()) };
+    let text = |item: &Json| match item {
+        Json::Text(text) => Ok(text.clone()),
+        _ => Err(error()),
+    };
+    items.iter().map(text).collect()
+}
+
+/// Types lines as somebody would who reads what comes.
+pub fn type_lines(session: &mut Session, lines: &[String]) {
+    type_slowly(session, lines, 0);
+}
+
+/// The same with a pause after each line, virtual µs.
+pub fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
+    let mut terminal = 0;
+    for line in lines {
+        let mut wait_us = LINE_US;
+        let number = |sign: char| line.strip_prefix(sign).and_then(|rest| rest.parse::<u8>().ok());
+        if let Some(number) = number('#') {
+            terminal = number.saturating_sub(1);
+            session.input(Input::OpenTerminal { terminal });
+            continue;
+        }
+        match line.as_str() {
+            "^C" => session.input(Input::Interrupt { terminal }),
+            "^D" => session.input(Input::EndOfInput { terminal }),
+            _ => match number('+') {
+                Some(seconds) => wait_us = u64::from(seconds).min(WAIT_MAX) * 1_000_000,
+                None => session.input(Input::Line { terminal, text: line.clone() }),
+            },
+        }
+        session.advance(session.now_us() + wait_us + pause_us);
+    }
+}
+
+/// How far somebody has come.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    /// What producers were told since it began.
+    pub receipts: Receipts,
+    goals: Vec<Goal>,
+    forbid: Vec<Goal>,
+    reached: ProgressView,
+    look_at_us: u64,
+}
+
+/// How far somebody has come, to be shown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgressView {
+    /// When each goal was reached that was, virtual µs; they are reached one after another.
+    pub done_us: Vec<u64>,
+    /// Which of what is forbidden has come true, and when.
+    pub broken: Option<(usize, u64)>,
+    /// Lines that were typed until the last goal was reached.
+    pub lines: usize,
+}
+
+impl Progress {
+    /// At the beginning.
+    pub fn new(goals: Vec<Goal>, forbid: Vec<Goal>) -> Self {
+        Self { goals, forbid, ..Self::default() }
+    }
+
+    /// How far.
+    pub fn view(&self) -> &ProgressView {
+        &self.reached
+    }
+
+    /// A line was typed.
+    pub fn typed(&mut self) {
+        self.reached.lines += usize::from(self.reached.done_us.len() < self.goals.len());
+    }
+
+    /// Whether it is time to look again.
+    pub fn is_due(&mut self, now_us: u64) -> bool {
+        let is_over = self.reached.done_us.len() == self.goals.len() || self.reached.broken.is_some();
+        let is_due = !is_over && now_us >= self.look_at_us;
+        if is_due {
+            self.look_at_us = now_us + LOOK_US;
+        }
+        is_due
+    }
+
+    /// Looks at the cluster. What is forbidden and has come true is returned.
+    pub fn look(&mut self, now_us: u64, view: &View, terminals: &[Terminal]) -> Option<&Goal> {
+        let readings = terminals.iter().flat_map(Terminal::readings).collect();
+        let sight = &Sight {
+            topics: &view.topics,
+            groups: &view.groups,
+            readings,
+            receipts: &self.receipts,
+            terminals,
+        };
+        if let Some(broken) = self.forbid.iter().position(|goal| goal.holds(sight)) {
+            self.reached.broken = Some((broken, now_us));
+            return self.forbid.get(broken);
+        }
+        while self.goals.get(self.reached.done_us.len()).is_some_and(|goal| goal.holds(sight)) {
+            self.reached.done_us.push(now_us);
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,57 @@
+//! Reading a lesson's file, and its progress. `web/tests/playground` plays the page's lessons.
+
+use super::*;
+
+const FIRST: &str = include_str!("../../../../www/lessons/1.json");
+
+fn progress(session: &Session) -> ProgressView {
+    session.view().progress.unwrap()
+}
+
+#[test]
+fn a_rewind_takes_back_what_was_reached() {
+    let lesson = Lesson::parse(FIRST).unwrap();
+    let mut session = lesson.begin();
+    let begun_us = session.now_us();
+    type_lines(&mut session, &lesson.solution);
+    assert_eq!(progress(&session).done_us.len(), 3);
+    session.seek(begun_us + 1_000_000);
+    assert_eq!(progress(&session), ProgressView { lines: 1, ..ProgressView::default() });
+}
+
+#[test]
+fn errors_of_a_lesson_say_where() {
+    let texts = r#""en": {"title": "t", "intro": [], "goals": ["one"], "forbid": [], "hints": ["h"]}"#;
+    let cases = [
+        ("{", "from line 1, column 2 on it is no JSON"),
+        ("{\n  \"seed\": 1,\n}", "from line 3, column 1 on it is no JSON"),
+        ("{\"ko\": \"커피\" \"en\"}", "from line 1, column 13 on it is no JSON"),
+        ("{\"seed\": 1x}", "from line 1, column 10 on it is no JSON"),
+        ("{}", "seed: a number is missing"),
+        (
+            r#"{"seed": 1, "goals": ["key-split t"], "picture": ["0 1 2"]}"#,
+            "picture: 0 1 2: a name is missing, as in `P0: 0 1 2`",
+        ),
+        (r#"{"seed": 1}"#, "goals: there is none"),
+        (r#"{"seed": 1, "goals": ["key-split t"], "solution": [[], []]}"#, "solution: 2 lists for 1 goals"),
+        (r#"{"seed": 1, "goals": ["win t"]}"#, "goals: win t: there is no goal `win`"),
+        (r#"{"seed": 1, "goals": ["key-split t"]}"#, "it says nothing, neither in `ko` nor in `en`"),
+        (
+            &format!(r#"{{"seed": 1, "goals": ["key-split t", "key-split u"], {texts}}}"#),
+            "en: goals: 1 texts for 2 goals",
+        ),
+    ];
+    for (text, error) in cases {
+        assert_eq!(Lesson::parse(text).unwrap_err().to_string(), error);
+    }
+    let asking = |predict: &str| {
+        let texts = texts.replace(r#""hints""#, &format!(r#""predict": [{predict}], "hints""#));
+        Lesson::parse(&format!(r#"{{"seed": 1, "goals": ["key-split t"], {texts}}}"#))
+    };
+    let asked = r#"{"before": 1, "question": "q", "choices": ["a", "b"], "right": 2, "why": "w"}"#;
+    let prediction = &asking(asked).unwrap().texts[0].1.predictions[0];
+    assert_eq!((prediction.after, prediction.right), (0, 1));
+    let error = asking(&asked.replace("2", "3")).unwrap_err();
+    assert_eq!(error.to_string(), "en: predict: right: a number from 1 to 2 is wanted");
+    assert!(asking("").is_ok());
+}

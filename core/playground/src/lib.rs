@@ -1,0 +1,327 @@
+//! [`Playground`]: a world with terminals, as a page shows it.
+//!
+//! Everything a user does is an [`Input`] at an instant, so that a session is its seed and its inputs.
+
+mod attached;
+mod clients;
+#[cfg(test)]
+mod consumer_tests;
+mod files;
+mod frames;
+mod goal;
+mod groups;
+mod history;
+mod inspect;
+mod lesson;
+mod losses;
+mod moments;
+mod nodes;
+mod operation;
+mod program;
+mod receipts;
+mod recording;
+mod session;
+mod shell;
+mod sim_command;
+mod view;
+pub mod visitor;
+
+pub use attached::{Attached, Line};
+pub use clients::{ClientView, PositionView};
+pub use frames::FieldView;
+pub use goal::Goal;
+pub use groups::{GroupPast, ShareView};
+pub use history::{HistoryView, SaidView};
+pub use inspect::{Detail, FileView, FrameView, Subject};
+pub use lesson::{Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines, type_slowly};
+pub use losses::LossView;
+pub use moments::{DeedKind, DeedView, Event, Moment, MomentKind};
+pub use operation::Operation;
+use ottla_base::time::{Instant, Timestamp};
+use ottla_base::trace::TraceEvent;
+use ottla_log::MemoryStore;
+use ottla_node::broker::cluster_view::is_internal;
+use ottla_protocol::Uuid;
+use ottla_sim::{Network, World, WorldConfig};
+pub use recording::{Recorded, Recording, from_base64url, to_base64url};
+use serde::{Deserialize, Serialize};
+pub use session::{Session, TimelineView};
+pub use view::{
+    BrokerView, CellView, EdgeView, EditorView, FlightView, GroupView, LineKind, LineView, MemberView,
+    MessageKind, OffsetView, PartitionView, Place, ReplicaView, TerminalView, TopicView, View,
+};
+
+use self::files::Files;
+use self::groups::GroupPasts;
+use self::lesson::Progress;
+use self::losses::Losses;
+use self::moments::Watcher;
+use self::program::ToolProgram;
+use self::shell::Terminal;
+
+/// Terminals that a playground opens at most.
+const TERMINALS_MAX: usize = 8;
+/// How a program ends that somebody has interrupted.
+const INTERRUPTED: i32 = 130;
+/// Letters of a command that a timeline remembers.
+const COMMAND_MAX: usize = 100;
+
+/// Slow enough for what is on its way to be met there when the clock is stopped.
+const NETWORK: Network = Network { delay_min_us: 1_500, delay_max_us: 6_000, loss_percent: 0 };
+/// Brokers of a playground that nobody has asked for another number of.
+const BROKERS: u8 = 3;
+
+/// What a user does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Input {
+    /// A line was typed into a terminal.
+    Line { terminal: u8, text: String },
+    /// Ctrl-C in a terminal.
+    Interrupt { terminal: u8 },
+    /// Ctrl-D in a terminal.
+    EndOfInput { terminal: u8 },
+    /// A terminal is wanted.
+    OpenTerminal { terminal: u8 },
+    /// Something befalls a broker. Where it makes no sense, nothing happens.
+    Operate { broker: i32, operation: Operation },
+    /// A lesson begins: this is to come true, and that must not.
+    Learn { goals: Vec<Goal>, forbid: Vec<Goal> },
+    /// The editor in a terminal is closed, and its file holds this; without a text it stays as it was.
+    Save { terminal: u8, text: Option<String> },
+    /// A terminal is closed, and its program interrupted. The last one stays open.
+    CloseTerminal { terminal: u8 },
+}
+
+/// The machines of a playground and what runs on them.
+type Machines = World<MemoryStore, ToolProgram>;
+
+/// A world with terminals.
+#[derive(Clone, Debug)]
+pub struct Playground {
+    world: Machines,
+    terminals: Vec<Terminal>,
+    files: Files,
+    watcher: Watcher,
+    losses: Losses,
+    progress: Option<Progress>,
+    group_pasts: GroupPasts,
+    /// How the cluster stands, if it is elsewhere.
+    elsewhere: Option<View>,
+}
+
+impl Playground {
+    /// Three brokers that serve, and one terminal.
+    pub fn new(seed: u64) -> Self {
+        Self::with_brokers(seed, BROKERS)
+    }
+
+    /// So many brokers that serve, one at least, and one terminal.
+    pub fn with_brokers(seed: u64, brokers: u8) -> Self {
+        let mut world = World::new(WorldConfig { seed, network: NETWORK, ..WorldConfig::default() });
+        nodes::start(&mut world, brokers);
+        Self::of(world, None)
+    }
+
+    /// One terminal, from which tools reach a cluster that is elsewhere.
+    fn elsewhere(wall_start: Timestamp) -> Self {
+        let seed = wall_start.unsigned_abs();
+        let mut world = World::new(WorldConfig { seed, wall_start, ..WorldConfig::default() });
+        world.open_outside();
+        Self::of(world, Some(View::default()))
+    }
+
+    fn of(mut world: Machines, elsewhere: Option<View>) -> Self {
+        world.watch_flights();
+        Self {
+            world,
+            terminals: vec![Terminal::new(0)],
+            files: Files::default(),
+            watcher: Watcher::default(),
+            losses: Losses::default(),
+            progress: None,
+            group_pasts: GroupPasts::default(),
+            elsewhere,
+        }
+    }
+
+    /// Microseconds since the beginning.
+    pub fn now_us(&self) -> u64 {
+        self.world.now().monotonic.0
+    }
+
+    /// Does what a user does, now.
+    pub fn input(&mut self, input: Input) {
+        match input {
+            Input::OpenTerminal { terminal } => {
+                if usize::from(terminal) < TERMINALS_MAX && self.terminal(terminal).is_none() {
+                    self.terminals.push(Terminal::new(terminal));
+                }
+                self.with_terminal(terminal, |shell, world, _| shell.reopen(world));
+            }
+            Input::CloseTerminal { terminal } => {
+                if self.terminals.iter().any(|other| other.is_open() && other.id() != terminal) {
+                    self.with_terminal(terminal, |shell, world, _| shell.hang_up(world));
+                }
+            }
+            Input::Line { terminal, text } => {
+                if !text.trim().is_empty() {
+                    self.progress.iter_mut().for_each(Progress::typed);
+                }
+                self.line(terminal, &text);
+            }
+            Input::Interrupt { terminal } => {
+                self.with_terminal(terminal, |shell, world, _| shell.interrupt(world));
+            }
+            Input::EndOfInput { terminal } => {
+                self.with_terminal(terminal, |shell, world, _| shell.end_of_input(world));
+            }
+            Input::Save { terminal, text } => {
+                self.with_terminal(terminal, |shell, _, files| shell.save(files, text));
+            }
+            // A button that comes too late does nothing.
+            Input::Operate { broker, operation } => {
+                drop(operation::carry_out(&mut self.world, &self.files, broker, operation));
+            }
+            Input::Learn { goals, forbid } => self.progress = Some(Progress::new(goals, forbid)),
+        }
+        self.watcher.look_at_brokers(&self.world);
+        self.notice();
+    }
+
+    /// A terminal's shell or program reads a line.
+    fn line(&mut self, terminal: u8, text: &str) {
+        let is_command = self.terminal(terminal).is_some_and(|terminal| terminal.running().is_none());
+        if is_command && !["", "clear"].contains(&text.trim()) {
+            let command = text.chars().take(COMMAND_MAX).collect();
+            self.watcher.note(self.now_us(), MomentKind::Command, command);
+        }
+        self.with_terminal(terminal, |shell, world, files| shell.line(world, files, text));
+    }
+
+    fn take_ahead(&mut self) -> Option<(u8, String)> {
+        let mut terminals = self.terminals.iter_mut();
+        terminals.find_map(|terminal| Some((terminal.id(), terminal.take_ahead(&self.world)?)))
+    }
+
+    fn terminal(&self, id: u8) -> Option<&Terminal> {
+        self.terminals.iter().find(|terminal| terminal.id() == id)
+    }
+
+    fn with_terminal(&mut self, id: u8, act: impl FnOnce(&mut Terminal, &mut Machines, &mut Files)) {
+        if let Some(terminal) = self.terminals.iter_mut().find(|terminal| terminal.id() == id) {
+            act(terminal, &mut self.world, &mut self.files);
+        }
+    }
+
+    /// Terminals print what their programs said, and what is worth it is remembered. After every event: so nothing depends on how often
+    /// somebody looks.
+    fn notice(&mut self) {
+        for terminal in &mut self.terminals {
+            if let Some((tool, code)) = terminal
+                .listen(&mut self.world, &mut self.files)
+                .filter(|(_, code)| ![0, INTERRUPTED].contains(code))
+            {
+                let what = format!("{tool} · exit code {code}");
+                self.watcher.note(self.world.now().monotonic.0, MomentKind::Error, what);
+            }
+        }
+        while let Some((terminal, text)) = self.take_ahead() {
+            self.line(terminal, &text);
+        }
+        let traces = self.world.take_traces();
+        let has_new_metadata =
+            traces.iter().any(|(.., event)| matches!(event, TraceEvent::MetadataPublished { .. }));
+        self.watcher.hear(&self.world, traces);
+        let now_us = self.now_us();
+        if let Some(loss) = self.losses.look(&self.world, has_new_metadata) {
+            self.watcher.tell(now_us, format!("lost {} {}", loss.topic, loss.count), Event::Lost(loss));
+        }
+        if let Some(progress) = &mut self.progress
+            && progress.is_due(now_us)
+        {
+            let view = view::of_cluster(&self.world, |topic| !is_internal(topic));
+            progress.receipts.gather(&self.world, &view.topics);
+
+            if let Some(broken) = progress.look(now_us, &view, &self.terminals) {
+                self.watcher.note(now_us, MomentKind::Broken, broken.to_string());
+            }
+        }
+        if self.group_pasts.is_due(now_us) {
+            let groups = match &self.elsewhere {
+                Some(view) => view.groups.clone(),
+                None => view::groups(&self.world),
+            };
+            self.group_pasts.look(now_us, groups);
+        }
+    }
+
+    /// What was worth stopping at since the last call.
+    pub fn take_moments(&mut self) -> Vec<Moment> {
+        self.watcher.take()
+    }
+
+    /// When something happens next.
+    pub fn next_event_at(&self) -> Option<u64> {
+        self.world.next_event_at().map(|at| at.0)
+    }
+
+    /// Lets the one next event happen, if there is one up to `until_us`.
+    pub fn step(&mut self, until_us: u64) -> bool {
+        let happened = self.world.step(Instant(until_us));
+        if happened {
+            self.notice();
+        }
+        happened
+    }
+
+    /// Lets everything happen up to `until_us`.
+    pub fn advance(&mut self, until_us: u64) {
+        while self.step(until_us) {}
+    }
+
+    /// A digest of all that happened.
+    pub fn trace_hash(&self) -> u64 {
+        self.world.trace_hash()
+    }
+
+    /// What was said and done lately.
+    pub fn history(&self) -> HistoryView {
+        history::of(&self.world, &self.terminals, self.watcher.deeds(), &|id| self.name_of_topic(id))
+    }
+
+    fn name_of_topic(&self, id: Uuid) -> Option<String> {
+        match &self.elsewhere {
+            Some(view) => attached::name_of_topic(view, id),
+            None => view::name_of_topic(&self.world, id),
+        }
+    }
+
+    /// How groups fared, by name.
+    pub fn group_pasts(&self) -> Vec<(String, GroupPast)> {
+        self.group_pasts.view()
+    }
+
+    /// All that is known of something; nothing if it is gone.
+    pub fn inspect(&self, subject: &Subject) -> Option<Detail> {
+        match (subject, &self.elsewhere) {
+            (Subject::Frame(number), _) => {
+                inspect::frame(&self.world, &self.terminals, *number, &|id| self.name_of_topic(id))
+            }
+            (_, Some(view)) => attached::inspect(view, subject),
+            (_, None) => inspect::inspect(&self.world, subject),
+        }
+    }
+
+    /// What there is to be seen.
+    pub fn view(&self) -> View {
+        let progress = self.progress.as_ref().map(|progress| progress.view().clone());
+        let cluster = match &self.elsewhere {
+            Some(view) => View { now_us: self.now_us(), ..view.clone() },
+            None => view::of_cluster(&self.world, |_| true),
+        };
+        View { progress, losses: self.losses.view(), ..view::of(cluster, &self.world, &self.terminals) }
+    }
+}
+
+#[cfg(test)]
+mod tests;

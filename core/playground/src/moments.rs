@@ -1,0 +1,297 @@
+//! [`Moment`]: what is worth stopping at, as the brokers' traces and the metadata tell.
+
+use std::collections::VecDeque;
+use std::mem::take;
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
+use ottla_node::broker::cluster_view::is_internal;
+use ottla_protocol::Str;
+use serde::{Deserialize, Serialize};
+
+use super::{LossView, Machines, View};
+
+/// What happened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MomentKind {
+    /// Somebody typed a command.
+    Command,
+    /// A broker's process ended or stands still, or nothing reaches it.
+    Fault,
+    /// It is well again.
+    Healed,
+    /// Somebody else leads a partition, or the quorum.
+    Election,
+    /// Another set of replicas is in sync.
+    Isr,
+    /// A group has shared its partitions out.
+    Rebalance,
+    /// A tool ended with an error.
+    Error,
+    /// What must not come true has.
+    Broken,
+}
+
+/// Something that happened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moment {
+    /// When, virtual µs.
+    pub at_us: u64,
+    /// What.
+    pub kind: MomentKind,
+    /// To whom, in Kafka's words: `exam-topic-0 → 2`.
+    pub what: String,
+    /// The same as facts, for a sentence in the page's language.
+    pub event: Option<Event>,
+}
+
+/// A change of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Event {
+    /// Acknowledged records are gone.
+    Lost(LossView),
+    /// A partition has another leader, or none (−1). `count` partitions changed at this instant.
+    Elected { topic: String, partition: i32, leader: i32, before: i32, epoch: i32, count: usize },
+    /// Another broker is the active controller.
+    Controls(i32),
+    /// A broker's process is gone or stands still, or nothing reaches it.
+    Unwell(i32),
+    /// A broker is well again.
+    Healed(i32),
+    /// A broker has left or joined the ISR of a partition, whose size went `from` → `to`.
+    Isr { topic: String, partition: i32, broker: i32, from: usize, to: usize },
+    /// A group has shared its partitions out.
+    Rebalanced { group: String, generation: i32 },
+}
+
+/// Deeds that are remembered; the oldest go first.
+const DEEDS_MAX: usize = 300;
+
+/// What a broker did, or what befell it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeedView {
+    /// When, virtual µs.
+    pub at_us: u64,
+    /// Which broker.
+    pub broker: i32,
+    /// What.
+    pub kind: DeedKind,
+    /// The partition that it did it to.
+    pub partition: String,
+}
+
+/// What it was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeedKind {
+    /// Records entered its log, which ends there now.
+    Appended { log_end_offset: i64 },
+    /// Its high watermark is there now.
+    Committed { high_watermark: i64 },
+    /// It leads since then, and another broker did before.
+    Leads { epoch: i32, before: i32 },
+    /// Its process is gone or stands still, or nothing reaches it.
+    Unwell,
+    /// It is well again.
+    Healed,
+}
+
+/// Looks for moments: remembers how things stood.
+#[derive(Clone, Debug, Default)]
+pub struct Watcher {
+    /// Leader and ISR, in order.
+    partitions: SmallMap<(Str, i32), (i32, Vec<i32>)>,
+    controller: Option<i32>,
+    /// Brokers that are not well.
+    unwell: Vec<i32>,
+    generations: SmallMap<Str, i32>,
+    /// The newest metadata that was looked at.
+    metadata: i64,
+    found: Vec<Moment>,
+    deeds: VecDeque<DeedView>,
+}
+
+impl Watcher {
+    /// What was found since the last call.
+    pub fn take(&mut self) -> Vec<Moment> {
+        take(&mut self.found)
+    }
+
+    /// What brokers did lately, in order.
+    pub fn deeds(&self) -> impl Iterator<Item = &DeedView> {
+        self.deeds.iter()
+    }
+
+    fn did(&mut self, at_us: u64, broker: i32, kind: DeedKind, partition: String) {
+        if self.deeds.len() == DEEDS_MAX {
+            self.deeds.pop_front();
+        }
+        self.deeds.push_back(DeedView { at_us, broker, kind, partition });
+    }
+
+    /// Something happened that no trace tells of.
+    pub fn note(&mut self, at_us: u64, kind: MomentKind, what: String) {
+        self.add(Moment { at_us, kind, what, event: None });
+    }
+
+    /// The cluster has changed.
+    pub fn tell(&mut self, at_us: u64, what: String, event: Event) {
+        let kind = match event {
+            Event::Lost(_) => MomentKind::Error,
+            Event::Elected { .. } | Event::Controls(_) => MomentKind::Election,
+            Event::Unwell(_) => MomentKind::Fault,
+            Event::Healed(_) => MomentKind::Healed,
+            Event::Isr { .. } => MomentKind::Isr,
+            Event::Rebalanced { .. } => MomentKind::Rebalance,
+        };
+        self.add(Moment { at_us, kind, what, event: Some(event) });
+    }
+
+    /// One move of the cluster is one moment, however many partitions it is of.
+    fn add(&mut self, moment: Moment) {
+        let sort = |moment: &Moment| {
+            let is_offline = matches!(moment.event, Some(Event::Elected { leader: -1, .. }));
+            (moment.kind, moment.event.as_ref().map(std::mem::discriminant), is_offline)
+        };
+        let mut at_once = self.found.iter_mut().rev().take_while(|found| found.at_us == moment.at_us);
+        match at_once.find(|found| sort(found) == sort(&moment) && moment.kind != MomentKind::Command) {
+            Some(Moment { event: Some(Event::Elected { count, .. }), .. }) => *count += 1,
+            Some(_) => {}
+            None => self.found.push(moment),
+        }
+    }
+
+    /// The brokers traced this.
+    pub fn hear(&mut self, world: &Machines, traces: Vec<(Instant, i32, TraceEvent)>) {
+        for (at, host, event) in traces {
+            match event {
+                TraceEvent::MetadataPublished { offset } if offset > self.metadata => {
+                    self.metadata = offset;
+                    self.look_at_partitions(world, at.0, host);
+                    self.look_at_brokers(world);
+                }
+                TraceEvent::GroupChanged { group, state, generation_id, members }
+                    if state == "Stable"
+                        && members > 0
+                        && self.generations.insert(group.clone(), generation_id) != Some(generation_id) =>
+                {
+                    let what = format!("{group} · generation {generation_id}");
+                    self.tell(
+                        at.0,
+                        what,
+                        Event::Rebalanced { group: group.to_string(), generation: generation_id },
+                    );
+                }
+                TraceEvent::RecordsAppended { partition, last_offset, .. }
+                    if !is_internal(&partition.topic) =>
+                {
+                    let kind = DeedKind::Appended { log_end_offset: last_offset + 1 };
+                    self.did(at.0, host, kind, partition.to_string());
+                }
+                TraceEvent::HighWatermarkAdvanced { partition, high_watermark }
+                    if !is_internal(&partition.topic) =>
+                {
+                    self.did(at.0, host, DeedKind::Committed { high_watermark }, partition.to_string());
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Somebody may have done something to a broker.
+    pub fn look_at_brokers(&mut self, world: &Machines) {
+        let at = world.now().monotonic.0;
+        let is_unwell = |id: i32| world.is_paused(id) || world.is_cut_off(id);
+        let unwell: Vec<i32> = world
+            .hosts()
+            .filter(|(id, host)| host.node().is_none() || is_unwell(*id))
+            .map(|(id, _)| id)
+            .collect();
+        self.are_unwell(at, unwell);
+    }
+
+    fn are_unwell(&mut self, at: u64, unwell: Vec<i32>) {
+        let before = std::mem::replace(&mut self.unwell, unwell.clone());
+        for id in unwell.iter().filter(|id| !before.contains(id)) {
+            self.did(at, *id, DeedKind::Unwell, String::new());
+            self.tell(at, format!("broker {id}"), Event::Unwell(*id));
+        }
+        for id in before.iter().filter(|id| !unwell.contains(id)) {
+            self.did(at, *id, DeedKind::Healed, String::new());
+            self.tell(at, format!("broker {id}"), Event::Healed(*id));
+        }
+    }
+
+    fn look_at_partitions(&mut self, world: &Machines, at: u64, host: i32) {
+        let node = world.hosts().find(|(id, _)| *id == host).and_then(|(_, host)| host.node());
+        let Some(published) = node.map(|node| &node.published) else { return };
+        self.controls(at, published.leader_id);
+        let topics = published.image.topics_by_name().filter(|topic| !is_internal(&topic.name));
+        for topic in topics {
+            for (index, partition) in &topic.partitions {
+                let led_by = (partition.leader, partition.leader_epoch);
+                self.look_at_partition(at, &topic.name, *index, led_by, &partition.isr);
+            }
+        }
+    }
+
+    /// How a cluster stands that is elsewhere.
+    pub fn look_at_cluster(&mut self, view: &View) {
+        let at = view.now_us;
+        let controller = view.brokers.iter().find(|broker| broker.controller);
+        self.controls(at, controller.map_or(-1, |broker| broker.id));
+        let unwell = view.brokers.iter().filter(|broker| !broker.is_running);
+        self.are_unwell(at, unwell.map(|broker| broker.id).collect());
+        for topic in view.topics.iter().filter(|topic| !topic.internal) {
+            let name = Str::from(topic.name.as_str());
+            for partition in &topic.partitions {
+                let led_by = (partition.leader, partition.leader_epoch);
+                self.look_at_partition(at, &name, partition.index, led_by, &partition.isr);
+            }
+        }
+    }
+
+    fn controls(&mut self, at: u64, id: i32) {
+        if id >= 0 && self.controller.replace(id).is_some_and(|before| before != id) {
+            self.tell(at, format!("controller → {id}"), Event::Controls(id));
+        }
+    }
+
+    fn look_at_partition(
+        &mut self,
+        at: u64,
+        topic: &Str,
+        index: i32,
+        (leader, epoch): (i32, i32),
+        isr: &[i32],
+    ) {
+        let mut isr = isr.to_vec();
+        isr.sort_unstable();
+        let now = (leader, isr);
+        let Some((before, isr)) = self.partitions.insert((topic.clone(), index), now.clone()) else { return };
+        if before != leader {
+            self.did(at, leader, DeedKind::Leads { epoch, before }, format!("{topic}-{index}"));
+            let event = Event::Elected {
+                topic: topic.to_string(),
+                partition: index,
+                leader,
+                before,
+                epoch,
+                count: 1,
+            };
+            self.tell(at, format!("{topic}-{index} → {leader}"), event);
+        } else if let Some(&broker) =
+            isr.iter().chain(&now.1).find(|id| isr.contains(id) != now.1.contains(id))
+        {
+            let event = Event::Isr {
+                topic: topic.to_string(),
+                partition: index,
+                broker,
+                from: isr.len(),
+                to: now.1.len(),
+            };
+            let isr: Vec<String> = now.1.iter().map(i32::to_string).collect();
+            self.tell(at, format!("{topic}-{index} ISR {}", isr.join(",")), event);
+        }
+    }
+}

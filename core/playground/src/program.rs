@@ -1,0 +1,126 @@
+//! A tool as a program of the world.
+
+use ottla_base::time::{Instant, Now};
+use ottla_client::LinkEffect;
+use ottla_log::record::Compressors;
+use ottla_sim::{Program, ProgramEvent};
+use ottla_tools::{Output, Tool, ToolCx, ToolEvent};
+
+/// Keys of `sim producer`. Letters cannot be taken for offsets, and these fill three partitions.
+const KEYS: [char; 7] = ['D', 'H', 'A', 'G', 'F', 'B', 'M'];
+const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means the time between subsequent \
+    calls to poll() was longer than the configured max.poll.interval.ms\n";
+const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \
+    cannot be completed since the consumer is not part of an active group\n";
+
+/// A tool, and its output that is not printed yet.
+#[derive(Clone, Debug)]
+pub struct ToolProgram {
+    /// The tool.
+    pub tool: Tool,
+    /// What it said.
+    pub output: Output,
+    /// It runs on Docker's host, where the names of containers do not resolve.
+    pub is_on_host: bool,
+    /// The application around the tool, for `sim producer` and `sim consumer`.
+    pub script: Option<Script>,
+    /// When the script takes its next step.
+    due: Option<Instant>,
+}
+
+/// An application that drives a console tool.
+#[derive(Clone, Copy, Debug)]
+pub enum Script {
+    /// Writes `rate` records a second.
+    Writes { rate: u32, written: usize },
+    /// Works on a record for longer than `max.poll.interval.ms`, and so has to leave its group.
+    Overruns { poll_interval_ms: i64, work_ms: i64 },
+    /// Has left its group, and still works on the record.
+    Left,
+    /// Could not commit the record.
+    Failed,
+}
+
+impl ToolProgram {
+    /// A tool by itself.
+    pub fn new(tool: Tool, is_on_host: bool) -> Self {
+        Self { tool, output: Output::default(), is_on_host, script: None, due: None }
+    }
+
+    /// `None` while it runs.
+    pub fn exit_code(&self) -> Option<i32> {
+        match self.script {
+            Some(Script::Left) => None,
+            Some(Script::Failed) => Some(1),
+            _ => self.tool.exit_code(),
+        }
+    }
+
+    fn follow_script(&mut self, now: Now, compressors: &Compressors) {
+        let is_due = self.due.take_if(|due| *due <= now.monotonic).is_some();
+        let has_polled =
+            matches!(&self.tool, Tool::ConsoleConsumer(consumer) if !consumer.first_read().is_empty());
+        let cx = &mut ToolCx { now, compressors, output: &mut self.output };
+        match self.script.filter(|_| self.due.is_none()) {
+            Some(Script::Writes { rate, written }) => {
+                self.tool
+                    .handle(cx, ToolEvent::Line(format!("{}:order-{written}", KEYS[written % KEYS.len()])));
+                self.script = Some(Script::Writes { rate, written: written + 1 });
+                self.due = Some(Instant(now.monotonic.0 + 1_000_000 / u64::from(rate)));
+            }
+            Some(Script::Overruns { poll_interval_ms, work_ms }) if is_due => {
+                self.tool.handle(cx, ToolEvent::Interrupt);
+                self.output.stderr = POLL_EXPIRED.to_owned();
+                self.script = Some(Script::Left);
+                self.due = Some(now.monotonic.plus_ms(work_ms - poll_interval_ms));
+            }
+            Some(Script::Overruns { poll_interval_ms, .. }) if has_polled => {
+                self.due = Some(now.monotonic.plus_ms(poll_interval_ms));
+            }
+            Some(Script::Left) => {
+                self.output.stderr.push_str(COMMIT_FAILED);
+                self.script = Some(Script::Failed);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Program for ToolProgram {
+    type Input = ToolEvent;
+
+    fn handle(&mut self, now: Now, compressors: &Compressors, event: ProgramEvent<ToolEvent>) {
+        let event = match event {
+            ProgramEvent::Link(event) => ToolEvent::Link(event),
+            ProgramEvent::Input(event) => event,
+            ProgramEvent::Tick => ToolEvent::Tick,
+        };
+        if matches!(event, ToolEvent::Interrupt) {
+            (self.script, self.due) = (None, None);
+        }
+        self.tool.handle(&mut ToolCx { now, compressors, output: &mut self.output }, event);
+        self.follow_script(now, compressors);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let has_left = matches!(self.script, Some(Script::Left)) && self.tool.exit_code().is_some();
+        self.tool.deadline().filter(|_| !has_left).into_iter().chain(self.due).min()
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        let mut effects = self.tool.take_effects();
+        for effect in effects.iter_mut().filter(|_| self.is_on_host) {
+            if let LinkEffect::Open { target, .. } = effect
+                && target.host.starts_with("kafka-")
+            {
+                // The world finds machines by their ports, and none listens on port 0.
+                let (host, port) = (&target.host, std::mem::take(&mut target.port));
+                let warning = format!(
+                    "WARN Error connecting to node {host}:{port}: java.net.UnknownHostException: {host}\n"
+                );
+                self.output.stderr.push_str(&warning);
+            }
+        }
+        effects
+    }
+}

@@ -1,0 +1,437 @@
+//! A terminal on a broker's machine: a small shell around the tools, with the commands of lecture notes.
+
+mod applications;
+mod disks;
+mod files;
+mod help;
+mod processes;
+mod servers;
+mod words;
+
+use std::collections::VecDeque;
+
+use ottla_sim::ProcessId;
+use ottla_tools::{DUMP_LOG, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolEvent, ZOOKEEPER_SHELL};
+
+use self::words::{Word, words};
+use super::files::Files;
+use super::nodes::CONFIG;
+use super::program::ToolProgram;
+use super::receipts::Reading;
+use super::view::{EditorView, LineKind, LineView};
+use super::{Machines, sim_command};
+
+/// Lines that a terminal keeps.
+const LINES_MAX: usize = 500;
+/// Lines that wait for a program to end, of which more are typed into nothing.
+const AHEAD_MAX: usize = 100;
+/// Programs of a terminal that are remembered.
+const PROGRAMS_MAX: usize = 12;
+/// Where Kafka is installed on every machine.
+const BIN: &str = "/opt/kafka/bin";
+const HOME: &str = "/";
+/// Records that a producer has waiting at most: the past is kept with all that waited.
+const WAITING_MAX: usize = 5_000;
+
+/// Tools that read disks, and the one that talks to ZooKeeper.
+const MORE_TOOLS: [&str; 3] = [DUMP_LOG, STORAGE, ZOOKEEPER_SHELL];
+const SERVER_SCRIPTS: [&str; 2] = ["kafka-server-start", "kafka-server-stop"];
+
+/// One terminal.
+#[derive(Clone, Debug)]
+pub struct Terminal {
+    id: u8,
+    lines: VecDeque<LineView>,
+    directory: String,
+    inside: bool,
+    running: Option<(ProcessId, String)>,
+    exit_code: Option<i32>,
+    /// A line of the program's output that has not ended.
+    partial: String,
+    /// The file that is edited in it.
+    editor: Option<EditorView>,
+    /// Lines that were typed while its program wanted none.
+    ahead: VecDeque<String>,
+    /// What its console consumers printed first.
+    readings: Vec<Reading>,
+    /// Processes that it has run, the last of them.
+    ran: Vec<ProcessId>,
+    /// The file that standard output goes to, and what is to be in it.
+    redirected: Option<(String, String)>,
+    /// The arguments of its last tool.
+    arguments: Vec<String>,
+    /// It is out of sight. Its readings still count for a lesson.
+    is_closed: bool,
+}
+
+impl Terminal {
+    /// A fresh one, in Kafka's directory.
+    pub fn new(id: u8) -> Self {
+        Self {
+            id,
+            lines: VecDeque::new(),
+            directory: BIN.to_owned(),
+            inside: true,
+            running: None,
+            exit_code: None,
+            partial: String::new(),
+            editor: None,
+            ahead: VecDeque::new(),
+            readings: Vec::new(),
+            ran: Vec::new(),
+            redirected: None,
+            arguments: Vec::new(),
+            is_closed: false,
+        }
+    }
+
+    /// Its number.
+    pub fn id(&self) -> u8 {
+        self.id
+    }
+
+    /// What it shows, the oldest first.
+    pub fn lines(&self) -> impl Iterator<Item = &LineView> {
+        self.lines.iter()
+    }
+
+    /// The program in it.
+    pub fn running(&self) -> Option<&str> {
+        self.running.as_ref().map(|(_, name)| name.as_str())
+    }
+
+    /// That program's process.
+    pub fn process(&self) -> Option<ProcessId> {
+        self.running.as_ref().map(|(id, _)| *id)
+    }
+
+    /// The value that its last tool was given as `NAME VALUE` or `NAME=VALUE`.
+    pub fn option(&self, name: &str) -> Option<String> {
+        let joined = || self.arguments.iter().find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+        let next = self.arguments.iter().skip_while(|word| *word != name).nth(1);
+        next.map(String::as_str).or_else(joined).map(str::to_owned)
+    }
+
+    /// Whether the page shows it.
+    pub fn is_open(&self) -> bool {
+        !self.is_closed
+    }
+
+    /// Closes its window, which interrupts its program.
+    pub fn hang_up(&mut self, world: &mut Machines) {
+        self.interrupt(world);
+        (self.is_closed, self.editor) = (true, None);
+    }
+
+    /// Makes a closed terminal a fresh one.
+    pub fn reopen(&mut self, world: &mut Machines) {
+        if self.is_closed {
+            self.process().into_iter().for_each(|id| world.reap(id));
+            *self = Self { readings: std::mem::take(&mut self.readings), ..Self::new(self.id) };
+        }
+    }
+
+    /// Whether that process was its program lately.
+    pub fn has_run(&self, process: ProcessId) -> bool {
+        self.ran.contains(&process)
+    }
+
+    /// What its console consumers printed first.
+    pub fn readings(&self) -> &[Reading] {
+        &self.readings
+    }
+
+    /// How its last program ended.
+    pub fn exit_code(&self) -> Option<i32> {
+        self.exit_code
+    }
+
+    /// The file that is edited in it.
+    pub fn editor(&self) -> Option<&EditorView> {
+        self.editor.as_ref()
+    }
+
+    /// What stands before the next line.
+    pub fn prompt(&self, world: &Machines) -> String {
+        if let Some((id, _)) = &self.running {
+            let prompt = world.program(*id).and_then(|program| program.tool.prompt());
+            return prompt.unwrap_or_default().to_owned();
+        }
+        if self.inside { format!("broker1:{}$ ", self.shown_directory()) } else { "$ ".to_owned() }
+    }
+
+    fn shown_directory(&self) -> &str {
+        if self.directory == BIN { "bin" } else { &self.directory }
+    }
+
+    fn print(&mut self, kind: LineKind, text: &str) {
+        for line in text.lines() {
+            if let Some((_, content)) = self.redirected.as_mut().filter(|_| kind == LineKind::Out) {
+                content.push_str(line);
+                content.push('\n');
+                continue;
+            }
+            if self.lines.len() == LINES_MAX {
+                self.lines.pop_front();
+            }
+            self.lines.push_back(LineView { kind, text: line.to_owned() });
+        }
+    }
+
+    /// A line was typed.
+    pub fn line(&mut self, world: &mut Machines, files: &mut Files, text: &str) {
+        let prompt = self.prompt(world);
+        if !self.listens(world) {
+            self.print_typed(LineKind::Input, &prompt, text);
+            self.ahead.push_back(text.to_owned());
+            return self.ahead.truncate(AHEAD_MAX);
+        }
+        if let Some(id) = self.process() {
+            self.print_typed(LineKind::Input, &prompt, text);
+            return world.tell(id, ToolEvent::Line(text.to_owned()));
+        }
+        self.print_typed(LineKind::Prompt, &prompt, text);
+        self.exit_code = Some(0);
+        match words(text) {
+            Ok(words) => self.redirect(world, files, words),
+            Err(reason) => self.fail(2, &reason),
+        }
+        if self.running.is_none() {
+            self.close(files);
+        }
+    }
+
+    /// Whether its shell or its program reads what is typed now.
+    fn listens(&self, world: &Machines) -> bool {
+        let reads = |id| world.program(id).is_some_and(|program| program.tool.reads_input());
+        self.editor.is_none() && self.process().is_none_or(reads)
+    }
+
+    /// The next line that was typed too early, once somebody reads it.
+    pub fn take_ahead(&mut self, world: &Machines) -> Option<String> {
+        let is_read = !self.ahead.is_empty() && self.listens(world);
+        is_read.then(|| self.ahead.pop_front())?
+    }
+
+    /// `COMMAND > FILE`, `COMMAND >> FILE` and `COMMAND < FILE`.
+    fn redirect(&mut self, world: &mut Machines, files: &mut Files, mut words: Vec<Word>) {
+        let mut input = None;
+        while let Some(at) = words.iter().position(Word::is_sign) {
+            let named: Vec<Word> = words.drain(at..(at + 2).min(words.len())).collect();
+            let [Word::Sign(sign), Word::Text(path)] = named.as_slice() else {
+                return self.fail(2, "syntax error near unexpected token `newline'");
+            };
+            let path = self.absolute(path);
+            match sign {
+                '<' => match self.read(world, files, &path) {
+                    Some(content) => input = Some(content),
+                    None => return self.fail(1, &format!("{path}: No such file or directory")),
+                },
+                '+' => {
+                    self.redirected =
+                        Some((path.clone(), self.read(world, files, &path).unwrap_or_default()));
+                }
+                _ => self.redirected = Some((path, String::new())),
+            }
+        }
+        let words: Vec<String> = words.into_iter().map(Word::into_text).collect();
+        self.command(world, files, &words);
+        if let (Some(input), Some(id)) = (input, self.process()) {
+            input.lines().for_each(|line| world.tell(id, ToolEvent::Line(line.to_owned())));
+            world.tell(id, ToolEvent::EndOfInput);
+        }
+    }
+
+    /// What was redirected is in its file.
+    fn close(&mut self, files: &mut Files) {
+        if let Some((path, content)) = self.redirected.take()
+            && let Err(reason) = files.write(path, content)
+        {
+            self.fail(1, &reason);
+        }
+    }
+
+    fn print_typed(&mut self, kind: LineKind, prompt: &str, text: &str) {
+        let typed = format!("{prompt}{text}");
+        self.print(kind, if typed.is_empty() { " " } else { &typed });
+    }
+
+    fn fail(&mut self, code: i32, reason: &str) {
+        self.exit_code = Some(code);
+        self.print(LineKind::Err, reason);
+    }
+
+    fn command(&mut self, world: &mut Machines, files: &mut Files, words: &[String]) {
+        let Some((command, arguments)) = words.split_first() else { return };
+        let name = command.rsplit('/').next().unwrap_or(command);
+        let tool = name.strip_suffix(".sh").unwrap_or(name);
+        match tool {
+            STORAGE => return self.storage(world, files, arguments),
+            DUMP_LOG => return self.dump_log(world, arguments),
+            ZOOKEEPER_SHELL => return self.run(world, files, tool, arguments),
+            tool if TOOLS.contains(&tool) => return self.run(world, files, tool, arguments),
+            _ => {}
+        }
+        match name {
+            "help" | "도움말" => self.help(arguments.first().map_or("", String::as_str)),
+            "python" | "python3" | "pip" | "pip3" => self.python(world, files, arguments),
+            "clear" => self.lines.clear(),
+            "pwd" => {
+                let directory = self.directory.clone();
+                self.print(LineKind::Out, &directory);
+            }
+            "cd" => self.cd(arguments.first().map_or(HOME, String::as_str)),
+            "cat" => self.cat(world, files, arguments),
+            "cp" => self.cp(world, files, arguments),
+            "vi" | "vim" | "nano" => self.edit(world, files, arguments.last()),
+            "rm" => arguments.iter().for_each(|path| {
+                if !files.remove(&self.absolute(path)) {
+                    self.fail(1, &format!("rm: cannot remove '{path}': No such file or directory"));
+                }
+            }),
+            "ls" => self.ls(world, files, arguments.iter().find(|argument| !argument.starts_with('-'))),
+            "jps" => self.jps(world, arguments),
+            "kill" => self.kill(world, files, arguments),
+            "pkill" => self.pkill(world, files, arguments),
+            "kafka-server-start.sh" => self.server_start(world, files, arguments),
+            "zookeeper-server-start.sh" | "zookeeper-server-stop.sh" => {
+                self.print(
+                    LineKind::Out,
+                    "There is no ZooKeeper to start or stop: it is part of the brokers. See zookeeper-shell.sh localhost:2181",
+                );
+            }
+            "kafka-server-stop.sh" => self.server_stop(world, files, arguments),
+            "echo" => match arguments.split_first() {
+                Some((flag, rest)) if flag == "-e" => {
+                    self.print(LineKind::Out, &rest.join(" ").replace("\\n", "\n"));
+                }
+                _ => self.print(LineKind::Out, &arguments.join(" ")),
+            },
+            "docker" => self.docker(world, files, arguments),
+            "docker-compose" => self.docker_compose(world, files, arguments),
+            "sim" if arguments.first().is_some_and(|word| word == "consumer") => {
+                self.consumer(world, files, &arguments[1..]);
+            }
+            "sim" if arguments.first().is_some_and(|word| word == "producer") => {
+                self.producer(world, files, &arguments[1..]);
+            }
+            "sim" => {
+                if let Err(reason) = sim_command::run(world, files, arguments) {
+                    self.fail(2, &reason);
+                }
+            }
+            "exit" => (self.inside, self.directory) = (false, HOME.to_owned()),
+            _ => self.not_found(command, tool),
+        }
+    }
+
+    fn run(&mut self, world: &mut Machines, files: &Files, tool: &str, arguments: &[String]) {
+        let mut environment = Environment {
+            current_directory: self.directory.clone(),
+            waiting_max: Some(WAITING_MAX),
+            ..Environment::default()
+        };
+        for word in arguments {
+            let path = word.split_once('=').map_or(word.as_str(), |(_, path)| path);
+            if let Some(content) = self.read(world, files, path) {
+                let names = [path.to_owned(), self.absolute(path)];
+                environment.files.extend(names.map(|path| (path, content.clone())));
+            }
+        }
+        // It is part of the brokers, and begins when somebody looks.
+        if tool == ZOOKEEPER_SHELL
+            && let Err(reason) = world.open_zookeeper()
+        {
+            return self.fail(1, &reason);
+        }
+        match ottla_tools::start(tool, arguments, &environment, world.rng()) {
+            None => self.end(Exit::not_found(tool)),
+            Some(Ok(tool_machine)) => {
+                // A real cluster has no hosts in this world, and its own names.
+                let is_on_host = !self.inside && world.hosts().next().is_some();
+                let id = world.spawn(ToolProgram::new(tool_machine, is_on_host));
+                self.arguments = arguments.to_vec();
+                if self.ran.len() == PROGRAMS_MAX {
+                    self.ran.remove(0);
+                }
+                self.ran.push(id);
+                self.exit_code = None;
+                self.running = Some((id, tool.to_owned()));
+            }
+            Some(Err(exit)) => self.end(exit),
+        }
+    }
+
+    /// A tool that has said everything at once.
+    fn end(&mut self, Exit { stdout, stderr, code }: Exit) {
+        self.print(LineKind::Out, &stdout);
+        self.print(LineKind::Err, &stderr);
+        self.exit_code = Some(code);
+    }
+
+    /// Ctrl-C.
+    pub fn interrupt(&mut self, world: &mut Machines) {
+        self.print(LineKind::Out, "^C");
+        self.ahead.clear();
+        if let Some(id) = self.process() {
+            world.tell(id, ToolEvent::Interrupt);
+        }
+    }
+
+    /// Ctrl-D.
+    pub fn end_of_input(&mut self, world: &mut Machines) {
+        if let Some(id) = self.process() {
+            world.tell(id, ToolEvent::EndOfInput);
+        }
+    }
+
+    /// Somebody has killed the program.
+    fn killed(&mut self, files: &mut Files) -> Option<(String, i32)> {
+        let (_, name) = self.running.take()?;
+        self.partial.clear();
+        self.close(files);
+        self.fail(137, "Killed");
+        Some((name, 137))
+    }
+
+    /// Prints what the program said. Its name and exit code when it has ended.
+    pub fn listen(&mut self, world: &mut Machines, files: &mut Files) -> Option<(String, i32)> {
+        let id = self.process()?;
+        let Some(program) = world.program_mut(id) else { return self.killed(files) };
+        let ended = program.exit_code();
+        if ended.is_none() && program.output.stdout.is_empty() && program.output.stderr.is_empty() {
+            return None;
+        }
+        if let Tool::ConsoleConsumer(consumer) = &program.tool {
+            let reading = Reading {
+                process: id,
+                is_on_host: program.is_on_host,
+                group: consumer.group(),
+                records: consumer.first_read().to_vec(),
+            };
+            match self.readings.last_mut().filter(|last| last.process == id) {
+                Some(last) => *last = reading,
+                None => self.readings.push(reading),
+            }
+            let surplus = self.readings.len().saturating_sub(PROGRAMS_MAX);
+            self.readings.drain(..surplus);
+        }
+        let Output { stdout, stderr } = std::mem::take(&mut program.output);
+        let text = std::mem::take(&mut self.partial) + &stdout;
+        let (whole, rest) = match text.rsplit_once('\n') {
+            Some((whole, rest)) => (whole, rest),
+            None => ("", text.as_str()),
+        };
+        // The prompt of a program stands before its input line, not among its output.
+        self.print(LineKind::Out, whole);
+        self.partial = rest.trim_start_matches('>').to_owned();
+        self.print(LineKind::Err, &stderr);
+        let code = ended?;
+        let partial = std::mem::take(&mut self.partial);
+        self.print(LineKind::Out, &partial);
+        world.reap(id);
+        self.close(files);
+        self.exit_code = Some(code);
+        self.running.take().map(|(_, name)| (name, code))
+    }
+}

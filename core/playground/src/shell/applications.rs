@@ -1,0 +1,111 @@
+//! Applications around the console tools: `sim producer`, `sim consumer`, and the stand-ins for the
+//! Python scripts of lecture notes.
+
+use ottla_tools::{Tool, ToolEvent};
+
+use super::Terminal;
+use crate::Machines;
+use crate::files::Files;
+use crate::program::Script;
+
+/// The default of `sim consumer --work-ms`.
+const WORK_MS: u32 = 1_000;
+/// Kafka's default of `max.poll.interval.ms`.
+const POLL_INTERVAL_MS: u32 = 300_000;
+/// It commits by itself, and its group gives it up soon.
+const CONSUMER: &str = "--bootstrap-server localhost:9092 --from-beginning \
+    --command-property enable.auto.commit=false --command-property session.timeout.ms=6000";
+/// It sends at once, and retries as an application's producer does.
+const PRODUCER: &str = "--bootstrap-server localhost:9092,localhost:9093,localhost:9094 \
+    --reader-property parse.key=true --reader-property key.separator=: \
+    --command-property linger.ms=0 --command-property retries=2147483647";
+const RATE_MAX: u32 = 100;
+const NOTES: &str = "--bootstrap-server localhost:9092 --topic exam-topic";
+
+impl Terminal {
+    /// `sim producer`: a console producer that writes records with keys by itself.
+    pub(super) fn producer(&mut self, world: &mut Machines, files: &Files, options: &[String]) {
+        let (mut arguments, mut rate) = (split(PRODUCER), Some(2));
+        let mut words = options.iter();
+        while let Some(word) = words.next() {
+            match word.as_str() {
+                "--rate" => rate = words.next().and_then(|rate| rate.parse().ok()),
+                _ => arguments.push(word.clone()),
+            }
+        }
+        let Some(rate) = rate.filter(|rate| (1..=RATE_MAX).contains(rate)) else {
+            return self.fail(2, &format!("--rate: a number from 1 to {RATE_MAX} is wanted"));
+        };
+        self.run(world, files, "kafka-console-producer", &arguments);
+        if let Some(program) = self.process().and_then(|id| world.program_mut(id)) {
+            program.script = Some(Script::Writes { rate, written: 0 });
+        }
+    }
+
+    /// `sim consumer`: a console consumer for which each record takes its time.
+    pub(super) fn consumer(&mut self, world: &mut Machines, files: &Files, options: &[String]) {
+        let mut arguments = split(CONSUMER);
+        let (mut work_ms, mut commits_first) = (Some(WORK_MS), false);
+        let mut words = options.iter();
+        while let Some(word) = words.next() {
+            match word.as_str() {
+                "--work-ms" => work_ms = words.next().and_then(|ms| ms.parse::<u32>().ok()),
+                "--commit" => match words.next().map(String::as_str) {
+                    Some(when @ ("before" | "after")) => commits_first = when == "before",
+                    _ => return self.fail(2, "--commit: before or after"),
+                },
+                _ => arguments.push(word.clone()),
+            }
+        }
+        let Some(work_ms) = work_ms.map(i64::from) else {
+            return self.fail(2, "--work-ms: a number is missing");
+        };
+        let named =
+            options.iter().rev().find_map(|word| word.strip_prefix("max.poll.interval.ms=")?.parse().ok());
+        let poll_interval_ms = i64::from(named.unwrap_or(POLL_INTERVAL_MS));
+        let overruns = work_ms > poll_interval_ms;
+        if overruns && commits_first {
+            return self.fail(2, "--work-ms above max.poll.interval.ms needs --commit after");
+        }
+        self.run(world, files, "kafka-console-consumer", &arguments);
+        if let Some(program) = self.process().and_then(|id| world.program_mut(id))
+            && let Tool::ConsoleConsumer(consumer) = &mut program.tool
+        {
+            consumer.takes_time(work_ms, commits_first);
+            program.script = overruns.then_some(Script::Overruns { poll_interval_ms, work_ms });
+        }
+    }
+
+    /// `python SCRIPT` and `pip`: a console tool does the work of the two scripts of the notes.
+    pub(super) fn python(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
+        let (tool, options, line) = match arguments.first().and_then(|path| path.rsplit('/').next()) {
+            Some("consumer.py") => ("kafka-console-consumer", format!("{NOTES} --from-beginning"), None),
+            Some("producer.py") => ("kafka-console-producer", NOTES.to_owned(), Some("안녕하세요, kafka!")),
+            _ => {
+                self.exit_code = Some(127);
+                return self.explain(
+                    "이 탭에는 Python이 없습니다. python producer.py와 python consumer.py만 내장 도구가 대신합니다.\n\
+                     직접 쓴 코드는 컴퓨터에서 ottla를 실행하고 localhost:9092에 연결합니다.",
+                    "This tab has no Python. Only python producer.py and python consumer.py have stand-ins.\n\
+                     For your own code, run ottla on your computer and connect to localhost:9092.",
+                );
+            }
+        };
+        self.explain(
+            &format!(
+                "이 탭에는 Python이 없습니다. 같은 일을 하는 명령을 대신 실행합니다:\n{tool}.sh {options}"
+            ),
+            &format!("This tab has no Python. A stand-in does the same:\n{tool}.sh {options}"),
+        );
+        self.run(world, files, tool, &split(&options));
+        if let Some((id, line)) = self.process().zip(line) {
+            self.print_typed(super::LineKind::Input, ">", line);
+            world.tell(id, ToolEvent::Line(line.to_owned()));
+            world.tell(id, ToolEvent::EndOfInput);
+        }
+    }
+}
+
+fn split(words: &str) -> Vec<String> {
+    words.split_whitespace().map(str::to_owned).collect()
+}

@@ -1,0 +1,112 @@
+//! `jps`, `kill` and `pkill`: brokers and clients as processes with numbers.
+
+use ottla_node::config::BrokerConfig;
+use ottla_sim::ProcessId;
+use ottla_tools::{Tool, ToolEvent};
+
+use super::Terminal;
+use crate::files::Files;
+use crate::operation::{Operation, process_id};
+use crate::view::LineKind;
+use crate::{Machines, nodes};
+
+const ZOOKEEPER_PROCESS: u32 = 1;
+/// Numbers of clients' processes follow it.
+const CLIENT_PROCESS: u32 = 2_000;
+
+impl Terminal {
+    pub(super) fn jps(&mut self, world: &Machines, arguments: &[String]) {
+        let has = |letter: char| arguments.iter().any(|flag| flag.starts_with('-') && flag.contains(letter));
+        // It is part of the brokers, and there as long as one of them is.
+        if processes(world).next().is_some() {
+            let package = if has('l') { "org.apache.zookeeper.server.quorum." } else { "" };
+            self.print(LineKind::Out, &format!("{ZOOKEEPER_PROCESS} {package}QuorumPeerMain"));
+        }
+        let name = if has('l') { "kafka.Kafka" } else { "Kafka" };
+        for (config, process) in processes(world) {
+            let file = if has('m') { format!(" {}", nodes::file(config)) } else { String::new() };
+            self.print(LineKind::Out, &format!("{process} {name}{file}"));
+        }
+        for (_, process, class) in clients(world) {
+            let package = if has('l') { "org.apache.kafka.tools." } else { "" };
+            self.print(LineKind::Out, &format!("{process} {package}{class}"));
+        }
+        let own = if has('l') { "jdk.jcmd/sun.tools.jps.Jps" } else { "Jps" };
+        self.print(LineKind::Out, &format!("{} {own}", 1_000 + u32::from(self.id)));
+    }
+
+    pub(super) fn kill(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
+        let (signal, rest) = match arguments.split_first() {
+            Some((flag, rest)) if flag == "-s" => match rest.split_first() {
+                Some((signal, rest)) => (signal.as_str(), rest),
+                None => ("", rest),
+            },
+            Some((flag, rest)) if flag.starts_with('-') => (&flag[1..], rest),
+            _ => ("TERM", arguments),
+        };
+        let operation = match signal.strip_prefix("SIG").unwrap_or(signal) {
+            "9" | "KILL" => Operation::Kill,
+            "15" | "TERM" => Operation::Stop,
+            "19" | "STOP" => Operation::Pause,
+            "18" | "CONT" => Operation::Resume,
+            _ => return self.fail(1, "kill: here it knows -9, -TERM, -STOP and -CONT"),
+        };
+        if rest.is_empty() {
+            return self.fail(2, "kill: usage: kill [-s sigspec | -n signum | -sigspec] pid");
+        }
+        for word in rest {
+            let broker = processes(world).find(|(_, process)| process.to_string() == *word);
+            let client = clients(world).find(|(_, process, _)| process.to_string() == *word);
+            match (broker.map(|(config, _)| config.node_id), client.map(|(id, ..)| id)) {
+                (Some(broker), _) => _ = self.operate(world, files, broker, operation),
+                (_, Some(client)) if operation == Operation::Kill => world.reap(client),
+                (_, Some(client)) if operation == Operation::Stop => world.tell(client, ToolEvent::Interrupt),
+                (_, Some(_)) => self.fail(1, "kill: clients know -9 and -TERM here"),
+                _ if *word == ZOOKEEPER_PROCESS.to_string() => {
+                    self.fail(1, "kill: ZooKeeper is part of the brokers here: kill one of them");
+                }
+                _ => self.fail(1, &format!("kill: ({word}) - No such process")),
+            }
+        }
+    }
+
+    /// `pkill [-SIGNAL] [-n] [-f] CLASS`: clients whose class has that in its name, or the newest of them.
+    pub(super) fn pkill(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
+        let (flags, classes): (Vec<_>, Vec<_>) =
+            arguments.iter().partition(|argument| argument.starts_with('-'));
+        let Some(wanted) = classes.first() else {
+            return self.fail(2, "pkill: no matching criteria specified: pkill -9 -n -f ConsoleConsumer");
+        };
+        let found = clients(world).filter(|(_, _, class)| class.contains(wanted.as_str()));
+        let mut found: Vec<String> = found.map(|(_, process, _)| process.to_string()).collect();
+        if flags.iter().any(|flag| *flag == "-n") {
+            found.drain(..found.len().saturating_sub(1));
+        }
+        if found.is_empty() {
+            self.exit_code = Some(1);
+            return;
+        }
+        let signal = flags.into_iter().find(|flag| !["-n", "-f"].contains(&flag.as_str()));
+        let words: Vec<String> = signal.cloned().into_iter().chain(found).collect();
+        self.kill(world, files, &words);
+    }
+}
+
+/// Tools that run, and the numbers of their processes.
+fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &'static str)> {
+    world.programs().map(|(id, program)| {
+        let class = match &program.tool {
+            Tool::Topics(_) => "TopicCommand",
+            Tool::ConsoleProducer(_) => "ConsoleProducer",
+            Tool::ConsoleConsumer(_) => "ConsoleConsumer",
+            Tool::Other(_) | Tool::Machine(_) => "Tool",
+        };
+        (id, CLIENT_PROCESS + id.0, class)
+    })
+}
+
+/// Brokers that run, and the numbers of their processes.
+pub(super) fn processes(world: &Machines) -> impl Iterator<Item = (&BrokerConfig, u32)> {
+    let running = world.hosts().filter(|(_, host)| host.node().is_some());
+    running.map(|(id, host)| (&*host.config, process_id(id, host.incarnation())))
+}

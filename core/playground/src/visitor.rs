@@ -1,0 +1,157 @@
+//! Visitors from a seed: records are written while brokers fall and rise again. What goes wrong is a [`Recording`], which the page opens.
+
+use std::fmt;
+
+use ottla_base::rng::Rng;
+use ottla_base::tree::BTreeMap;
+
+use super::{Goal, Input, Recording, Session};
+
+/// Brokers that a visit harms, one after another.
+const ROUNDS: u32 = 4;
+/// Virtual seconds that a cluster has to be whole again.
+const RECOVERY_S: u64 = 60;
+const SECOND_US: u64 = 1_000_000;
+const TOPIC: &str = "exam-topic";
+const EVERYBODY: &str = "localhost:9092,localhost:9093,localhost:9094";
+
+/// What befalls a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Harm {
+    /// Its process is killed.
+    Kill,
+    /// It is asked to stop.
+    Stop,
+    /// Its process stands still.
+    Pause,
+    /// Nothing reaches it.
+    Cut,
+    /// Its machine loses power.
+    Unplug,
+}
+
+impl Harm {
+    /// All of them.
+    pub const ALL: [Self; 5] = [Self::Kill, Self::Stop, Self::Pause, Self::Cut, Self::Unplug];
+
+    /// As `sim` calls it, and what makes it good again.
+    fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Kill => ("kill", "start"),
+            Self::Stop => ("stop", "start"),
+            Self::Pause => ("pause", "resume"),
+            Self::Cut => ("cut", "heal"),
+            Self::Unplug => ("unplug", "start"),
+        }
+    }
+}
+
+/// What is promised to visitors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promise {
+    /// What was acknowledged is there after an election.
+    AcknowledgedIsKept,
+    /// All replicas are in sync again once all brokers are well.
+    BecomesWhole,
+}
+
+impl Promise {
+    /// All of them.
+    pub const ALL: [Self; 2] = [Self::AcknowledgedIsKept, Self::BecomesWhole];
+}
+
+/// What producers wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acks {
+    /// The leader: what it has alone is lost with it.
+    Leader,
+    /// All replicas that are in sync.
+    All,
+}
+
+impl fmt::Display for Acks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::All { "-1" } else { "1" })
+    }
+}
+
+/// How a visit went.
+#[derive(Clone, Debug)]
+pub struct Visit {
+    /// Of all that happened.
+    pub hash: u64,
+    /// How often what was done to brokers.
+    pub harms: BTreeMap<Harm, u64>,
+    /// How often each promise was looked at.
+    pub exercised: BTreeMap<Promise, u64>,
+    /// Which was broken, and how.
+    pub broken: Option<(Promise, String)>,
+    /// All of it, up to there.
+    pub recording: Recording,
+}
+
+/// Somebody writes with these acks, and harms one broker after another, until something is broken.
+pub fn visit(seed: u64, acks: Acks) -> Visit {
+    let mut rng = Rng::from_seed(seed);
+    let mut session = Session::new(seed);
+    let line = |session: &mut Session, terminal: u8, text: String| {
+        session.input(Input::Line { terminal, text });
+    };
+    let pass = |session: &mut Session, microseconds: u64| session.advance(session.now_us() + microseconds);
+    let create = "--replication-factor 3 --partitions 1 --config min.insync.replicas=2";
+    line(
+        &mut session,
+        0,
+        format!("kafka-topics.sh --create --bootstrap-server {EVERYBODY} --topic {TOPIC} {create}"),
+    );
+    pass(&mut session, 3 * SECOND_US);
+    // Nobody gets there: the rule is looked at until the end.
+    let never = Goal::Partitions { topic: TOPIC.into(), count: 0 };
+    let lost = Goal::Lost { topic: TOPIC.into(), records: 1 };
+    session.input(Input::Learn { goals: vec![never], forbid: vec![lost.clone()] });
+    line(
+        &mut session,
+        0,
+        format!(
+            "kafka-verifiable-producer.sh --bootstrap-server {EVERYBODY} --topic {TOPIC} --throughput 50 --acks {acks}"
+        ),
+    );
+    session.input(Input::OpenTerminal { terminal: 1 });
+    let (mut harms, mut exercised, mut broken) = (BTreeMap::new(), BTreeMap::new(), None);
+    for _ in 0..ROUNDS {
+        pass(&mut session, SECOND_US + rng.below(3 * SECOND_US));
+        let harm = Harm::ALL[rng.below(Harm::ALL.len() as u64) as usize];
+        let (befalls, cures) = harm.words();
+        let broker = 1 + rng.below(3);
+        *harms.entry(harm).or_default() += 1;
+        line(&mut session, 1, format!("sim {befalls} broker {broker}"));
+        pass(&mut session, SECOND_US + rng.below(20 * SECOND_US));
+        line(&mut session, 1, format!("sim {cures} broker {broker}"));
+        // Kafka promises nothing to whoever is harmed again before that.
+        let is_whole = (0..RECOVERY_S).any(|_| {
+            pass(&mut session, SECOND_US);
+            is_whole(&session)
+        });
+        *exercised.entry(Promise::AcknowledgedIsKept).or_default() += 1;
+        *exercised.entry(Promise::BecomesWhole).or_default() += 1;
+        let has_lost = session.view().progress.is_some_and(|progress| progress.broken.is_some());
+        if has_lost {
+            broken = Some((Promise::AcknowledgedIsKept, lost.to_string()));
+        } else if !is_whole {
+            let sentence = format!("{TOPIC} is not whole {RECOVERY_S} s after `sim {cures} broker {broker}`");
+            broken = Some((Promise::BecomesWhole, sentence));
+        }
+        if broken.is_some() {
+            break;
+        }
+    }
+    let recording = session.record();
+    Visit { hash: session.playground().trace_hash(), harms, exercised, broken, recording }
+}
+
+fn is_whole(session: &Session) -> bool {
+    let view = session.view();
+    let mut partitions =
+        view.topics.iter().filter(|topic| topic.name == TOPIC).flat_map(|topic| &topic.partitions);
+    partitions.all(|partition| partition.isr.len() == partition.replicas.len())
+}

@@ -1,0 +1,54 @@
+//! Connections that fail though the broker at their end is well.
+
+use ottla_base::ids::TopicPartition;
+
+use super::checkers::{Promise, newest, unwell};
+use super::nemesis::Fault;
+use super::scenario::Scenario;
+use crate::workload::Client;
+use crate::world::Astray;
+
+/// How long no connection reaches the broker, µs: shorter than any session, and than any replica
+/// may lag behind.
+const ACCIDENT_US: u64 = 400_000;
+
+impl Scenario {
+    /// A run that may meet such accidents ends with one: once all is well, a broker keeps its place
+    /// in the cluster.
+    pub(super) fn lead_one_astray(&mut self) {
+        let kinds = [(Fault::AddressLost, Astray::Nameless), (Fault::ClosedAtOnce, Astray::ClosedAtOnce)];
+        let kind = kinds.into_iter().find(|(fault, _)| self.faults_met.contains(fault));
+        let controller = self.active_controller();
+        let broker = self.shape.brokers.iter().copied().find(|id| Some(*id) != controller);
+        let is_idle = self.world.program(self.admin).is_some_and(Client::is_idle);
+        let (Some((_, astray)), Some(broker)) = (kind, broker) else { return };
+        if !is_idle || unwell(&self.hosts()).is_some() {
+            return;
+        }
+        let before = self.places(broker);
+        self.note(format_args!("{astray:?}: {broker}"));
+        self.world.lead_astray(broker, astray);
+        self.pass(ACCIDENT_US);
+        let after = self.places(broker);
+        self.world.join();
+        self.promises.check(Promise::WellBrokersStay, before == after, || {
+            format!(
+                "{broker} was well, and no connection reached it ({astray:?}): {before:?} became {after:?}"
+            )
+        });
+    }
+
+    /// The partitions of a broker, with their epochs: a broker that is fenced leaves ISRs.
+    fn places(&self, broker: i32) -> Vec<(TopicPartition, i32)> {
+        let hosts = self.hosts();
+        let topics = newest(&hosts).into_iter().flat_map(|newest| newest.image.topics_by_name());
+        let partitions = topics.flat_map(|topic| {
+            topic.partitions.iter().map(|(index, partition)| {
+                let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+                (name, partition)
+            })
+        });
+        let its = partitions.filter(|(_, partition)| partition.replicas.contains(&broker));
+        its.map(|(name, partition)| (name, partition.partition_epoch)).collect()
+    }
+}

@@ -1,0 +1,49 @@
+//! Clusters whose consumers speak the consumer protocol (KIP-848), and the promise to them.
+
+use ottla_base::tree::BTreeMap;
+use ottla_client::GroupProtocol;
+use ottla_node::coordinator::group::GroupKind;
+use ottla_protocol::Uuid;
+
+use crate::checkers::{Checker, Checkers};
+use crate::{Host, SimDisk};
+
+/// The group protocols in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocols {
+    /// All members speak the classic protocol.
+    Classic,
+    /// All members speak the consumer protocol.
+    Consumer,
+    /// Members alternate, so that groups are upgraded and downgraded as members come and go.
+    Mixed,
+}
+
+impl Protocols {
+    /// The protocol of the member with this number.
+    pub(super) fn of(self, number: usize) -> GroupProtocol {
+        if self == Self::Classic || self == Self::Mixed && number % 2 == 1 {
+            return GroupProtocol::Classic;
+        }
+        let remote_assignor = (number % 4 == 3).then(|| "range".into());
+        GroupProtocol::Consumer { member_id: Uuid::from_u128(100 + number as u128), remote_assignor }
+    }
+}
+
+/// No coordinator lets two members of a consumer group hold one partition, even for a moment.
+pub(super) fn check_owners(checkers: &mut Checkers, hosts: &BTreeMap<i32, &Host<SimDisk>>) {
+    let shards = hosts.values().filter_map(|host| host.node()).flat_map(|node| &node.shards);
+    let coordinators = shards.flat_map(|shard| shard.coordinators().active());
+    let groups = coordinators.flat_map(|(_, runtime)| runtime.tip().modern_groups());
+    for (id, group) in groups.filter(|(_, group)| group.kind != GroupKind::Share) {
+        let mut owners = BTreeMap::new();
+        for (member_id, member) in &group.members {
+            for unit in member.current.held() {
+                let other = owners.insert(unit, member_id);
+                checkers.check(Checker::OneOwner, other.is_none(), || {
+                    format!("{id}: {member_id} and {other:?} hold {unit:?}")
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Applications that depend on a delivery guarantee, on three nodes under faults.
+//!
+//! An [`Application`] is the code around clients: it looks at them every few milliseconds and keeps
+//! the books. One node is harmed at a time, so that everything acknowledged has to stay.
+
+mod client;
+mod feeder;
+pub mod shares;
+pub mod transactions;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_base::planted::{Mutation, Planted};
+use ottla_base::rng::Rng;
+use ottla_client::{SessionConfig, Target};
+use ottla_protocol::ApiKey;
+
+use self::client::Client;
+use super::checks::Checks;
+use super::cluster::nodes::Shape;
+use super::world::Party;
+use super::{Network, SimDisk, Tally, World, WorldConfig};
+
+const NODES: [i32; 3] = [1, 2, 3];
+/// Partitions of `__transaction_state`, and of `__share_group_state`.
+const COORDINATORS: i32 = 2;
+/// The pause between two looks of the application at its clients.
+const POLL_MS: i64 = 25;
+/// `request.timeout.ms` of all clients.
+const REQUEST_TIMEOUT_MS: i64 = 1_000;
+const FAULTS_PER_RUN: usize = 5;
+/// The time that the application has to finish in after the last fault.
+const RECOVERY_MAX_S: usize = 120;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    Crash,
+    /// Only where nodes sync before they acknowledge; a crash elsewhere.
+    PowerLoss,
+    Stop,
+    Pause,
+    /// A node is cut off from the others, while clients still reach it.
+    Isolate,
+    CutConnections,
+    SlowNetwork,
+    ClockJump,
+    /// A client's request arrives after the client has given up on it and repeated it.
+    LateRequest,
+    /// A response does, so that the broker hears the request twice.
+    LateResponse,
+    /// A worker is killed, and another takes its place.
+    WorkerKilled,
+    /// A worker stands still for longer than its timeouts, and goes on beside its successor.
+    Zombie,
+}
+
+impl Fault {
+    pub const ALL: [Self; 12] = [
+        Self::Crash,
+        Self::PowerLoss,
+        Self::Stop,
+        Self::Pause,
+        Self::Isolate,
+        Self::CutConnections,
+        Self::SlowNetwork,
+        Self::ClockJump,
+        Self::LateRequest,
+        Self::LateResponse,
+        Self::WorkerKilled,
+        Self::Zombie,
+    ];
+}
+
+/// The outcome of one seed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report<P> {
+    /// A digest of everything that happened.
+    pub hash: u64,
+    pub faults: BTreeMap<Fault, u64>,
+    pub checks: Checks<P>,
+    pub tally: Tally,
+    pub journal: Vec<String>,
+}
+
+trait Application {
+    type Promise;
+    /// The requests that may be late.
+    const APIS: &'static [ApiKey];
+
+    fn start(stage: &mut Stage) -> Self;
+    /// Takes the clients' news and gives them work; new work only while `is_loaded`.
+    fn poll(&mut self, stage: &mut Stage, is_loaded: bool);
+    /// Starts a worker in the place of one that is killed, or that only stands still.
+    fn replace_worker(&mut self, stage: &mut Stage, is_killed: bool);
+    fn is_done(&self, stage: &Stage) -> bool;
+    fn judge(self, stage: &Stage) -> Checks<Self::Promise>;
+}
+
+/// The cluster that an application runs on.
+struct Stage {
+    world: World<SimDisk, Client>,
+    rng: Rng,
+    bootstrap: Vec<Target>,
+    syncs_first: bool,
+    journal: Vec<String>,
+}
+
+fn run<A: Application>(seed: u64, mutation: Option<Mutation>) -> Report<A::Promise> {
+    let mut stage = Stage::new(seed, Planted::new(mutation));
+    let mut application = A::start(&mut stage);
+    stage.pass(&mut application, 3_000, true, None);
+    // A few kinds in each run, so that faults of one kind meet.
+    let kinds = [(); 4].map(|()| stage.pick(&Fault::ALL));
+    let mut faults = BTreeMap::new();
+    for _ in 0..FAULTS_PER_RUN {
+        let fault = stage.pick(&kinds);
+        stage.strike(&mut application, fault);
+        *faults.entry(fault).or_default() += 1;
+    }
+    for _ in 0..RECOVERY_MAX_S {
+        stage.start_nodes();
+        stage.pass(&mut application, 1_000, false, None);
+        if application.is_done(&stage) {
+            break;
+        }
+    }
+    let (hash, tally) = (stage.world.trace_hash(), *stage.world.tally());
+    Report { hash, faults, checks: application.judge(&stage), tally, journal: stage.journal }
+}
+
+impl Stage {
+    fn new(seed: u64, planted: Planted) -> Self {
+        let mut rng = Rng::from_seed(seed);
+        let shape = Shape {
+            brokers: NODES.into(),
+            controllers: NODES.into(),
+            min_insync_replicas: 2,
+            ..Shape::random(&mut rng)
+        };
+        let mut world = World::new(WorldConfig { seed: rng.next_u64(), ..WorldConfig::default() });
+        world.plant(planted);
+        world.watch_flights();
+        for (mut config, disk) in shape.build(&mut rng, planted) {
+            let small = Arc::make_mut(&mut config);
+            small.transaction_state_log_num_partitions = COORDINATORS;
+            small.share_coordinator_state_topic_num_partitions = COORDINATORS;
+            small.share_coordinator_snapshot_update_records_per_snapshot = 10;
+            small.share_coordinator_state_topic_prune_interval_ms = 2_000;
+            world.set_up_host(config, disk);
+        }
+        let mut stage = Self {
+            world,
+            rng,
+            bootstrap: shape.bootstrap(),
+            syncs_first: shape.syncs_first,
+            journal: Vec::new(),
+        };
+        stage.start_nodes();
+        stage
+    }
+
+    fn start_nodes(&mut self) {
+        assert_eq!(self.world.take_halts(), [], "nodes have given up");
+        for id in NODES {
+            if self.world.host_mut(id).is_some_and(|host| host.node().is_none()) {
+                assert_eq!(self.world.start_host(id), Ok(()), "a start of node {id}");
+            }
+        }
+    }
+
+    fn session(&self) -> SessionConfig {
+        SessionConfig {
+            bootstrap: self.bootstrap.clone(),
+            request_timeout_ms: REQUEST_TIMEOUT_MS,
+            ..Default::default()
+        }
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.rng.below(all.len() as u64) as usize]
+    }
+
+    fn note(&mut self, event: std::fmt::Arguments<'_>) {
+        self.journal.push(format!("{} {event}", self.world.now().monotonic.0));
+    }
+
+    fn strike<A: Application>(&mut self, application: &mut A, fault: Fault) {
+        let (id, lasts_ms) = (self.pick(&NODES), 300 + self.rng.below(3_000));
+        self.note(format_args!("{fault:?} (of {id}, if it is of a node) for {lasts_ms} ms"));
+        let mut late = None;
+        match fault {
+            Fault::PowerLoss if self.syncs_first => self.world.power_loss(id),
+            Fault::Crash | Fault::PowerLoss => self.world.crash_host(id),
+            Fault::Stop => self.world.stop_host(id),
+            Fault::Pause => self.world.pause_host(id, lasts_ms * 1_000),
+            Fault::Isolate => NODES.into_iter().filter(|other| *other != id).for_each(|other| {
+                self.world.cut(id, other);
+                self.world.cut(other, id);
+            }),
+            Fault::CutConnections => (0..8).for_each(|_| _ = self.world.cut_connection()),
+            Fault::SlowNetwork => {
+                self.world.set_network(Network { delay_max_us: 200_000, ..Network::default() });
+            }
+            Fault::ClockJump => {
+                let off_ms = self.rng.below(4_000).cast_signed() - 2_000;
+                self.world.host_mut(id).into_iter().for_each(|host| host.wall_off_ms = off_ms);
+            }
+            Fault::LateRequest | Fault::LateResponse => {
+                late = Some((self.pick(A::APIS), fault == Fault::LateResponse));
+            }
+            Fault::WorkerKilled | Fault::Zombie => {
+                application.replace_worker(self, fault == Fault::WorkerKilled);
+            }
+        }
+        self.pass(application, lasts_ms.cast_signed(), true, late);
+        self.world.join();
+        self.world.set_network(Network::default());
+        self.start_nodes();
+        let rest_ms = 200 + self.rng.below(1_500).cast_signed();
+        self.pass(application, rest_ms, true, None);
+    }
+
+    /// Lets time pass. `late` names the frames to hold back: an API, and whether its responses.
+    fn pass(
+        &mut self,
+        application: &mut impl Application,
+        ms: i64,
+        is_loaded: bool,
+        late: Option<(ApiKey, bool)>,
+    ) {
+        let mut seen = self.world.tally().frames;
+        for _ in 0..ms / POLL_MS {
+            let until = self.world.now().monotonic.plus_ms(POLL_MS);
+            application.poll(self, is_loaded);
+            loop {
+                if let Some(late) = late {
+                    self.hold_back(late, std::mem::replace(&mut seen, self.world.tally().frames));
+                }
+                if !self.world.step(until) {
+                    break;
+                }
+            }
+            self.world.take_traces();
+        }
+    }
+
+    /// Delays half of the matching frames since number `seen` past their client's patience.
+    fn hold_back(&mut self, (api, is_response): (ApiKey, bool), seen: u64) {
+        let new = self.world.flights().rev().take_while(|(number, _)| *number > seen);
+        let matching = new.filter(|(_, flight)| {
+            let client = if is_response { flight.to } else { flight.from };
+            matches!(client, Party::Process(_)) && flight.question.is_some_and(|question| question.api == api)
+        });
+        for number in matching.map(|(number, _)| number).collect::<Vec<_>>() {
+            if self.rng.chance(1, 2) {
+                self.world
+                    .delay_flight(number, (REQUEST_TIMEOUT_MS.cast_unsigned() + self.rng.below(600)) * 1_000);
+            }
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! A client that goes from server to server with its session.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_log::record::Compressors;
+use ottla_node::config::zookeeper::ZOOKEEPER_PORT;
+use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
+use ottla_node::zookeeper::op;
+
+use super::{Promise, Promises};
+use crate::{Program, ProgramEvent};
+
+/// How long its session lives without a word, ms.
+pub const SESSION_MS: i64 = 10_000;
+/// A server may have served it for so long before it knows that nobody leads, ms.
+const UNHEARD_MS: i64 = 5_000;
+/// Without an answer for so long it looks elsewhere, ms.
+const PATIENCE_MS: i64 = 4_000;
+/// What all count in.
+const PATH: &str = "/count";
+const NO_NODE: i32 = -101;
+const PERSISTENT: i32 = 0;
+const EPHEMERAL: i32 = 1;
+
+/// A write that was acknowledged: the version that it made, with what, when it was asked for and when it was answered.
+#[derive(Clone, Copy, Debug)]
+pub struct Written {
+    pub version: i32,
+    pub value: i64,
+    pub since: Instant,
+    pub until: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Asked {
+    Create,
+    Get,
+    Set {
+        version: i32,
+        value: i64,
+        since: Instant,
+    },
+    /// Its ephemeral znode.
+    Appear,
+    LookForOwn,
+    /// That of its session before.
+    LookForOld,
+}
+
+/// The client.
+#[derive(Clone, Debug)]
+pub struct Client {
+    rng: Rng,
+    now: Instant,
+    servers: u64,
+    /// It writes nothing but its ephemeral znode: its session lives by its reads.
+    only_reads: bool,
+    link: u64,
+    is_connected: bool,
+    effects: Vec<LinkEffect>,
+    wake_at: Instant,
+    /// When it last heard anything, or has begun to look for a server.
+    heard_at: Instant,
+    /// When it was answered last.
+    pub served_at: Instant,
+    /// When it was answered again after a silence that its session may not outlive: the leader may not have heard in time.
+    back_at: Instant,
+    session: i64,
+    password: Vec<u8>,
+    has_appeared: bool,
+    /// A session that is over, and not looked for.
+    old_session: Option<i64>,
+    zxid: i64,
+    asked: Option<Asked>,
+    /// What it has read last.
+    version: i32,
+    /// From which version on it is to be told.
+    watches: Option<i32>,
+    pub reads: BTreeMap<i32, i64>,
+    pub written: Vec<Written>,
+    pub events: u64,
+    pub resumed: u64,
+    pub promises: Promises,
+}
+
+impl Client {
+    pub fn new(rng: Rng, servers: u64, only_reads: bool) -> Self {
+        Self {
+            rng,
+            now: Instant(0),
+            servers,
+            only_reads,
+            link: 0,
+            is_connected: false,
+            effects: Vec::new(),
+            wake_at: Instant(0),
+            heard_at: Instant(0),
+            served_at: Instant(0),
+            back_at: Instant(0),
+            session: 0,
+            password: vec![0; 16],
+            has_appeared: false,
+            old_session: None,
+            zxid: 0,
+            asked: None,
+            version: -1,
+            watches: None,
+            reads: BTreeMap::new(),
+            written: Vec::new(),
+            events: 0,
+            resumed: 0,
+            promises: Promises::default(),
+        }
+    }
+
+    fn connect(&mut self) {
+        self.link += 1;
+        (self.is_connected, self.heard_at, self.watches, self.asked) = (false, self.now, None, None);
+        let host = format!("node-{}", self.rng.below(self.servers) + 1).into();
+        let target = Target { host, port: ZOOKEEPER_PORT };
+        self.effects.push(LinkEffect::Open { link: LinkId(self.link), target });
+    }
+
+    fn leave(&mut self) {
+        self.effects.push(LinkEffect::Close { link: LinkId(self.link) });
+        self.connect();
+    }
+
+    fn greet(&mut self) {
+        let mut frame = Writer::default();
+        frame.int(0).long(self.zxid).int(SESSION_MS as i32).long(self.session);
+        frame.buffer(Some(&self.password)).boolean(false);
+        self.send(frame);
+    }
+
+    fn send(&mut self, frame: Writer) {
+        let frame = frame.into_bytes();
+        let length = (frame.len() as u32).to_be_bytes();
+        let frame = [&length[..], &frame].concat().into();
+        self.effects.push(LinkEffect::Send { link: LinkId(self.link), frame });
+    }
+
+    fn ask(&mut self, op: i32, asked: Asked, write: impl FnOnce(&mut Writer)) {
+        let mut frame = Writer::default();
+        write(frame.int(7).int(op));
+        self.asked = Some(asked);
+        self.send(frame);
+    }
+
+    fn create(&mut self, path: &str, mode: i32, asked: Asked) {
+        let open = |frame: &mut Writer, perms| _ = frame.int(perms).string("world").string("anyone");
+        self.ask(op::CREATE, asked, |frame| {
+            frame.string(path).buffer(Some(&0_i64.to_be_bytes())).vector([31].into_iter(), open).int(mode);
+        });
+    }
+
+    fn look_for(&mut self, path: &str, asked: Asked) {
+        self.ask(op::GET_DATA, asked, |frame| _ = frame.string(path).boolean(false));
+    }
+
+    fn act(&mut self) {
+        if !self.is_connected || self.asked.is_some() {
+            if self.now.ms_since(self.heard_at) > PATIENCE_MS {
+                self.leave();
+            }
+        } else if let Some(old) = self.old_session.take() {
+            self.look_for(&ephemeral_of(old), Asked::LookForOld);
+        } else if !self.has_appeared {
+            self.create(&ephemeral_of(self.session), EPHEMERAL, Asked::Appear);
+        } else if self.rng.chance(1, 8) {
+            self.look_for(&ephemeral_of(self.session), Asked::LookForOwn);
+        } else if self.only_reads || self.version < 0 || self.rng.chance(1, 2) {
+            self.read();
+        } else {
+            let (version, value) = (self.version, (self.rng.next_u64() >> 8) as i64);
+            let (asked, data) = (Asked::Set { version, value, since: self.now }, value.to_be_bytes());
+            self.ask(op::SET_DATA, asked, |frame| _ = frame.string(PATH).buffer(Some(&data)).int(version));
+        }
+        self.wake_at = self.now.plus_ms(20 + self.rng.below(150) as i64);
+    }
+
+    fn read(&mut self) {
+        self.ask(op::GET_DATA, Asked::Get, |frame| _ = frame.string(PATH).boolean(true));
+    }
+
+    fn hear(&mut self, frame: &Bytes) {
+        if self.received(frame).is_err() {
+            self.promises.check(Promise::ServedAgain, false, || format!("no answer: {frame:?}"));
+        }
+    }
+
+    fn received(&mut self, frame: &Bytes) -> Result<(), Malformed> {
+        self.heard_at = self.now;
+        let mut reader = Reader::new(frame);
+        if !self.is_connected {
+            return self.connected(&mut reader);
+        }
+        let (xid, zxid, error) = (reader.int()?, reader.long()?, reader.int()?);
+        let before = std::mem::replace(&mut self.zxid, zxid);
+        self.promises
+            .check(Promise::NothingGoesBack, zxid >= before, || format!("zxid {zxid:x} after {before:x}"));
+        if xid == -1 {
+            self.events += 1;
+            self.watches = None;
+            return Ok(());
+        }
+        if self.now.ms_since(self.served_at) >= SESSION_MS - UNHEARD_MS {
+            self.back_at = self.now;
+        }
+        self.served_at = self.now;
+        match (self.asked.take(), error) {
+            (Some(Asked::Get), 0) => {
+                let data = reader.buffer()?.unwrap_or_default();
+                let value = data.try_into().map_or(-1, i64::from_be_bytes);
+                for _ in 0..4 {
+                    reader.long()?;
+                }
+                let version = reader.int()?;
+                self.sees(version);
+                self.watches = Some(version);
+                let known = *self.reads.entry(version).or_insert(value);
+                let is_same = || format!("version {version} is {value} and was {known}");
+                self.promises.check(Promise::VersionsAreOnes, known == value, is_same);
+            }
+            (Some(Asked::Get), NO_NODE) => self.create(PATH, PERSISTENT, Asked::Create),
+            (Some(Asked::Set { version, value, since }), 0) => {
+                self.sees(version + 1);
+                self.written.push(Written { version: version + 1, value, since, until: self.now });
+                // It is to see what it has written, at once and wherever it asks.
+                if self.rng.chance(1, 8) { self.leave() } else { self.read() }
+            }
+            // If there is one already, it is by a request that was never answered.
+            (Some(Asked::Appear), _) => self.has_appeared = true,
+            (Some(Asked::LookForOwn), error) => {
+                let session = self.session;
+                self.promises.check(Promise::SessionsGoOn, error == 0, || {
+                    format!("the ephemeral znode of session {session:x} is gone")
+                });
+            }
+            (Some(Asked::LookForOld), error) => {
+                self.promises.check(Promise::EphemeralsGo, error == NO_NODE, || {
+                    "an ephemeral znode is there, and its session is over".to_owned()
+                });
+            }
+            // It was created by another, or counted.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn connected(&mut self, reader: &mut Reader<'_>) -> Result<(), Malformed> {
+        let (_protocol, _timeout_ms, session) = (reader.int()?, reader.int()?, reader.long()?);
+        if self.session != 0 {
+            let (known, unheard_ms) = (self.session, self.now.ms_since(self.served_at));
+            let may_be_over =
+                unheard_ms >= SESSION_MS - UNHEARD_MS || self.now.ms_since(self.back_at) < UNHEARD_MS;
+            self.promises.check(Promise::SessionsGoOn, session == known || may_be_over, || {
+                format!("session {known:x} is over {unheard_ms} ms after it was served")
+            });
+        }
+        if session == 0 {
+            self.old_session = Some(self.session).filter(|id| *id != 0);
+            (self.session, self.password, self.has_appeared) = (0, vec![0; 16], false);
+            self.connect();
+            return Ok(());
+        }
+        self.resumed += u64::from(self.session == session);
+        (self.session, self.is_connected) = (session, true);
+        self.password = reader.buffer()?.unwrap_or_default().to_vec();
+        Ok(())
+    }
+
+    fn sees(&mut self, version: i32) {
+        let (before, watched) = (self.version, self.watches);
+        self.promises.check(Promise::NothingGoesBack, version >= before, || {
+            format!("version {version} after {before}")
+        });
+        self.promises.check(Promise::WatchesFireFirst, watched.is_none_or(|known| known == version), || {
+            format!("it was not told of version {version}, and watches since {watched:?}")
+        });
+        self.version = version;
+    }
+}
+
+fn ephemeral_of(session: i64) -> String {
+    format!("/of-{session:x}")
+}
+
+impl Program for Client {
+    /// Until when it stands still.
+    type Input = Instant;
+
+    fn handle(&mut self, now: Now, _compressors: &Compressors, event: ProgramEvent<Instant>) {
+        self.now = now.monotonic;
+        match event {
+            ProgramEvent::Input(until) => self.wake_at = until,
+            ProgramEvent::Link(LinkEvent::Opened(link)) if link.0 == self.link => self.greet(),
+            ProgramEvent::Link(LinkEvent::Received(link, frame)) if link.0 == self.link => self.hear(&frame),
+            ProgramEvent::Link(LinkEvent::Closed(link, _)) if link.0 == self.link => self.connect(),
+            ProgramEvent::Tick if self.link == 0 => self.connect(),
+            ProgramEvent::Tick if self.wake_at <= self.now => self.act(),
+            _ => {}
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.wake_at.max(Instant(self.now.0 + 1)))
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        std::mem::take(&mut self.effects)
+    }
+}

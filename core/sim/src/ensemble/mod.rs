@@ -1,0 +1,213 @@
+//! A ZooKeeper ensemble of three under faults, all from one seed: clients count in one znode, each from what it has read, and go from server to server with
+//! their sessions.
+
+mod client;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use ottla_base::planted::{Mutation, Planted};
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+
+use self::client::{Client, Written};
+use super::cluster::nodes::Shape;
+use super::{ProcessId, SimDisk, Tally, World, WorldConfig};
+
+const SERVERS: i32 = 3;
+const CLIENTS: usize = 4;
+/// µs under faults, and those that everybody has to find back.
+const TROUBLED_US: u64 = 25_000_000;
+const RECOVERY_US: u64 = 20_000_000;
+
+/// What is done to an ensemble: to one server at a time, so that the others can go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// A server's process is killed.
+    Crash,
+    /// It loses its power.
+    PowerLoss,
+    /// It is cut off from everybody.
+    CutOff,
+    /// It stands still.
+    Pause,
+    /// A connection breaks.
+    CutConnection,
+    /// A client stands still for longer than its session lives.
+    ClientPause,
+}
+
+impl Fault {
+    /// All of them.
+    pub const ALL: [Self; 6] =
+        [Self::Crash, Self::PowerLoss, Self::CutOff, Self::Pause, Self::CutConnection, Self::ClientPause];
+}
+
+/// What an ensemble promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promise {
+    /// No version of a znode is two writers', and what is read of it is what was written.
+    VersionsAreOnes,
+    /// A write that begins after another has ended comes after it.
+    WritesInOrder,
+    /// No client sees anything go back, at whatever server.
+    NothingGoesBack,
+    /// A client that watches is told of a change before it can see it.
+    WatchesFireFirst,
+    /// Who is heard of keeps the session, and its ephemeral znode.
+    SessionsGoOn,
+    /// The ephemeral znode of a session that is over is gone.
+    EphemeralsGo,
+    /// Once everything is well, everybody is served.
+    ServedAgain,
+}
+
+impl Promise {
+    /// All of them.
+    pub const ALL: [Self; 7] = [
+        Self::VersionsAreOnes,
+        Self::WritesInOrder,
+        Self::NothingGoesBack,
+        Self::WatchesFireFirst,
+        Self::SessionsGoOn,
+        Self::EphemeralsGo,
+        Self::ServedAgain,
+    ];
+}
+
+/// How often each promise was looked at, and what was broken.
+pub type Promises = super::checks::Checks<Promise>;
+
+/// What a run has shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// A digest of everything that happened.
+    pub hash: u64,
+    /// How often what was done.
+    pub faults: BTreeMap<Fault, u64>,
+    /// What was promised.
+    pub promises: Promises,
+    /// Messages and disks.
+    pub tally: Tally,
+    /// Writes that were acknowledged.
+    pub writes: u64,
+    /// Watches that fired.
+    pub events: u64,
+    /// Sessions that went on at another server, or at the same again.
+    pub resumed: u64,
+}
+
+/// The servers and their clients.
+struct Ensemble {
+    world: World<SimDisk, Client>,
+    clients: Vec<ProcessId>,
+    promises: Promises,
+}
+
+impl Ensemble {
+    fn start(rng: &mut Rng, planted: Planted) -> Self {
+        let ids: Vec<i32> = (1..=SERVERS).collect();
+        let shape =
+            Shape { brokers: ids.clone(), controllers: ids, serves_zookeeper: true, ..Shape::random(rng) };
+        let mut world = World::new(WorldConfig { seed: rng.next_u64(), ..WorldConfig::default() });
+        world.plant(planted);
+        let mut promises = Promises::default();
+        for (config, disk) in shape.build(rng, planted) {
+            let started = world.add_host(config, disk);
+            promises.check(Promise::ServedAgain, started.is_ok(), || format!("the first start: {started:?}"));
+        }
+        let clients: Vec<_> = (0..CLIENTS)
+            .map(|number| world.spawn(Client::new(rng.fork(), SERVERS.unsigned_abs().into(), number == 0)))
+            .collect();
+        Self { world, clients, promises }
+    }
+}
+
+/// Runs a seed, with a bug planted or without.
+pub fn run(seed: u64, mutation: Option<Mutation>) -> Report {
+    let mut rng = Rng::from_seed(seed);
+    let Ensemble { mut world, clients, mut promises } = Ensemble::start(&mut rng, Planted::new(mutation));
+    let mut faults = BTreeMap::new();
+    while world.now().monotonic < Instant(TROUBLED_US) {
+        let fault = trouble(&mut world, &mut rng, &clients);
+        *faults.entry(fault).or_default() += 1;
+    }
+    let healed = world.now().monotonic;
+    world.run_until(Instant(healed.0 + RECOVERY_US));
+    for (id, reason) in world.take_halts() {
+        promises.check(Promise::ServedAgain, false, || format!("{id} has given up: {reason}"));
+    }
+    let clients: Vec<&Client> = clients.iter().filter_map(|id| world.program(*id)).collect();
+    judge(&mut promises, &clients, healed);
+    let sum = |of: fn(&Client) -> u64| clients.iter().copied().map(of).sum();
+    Report {
+        hash: world.trace_hash(),
+        faults,
+        promises,
+        tally: *world.tally(),
+        writes: sum(|client| client.written.len() as u64),
+        events: sum(|client| client.events),
+        resumed: sum(|client| client.resumed),
+    }
+}
+
+fn trouble(world: &mut World<SimDisk, Client>, rng: &mut Rng, clients: &[ProcessId]) -> Fault {
+    let (id, lasts) = (1 + rng.below(3) as i32, 300_000 + rng.below(3_000_000));
+    let until = Instant(world.now().monotonic.0 + lasts);
+    let fault = Fault::ALL[rng.below(Fault::ALL.len() as u64) as usize];
+    match fault {
+        Fault::Crash => world.crash_host(id),
+        Fault::PowerLoss => world.power_loss(id),
+        Fault::CutOff => world.cut_off(id),
+        Fault::Pause => world.pause_host(id, lasts),
+        Fault::CutConnection => _ = world.cut_connection(),
+        Fault::ClientPause => {
+            let client = clients[rng.below(clients.len() as u64) as usize];
+            world.tell(client, until.plus_ms(client::SESSION_MS));
+        }
+    }
+    world.run_until(until);
+    world.reconnect(id);
+    if world.hosts().any(|(other, host)| other == id && host.node().is_none()) {
+        // Why it does not start is among the halts.
+        _ = world.start_host(id);
+    }
+    world.run_until(Instant(until.0 + 200_000 + rng.below(2_500_000)));
+    fault
+}
+
+/// What only all clients together can tell.
+fn judge(promises: &mut Promises, clients: &[&Client], healed: Instant) {
+    for client in clients {
+        let own = &client.promises;
+        own.exercised
+            .iter()
+            .for_each(|(promise, count)| *promises.exercised.entry(*promise).or_default() += count);
+        promises.violations.extend(own.violations.iter().cloned());
+        promises.check(Promise::ServedAgain, client.served_at > healed, || {
+            format!("a client was served last at {:?}", client.served_at)
+        });
+    }
+    let mut written: Vec<Written> = clients.iter().flat_map(|client| client.written.clone()).collect();
+    written.sort_unstable_by_key(|one| one.version);
+    let values: BTreeMap<i32, i64> = written.iter().map(|one| (one.version, one.value)).collect();
+    promises.check(Promise::VersionsAreOnes, values.len() == written.len(), || {
+        format!("a version was given twice: {written:?}")
+    });
+    for (version, value) in clients.iter().flat_map(|client| &client.reads) {
+        promises.check(
+            Promise::VersionsAreOnes,
+            values.get(version).is_none_or(|written| written == value),
+            || format!("version {version} was not written as it is read"),
+        );
+    }
+    // Of all writes up to one, the latest beginning: none may be later than the end of this.
+    let mut latest = Instant(0);
+    for one in &written {
+        latest = latest.max(one.since);
+        promises.check(Promise::WritesInOrder, latest <= one.until, || {
+            format!("a write that began at {latest:?} is before {one:?}")
+        });
+    }
+}

@@ -1,0 +1,32 @@
+//! Worlds from one seed: brokers, clients, network and disks on a virtual clock.
+//!
+//! Everything that happens is an event in one queue, ordered by (instant, number); every delay and every fault is drawn from the
+//! world's generator. The same seed and inputs give the same [`World::trace_hash`] on every target, and a world can be cloned and
+//! goes on the same way twice.
+
+mod admin;
+pub mod checkers;
+pub mod checks;
+pub mod cluster;
+pub mod delivery;
+pub mod disk;
+pub mod ensemble;
+mod history;
+mod host;
+mod network;
+pub mod one_log;
+pub mod quorum;
+#[cfg(test)]
+mod quota_tests;
+pub mod scenario;
+#[cfg(test)]
+mod tests;
+mod trouble;
+pub mod workload;
+pub mod world;
+
+pub use disk::{Disk, DiskFile, DiskOp, SimDisk, Trouble};
+pub use host::Host;
+pub use network::Network;
+pub use ottla_log::sim_disk::Losses;
+pub use world::{ProcessId, Program, ProgramEvent, Tally, World, WorldConfig};

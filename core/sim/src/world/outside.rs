@@ -1,0 +1,92 @@
+//! Links that lead out of a world, to nodes that are elsewhere.
+//!
+//! In a world that is open the links of all programs do. What they ask of them is for whoever drives the world, who says in turn what happens there.
+
+use bytes::Bytes;
+use ottla_base::ids::ConnectionId;
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_client::{LinkEffect, LinkEvent, LinkId};
+
+use super::flights::{Asked, Flight, Party};
+use super::{ProcessId, Program, ProgramEvent, World};
+use crate::Disk;
+
+/// How long a frame is drawn on its way, µs: nobody knows when it arrives.
+const TRAVEL_US: u64 = 2_000;
+
+/// What is asked of such links, and what was asked on them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outside {
+    is_open: bool,
+    effects: Vec<(ProcessId, LinkEffect)>,
+    links: SmallMap<(ProcessId, LinkId), Asked>,
+}
+
+impl Outside {
+    /// Takes what a program asks, if its links lead out.
+    pub fn take(&mut self, process: ProcessId, effect: LinkEffect) -> Option<LinkEffect> {
+        if !self.is_open {
+            return Some(effect);
+        }
+        match &effect {
+            LinkEffect::Open { link, .. } => _ = self.links.insert((process, *link), Asked::default()),
+            LinkEffect::Close { link } => _ = self.links.remove(&(process, *link)),
+            LinkEffect::Send { .. } => {}
+        }
+        self.effects.push((process, effect));
+        None
+    }
+
+    /// Closes what a program has left open.
+    pub fn leave(&mut self, process: ProcessId) {
+        let left: Vec<LinkId> =
+            self.links.keys().filter(|(own, _)| *own == process).map(|(_, link)| *link).collect();
+        for link in left {
+            self.take(process, LinkEffect::Close { link });
+        }
+    }
+}
+
+impl<S: Disk, P: Program> World<S, P> {
+    /// From now on the links of programs lead out.
+    pub fn open_outside(&mut self) {
+        self.outside.is_open = true;
+    }
+
+    /// What is asked of them since the last call.
+    pub fn take_outside(&mut self) -> Vec<(ProcessId, LinkEffect)> {
+        std::mem::take(&mut self.outside.effects)
+    }
+
+    /// Something happened on such a link. What has happened to one that is closed is not told.
+    pub fn arrive(&mut self, process: ProcessId, event: LinkEvent) {
+        let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) = &event;
+        let key = (process, *link);
+        let is_known = match event {
+            LinkEvent::Closed(..) => self.outside.links.remove(&key).is_some(),
+            _ => self.outside.links.get(&key).is_some(),
+        };
+        if is_known {
+            self.pass(process, ProgramEvent::Link(event));
+        }
+    }
+
+    /// A frame, without its length, is on its way to a node over such a link, or comes from there.
+    pub fn see(&mut self, (process, link): (ProcessId, LinkId), node: i32, frame: &Bytes, is_response: bool) {
+        let Some(asked) = self.outside.links.get_mut(&(process, link)) else { return };
+        self.tally.frames += 1;
+        let (sent, client, host) = (self.now, Party::Process(process), Party::Host(node));
+        self.flights.begin(self.tally.frames, || Flight {
+            from: if is_response { host } else { client },
+            to: if is_response { client } else { host },
+            connection: ConnectionId(link.0),
+            question: if is_response { asked.answered(frame) } else { asked.note(frame) },
+            is_response,
+            sent,
+            arrives: Instant(sent.0 + TRAVEL_US),
+            is_over: true,
+            frame: frame.clone(),
+        });
+    }
+}

@@ -1,6 +1,0 @@
-//! What clients do when brokers answer as no broker of Ottla's own would, or at the worst moment.
-
-mod brokers;
-mod consuming;
-mod groups;
-mod producing;

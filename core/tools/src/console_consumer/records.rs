@@ -1,0 +1,104 @@
+//! The records of coordinators as JSON: who committed what, and when.
+
+use bytes::Bytes;
+use ottla_client::ConsumerRecord;
+use ottla_protocol::records::{GroupKey, TransactionKey};
+use ottla_protocol::{DecodeError, DecodeErrorKind, Struct, json};
+
+use super::formatter::Show;
+
+/// Number and fields of a key, version and fields of its value.
+type Read = (i16, String, Option<(i16, String)>);
+
+/// The one of Kafka's formatters that has this name, without its package.
+pub fn show(name: &str) -> Option<Show> {
+    Some(match name {
+        "OffsetsMessageFormatter" => |record| shown(record, group, |number| matches!(number, 0 | 1)),
+        "GroupMetadataMessageFormatter" => |record| shown(record, group, |number| number == 2),
+        "ShareGroupMessageFormatter" => |record| shown(record, group, |number| (10..=15).contains(&number)),
+        "TransactionLogMessageFormatter" => |record| shown(record, transaction, |_| true),
+        _ => return None,
+    })
+}
+
+fn fields(structure: &dyn Struct, version: i16) -> String {
+    let mut out = String::new();
+    json::write(&mut out, structure, version);
+    out
+}
+
+fn group(key: Bytes, value: Option<Bytes>) -> Result<Read, DecodeError> {
+    let key = GroupKey::decode(key)?;
+    let value = value.map(|value| key.decode_value(value)).transpose()?;
+    let value = value.map(|(value, version)| (version, fields(value.as_struct(), version)));
+    Ok((key.type_id(), fields(key.as_struct(), 0), value))
+}
+
+fn transaction(key: Bytes, value: Option<Bytes>) -> Result<Read, DecodeError> {
+    let key = TransactionKey::decode(key)?;
+    let value = value.map(|value| key.decode_value(value)).transpose()?;
+    let value = value.map(|(value, version)| (version, fields(value.as_struct(), version)));
+    Ok((key.type_id(), fields(key.as_struct(), 0), value))
+}
+
+/// As `CoordinatorRecordMessageFormatter` writes it: one object after another, without line ends.
+fn shown(
+    record: &ConsumerRecord,
+    read: fn(Bytes, Option<Bytes>) -> Result<Read, DecodeError>,
+    is_wanted: fn(i16) -> bool,
+) -> Result<Option<String>, String> {
+    let Some(key) = record.key.clone() else { return Ok(None) };
+    match read(key, record.value.clone()) {
+        Ok((number, key, value)) if is_wanted(number) => {
+            let value = value.map_or("null".to_owned(), |(version, fields)| {
+                format!("{{\"version\":{version},\"data\":{fields}}}")
+            });
+            Ok(Some(format!("{{\"key\":{{\"type\":{number},\"data\":{key}}},\"value\":{value}}}")))
+        }
+        Ok(_) => Ok(None),
+        Err(error) if matches!(error.kind(), DecodeErrorKind::UnknownType(_)) => Ok(None),
+        Err(error) => Err(format!(
+            "java.lang.RuntimeException: Could not read record at offset {} due to: {error}",
+            record.offset
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::records::GroupValue;
+    use ottla_protocol::records::group::{OffsetCommitKey, OffsetCommitValue};
+
+    use super::*;
+
+    fn record(key: Option<Bytes>, value: Option<Bytes>) -> ConsumerRecord {
+        ConsumerRecord {
+            topic: "__consumer_offsets".into(),
+            partition: 0,
+            offset: 7,
+            timestamp: 0,
+            log_append_time: false,
+            key,
+            value,
+            headers: Vec::new(),
+            leader_epoch: 0,
+        }
+    }
+
+    #[test]
+    fn a_commit_is_shown_with_group_topic_and_offset() {
+        let key = OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 0 };
+        let value = OffsetCommitValue { offset: 42, commit_timestamp: 5, ..OffsetCommitValue::default() };
+        let key = GroupKey::OffsetCommit(key).encode().unwrap();
+        let value = GroupValue::OffsetCommit(value).encode(3).unwrap();
+        let offsets = show("OffsetsMessageFormatter").unwrap();
+        let said = offsets(&record(Some(key.clone()), Some(value))).unwrap().unwrap();
+        let begins = r#"{"key":{"type":1,"data":{"group":"g","topic":"t","partition":0}},"value":{"version":3,"data":{"offset":42"#;
+        assert!(said.starts_with(begins) && said.ends_with("}}}"), "{said}");
+        let deleted = offsets(&record(Some(key.clone()), None)).unwrap().unwrap();
+        assert!(deleted.ends_with(r#""value":null}"#), "{deleted}");
+        assert_eq!(show("GroupMetadataMessageFormatter").unwrap()(&record(Some(key), None)), Ok(None));
+        assert_eq!(offsets(&record(Some(Bytes::from_static(&[0, 99])), None)), Ok(None));
+        assert!(offsets(&record(Some(Bytes::from_static(&[0, 1, 0])), None)).is_err());
+    }
+}

@@ -1,0 +1,132 @@
+//! A group of consumers, of either protocol, as its coordinator describes it.
+
+use ottla_base::time::Instant;
+use ottla_client::{Destination, Reply, assigned_partitions};
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, consumer_group_describe_response as consumer,
+    describe_groups_response as classic,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::admin::Admin;
+use crate::failure::{Refusal, refusal};
+use crate::partitions::{TopicPartition, error_of};
+
+/// A classic group has no epochs and no targets.
+#[derive(Clone, Debug, Default)]
+pub struct Group {
+    pub state: Str,
+    pub assignor: Str,
+    pub epoch: Option<i32>,
+    pub target_epoch: Option<i32>,
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Member {
+    pub id: Str,
+    pub instance_id: Option<Str>,
+    pub client_id: Str,
+    pub host: Str,
+    pub partitions: Vec<TopicPartition>,
+    pub epoch: Option<i32>,
+    pub target: Vec<TopicPartition>,
+    /// It speaks the consumer protocol.
+    pub is_upgraded: bool,
+}
+
+/// The outcome of [`ask`].
+pub enum Found {
+    Group(Group),
+    /// There is no such group, or it is a share or streams group.
+    Missing(Refusal),
+    /// The coordinator cannot answer yet.
+    Later,
+}
+
+/// Asks in both ways at once, since the group's protocol is not known.
+pub fn ask(now: Instant, admin: &mut Admin, coordinator: &Destination, group: &Str) {
+    let ids = || vec![group.clone()];
+    admin.ask(
+        now,
+        coordinator,
+        (0, 1),
+        ConsumerGroupDescribeRequest { group_ids: ids(), ..Default::default() },
+    );
+    admin.ask(now, coordinator, (0, 6), DescribeGroupsRequest { groups: ids(), ..Default::default() });
+}
+
+/// Reads the answers to [`ask`].
+pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
+    let [as_consumer, as_classic] = replies else { return Ok(Found::Later) };
+    let mut why = None;
+    // An older broker does not know the first request.
+    if let Some(group) =
+        as_consumer.decode::<ConsumerGroupDescribeResponse>().unwrap_or_default().groups.pop()
+    {
+        match error_of(group.error_code) {
+            ErrorCode::None => return Ok(Found::Group(of_consumer(group))),
+            ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion | ErrorCode::InvalidGroupId => {
+                why = group.error_message;
+            }
+            error if error.is_retriable() => return Ok(Found::Later),
+            error => return Err(refusal(error, group.error_message.as_deref())),
+        }
+    }
+    let Some(group) = as_classic.decode::<DescribeGroupsResponse>()?.groups.pop() else {
+        return Ok(Found::Later);
+    };
+    match error_of(group.error_code) {
+        ErrorCode::None if group.group_state != "Dead" => Ok(Found::Group(of_classic(group))),
+        ErrorCode::None | ErrorCode::GroupIdNotFound => {
+            let why = why.unwrap_or_else(|| format!("Group {id} not found.").into());
+            Ok(Found::Missing(refusal(ErrorCode::GroupIdNotFound, Some(&why))))
+        }
+        error if error.is_retriable() => Ok(Found::Later),
+        error => Err(refusal(error, group.error_message.as_deref())),
+    }
+}
+
+fn of_consumer(group: consumer::DescribedGroup) -> Group {
+    let partitions = |assignment: consumer::Assignment| {
+        let topics = assignment.topic_partitions.iter();
+        topics
+            .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_name.clone(), *index)))
+            .collect()
+    };
+    let members = group.members.into_iter().map(|member| Member {
+        id: member.member_id,
+        instance_id: member.instance_id,
+        client_id: member.client_id,
+        host: member.client_host,
+        partitions: partitions(member.assignment),
+        epoch: Some(member.member_epoch),
+        target: partitions(member.target_assignment),
+        is_upgraded: member.member_type != 0,
+    });
+    Group {
+        state: group.group_state,
+        assignor: group.assignor_name,
+        epoch: Some(group.group_epoch),
+        target_epoch: Some(group.assignment_epoch),
+        members: members.collect(),
+    }
+}
+
+fn of_classic(group: classic::DescribedGroup) -> Group {
+    let members = group.members.into_iter().map(|member| Member {
+        id: member.member_id,
+        instance_id: member.group_instance_id,
+        client_id: member.client_id,
+        host: member.client_host,
+        partitions: assigned_partitions(&member.member_assignment),
+        ..Member::default()
+    });
+    Group {
+        state: group.group_state,
+        assignor: group.protocol_data,
+        members: members.collect(),
+        ..Group::default()
+    }
+}

@@ -1,0 +1,50 @@
+//! [`Committer`]: cuts the records of a load into transactions of one duration.
+
+use ottla_base::time::Instant;
+use ottla_client::producer::{TransactionOutcome, TransactionStatus};
+use ottla_client::{DeliveryError, Producer};
+
+#[derive(Clone, Debug)]
+pub struct Committer {
+    duration_ms: i64,
+    began: Instant,
+}
+
+impl Committer {
+    pub fn new(duration_ms: i64) -> Self {
+        Self { duration_ms, began: Instant(0) }
+    }
+
+    /// Begins or commits a transaction if that is due. The error is why one has failed.
+    pub fn drive(
+        &mut self,
+        now: Instant,
+        producer: &mut Producer,
+        has_more: bool,
+    ) -> Result<(), DeliveryError> {
+        match producer.transaction_status() {
+            Some(TransactionStatus::Failed(error)) => return Err(DeliveryError::Refused(error)),
+            Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(Some(error))))) => {
+                return Err(error);
+            }
+            Some(TransactionStatus::Ready(_)) if has_more => {
+                self.began = now;
+                producer.begin_transaction();
+            }
+            Some(TransactionStatus::Open) if !has_more || now.ms_since(self.began) >= self.duration_ms => {
+                producer.commit_transaction();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// When [`Committer::drive`] has something to do without an answer from a broker.
+    pub fn deadline(&self, producer: &Producer, has_more: bool) -> Option<Instant> {
+        match producer.transaction_status()? {
+            TransactionStatus::Busy => None,
+            TransactionStatus::Open if has_more => Some(self.began.plus_ms(self.duration_ms)),
+            _ => Some(self.began),
+        }
+    }
+}

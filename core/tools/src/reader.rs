@@ -1,0 +1,161 @@
+//! What tools read with: a consumer, once it is known which topics there are for it.
+
+use ottla_base::time::{Instant, Now};
+use ottla_client::{Consumer, ConsumerConfig, GroupProtocol, LinkEffect, LinkEvent, Session, Topics};
+use ottla_protocol::Str;
+
+use super::ToolCx;
+use super::pattern::Pattern;
+
+/// How long to wait for a topic whose name matches before asking again, in ms.
+const LOOK_AGAIN_MS: i64 = 1_000;
+
+/// What is read.
+#[derive(Clone, Debug)]
+pub enum Source {
+    Topic(Str),
+    Matching(Pattern),
+    /// A partition from an offset; −2 is the earliest, −1 the latest.
+    Partition(Str, i32, i64),
+}
+
+/// A consumer of a source.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    config: ConsumerConfig,
+    protocol: GroupProtocol,
+    phase: Phase,
+    /// Whose topics it reads, and the Metadata answer by which they were looked up last.
+    following: Option<(Pattern, u64)>,
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    /// Which topics match is to be found out.
+    Looking(Session),
+    Consuming(Consumer),
+}
+
+impl Reader {
+    /// Of a source, with these settings.
+    pub fn new(config: ConsumerConfig, protocol: GroupProtocol, source: &Source) -> Self {
+        let mut following = None;
+        let phase = match source {
+            Source::Topic(topic) => Phase::Consuming(
+                Consumer::subscribe(config.clone(), vec![topic.clone()]).with_protocol(protocol.clone()),
+            ),
+            Source::Partition(topic, partition, from) => {
+                let partitions = vec![((topic.clone(), *partition), Some(*from))];
+                Phase::Consuming(Consumer::assign(config.clone(), partitions))
+            }
+            Source::Matching(pattern) => {
+                let mut session = Session::new(config.session.clone());
+                session.want_topics(Instant(0), Topics::All, false);
+                following = Some((pattern.clone(), 0));
+                Phase::Looking(session)
+            }
+        };
+        Self { config, protocol, phase, following }
+    }
+
+    /// Takes what a link says, if it is one that spoke, and does what is due.
+    pub fn handle(&mut self, cx: &ToolCx<'_>, event: Option<LinkEvent>) {
+        match (event, &mut self.phase) {
+            (Some(event), Phase::Looking(session)) => session.handle(cx.now.monotonic, event),
+            (Some(event), Phase::Consuming(consumer)) => consumer.handle(cx.now, cx.compressors, event),
+            (None, _) => {}
+        }
+        self.look(cx.now);
+    }
+
+    /// Begins to consume once a topic matches, and notices those that match later.
+    fn look(&mut self, now: Now) {
+        if let Phase::Looking(session) = &mut self.phase {
+            session.tick(now.monotonic);
+            session.take_replies(now.monotonic);
+        }
+        let session = match &mut self.phase {
+            Phase::Looking(session) => session,
+            Phase::Consuming(consumer) => consumer.session(),
+        };
+        let Some((pattern, epoch)) = &mut self.following else { return };
+        if session.metadata_epoch() == *epoch {
+            return;
+        }
+        *epoch = session.metadata_epoch();
+        let topics = session.cluster().topics.iter();
+        let matching: Vec<Str> = topics
+            .filter(|(name, topic)| !topic.is_internal && pattern.matches(name))
+            .map(|(name, _)| name.clone())
+            .collect();
+        match &mut self.phase {
+            Phase::Consuming(consumer) => consumer.subscribe_to(matching),
+            Phase::Looking(session) if matching.is_empty() => {
+                session.refresh_by(now.monotonic.plus_ms(LOOK_AGAIN_MS));
+            }
+            Phase::Looking(session) => {
+                let session = session.clone();
+                self.phase = Phase::Consuming(
+                    Consumer::subscribe(self.config.clone(), matching)
+                        .with_protocol(self.protocol.clone())
+                        .following(session),
+                );
+            }
+        }
+    }
+
+    /// The consumer, once there is one.
+    pub fn consumer(&mut self) -> Option<&mut Consumer> {
+        match &mut self.phase {
+            Phase::Looking(_) => None,
+            Phase::Consuming(consumer) => Some(consumer),
+        }
+    }
+
+    /// The next offset of each partition, where it is known.
+    pub fn positions(&self) -> Vec<((Str, i32), i64)> {
+        let Phase::Consuming(consumer) = &self.phase else { return Vec::new() };
+        let positions = consumer.assignment();
+        positions.filter_map(|partition| Some((partition.clone(), consumer.position(partition)?))).collect()
+    }
+
+    /// What the consumer has to do after it was polled.
+    pub fn tick(&mut self, cx: &ToolCx<'_>) {
+        if let Phase::Consuming(consumer) = &mut self.phase {
+            consumer.tick(cx.now, cx.compressors);
+        }
+    }
+
+    /// Whether nothing is left to be said after the consumer was closed.
+    pub fn is_closed(&self) -> bool {
+        match &self.phase {
+            Phase::Looking(_) => true,
+            Phase::Consuming(consumer) => consumer.is_closed(),
+        }
+    }
+
+    fn session(&mut self) -> &mut Session {
+        match &mut self.phase {
+            Phase::Looking(session) => session,
+            Phase::Consuming(consumer) => consumer.session(),
+        }
+    }
+
+    /// Closes its links.
+    pub fn hang_up(&mut self) {
+        self.session().network().close();
+    }
+
+    /// When it has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        match &self.phase {
+            Phase::Looking(session) => session.deadline(),
+            Phase::Consuming(consumer) => consumer.deadline(),
+        }
+    }
+
+    /// What to do with its links.
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.session().take_effects()
+    }
+}

@@ -1,0 +1,187 @@
+//! One streams group as the tool knows it, and the tables of `--describe`.
+
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
+use ottla_client::Target;
+use ottla_protocol::Str;
+use ottla_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, Subtopology};
+
+use crate::consumer_groups::plan::Offsets;
+use crate::partitions::TopicPartition;
+use crate::table::Column::{self, AtLeast, Fixed, Last};
+use crate::table::{columns, or_dash};
+
+/// Kafka Streams ends the names of the topics that it makes up with these.
+const INTERNAL_ENDINGS: [&str; 4] =
+    ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+
+#[derive(Clone, Debug, Default)]
+pub struct Group {
+    pub described: DescribedGroup,
+    /// Offset and leader epoch.
+    pub committed: BTreeMap<TopicPartition, (i64, i32)>,
+}
+
+/// A column's head and width, and whether only `--verbose` shows it.
+type Head = (&'static str, Column, bool);
+
+impl Group {
+    fn subtopologies(&self) -> impl Iterator<Item = &Subtopology> {
+        self.described.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten())
+    }
+
+    fn is_source(&self, topic: &Str) -> bool {
+        self.subtopologies().any(|subtopology| subtopology.source_topics.contains(topic))
+    }
+
+    /// The partitions of source topics that have a committed offset.
+    pub fn committed_inputs(&self) -> Vec<TopicPartition> {
+        self.committed.keys().filter(|(topic, _)| self.is_source(topic)).cloned().collect()
+    }
+
+    /// The partitions that active tasks read.
+    pub fn active_partitions(&self) -> BTreeSet<TopicPartition> {
+        let mut partitions = BTreeSet::new();
+        for tasks in self.described.members.iter().flat_map(|member| &member.assignment.active_tasks) {
+            for it in self.subtopologies().filter(|it| it.subtopology_id == tasks.subtopology_id) {
+                for topic in
+                    it.source_topics.iter().chain(it.repartition_source_topics.iter().map(|it| &it.name))
+                {
+                    partitions.extend(tasks.partitions.iter().map(|index| (topic.clone(), *index)));
+                }
+            }
+        }
+        partitions
+    }
+
+    /// The internal topics that are safe to delete. A topology may call any topic internal, so
+    /// the name has to say so too; `out` is told of the others.
+    pub fn internal_topics(&self, out: &mut String) -> Vec<Str> {
+        let id = &self.described.group_id;
+        let named = self
+            .subtopologies()
+            .flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics));
+        let named = named.map(|topic| topic.name.clone()).filter(|name| !self.is_source(name)).into_set();
+        let (own, others): (Vec<Str>, _) = named.into_iter().partition(|name| {
+            let is_of_join = name.contains("-KTABLE-FK-JOIN-SUBSCRIPTION-") && name.ends_with("-topic");
+            name.starts_with(&format!("{id}-"))
+                && (is_of_join || INTERNAL_ENDINGS.iter().any(|it| name.ends_with(it)))
+        });
+        for name in others {
+            out.push_str(&format!(
+                "\nError: The internal topic '{name}' is not inferred as internal and thus will not be \
+                 deleted with the group '{id}'.\n"
+            ));
+        }
+        own
+    }
+
+    pub fn state(&self, Target { host, port }: &Target, node_id: i32, verbose: bool) -> String {
+        let group = &self.described;
+        let heads = [
+            ("COORDINATOR (ID)", AtLeast(25), false),
+            ("STATE", Fixed(25), false),
+            ("GROUP-EPOCH", Fixed(15), true),
+            ("TARGET-ASSIGNMENT-EPOCH", Fixed(25), true),
+            ("#MEMBERS", Last, false),
+        ];
+        let row = [
+            format!("{host}:{port} ({node_id})"),
+            group.group_state.to_string(),
+            group.group_epoch.to_string(),
+            group.assignment_epoch.to_string(),
+            group.members.len().to_string(),
+        ];
+        let table = self.table(heads, [row], verbose);
+        match group.members.is_empty() {
+            true => format!("\nError: Streams group '{}' has no active members.\n{table}", group.group_id),
+            false => table,
+        }
+    }
+
+    pub fn members(&self, verbose: bool) -> String {
+        let group = &self.described;
+        let heads = [
+            ("TARGET-ASSIGNMENT-EPOCH", Fixed(25), true),
+            ("TOPOLOGY-EPOCH", Fixed(14), true),
+            ("MEMBER", AtLeast(15), false),
+            ("MEMBER-PROTOCOL", Fixed(15), true),
+            ("MEMBER-EPOCH", Fixed(15), true),
+            ("PROCESS", AtLeast(15), false),
+            ("CLIENT-ID", AtLeast(15), false),
+            ("ASSIGNMENTS", Last, false),
+        ];
+        let rows = group.members.iter().map(|member| {
+            let target = if verbose { tasks("TARGET-", &member.target_assignment) } else { String::new() };
+            [
+                group.assignment_epoch.to_string(),
+                or_dash(group.topology.as_ref().map(|topology| topology.epoch)),
+                member.member_id.to_string(),
+                if member.is_classic { "classic" } else { "streams" }.to_owned(),
+                member.member_epoch.to_string(),
+                member.process_id.to_string(),
+                member.client_id.to_string(),
+                tasks("", &member.assignment) + &target,
+            ]
+        });
+        self.table(heads, rows, verbose)
+    }
+
+    pub fn lag(&self, starts: &Offsets, ends: &Offsets, verbose: bool) -> String {
+        let heads = [
+            ("TOPIC", AtLeast(15), false),
+            ("PARTITION", Fixed(10), false),
+            ("CURRENT-OFFSET", Fixed(15), true),
+            ("LEADER-EPOCH", Fixed(15), true),
+            ("LOG-END-OFFSET", Fixed(15), true),
+            ("OFFSET-LAG", if verbose { Fixed(15) } else { Last }, false),
+        ];
+        let rows = ends.iter().map(|(place, end)| {
+            let (offset, epoch) = self.committed.get(place).copied().unzip();
+            let lag = offset.or(starts.get(place).copied()).map(|from| end - from);
+            [
+                place.0.to_string(),
+                place.1.to_string(),
+                or_dash(offset),
+                or_dash(epoch.filter(|it| *it >= 0)),
+                end.to_string(),
+                or_dash(lag),
+            ]
+        });
+        self.table(heads, rows, verbose)
+    }
+
+    /// Every table begins with the group's id.
+    fn table<const N: usize>(
+        &self,
+        heads: [Head; N],
+        rows: impl IntoIterator<Item = [String; N]>,
+        verbose: bool,
+    ) -> String {
+        let shown = || heads.iter().enumerate().filter(|(_, (.., is_extra))| verbose || !is_extra);
+        let line = |first: &str, cells: [String; N]| -> Vec<String> {
+            [first.to_owned()].into_iter().chain(shown().map(|(at, _)| cells[at].clone())).collect()
+        };
+        let layout: Vec<Column> = [AtLeast(15)].into_iter().chain(shown().map(|(_, head)| head.1)).collect();
+        let mut lines = vec![line("GROUP", heads.map(|head| head.0.to_owned()))];
+        lines.extend(rows.into_iter().map(|row| line(&self.described.group_id, row)));
+        columns(&layout, &lines)
+    }
+}
+
+/// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `
+fn tasks(prefix: &str, assignment: &Assignment) -> String {
+    let lists = [
+        ("ACTIVE", &assignment.active_tasks),
+        ("STANDBY", &assignment.standby_tasks),
+        ("WARMUP", &assignment.warmup_tasks),
+    ];
+    let mut text = String::new();
+    for (role, list) in lists.into_iter().filter(|(_, list)| !list.is_empty()) {
+        text.push_str(&format!("{prefix}{role}: "));
+        for tasks in list {
+            let partitions: Vec<String> = tasks.partitions.iter().map(i32::to_string).collect();
+            text.push_str(&format!("{}:[{}]; ", tasks.subtopology_id, partitions.join(",")));
+        }
+    }
+    text
+}

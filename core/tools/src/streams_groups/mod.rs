@@ -1,0 +1,350 @@
+//! `kafka-streams-groups`: lists, describes and deletes streams groups, and resets their offsets.
+//!
+//! Offsets are reset and deleted by the steps of `kafka-consumer-groups`.
+
+mod group;
+mod options;
+mod summary;
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_client::{Destination, Reply, Target};
+use ottla_protocol::messages::{
+    DeleteGroupsRequest, DeleteGroupsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    FindCoordinatorRequest, MetadataResponse, OffsetFetchRequest, OffsetFetchResponse,
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use self::group::Group;
+use self::summary::Summary;
+use super::admin::Admin;
+use super::client_config::admin_session;
+use super::consumer_groups::plan::Offsets;
+use super::consumer_groups::scope::{Action, Command, Scope, View};
+use super::consumer_groups::{After, Deletion, Reset};
+use super::failure::{Refusal, refusal};
+use super::groups::{ask_groups, coordinator, listed};
+use super::partitions::{
+    ByLeader, EARLIEST, LATEST, ask_metadata, ask_offsets, by_leader, error_of, offsets,
+};
+use super::runner::{Next, Runner, Steps};
+use super::table::{Column, columns};
+use super::{Environment, Exit, Output, ToolCx};
+
+#[derive(Clone, Debug)]
+struct StreamsGroups {
+    command: Command,
+    /// The internal topics to delete; `None` for all.
+    internal_topics: Option<Vec<Str>>,
+    step: Step,
+    /// The group whose turn it is, and those that follow.
+    id: Str,
+    waiting: VecDeque<Str>,
+    group: Group,
+    summary: Summary,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    List,
+    Coordinator,
+    /// At the coordinator, which has this node id.
+    Describe(Target, i32),
+    Lag(ByLeader),
+    /// With the command for this group's partitions.
+    Reset(Reset, Command),
+    DeleteOffsets(Deletion),
+    Delete(Target),
+    DeleteTopics(Vec<Str>),
+}
+
+/// Reads the arguments.
+pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+    let (command, options) = options::parse(arguments, environment)?;
+    let named = options.values("delete-internal-topic").map(Str::from).collect();
+    let mut waiting = VecDeque::from(command.groups.clone());
+    let steps = StreamsGroups {
+        command,
+        internal_topics: (!options.has("delete-all-internal-topics")).then_some(named),
+        step: if waiting.is_empty() { Step::List } else { Step::Coordinator },
+        id: waiting.pop_front().unwrap_or_default(),
+        waiting,
+        group: Group::default(),
+        summary: Summary::default(),
+    };
+    Ok(Runner::new(admin_session(&options, environment)?, steps))
+}
+
+impl Steps for StreamsGroups {
+    fn ask(&mut self, now: Instant, admin: &mut Admin) {
+        let id = self.id.clone();
+        match &self.step {
+            Step::List => ask_groups(now, admin),
+            Step::Coordinator => admin.ask(
+                now,
+                &Destination::Any,
+                (0, 3),
+                FindCoordinatorRequest { key: id, ..Default::default() },
+            ),
+            Step::Describe(coordinator, _) => {
+                let to = Destination::Coordinator(coordinator.clone());
+                let group_ids = vec![id.clone()];
+                admin.ask(now, &to, (0, 0), StreamsGroupDescribeRequest { group_ids, ..Default::default() });
+                admin.ask(
+                    now,
+                    &to,
+                    (2, 7),
+                    OffsetFetchRequest { group_id: id, topics: None, ..Default::default() },
+                );
+                ask_metadata(now, admin, None);
+            }
+            Step::Lag(leaders) => {
+                [EARLIEST, LATEST].into_iter().for_each(|end| ask_offsets(now, admin, leaders, end));
+            }
+            Step::Reset(reset, command) => reset.ask(now, admin, command),
+            Step::DeleteOffsets(deletion) => deletion.ask(now, admin),
+            Step::Delete(coordinator) => {
+                let request = DeleteGroupsRequest { groups_names: vec![id] };
+                admin.ask(now, &Destination::Coordinator(coordinator.clone()), (0, 2), request);
+            }
+            Step::DeleteTopics(names) => {
+                let request = DeleteTopicsRequest {
+                    topic_names: names.clone(),
+                    timeout_ms: 30_000,
+                    ..Default::default()
+                };
+                admin.ask(now, &Destination::Any, (1, 5), request);
+            }
+        }
+    }
+
+    fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
+        Ok(match self.take(cx, replies)? {
+            After::Proceed => Next::Proceed,
+            After::Again => Next::Again,
+            After::Group | After::Exit => match self.waiting.pop_front() {
+                Some(id) => {
+                    (self.id, self.step) = (id, Step::Coordinator);
+                    Next::Proceed
+                }
+                None => {
+                    cx.output.stdout.push_str(&self.summary.text(&self.command));
+                    Next::Exit(0)
+                }
+            },
+        })
+    }
+
+    fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
+        let exit = options::failed(&refusal);
+        output.stdout.push_str(&exit.stdout);
+        output.stderr.push_str(&exit.stderr);
+        exit.code
+    }
+}
+
+impl StreamsGroups {
+    fn take(&mut self, cx: &mut ToolCx<'_>, replies: &[Reply]) -> Result<After, Refusal> {
+        let out = &mut cx.output.stdout;
+        Ok(match (&mut self.step, replies) {
+            (Step::List, _) => listed(replies)?.map_or(After::Again, |groups| self.listed(out, groups)),
+            (Step::Coordinator, [reply]) => match coordinator(&reply.decode()?).map_err(Refusal::executed)? {
+                Some((target, node_id)) => self.go(Step::Describe(target, node_id)),
+                None => After::Again,
+            },
+            (Step::Describe(target, node_id), [described, committed, metadata]) => {
+                let coordinator = (target.clone(), *node_id);
+                match self.learn(described.decode()?, &committed.decode()?).map_err(Refusal::executed)? {
+                    After::Proceed => self.act(out, coordinator, &metadata.decode()?),
+                    other => other,
+                }
+            }
+            (Step::Lag(_), _) => {
+                let (starts, ends) = replies.split_at(replies.len() / 2);
+                let (Some(starts), Some(ends)) = (known(starts)?, known(ends)?) else {
+                    return Ok(self.begin_again());
+                };
+                out.push_str(&self.group.lag(&starts, &ends, self.command.verbose));
+                After::Group
+            }
+            (Step::Reset(reset, command), _) => match reset.answered(cx, command, replies)? {
+                After::Group => {
+                    self.summary.planned.insert(self.id.clone(), std::mem::take(&mut reset.planned));
+                    self.delete_topics(&mut cx.output.stdout)
+                }
+                other => other,
+            },
+            (Step::DeleteOffsets(deletion), _) => deletion.answered(cx, replies)?,
+            (Step::Delete(_), [reply]) => self.deleted(out, &reply.decode()?),
+            (Step::DeleteTopics(_), [reply]) => self.topics_deleted(out, &reply.decode()?),
+            _ => After::Again,
+        })
+    }
+
+    fn go(&mut self, step: Step) -> After {
+        self.step = step;
+        After::Proceed
+    }
+
+    /// The coordinator or a leader has moved.
+    fn begin_again(&mut self) -> After {
+        self.step = Step::Coordinator;
+        After::Again
+    }
+
+    fn listed(&mut self, out: &mut String, mut groups: Vec<[Str; 4]>) -> After {
+        groups.retain(|[_, kind, ..]| kind == "streams");
+        groups.sort_unstable();
+        match (self.command.action, &self.command.states) {
+            (Action::List, None) => out.extend(groups.iter().map(|[id, ..]| format!("{id}\n"))),
+            (Action::List, Some(states)) => {
+                groups.retain(|[.., state]| states.is_empty() || states.iter().any(|wanted| state == wanted));
+                let mut rows = vec![vec!["GROUP".to_owned(), "STATE".to_owned()]];
+                rows.extend(groups.into_iter().map(|[id, .., state]| vec![id.into(), state.into()]));
+                out.push_str(&columns(&[Column::AtLeast(15), Column::Last], &rows));
+            }
+            _ => self.waiting = groups.into_iter().map(|[id, ..]| id).collect(),
+        }
+        After::Group
+    }
+
+    fn learn(
+        &mut self,
+        mut answer: StreamsGroupDescribeResponse,
+        offsets: &OffsetFetchResponse,
+    ) -> Result<After, Refusal> {
+        let Some(described) = answer.groups.pop() else { return Ok(After::Again) };
+        let needs_topology =
+            self.command.action == Action::Describe || matches!(self.command.scope, Scope::AllTopics);
+        for error in [described.error_code, offsets.error_code].map(error_of) {
+            match error {
+                ErrorCode::None => {}
+                ErrorCode::GroupIdNotFound if !needs_topology => {}
+                error if error.is_retriable() => return Ok(self.begin_again()),
+                error => return Err(refusal(error, described.error_message.as_deref())),
+            }
+        }
+        let committed = offsets.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
+            partitions.map(|it| {
+                ((topic.name.clone(), it.partition_index), (it.committed_offset, it.committed_leader_epoch))
+            })
+        });
+        self.group = Group { described, committed: committed.collect() };
+        Ok(After::Proceed)
+    }
+
+    fn act(
+        &mut self,
+        out: &mut String,
+        (coordinator, node_id): (Target, i32),
+        metadata: &MetadataResponse,
+    ) -> After {
+        let (id, verbose) = (self.id.clone(), self.command.verbose);
+        let scope = match &self.command.scope {
+            Scope::AllTopics => Scope::Topics { whole: Vec::new(), parts: self.group.committed_inputs() },
+            named => named.clone(),
+        };
+        match (self.command.action, self.command.view) {
+            (Action::Delete, _) => return self.delete(coordinator),
+            (Action::DeleteOffsets, _) => {
+                return self.go(Step::DeleteOffsets(Deletion::new(id, coordinator, &scope)));
+            }
+            (Action::ResetOffsets, _) => match self.check_reset(&scope, metadata) {
+                Ok(()) => {
+                    return self.go(Step::Reset(
+                        Reset::new(id, coordinator),
+                        Command { scope, ..self.command.clone() },
+                    ));
+                }
+                Err(sentence) => {
+                    out.push_str(&format!("\nError: {sentence}\n"));
+                    self.summary.planned.insert(id, Offsets::new());
+                }
+            },
+            (_, View::State) => out.push_str(&self.group.state(&coordinator, node_id, verbose)),
+            _ if self.group.described.members.is_empty() => {}
+            (_, View::Members) => out.push_str(&self.group.members(verbose)),
+            (_, View::Offsets) => {
+                let read = self.group.active_partitions();
+                let leaders = by_leader(metadata, |topic, index| read.contains(&(topic.clone(), index)));
+                return leaders.map_or(After::Again, |leaders| self.go(Step::Lag(leaders)));
+            }
+        }
+        After::Group
+    }
+
+    /// Only an inactive group is reset, and only in partitions in which it has committed.
+    fn check_reset(&self, scope: &Scope, metadata: &MetadataResponse) -> Result<(), String> {
+        let (id, state) = (&self.id, &self.group.described.group_state);
+        if !self.group.described.members.is_empty() {
+            return Err(format!(
+                "Assignments can only be reset if the group '{id}' is inactive, but the current state is \
+                 {state}."
+            ));
+        }
+        let Scope::Topics { whole, parts } = scope else { return Ok(()) };
+        let existing = metadata.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|it| Some((topic.name.clone()?, it.partition_index)))
+        });
+        let mut meant = existing.filter(|place| whole.contains(&place.0) || parts.contains(place));
+        match meant.all(|place| self.group.committed.contains_key(&place)) {
+            true => Ok(()),
+            false => Err(format!("One or more topics are not part of the group '{id}'.")),
+        }
+    }
+
+    /// DeleteGroups would delete a group of any kind.
+    fn delete(&mut self, coordinator: Target) -> After {
+        let id = self.id.clone();
+        let refusal = match &*self.group.described.group_state {
+            "Empty" => return self.go(Step::Delete(coordinator)),
+            "" => Refusal::new(
+                "IllegalArgumentException",
+                format!("Group '{id}' does not exist or is not a streams group."),
+            ),
+            _ => Refusal::new("GroupNotEmptyException", format!("Streams group '{id}' is not EMPTY.")),
+        };
+        self.summary.groups.entry(id).or_insert(Some(refusal));
+        After::Group
+    }
+
+    fn deleted(&mut self, out: &mut String, answer: &DeleteGroupsResponse) -> After {
+        let error =
+            answer.results.iter().map(|result| error_of(result.error_code)).find(|error| !error.is_none());
+        if error.is_some_and(ErrorCode::is_retriable) {
+            return self.begin_again();
+        }
+        self.summary.groups.insert(self.id.clone(), error.map(|error| refusal(error, None)));
+        if error.is_some() { After::Group } else { self.delete_topics(out) }
+    }
+
+    fn delete_topics(&mut self, out: &mut String) -> After {
+        let topics = self.internal_topics.clone().unwrap_or_else(|| self.group.internal_topics(out));
+        if topics.is_empty() { After::Group } else { self.go(Step::DeleteTopics(topics)) }
+    }
+
+    fn topics_deleted(&mut self, out: &mut String, answer: &DeleteTopicsResponse) -> After {
+        let mut failed = answer.responses.iter().filter(|topic| topic.error_code != 0);
+        if self.command.action == Action::Delete {
+            let names = failed.clone().filter_map(|topic| topic.name.as_ref());
+            out.extend(names.map(|name| format!("Failed to delete internal topic: {name}\n")));
+        }
+        let why =
+            failed.next().map(|topic| refusal(error_of(topic.error_code), topic.error_message.as_deref()));
+        self.summary.internal_topics.insert(self.id.clone(), why);
+        After::Group
+    }
+}
+
+/// The offsets that leaders have listed; `None` if one of them has to be asked again.
+fn known(replies: &[Reply]) -> Result<Option<Offsets>, Refusal> {
+    let listed = offsets(replies)?.into_iter().map(|(place, offset)| offset.map(|offset| (place, offset)));
+    match listed.collect::<Result<Offsets, ErrorCode>>() {
+        Ok(offsets) => Ok(Some(offsets)),
+        Err(error) if error.is_retriable() => Ok(None),
+        Err(error) => Err(refusal(error, None).executed()),
+    }
+}

@@ -1,0 +1,80 @@
+//! The lines that `kafka-streams-groups` prints once all groups have had their turn.
+
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::Str;
+
+use crate::consumer_groups::plan::{self, Offsets};
+use crate::consumer_groups::scope::{Action, Command};
+use crate::failure::Refusal;
+use crate::table::{Column, columns};
+
+/// By group: the reason why a deletion failed, or `None` if it succeeded.
+type Deletions = BTreeMap<Str, Option<Refusal>>;
+
+#[derive(Clone, Debug, Default)]
+pub struct Summary {
+    pub planned: BTreeMap<Str, Offsets>,
+    pub groups: Deletions,
+    pub internal_topics: Deletions,
+}
+
+impl Summary {
+    pub fn text(&self, command: &Command) -> String {
+        match command.action {
+            Action::ResetOffsets => self.reset(command),
+            Action::Delete => self.deleted(),
+            Action::List | Action::Describe | Action::DeleteOffsets => String::new(),
+        }
+    }
+
+    fn reset(&self, command: &Command) -> String {
+        let mut text = String::new();
+        for (group, refusal) in failed(&self.internal_topics) {
+            let why = match refusal.class.ends_with(".UnknownTopicOrPartitionException") {
+                true => "because the topics do not exist.".to_owned(),
+                false => format!("due to {refusal}"),
+            };
+            text.push_str(&format!("\nError: Deleting internal topics for group '{group}' failed {why}\n"));
+        }
+        if command.export || self.planned.is_empty() {
+            return format!("{text}{}\n", plan::written(&self.planned, command.groups.len() != 1));
+        }
+        format!("{text}\n{}", columns(&[30, 30, 10, 15].map(Column::Fixed), &plan::rows(&self.planned)))
+    }
+
+    fn deleted(&self) -> String {
+        let reasons = |subject: &str, deletions| -> String {
+            failed(deletions)
+                .map(|(group, why)| format!("* {subject} '{group}' could not be deleted due to: {why}\n"))
+                .collect()
+        };
+        let groups = match (&*reasons("Group", &self.groups), &*succeeded(&self.groups)) {
+            ("", names) => format!("Deletion of requested streams groups ('{names}') was successful.\n"),
+            (reasons, "") => format!("\nError: Deletion of some streams groups failed:\n{reasons}"),
+            (reasons, names) => format!(
+                "\nError: Deletion of some streams groups failed:\n{reasons}\n\
+                 These streams groups were deleted successfully: '{names}'.\n"
+            ),
+        };
+        match (
+            &*reasons("Internal topics of the streams group", &self.internal_topics),
+            &*succeeded(&self.internal_topics),
+        ) {
+            ("", "") => groups,
+            ("", names) => format!(
+                "{groups}Deletion of associated internal topics of the streams groups ('{names}') was \
+                 successful.\n"
+            ),
+            (reasons, _) => format!("{groups}Deletion of some associated internal topics failed:\n{reasons}"),
+        }
+    }
+}
+
+fn failed(deletions: &Deletions) -> impl Iterator<Item = (&Str, &Refusal)> {
+    deletions.iter().filter_map(|(group, refusal)| Some((group, refusal.as_ref()?)))
+}
+
+fn succeeded(deletions: &Deletions) -> String {
+    let groups = deletions.iter().filter(|(_, refusal)| refusal.is_none());
+    groups.map(|(group, _)| group.as_str()).collect::<Vec<_>>().join("', '")
+}

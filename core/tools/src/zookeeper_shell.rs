@@ -1,0 +1,247 @@
+//! `zookeeper-shell`: what ZooKeeper's own command line shows of znodes and does with them, in its words.
+
+mod command;
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_node::config::zookeeper::servers;
+use ottla_node::zookeeper::jute::{Reader, Writer};
+use ottla_node::zookeeper::op;
+
+use self::command::{Command, Next, words};
+use super::machine::Machine;
+use super::{Exit, ToolCx, ToolEvent};
+
+/// ms that a session lives without a word, and how often one is said.
+const TIMEOUT_MS: i32 = 30_000;
+const PING_MS: i64 = 5_000;
+/// How long a server may take to answer, ms.
+const PATIENCE_MS: i64 = 15_000;
+/// The number of every request: there is one at a time.
+const XID: i32 = 1;
+const PING_XID: i32 = -2;
+const WELCOME: &str = "Welcome to ZooKeeper!\nJLine support is disabled\n";
+const CONNECTED: &str = "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:None path:null\n";
+
+/// A session, and who types into it.
+#[derive(Clone, Debug)]
+pub struct ZooKeeperShell {
+    connect: String,
+    /// Servers that have not been asked yet.
+    servers: VecDeque<Target>,
+    /// Of the one that has.
+    link: LinkId,
+    effects: Vec<LinkEffect>,
+    phase: Phase,
+    /// The command of the arguments, after which it ends.
+    only: Option<Vec<String>>,
+    typed: VecDeque<String>,
+    is_at_end: bool,
+    /// When the server has to have answered, or wants to hear something.
+    wakes: Option<Instant>,
+    exit_code: Option<i32>,
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    /// Nobody has answered yet.
+    Connecting,
+    /// It wants a command.
+    Open,
+    Asking(Command),
+    /// The server has been told that the session is over, so that its ephemeral znodes go at once.
+    Closing,
+}
+
+impl ZooKeeperShell {
+    /// `HOST:PORT [command …]`; without a command, commands are read line by line.
+    pub fn start(arguments: &[String]) -> Result<Self, Exit> {
+        let Some((connect, command)) = arguments.split_first() else {
+            return Err(Exit::error("USAGE: zookeeper-shell.sh zookeeper_host:port[/path] [args...]"));
+        };
+        let target = |(host, port): (&str, u16)| Target { host: host.into(), port };
+        Ok(Self {
+            connect: connect.clone(),
+            servers: servers(connect).into_iter().map(target).collect(),
+            link: LinkId(0),
+            effects: Vec::new(),
+            phase: Phase::Connecting,
+            only: (!command.is_empty()).then(|| command.to_vec()),
+            typed: VecDeque::new(),
+            is_at_end: false,
+            wakes: None,
+            exit_code: None,
+        })
+    }
+
+    fn send(&mut self, now: Instant, frame: Writer) {
+        let frame = frame.into_bytes();
+        let length = u32::try_from(frame.len()).unwrap_or(u32::MAX).to_be_bytes();
+        self.effects.push(LinkEffect::Send { link: self.link, frame: [&length[..], &frame].concat().into() });
+        self.wakes = Some(now.plus_ms(PATIENCE_MS));
+    }
+
+    /// Opens a connection to the next server; gives up when there is none.
+    fn connect(&mut self, cx: &mut ToolCx<'_>, reason: &str) {
+        let Some(target) = self.servers.pop_front() else {
+            cx.output.stderr.push_str(&format!("{}: {reason}\n", self.connect));
+            return self.exit(1);
+        };
+        self.link.0 = self.link.0.saturating_add(1);
+        self.effects.push(LinkEffect::Open { link: self.link, target });
+        self.wakes = Some(cx.now.monotonic.plus_ms(PATIENCE_MS));
+    }
+
+    fn exit(&mut self, code: i32) {
+        self.effects.push(LinkEffect::Close { link: self.link });
+        self.wakes = None;
+        self.exit_code.get_or_insert(code);
+    }
+
+    fn linked(&mut self, cx: &mut ToolCx<'_>, event: LinkEvent) {
+        let now = cx.now.monotonic;
+        match (event, &self.phase) {
+            (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _), _)
+                if link != self.link => {}
+            (LinkEvent::Opened(_), _) => {
+                let mut frame = Writer::default();
+                frame.int(0).long(0).int(TIMEOUT_MS).long(0).buffer(Some(&[0; 16])).boolean(false);
+                self.send(now, frame);
+            }
+            (LinkEvent::Received(..), Phase::Connecting) => {
+                cx.output.stdout.push_str(CONNECTED);
+                self.phase = Phase::Open;
+            }
+            (LinkEvent::Received(_, frame), Phase::Asking(_)) => self.answered(cx, &frame),
+            (LinkEvent::Received(..), _) => {}
+            (LinkEvent::Closed(_, reason), Phase::Connecting) => self.connect(cx, &reason),
+            (LinkEvent::Closed(..), Phase::Closing) => self.exit(0),
+            (LinkEvent::Closed(_, reason), _) => self.lost(cx, &reason),
+        }
+    }
+
+    fn lost(&mut self, cx: &mut ToolCx<'_>, reason: &str) {
+        let path = if let Phase::Asking(command) = &self.phase { command.path() } else { "/" };
+        cx.output.stderr.push_str(&format!("KeeperErrorCode = ConnectionLoss for {path}: {reason}\n"));
+        self.exit(1);
+    }
+
+    fn answered(&mut self, cx: &mut ToolCx<'_>, frame: &[u8]) {
+        let mut reader = Reader::new(frame);
+        let header = (reader.int(), reader.long(), reader.int());
+        let (Ok(xid), Ok(_), Ok(error)) = header else { return self.lost(cx, "the answer cannot be read") };
+        let Phase::Asking(command) = &mut self.phase else { return };
+        // Pings and events are answers to nothing.
+        if xid < 0 {
+            return;
+        }
+        match command.answered(error, reader.rest(), cx.output) {
+            Next::Ask(frame) => self.send(cx.now.monotonic, frame),
+            Next::Done => self.done(0),
+            Next::Failed(reason) => {
+                cx.output.stderr.push_str(&format!("{reason}\n"));
+                self.done(1);
+            }
+        }
+    }
+
+    /// A command has ended.
+    fn done(&mut self, code: i32) {
+        self.phase = Phase::Open;
+        if self.only.is_some() {
+            self.exit(code);
+        }
+    }
+
+    /// Takes commands as long as nobody has to be asked for them.
+    fn proceed(&mut self, cx: &mut ToolCx<'_>) {
+        while matches!(self.phase, Phase::Open) && self.exit_code.is_none() {
+            let typed = match &self.only {
+                Some(command) => command.clone(),
+                None => match self.typed.pop_front() {
+                    Some(line) => words(&line),
+                    None if self.is_at_end => vec!["quit".to_owned()],
+                    None => return self.rest(cx.now.monotonic),
+                },
+            };
+            match typed.first().map(String::as_str) {
+                None => {}
+                Some("quit" | "close") => {
+                    let mut frame = Writer::default();
+                    frame.int(XID).int(op::CLOSE_SESSION);
+                    self.send(cx.now.monotonic, frame);
+                    self.phase = Phase::Closing;
+                }
+                Some("help") => {
+                    cx.output.stdout.push_str(command::HELP);
+                    self.done(0);
+                }
+                Some(_) => match Command::parse(&typed) {
+                    Ok((command, frame)) => {
+                        self.send(cx.now.monotonic, frame);
+                        self.phase = Phase::Asking(command);
+                    }
+                    Err(reason) => {
+                        cx.output.stderr.push_str(&format!("{reason}\n"));
+                        self.done(1);
+                    }
+                },
+            }
+        }
+    }
+
+    /// Nothing to do but to stay in the server's mind.
+    fn rest(&mut self, now: Instant) {
+        let next = now.plus_ms(PING_MS);
+        self.wakes = Some(self.wakes.map_or(next, |wakes| wakes.min(next)));
+    }
+}
+
+impl Machine for ZooKeeperShell {
+    fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        let now = cx.now.monotonic;
+        match event {
+            ToolEvent::Interrupt => return self.exit(130),
+            ToolEvent::Line(line) => self.typed.push_back(line),
+            ToolEvent::EndOfInput => self.is_at_end = true,
+            ToolEvent::Link(event) => self.linked(cx, event),
+            ToolEvent::Tick if self.link == LinkId(0) => {
+                let welcome = if self.only.is_some() { "" } else { WELCOME };
+                cx.output.stdout.push_str(&format!("Connecting to {}\n{welcome}", self.connect));
+                self.connect(cx, "it is no address");
+            }
+            ToolEvent::Tick if self.wakes.is_none_or(|wakes| wakes > now) => {}
+            ToolEvent::Tick => match self.phase {
+                Phase::Open => {
+                    let mut ping = Writer::default();
+                    ping.int(PING_XID).int(op::PING);
+                    self.send(now, ping);
+                }
+                Phase::Connecting => {
+                    self.effects.push(LinkEffect::Close { link: self.link });
+                    self.connect(cx, "it does not answer");
+                }
+                Phase::Asking(_) | Phase::Closing => self.lost(cx, "it does not answer"),
+            },
+        }
+        self.proceed(cx);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.wakes
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    fn exit_code(&self) -> Option<i32> {
+        self.exit_code
+    }
+
+    fn reads_input(&self) -> bool {
+        self.only.is_none()
+    }
+}

@@ -1,0 +1,313 @@
+//! One command: what it asks, and what it says of the answers.
+
+use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
+use ottla_node::zookeeper::op;
+
+use crate::Output;
+
+pub const HELP: &str = "\
+ZooKeeper -server host:port cmd args
+\tcreate [-s] [-e] [-c] [-t ttl] path [data]
+\tdelete [-v version] path
+\tdeleteall path
+\tget [-s] path
+\tls [-s] [-R] path
+\tset [-s] [-v version] path data
+\tstat path
+\tquit
+";
+/// Errors by their numbers, and what is said of the path.
+const ERRORS: [(i32, &str); 6] = [
+    (-101, "Node does not exist: "),
+    (-102, "Insufficient permission : "),
+    (-103, "version No is not valid : "),
+    (-108, "Ephemerals cannot have children: "),
+    (-110, "Node already exists: "),
+    (-111, "Node not empty: "),
+];
+
+/// A command under way.
+#[derive(Clone, Debug)]
+pub struct Command {
+    /// Of the znode that was asked about last.
+    path: String,
+    kind: Kind,
+}
+
+#[derive(Clone, Debug)]
+enum Kind {
+    List {
+        with_stat: bool,
+    },
+    /// `ls -R`; these are still to be listed.
+    Tree {
+        left: Vec<String>,
+    },
+    Get {
+        with_stat: bool,
+    },
+    Stat {
+        is_silent: bool,
+    },
+    Create,
+    Delete,
+    /// `deleteall` looks for all of them first, those above before their children; so many have been listed.
+    Find {
+        found: Vec<String>,
+        listed: usize,
+    },
+    /// These are still to go, from the last one on.
+    DeleteAll {
+        left: Vec<String>,
+    },
+}
+
+/// What follows an answer.
+#[derive(Debug)]
+pub enum Next {
+    Ask(Writer),
+    Done,
+    /// The sentence says why.
+    Failed(String),
+}
+
+impl Command {
+    /// A command and its first request, or why there is none.
+    pub fn parse(words: &[String]) -> Result<(Self, Writer), String> {
+        let (name, rest) = words.split_first().ok_or(HELP)?;
+        let (mut flags, mut values, mut operands) = (String::new(), Vec::new(), Vec::new());
+        let mut rest = rest.iter();
+        while let Some(word) = rest.next() {
+            match word.strip_prefix('-').filter(|flag| flag.len() == 1) {
+                Some(flag @ ("v" | "t")) => {
+                    let value = rest.next().and_then(|value| value.parse::<i64>().ok());
+                    values.push((flag, value.ok_or_else(|| format!("-{flag} takes a number"))?));
+                }
+                Some(flag) => flags.push_str(flag),
+                None => operands.push(word.as_str()),
+            }
+        }
+        let value = |name: &str| values.iter().find(|(flag, _)| *flag == name).map(|(_, value)| *value);
+        let version = value("v").and_then(|version| i32::try_from(version).ok()).unwrap_or(-1);
+        let with_stat = flags.contains('s');
+        let (path, kind, frame) = match (name.as_str(), operands.as_slice()) {
+            ("ls", [path]) if flags.contains('R') => (path, Kind::Tree { left: Vec::new() }, list(path)),
+            ("ls" | "ls2", [path]) => {
+                (path, Kind::List { with_stat: with_stat || name == "ls2" }, list(path))
+            }
+            ("get", [path]) => (path, Kind::Get { with_stat }, unwatched(op::GET_DATA, path)),
+            ("stat", [path]) => (path, Kind::Stat { is_silent: false }, unwatched(op::EXISTS, path)),
+            ("set", [path, data]) => {
+                let mut frame = asking(op::SET_DATA, path);
+                frame.buffer(Some(data.as_bytes())).int(version);
+                (path, Kind::Stat { is_silent: !with_stat }, frame)
+            }
+            ("create", [path, data @ ..]) => {
+                let mode = match (flags.contains('e'), with_stat, flags.contains('c'), value("t")) {
+                    (_, _, true, _) => 4,
+                    (_, is_sequential, _, Some(_)) => 5 + i32::from(is_sequential),
+                    (is_ephemeral, is_sequential, ..) => {
+                        i32::from(is_ephemeral) + 2 * i32::from(is_sequential)
+                    }
+                };
+                let mut frame = asking(if mode > 4 { op::CREATE_TTL } else { op::CREATE2 }, path);
+                let open = |frame: &mut Writer, perms| _ = frame.int(perms).string("world").string("anyone");
+                frame
+                    .buffer(data.first().map(|data| data.as_bytes()))
+                    .vector([31].into_iter(), open)
+                    .int(mode);
+                if mode > 4 {
+                    frame.long(value("t").unwrap_or(-1));
+                }
+                (path, Kind::Create, frame)
+            }
+            ("delete", [path]) => (path, Kind::Delete, delete(path, version)),
+            ("deleteall" | "rmr", [path]) => {
+                (path, Kind::Find { found: vec![(*path).to_owned()], listed: 0 }, list(path))
+            }
+            _ => return Err(format!("Command not found: {}\n{HELP}", words.join(" "))),
+        };
+        Ok((Self { path: (*path).to_owned(), kind }, frame))
+    }
+
+    /// The znode that was asked about last.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Takes the answer to its last request.
+    pub fn answered(&mut self, error: i32, body: &[u8], output: &mut Output) -> Next {
+        let path = &self.path;
+        if error != 0 {
+            let known = ERRORS.iter().find(|(code, _)| *code == error);
+            let said = known.map(|(_, said)| format!("{said}{path}"));
+            return Next::Failed(said.unwrap_or_else(|| format!("KeeperErrorCode = {error} for {path}")));
+        }
+        self.read(body, output)
+            .unwrap_or_else(|Malformed| Next::Failed("the answer cannot be read".to_owned()))
+    }
+
+    fn read(&mut self, body: &[u8], output: &mut Output) -> Result<Next, Malformed> {
+        let (mut reader, path) = (Reader::new(body), self.path.as_str());
+        let shown = |with_stat: bool, stat: String| if with_stat { stat } else { String::new() };
+        let next = match &mut self.kind {
+            Kind::List { with_stat } => {
+                let names = children(&mut reader)?;
+                let stat = shown(*with_stat, stat(&mut reader)?);
+                output.stdout.push_str(&format!("[{}]\n{stat}", names.join(", ")));
+                None
+            }
+            Kind::Tree { left } => {
+                output.stdout.push_str(&format!("{path}\n"));
+                left.extend(children(&mut reader)?.iter().rev().map(|name| below(path, name)));
+                left.pop().map(|path| (list(&path), path))
+            }
+            Kind::Get { with_stat } => {
+                let data = reader.buffer()?.map(String::from_utf8_lossy);
+                let stat = shown(*with_stat, stat(&mut reader)?);
+                output.stdout.push_str(&format!("{}\n{stat}", data.as_deref().unwrap_or("null")));
+                None
+            }
+            Kind::Stat { is_silent } => {
+                output.stdout.push_str(&shown(!*is_silent, stat(&mut reader)?));
+                None
+            }
+            Kind::Create => {
+                output.stderr.push_str(&format!("Created {}\n", reader.string()?));
+                None
+            }
+            Kind::Delete => None,
+            Kind::Find { found, listed } => {
+                found.extend(children(&mut reader)?.iter().map(|name| below(path, name)));
+                *listed += 1;
+                match found.get(*listed) {
+                    Some(path) => Some((list(path), path.clone())),
+                    None => {
+                        let mut left = std::mem::take(found);
+                        let last = left.pop();
+                        self.kind = Kind::DeleteAll { left };
+                        last.map(|path| (delete(&path, -1), path))
+                    }
+                }
+            }
+            Kind::DeleteAll { left } => left.pop().map(|path| (delete(&path, -1), path)),
+        };
+        Ok(match next {
+            Some((frame, path)) => {
+                self.path = path;
+                Next::Ask(frame)
+            }
+            None => Next::Done,
+        })
+    }
+}
+
+fn asking(op: i32, path: &str) -> Writer {
+    let mut frame = Writer::default();
+    frame.int(super::XID).int(op).string(path);
+    frame
+}
+
+/// What could leave a watch, and does not.
+fn unwatched(op: i32, path: &str) -> Writer {
+    let mut frame = asking(op, path);
+    frame.boolean(false);
+    frame
+}
+
+fn list(path: &str) -> Writer {
+    unwatched(op::GET_CHILDREN2, path)
+}
+
+fn delete(path: &str, version: i32) -> Writer {
+    let mut frame = asking(op::DELETE, path);
+    frame.int(version);
+    frame
+}
+
+fn below(path: &str, name: &str) -> String {
+    format!("{}/{name}", if path == "/" { "" } else { path })
+}
+
+/// Their names, in order.
+fn children(reader: &mut Reader<'_>) -> Result<Vec<String>, Malformed> {
+    let mut names = reader.vector(|reader| reader.string().map(str::to_owned))?;
+    names.sort_unstable();
+    Ok(names)
+}
+
+fn stat(reader: &mut Reader<'_>) -> Result<String, Malformed> {
+    let (czxid, mzxid) = (reader.long()?, reader.long()?);
+    let (ctime, mtime) = (date(reader.long()?), date(reader.long()?));
+    let (version, cversion, aversion) = (reader.int()?, reader.int()?, reader.int()?);
+    let (owner, length, children, pzxid) = (reader.long()?, reader.int()?, reader.int()?, reader.long()?);
+    Ok(format!(
+        "cZxid = {czxid:#x}\nctime = {ctime}\nmZxid = {mzxid:#x}\nmtime = {mtime}\npZxid = {pzxid:#x}\ncversion = {cversion}\n\
+         dataVersion = {version}\naclVersion = {aversion}\nephemeralOwner = {owner:#x}\ndataLength = {length}\nnumChildren = {children}\n"
+    ))
+}
+
+/// As Java prints it where the clocks show UTC.
+fn date(ms: i64) -> String {
+    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
+    const MONTHS: [&str; 12] =
+        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+    let seconds = ms.div_euclid(1_000);
+    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
+    let (mut year, mut day, mut month) = (1970, days, 0);
+    let is_leap = |year: i64| (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
+    while day >= 365 + i64::from(is_leap(year)) {
+        day -= 365 + i64::from(is_leap(year));
+        year += 1;
+    }
+    let lengths = [31, 28 + i64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+    for length in lengths {
+        if day < length {
+            break;
+        }
+        day -= length;
+        month += 1;
+    }
+    let name =
+        |names: &[&'static str], at: i64| usize::try_from(at).ok().and_then(|at| names.get(at).copied());
+    format!(
+        "{} {} {:02} {:02}:{:02}:{:02} UTC {year}",
+        name(&DAYS, days.rem_euclid(7)).unwrap_or_default(),
+        name(&MONTHS, month).unwrap_or_default(),
+        day + 1,
+        second / 3_600,
+        second / 60 % 60,
+        second % 60
+    )
+}
+
+/// Apart by spaces, but for what is quoted.
+pub fn words(line: &str) -> Vec<String> {
+    let (mut words, mut rest) = (Vec::new(), line.trim_start());
+    while let Some(first) = rest.chars().next() {
+        let quoted = matches!(first, '"' | '\'').then(|| rest[1..].split_once(first)).flatten();
+        let (word, after) =
+            quoted.unwrap_or_else(|| rest.split_once(char::is_whitespace).unwrap_or((rest, "")));
+        words.push(word.to_owned());
+        rest = after.trim_start();
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_javas() {
+        assert_eq!(date(0), "Thu Jan 01 00:00:00 UTC 1970");
+        assert_eq!(date(1_709_210_096_789), "Thu Feb 29 12:34:56 UTC 2024");
+        assert_eq!(date(1_798_761_599_000), "Thu Dec 31 23:59:59 UTC 2026");
+    }
+
+    #[test]
+    fn quotes_hold_words_together() {
+        assert_eq!(words(" create  /a \"two words\" 'x y'"), ["create", "/a", "two words", "x y"]);
+        assert!(words("  ").is_empty());
+    }
+}
