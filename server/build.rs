@@ -1,5 +1,5 @@
-//! Puts the page into the binary: Trunk's `dist` folder, when it has been built (`OTTLA_PAGE` names another folder).
-//! A debug build reads the folder at run time instead.
+//! Puts the page into the binary: Trunk's `dist` folder, when it has been built (`OTTLA_PAGE` names
+//! another folder). A debug build reads the folder at run time instead.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Turns the tables of facts under `tables/` into Rust: one struct per Kafka structure, its schema, and the
-//! enumerations of API keys, error codes and record types.
+//! Turns the tables of facts under `tables/` into Rust: one struct per Kafka structure, its schema,
+//! and the enumerations of API keys, error codes and record types.
 
 // A build script reads the tables and writes the code: what the core may not do, its build must.
 #![allow(clippy::disallowed_methods)]

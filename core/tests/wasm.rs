@@ -1,7 +1,8 @@
 //! The simulator in WebAssembly: the same seeds do the same things as natively.
 //!
-//! `cargo xtask test --only browser` runs the seeds natively first and hands their hashes over in `OTTLA_SIM_HASHES`, words of
-//! `seed:hash`. Without that variable a few seeds still have to keep every promise, and to repeat themselves.
+//! `cargo xtask test --only browser` runs the seeds natively first and hands their hashes over in
+//! `OTTLA_SIM_HASHES`, words of `seed:hash`. Without that variable a few seeds still have to keep
+//! every promise, and to repeat themselves.
 
 #![cfg(target_arch = "wasm32")]
 

@@ -1,4 +1,5 @@
-//! `kafka-run-class`: Apache Kafka's tools by their classes, as old notes and test harnesses call them.
+//! `kafka-run-class`: Apache Kafka's tools by their classes, as old notes and test harnesses call
+//! them.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
@@ -9,7 +10,8 @@ use crate::cli::refuse;
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
-/// Classes without their packages, which were others in older releases, and the scripts that run them.
+/// Classes without their packages, which were others in older releases, and the scripts that run
+/// them.
 const CLASSES: &[(&str, &str)] = &[
     ("AclCommand", "kafka-acls"),
     ("BrokerApiVersionsCommand", "kafka-broker-api-versions"),
@@ -50,7 +52,8 @@ const CLASSES: &[(&str, &str)] = &[
 pub fn run(arguments: &[String]) -> ExitCode {
     let command = script(arguments).and_then(|(name, arguments)| {
         let own = std::env::current_exe().map_err(|error| error.to_string())?;
-        // By the link beside its own, which says where Kafka's directory is. In Apache Kafka's that is another program.
+        // By the link beside its own, which says where Kafka's directory is. In Apache Kafka's that
+        // is another program.
         let link = called().with_file_name(format!("{name}.sh"));
         let is_own = link.canonicalize().is_ok_and(|target| target == own);
         let program = if is_own { link } else { own };

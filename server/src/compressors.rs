@@ -1,4 +1,5 @@
-//! The compressors that this shell lends to the core: C zstd in place of the pure Rust one, which compresses weakly.
+//! The compressors that this shell lends to the core: C zstd in place of the pure Rust one, which
+//! compresses weakly.
 
 use std::cell::RefCell;
 use std::io::Read as _;
@@ -41,7 +42,8 @@ fn compress(input: &[u8], level: Option<i32>, output: &mut Vec<u8>) {
 fn decompress(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError> {
     let corrupt = |_| DecompressError::Corrupt;
     let mut decoder = Decoder::with_buffer(input).map_err(corrupt)?;
-    // The window is memory too: 8 MiB, which every decoder is to support, and no more than what may come out.
+    // The window is memory too: 8 MiB, which every decoder is to support, and no more than what may
+    // come out.
     let window_log_max = usize::BITS - output_max.leading_zeros();
     decoder.window_log_max(window_log_max.clamp(23, 27)).map_err(corrupt)?;
     let begin = output.len();

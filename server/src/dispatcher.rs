@@ -1,8 +1,10 @@
-//! The one thread that wakes others: timers, and work that a driving thread must not keep to itself.
+//! The one thread that wakes others: timers, and work that a driving thread must not keep to
+//! itself.
 //!
-//! A worker of the runtime that wakes a task keeps that task in a place that no other worker takes from, and runs it when its
-//! present one ends. If its present one goes on to drive a machine that stalls on a disk, the task stalls with it. So wakes
-//! from driving threads come through here: from a thread that is no worker they enter the queue of all.
+//! A worker of the runtime that wakes a task keeps that task in a place that no other worker takes
+//! from, and runs it when its present one ends. If its present one goes on to drive a machine that
+//! stalls on a disk, the task stalls with it. So wakes from driving threads come through here: from
+//! a thread that is no worker they enter the queue of all.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,7 +17,8 @@ use tokio::sync::Notify;
 
 /// What the dispatcher can start.
 pub trait Work: Send + Sync {
-    /// Asked on the dispatcher's own thread, which it must not keep: whether there is anything to do by now.
+    /// Asked on the dispatcher's own thread, which it must not keep: whether there is anything to
+    /// do by now.
     fn is_needed(&self) -> bool {
         true
     }

@@ -74,7 +74,8 @@ impl Drop for Watching<'_> {
     }
 }
 
-/// Sends the feed until either side ends it. Each message is a list of [`Feed`] behind [`feed::SCHEMA`].
+/// Sends the feed until either side ends it. Each message is a list of [`Feed`] behind
+/// [`feed::SCHEMA`].
 pub async fn serve(mut socket: WebSocket, node: Arc<dyn Watched>, node_id: NodeId) {
     let (_watching, mut receiver) = Watching::begin(node.events());
     loop {

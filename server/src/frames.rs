@@ -9,15 +9,16 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::memory::{COUNTED_MIN, Charge, Memory};
 
-/// Longest response of another node that is read: what it may answer to a fetch, and room beside it.
+/// Longest response of another node that is read: what it may answer to a fetch, and room beside
+/// it.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Room made for a read when nothing is known of what comes.
 const READ_MIN: usize = 8 * 1024;
 /// Room made at once on the word of a length prefix; a longer frame gets room as its bytes arrive.
 const TRUSTED_MAX: usize = 256 * 1024;
 
-/// Cuts a stream into frames. A frame shares the buffer that it was read into, which is used again once the frames in it
-/// are dropped.
+/// Cuts a stream into frames. A frame shares the buffer that it was read into, which is used again
+/// once the frames in it are dropped.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
@@ -71,7 +72,8 @@ impl FrameReader {
         }))
     }
 
-    /// Whether there has to be memory before more is read: a long frame has begun to arrive, and nothing is taken for it yet.
+    /// Whether there has to be memory before more is read: a long frame has begun to arrive, and
+    /// nothing is taken for it yet.
     pub fn wants_memory(&self) -> bool {
         self.charge.is_none()
             && self.buffer.len() >= COUNTED_MIN

@@ -1,8 +1,10 @@
-//! HTTP: the page, `/health`, `/ready`, `/metrics`, and the WebSockets `/kafka/{node}` (this one or another) and `/events`.
+//! HTTP: the page, `/health`, `/ready`, `/metrics`, and the WebSockets `/kafka/{node}` (this one or
+//! another) and `/events`.
 //!
-//! A browser lets any page on the internet talk to a port of this machine. So a request is answered when its `Host` is an
-//! address, a loopback name or the listener's own name, which no page elsewhere can make it (DNS rebinding), and a WebSocket is
-//! opened when its `Origin` is such a host too.
+//! A browser lets any page on the internet talk to a port of this machine. So a request is answered
+//! when its `Host` is an address, a loopback name or the listener's own name, which no page
+//! elsewhere can make it (DNS rebinding), and a WebSocket is opened when its `Origin` is such a
+//! host too.
 
 mod login;
 
@@ -164,7 +166,8 @@ async fn check_host(State(web): State<Web>, request: Request, next: Next) -> Res
 }
 
 impl Web {
-    /// Whether an authority (`host` or `host:port`) names this server and cannot be made to by others.
+    /// Whether an authority (`host` or `host:port`) names this server and cannot be made to by
+    /// others.
     fn is_own(&self, authority: &str) -> bool {
         let host = host_of(authority);
         let name = host.trim_end_matches('.').to_ascii_lowercase();
@@ -184,8 +187,8 @@ impl Web {
     }
 }
 
-/// Whether somebody at `host` could connect to one of the addresses that are `bound`. Who comes by a proxy is not on this machine:
-/// that says so, or the page was asked for by another name.
+/// Whether somebody at `host` could connect to one of the addresses that are `bound`. Who comes by
+/// a proxy is not on this machine: that says so, or the page was asked for by another name.
 fn reaches(host: IpAddr, headers: &HeaderMap, bound: &[IpAddr]) -> bool {
     let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
     let name = headers.get(header::HOST).and_then(|name| name.to_str().ok()).unwrap_or_default();

@@ -1,5 +1,6 @@
-//! Nodes that are configured as in ZooKeeper's time are not formatted by hand: the one in ZooKeeper's place begins a cluster, and a broker
-//! learns at `zookeeper.connect` which cluster it joins, below which chroot, and by which number.
+//! Nodes that are configured as in ZooKeeper's time are not formatted by hand: the one in
+//! ZooKeeper's place begins a cluster, and a broker learns at `zookeeper.connect` which cluster it
+//! joins, below which chroot, and by which number.
 
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};

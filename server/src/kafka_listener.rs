@@ -22,16 +22,19 @@ use crate::service::{Peer, Proof, Service, Session};
 use crate::transport::{Reader, Transport};
 use crate::zookeeper;
 
-/// A socket's buffers when their keys are not set. Kafka's default of 100 KiB wakes a thread for every two batches.
+/// A socket's buffers when their keys are not set. Kafka's default of 100 KiB wakes a thread for
+/// every two batches.
 const BUFFER_BYTES: u32 = 1 << 20;
-/// Bytes of responses that may wait for a slow client before its next request is read. Apache Kafka has it take the whole response.
+/// Bytes of responses that may wait for a slow client before its next request is read. Apache Kafka
+/// has it take the whole response.
 const UNSENT_BYTES_MAX: usize = 64 << 10;
 /// An idle connection is looked at this often within `connections.max.idle.ms`.
 const IDLE_CHECKS: u32 = 4;
 
 /// How long a stopping node waits for a client to take its last responses.
 const PARTING: Duration = Duration::from_millis(500);
-/// How long it waits for a moment in which a client has no request on its way that could fail, and how often it looks.
+/// How long it waits for a moment in which a client has no request on its way that could fail, and
+/// how often it looks.
 const QUIET_MAX: Duration = Duration::from_millis(300);
 const QUIET_CHECK: Duration = Duration::from_millis(1);
 
@@ -118,7 +121,8 @@ impl KafkaListener {
             let (stream, address) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // The process has no descriptors left, most likely: give it time to get some back.
+                    // The process has no descriptors left, most likely: give it time to get some
+                    // back.
                     tracing::warn!(target: "kafka.network", %error, listener = %self.name, "a connection could not be accepted");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
@@ -171,7 +175,8 @@ async fn serve_connection(
         tracing::debug!(target: "kafka.network", %error, "TCP_NODELAY");
     }
     if never_leaves_the_machine(&stream) {
-        // There is no network to be gentle with, and an algorithm that paces its packets spends a quarter of the CPU on timers.
+        // There is no network to be gentle with, and an algorithm that paces its packets spends a
+        // quarter of the CPU on timers.
         let _ = rustix::net::sockopt::set_tcp_congestion(&stream, "reno");
     }
     let host = peer.host;
@@ -314,7 +319,8 @@ async fn read_requests(
     }
 }
 
-/// A connection of a node that stops: it ends when its client has nothing on its way, or when that takes too long.
+/// A connection of a node that stops: it ends when its client has nothing on its way, or when that
+/// takes too long.
 struct Parting<'a> {
     stop: &'a mut watch::Receiver<bool>,
     until: Option<Instant>,
@@ -394,7 +400,8 @@ impl Idle {
 }
 
 impl Limits {
-    /// As the configuration says. Names in `max.connections.per.ip.overrides` are looked up here, once.
+    /// As the configuration says. Names in `max.connections.per.ip.overrides` are looked up here,
+    /// once.
     pub async fn new(config: &BrokerConfig) -> Self {
         let mut overrides = HashMap::new();
         for (host, max) in &config.max_connections_per_ip_overrides {
@@ -430,7 +437,8 @@ impl Limits {
         Self { rates: Arc::new(Mutex::new(ConnectionRates::new(config))), ..self.clone() }
     }
 
-    /// The same for ZooKeeper's listeners, which count the connections of an address for themselves; 0 is any number.
+    /// The same for ZooKeeper's listeners, which count the connections of an address for
+    /// themselves; 0 is any number.
     #[must_use]
     pub fn of_zookeeper(&self, config: &BrokerConfig) -> Self {
         let max = usize::try_from(config.ottla_zookeeper_max_client_cnxns).ok().filter(|max| *max > 0);

@@ -1,7 +1,8 @@
 //! Ottla natively: sockets, files, threads and the real clock around the core.
 //!
-//! Nothing here decides anything about Kafka. `store` keeps bytes in files; `mailbox` and `driver` let threads drive the core's
-//! machines; the listeners carry frames; `server` is a node's life from its configuration to its clean stop.
+//! Nothing here decides anything about Kafka. `store` keeps bytes in files; `mailbox` and `driver`
+//! let threads drive the core's machines; the listeners carry frames; `server` is a node's life
+//! from its configuration to its clean stop.
 
 pub mod certs;
 pub mod classes;

@@ -19,7 +19,8 @@ impl DirectoryLocks {
         Ok(Self { _files: files })
     }
 
-    /// Locks the directories that can be used; the others are for the node to find, which may do without some.
+    /// Locks the directories that can be used; the others are for the node to find, which may do
+    /// without some.
     pub fn take_usable<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {
@@ -28,7 +29,8 @@ impl DirectoryLocks {
         Ok(Self { _files: files })
     }
 
-    /// Keeps brokers out of directories that are only looked at, changing nothing: where no broker has been there is nothing to lock.
+    /// Keeps brokers out of directories that are only looked at, changing nothing: where no broker
+    /// has been there is nothing to lock.
     pub fn share<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {

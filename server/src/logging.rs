@@ -1,4 +1,5 @@
-//! The log, to standard error: who says what (`broker::loggers`), at levels that can be changed while the node runs.
+//! The log, to standard error: who says what (`broker::loggers`), at levels that can be changed
+//! while the node runs.
 
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -81,7 +82,8 @@ fn targets(levels: &Levels) -> Targets {
     targets
 }
 
-/// Logs what happened: what went wrong with storage, or was mended after an unclean stop, and the rest for whoever wants all of it.
+/// Logs what happened: what went wrong with storage, or was mended after an unclean stop, and the
+/// rest for whoever wants all of it.
 pub fn happened(event: &TraceEvent) {
     match event {
         TraceEvent::StorageFailed { path, reason } => {
@@ -182,8 +184,8 @@ pub fn answered(connection: u64, request: &Answered) {
     tracing::debug!(target: "kafka.request.logger", connection, api = api.name(), version, request_bytes, took_us, "answered");
 }
 
-/// A panic is a broken invariant of ours: it is logged and ends the process, whatever thread it happened on, before anything
-/// claims that the stop was clean.
+/// A panic is a broken invariant of ours: it is logged and ends the process, whatever thread it
+/// happened on, before anything claims that the stop was clean.
 pub fn end_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::force_capture();

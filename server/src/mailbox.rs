@@ -1,11 +1,12 @@
 //! Mailboxes: how threads drive machines without waiting for one another.
 //!
-//! Every event enters its machine's FIFO mailbox. A thread that posts and finds the machine free drives it itself. While it does,
-//! others post and go on: whoever holds the machine sees their events when it gives it back. So an uncontended request
-//! costs no thread hop, a machine never has two drivers, and no event is left behind.
+//! Every event enters its machine's FIFO mailbox. A thread that posts and finds the machine free
+//! drives it itself. While it does, others post and go on: whoever holds the machine sees their
+//! events when it gives it back. So an uncontended request costs no thread hop, a machine never has
+//! two drivers, and no event is left behind.
 //!
-//! The primitives come from the parent module: `std`'s here, `loom`'s in `tests/mailbox_model.rs`, which tries every
-//! interleaving.
+//! The primitives come from the parent module: `std`'s here, `loom`'s in `tests/mailbox_model.rs`,
+//! which tries every interleaving.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -39,7 +40,8 @@ impl<M, E> Mailbox<M, E> {
     }
 
     /// Puts an event behind those that wait. `true` when the machine is free: then the caller is to
-    /// [`claim`](Self::claim) it once it drives no other; else its present driver will see the event.
+    /// [`claim`](Self::claim) it once it drives no other; else its present driver will see the
+    /// event.
     #[must_use = "a free machine needs a driver"]
     pub fn post(&self, event: E) -> bool {
         let mut inbox = self.lock();
@@ -58,7 +60,8 @@ impl<M, E> Mailbox<M, E> {
         inbox.machine.as_deref().filter(|_| inbox.events.is_empty()).map(look)
     }
 
-    /// Takes the machine and up to `events_max` events; `None` when another thread has it or nothing waits.
+    /// Takes the machine and up to `events_max` events; `None` when another thread has it or
+    /// nothing waits.
     pub fn claim(&self, events_max: usize) -> Option<Turn<'_, M, E>> {
         let mut inbox = self.lock();
         if inbox.events.is_empty() {

@@ -1,7 +1,9 @@
-//! What long requests and unsent answers hold in memory, of all clients together (`queued.max.request.bytes`).
+//! What long requests and unsent answers hold in memory, of all clients together
+//! (`queued.max.request.bytes`).
 //!
-//! Whoever wants to read on waits while it is used up, as in Apache Kafka (KIP-72): what was granted last may exceed the bound. Meanwhile
-//! clients that hold some of it and get nowhere have to give it back: their connections are closed.
+//! Whoever wants to read on waits while it is used up, as in Apache Kafka (KIP-72): what was
+//! granted last may exceed the bound. Meanwhile clients that hold some of it and get nowhere have
+//! to give it back: their connections are closed.
 
 use std::fs;
 use std::sync::Arc;
@@ -20,7 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 #[cfg(target_env = "gnu")]
 const LARGE_BYTES: i32 = 1 << 20;
 
-/// Has glibc give back what is free: left alone it keeps a heap for each thread, and in them what large requests once took.
+/// Has glibc give back what is free: left alone it keeps a heap for each thread, and in them what
+/// large requests once took.
 #[cfg(target_env = "gnu")]
 #[allow(unsafe_code)]
 pub fn keep_few_heaps() {

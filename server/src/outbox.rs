@@ -1,4 +1,5 @@
-//! What leaves for one client: a queue that machines fill and that the socket empties at its own pace.
+//! What leaves for one client: a queue that machines fill and that the socket empties at its own
+//! pace.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,7 +22,8 @@ use crate::memory::{COUNTED_MIN, Memory};
 use crate::store::Slice;
 use crate::transport::{SEALED_MAX, Writer};
 
-/// Slices shorter than this are copied into the response: one `write` costs less than a `sendfile` of its own.
+/// Slices shorter than this are copied into the response: one `write` costs less than a `sendfile`
+/// of its own.
 const COPY_MAX: u64 = 16 * 1024;
 /// Pieces that one `sendmsg` takes.
 const PIECES_MAX: usize = 64;
@@ -47,12 +49,15 @@ pub struct TcpOutbox {
     bytes: AtomicUsize,
     /// Bytes that have left since the beginning.
     sent: AtomicU64,
-    /// What a flush has taken from the queue and not sent yet. Whoever holds it writes; nobody waits for it.
+    /// What a flush has taken from the queue and not sent yet. Whoever holds it writes; nobody
+    /// waits for it.
     sending: Mutex<VecDeque<Chunk<Slice>>>,
     closing: AtomicBool,
-    /// The socket is full, or a slice is cold, or it is to be closed: the connection's own task goes on.
+    /// The socket is full, or a slice is cold, or it is to be closed: the connection's own task
+    /// goes on.
     stuck: Arc<Notify>,
-    /// The connection's own task is awake and looks at [`is_stuck`](Self::is_stuck) before it sleeps.
+    /// The connection's own task is awake and looks at [`is_stuck`](Self::is_stuck) before it
+    /// sleeps.
     is_attended: AtomicBool,
     is_stuck: AtomicBool,
     dispatcher: Dispatcher,
@@ -96,7 +101,8 @@ impl TcpOutbox {
         self.stuck.notified().await;
     }
 
-    /// Runs `work` on the connection's own task, which need not be woken meanwhile. `true` when [`drain`](Self::drain) is needed.
+    /// Runs `work` on the connection's own task, which need not be woken meanwhile. `true` when
+    /// [`drain`](Self::drain) is needed.
     pub fn attend(&self, work: impl FnOnce()) -> bool {
         self.is_attended.store(true, Ordering::SeqCst);
         work();
@@ -112,7 +118,8 @@ impl TcpOutbox {
         }
     }
 
-    /// [`drain`](Self::drain), unless others need the memory that answers hold which the client does not take.
+    /// [`drain`](Self::drain), unless others need the memory that answers hold which the client
+    /// does not take.
     pub async fn drain_in_time(&self) -> bool {
         tokio::select! {
             biased;
@@ -148,7 +155,8 @@ impl TcpOutbox {
         let _ = rustix::net::shutdown(self.writer.socket(), rustix::net::Shutdown::Both);
     }
 
-    /// Waits until everything has left. `false` when the connection is over: closed by us, or its peer gone.
+    /// Waits until everything has left. `false` when the connection is over: closed by us, or its
+    /// peer gone.
     pub async fn drain(&self) -> bool {
         loop {
             match self.try_flush() {
@@ -188,7 +196,8 @@ impl TcpOutbox {
         }
     }
 
-    /// As a flush, but the first slice has just been read in: it goes even if the cache has dropped it again.
+    /// As a flush, but the first slice has just been read in: it goes even if the cache has dropped
+    /// it again.
     fn send_warmed(&self) -> Flushed {
         let mut sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
         self.send_all(&mut sending, true)
@@ -232,7 +241,8 @@ impl TcpOutbox {
         }
     }
 
-    /// One `sendmsg` of the pieces in front that are in memory; short slices among them are read first.
+    /// One `sendmsg` of the pieces in front that are in memory; short slices among them are read
+    /// first.
     fn send_bytes(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         for chunk in sending.iter_mut().take(PIECES_MAX) {
             if let Chunk::Slice(slice) = chunk {
@@ -290,7 +300,8 @@ impl TcpOutbox {
             false => socket.try_io(Interest::WRITABLE, sendfile)?,
         };
         if sent == 0 && !slice.is_empty() {
-            // The file is shorter than the slice: somebody else cut it. The frame cannot be completed.
+            // The file is shorter than the slice: somebody else cut it. The frame cannot be
+            // completed.
             return Err(Errno::IO.into());
         }
         self.count(sent);

@@ -8,14 +8,15 @@ use std::sync::LazyLock;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 
-/// By their paths below the page. Empty unless the page was built before a release build of this binary.
+/// By their paths below the page. Empty unless the page was built before a release build of this
+/// binary.
 static EMBEDDED: LazyLock<Vec<(&str, File)>> = LazyLock::new(|| {
     let files: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
     files.iter().map(|(path, bytes)| (*path, File::new(Bytes::from_static(bytes)))).collect()
 });
 
-/// Where a binary without the page finds it. A folder `dist` of the working directory may be anybody's:
-/// only a debug build, which is one of this repository's, takes it unasked.
+/// Where a binary without the page finds it. A folder `dist` of the working directory may be
+/// anybody's: only a debug build, which is one of this repository's, takes it unasked.
 static FOLDER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     let named = env::var_os("OTTLA_PAGE").map(PathBuf::from);
     named.or_else(|| cfg!(debug_assertions).then(|| PathBuf::from("dist")))
@@ -36,7 +37,8 @@ struct File {
     tag: HeaderValue,
 }
 
-/// Answers a request for a file of the page. A path without an extension is one of the page's own routes.
+/// Answers a request for a file of the page. A path without an extension is one of the page's own
+/// routes.
 pub async fn respond(method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
     if method != Method::GET && method != Method::HEAD {
         return plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");

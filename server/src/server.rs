@@ -27,7 +27,8 @@ use crate::{joining, logging, metrics, page, zookeeper};
 const PARTING: Duration = Duration::from_secs(1);
 /// How long flushing may take; a service manager kills at some point, too.
 const STOP_MAX: Duration = Duration::from_secs(60);
-/// Threads that stay for others when every shard, the controller and the log directories wait for a disk.
+/// Threads that stay for others when every shard, the controller and the log directories wait for a
+/// disk.
 const SPARE_WORKERS: usize = 2;
 
 /// Runs a node until it is told to stop.
@@ -171,7 +172,8 @@ async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> 
     if tokio::time::timeout(STOP_MAX, driver.leave()).await.is_err() {
         tracing::warn!(target: "kafka.server", "stopping while it still leads partitions");
     }
-    // A client that comes back to a listener that still accepts would take a second to look elsewhere.
+    // A client that comes back to a listener that still accepts would take a second to look
+    // elsewhere.
     close.send_replace(true);
     for mut listener in brokers.into_iter().chain(zookeeper) {
         // One that has as many clients as it may have waits for one of them to go.
@@ -233,7 +235,8 @@ pub(crate) fn seed() -> Result<u64, String> {
     Ok(u64::from_ne_bytes(bytes))
 }
 
-/// Fills in what only the shell knows of the addresses that clients are told: ports that the system chose, and this machine's name.
+/// Fills in what only the shell knows of the addresses that clients are told: ports that the system
+/// chose, and this machine's name.
 fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     for advertised in &mut config.advertised_listeners {
         let address =
@@ -247,7 +250,8 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     }
 }
 
-/// Binds `ottla.http.listeners`. The default port may be somebody else's: that costs the page, not the broker.
+/// Binds `ottla.http.listeners`. The default port may be somebody else's: that costs the page, not
+/// the broker.
 async fn bind_http(config: &BrokerConfig) -> Result<Vec<(TcpListener, bool)>, String> {
     let is_default = config.settings.text("ottla.http.listeners").is_none();
     let mut bound = Vec::new();

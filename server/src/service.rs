@@ -1,4 +1,5 @@
-//! What a listener needs of the node behind it, so that frames and sockets can be tested without one.
+//! What a listener needs of the node behind it, so that frames and sockets can be tested without
+//! one.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -19,7 +20,8 @@ pub trait Service: Send + Sync + 'static {
     fn connected(self: Arc<Self>, peer: Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session>;
     /// How many connections may come from `host` to a listener in a second.
     fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits;
-    /// Where a client of this listener finds another broker; `None` when a tunnel cannot lead there.
+    /// Where a client of this listener finds another broker; `None` when a tunnel cannot lead
+    /// there.
     fn address(&self, node: i32, listener: &str) -> Option<Target>;
 
     /// As [`connected`](Self::connected), for a client that has proved something on its way in.
@@ -56,7 +58,8 @@ pub trait Session: Send + Sync {
     fn wants_more(&self) -> bool;
     /// Told when [`wants_more`](Self::wants_more) becomes true again.
     fn resumed(&self) -> &Notify;
-    /// Whether a node that stops may send this client away now: nothing that it produces is on its way.
+    /// Whether a node that stops may send this client away now: nothing that it produces is on its
+    /// way.
     fn may_part(&self) -> bool;
 
     /// Whether the client has logged in, or need not.

@@ -116,7 +116,8 @@ fn dump_log(arguments: &[String]) -> ExitCode {
     exit_code(code)
 }
 
-/// `ottla check`: looks over log directories that no broker uses, and keeps brokers out of them meanwhile.
+/// `ottla check`: looks over log directories that no broker uses, and keeps brokers out of them
+/// meanwhile.
 pub fn check(arguments: &[String]) -> ExitCode {
     let check = match Check::start(arguments) {
         Ok(check) => check,
@@ -180,7 +181,8 @@ fn environment(arguments: &[String]) -> Result<Environment, String> {
     Ok(Environment { files, current_directory, waiting_max: None, takes_bytes: true })
 }
 
-/// Reads a file that arguments name, and the one that says whose metadata directory it names. Tools say themselves what they miss.
+/// Reads a file that arguments name, and the one that says whose metadata directory it names. Tools
+/// say themselves what they miss.
 fn read_into(files: &mut BTreeMap<String, String>, path: String, is_of_client: bool) -> Result<(), String> {
     let Ok(mut text) = text::read(&path) else { return Ok(()) };
     if is_of_client {

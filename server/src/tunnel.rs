@@ -1,7 +1,8 @@
-//! A tunnel: the frames of a WebSocket to another broker of the cluster and back, for pages that reach only this node.
+//! A tunnel: the frames of a WebSocket to another broker of the cluster and back, for pages that
+//! reach only this node.
 //!
-//! Its connection is one that any client of the listener could open, and nothing is read of what it carries: whatever the caller may do
-//! there, the other broker decides.
+//! Its connection is one that any client of the listener could open, and nothing is read of what it
+//! carries: whatever the caller may do there, the other broker decides.
 
 use std::io;
 use std::time::Duration;
@@ -25,7 +26,8 @@ pub async fn open(target: &Target) -> io::Result<TcpStream> {
     link::connect(target).await
 }
 
-/// Carries frames until either side ends it. Each direction goes as fast as its taker, and waits for nothing else.
+/// Carries frames until either side ends it. Each direction goes as fast as its taker, and waits
+/// for nothing else.
 pub async fn carry(socket: WebSocket, stream: TcpStream, node: i32) {
     carry_link(socket, link::halves(Transport::plain(stream)), node).await;
 }

@@ -140,7 +140,8 @@ impl Drop for Visitor {
 }
 
 impl Visitor {
-    /// Begins the time anew when something moved; when nothing did and it is over, the connection is, too.
+    /// Begins the time anew when something moved; when nothing did and it is over, the connection
+    /// is, too.
     fn watch<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_pending()
             && let Some(probation) = &mut self.probation

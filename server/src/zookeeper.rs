@@ -17,7 +17,8 @@ const FIRST_BYTES: Duration = Duration::from_secs(10);
 /// How often it is looked for the rest of them: nobody sends them one by one.
 const FIRST_BYTES_CHECK: Duration = Duration::from_millis(5);
 
-/// Binds `ottla.zookeeper.listeners`, and leaves out what is not bound: the default port may be that of a ZooKeeper, which costs this one, not the broker.
+/// Binds `ottla.zookeeper.listeners`, and leaves out what is not bound: the default port may be
+/// that of a ZooKeeper, which costs this one, not the broker.
 pub async fn bind(config: &mut BrokerConfig) -> Result<Vec<KafkaListener>, String> {
     let (plain, secure) =
         (config.ottla_zookeeper_listeners.clone(), config.ottla_zookeeper_secure_listeners.clone());
@@ -55,7 +56,8 @@ pub(crate) fn key(has_tls: bool) -> &'static str {
     if has_tls { "ottla.zookeeper.secure.listeners" } else { "ottla.zookeeper.listeners" }
 }
 
-/// The four letters that some send in the place of a frame, whose length they would be otherwise. Without any bytes in time, an error.
+/// The four letters that some send in the place of a frame, whose length they would be otherwise.
+/// Without any bytes in time, an error.
 pub async fn word(stream: &mut TcpStream) -> Result<Option<Bytes>, ()> {
     let mut letters = [0; 4];
     let first_bytes = async {

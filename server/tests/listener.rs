@@ -1,4 +1,5 @@
-//! Framing, order, slices, back-pressure and limits of the Kafka listener, in front of a service that is no broker.
+//! Framing, order, slices, back-pressure and limits of the Kafka listener, in front of a service
+//! that is no broker.
 
 mod echo;
 
@@ -222,7 +223,8 @@ async fn stopping_answers_what_was_asked_first() {
     assert!(is_closed(&mut stream).await);
 }
 
-/// `queued.max.request.bytes`: who sends or asks for much waits for those who have, others do not, and who has it gives it back.
+/// `queued.max.request.bytes`: who sends or asks for much waits for those who have, others do not,
+/// and who has it gives it back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_requests_share_their_memory() {
     let settings = [("socket.request.max.bytes", "1000000"), ("queued.max.request.bytes", "1000000")];

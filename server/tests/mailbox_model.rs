@@ -42,7 +42,8 @@ fn seen(mailbox: &Box_) -> Vec<(u8, u8)> {
     turn.machine().seen.clone()
 }
 
-/// Two threads post two events each: all arrive, each sender's in order, under one driver at a time.
+/// Two threads post two events each: all arrive, each sender's in order, under one driver at a
+/// time.
 #[test]
 fn nothing_is_lost_and_each_sender_is_in_order() {
     for events_max in [1, 8] {
@@ -71,8 +72,8 @@ fn nothing_is_lost_and_each_sender_is_in_order() {
     }
 }
 
-/// A machine's effect enters its target's mailbox before the machine is released; so what two threads make of one sender
-/// arrives in the sender's order.
+/// A machine's effect enters its target's mailbox before the machine is released; so what two
+/// threads make of one sender arrives in the sender's order.
 #[test]
 fn order_is_kept_across_two_machines() {
     loom::model(|| {

@@ -1,4 +1,5 @@
-//! A disk that stalls under one shard: other shards, groups, metadata and the page are served meanwhile.
+//! A disk that stalls under one shard: other shards, groups, metadata and the page are served
+//! meanwhile.
 
 #[allow(dead_code)]
 mod kafka;

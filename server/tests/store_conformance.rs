@@ -1,4 +1,5 @@
-//! What every [`LogStore`] promises, whoever implements it: one test body, run on files and in memory.
+//! What every [`LogStore`] promises, whoever implements it: one test body, run on files and in
+//! memory.
 
 use std::io::IoSlice;
 

@@ -107,7 +107,8 @@ fn until(mut holds: impl FnMut() -> bool) -> f64 {
     began.elapsed().as_secs_f64()
 }
 
-/// Beats as Java's consumer does: at the interval that it is told, and at once to confirm an assignment.
+/// Beats as Java's consumer does: at the interval that it is told, and at once to confirm an
+/// assignment.
 struct Member {
     request: ConsumerGroupHeartbeatRequest,
     due: Instant,

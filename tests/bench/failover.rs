@@ -1,9 +1,12 @@
-//! `cargo xtask bench --failover`: how long producers wait when a broker dies, hangs or is restarted.
+//! `cargo xtask bench --failover`: how long producers wait when a broker dies, hangs or is
+//! restarted.
 //!
-//! Three nodes, each a broker and a controller, with the configuration that they come with; a topic of one partition with three replicas;
-//! Apache Kafka's Java producer and librdkafka (kcat) at acks=all, both with the settings that they come with, in the same run, each new whenever
-//! something is done: clients try nodes that they have lost once less and less often. What counts is the longest time between two
-//! acknowledgements, from what is done to a node until all replicas are in sync again.
+//! Three nodes, each a broker and a controller, with the configuration that they come with; a topic
+//! of one partition with three replicas; Apache Kafka's Java producer and librdkafka (kcat) at
+//! acks=all, both with the settings that they come with, in the same run, each new whenever
+//! something is done: clients try nodes that they have lost once less and less often. What counts
+//! is the longest time between two acknowledgements, from what is done to a node until all replicas
+//! are in sync again.
 
 mod topology;
 
@@ -49,7 +52,8 @@ struct Measured {
     gap: Duration,
 }
 
-/// Runs all cases or `only` the kills, restarts or hangs, `rounds` times each kill, and prints the table.
+/// Runs all cases or `only` the kills, restarts or hangs, `rounds` times each kill, and prints the
+/// table.
 pub fn measure(rounds: u64, only: Option<&str>, kinds: &[Kind]) {
     let mut measured = Vec::new();
     for kind in kinds {

@@ -63,7 +63,8 @@ impl Producer {
         self.lock().last().is_some_and(|(at, _)| *at > since)
     }
 
-    /// The longest time between two acknowledgements, of those with some part of it after `since`; of one partition, or of any.
+    /// The longest time between two acknowledgements, of those with some part of it after `since`;
+    /// of one partition, or of any.
     pub fn longest_gap(&self, since: Instant, partition: Option<i32>) -> Duration {
         let acknowledged = self.lock();
         let of = acknowledged.iter().filter(|(_, of)| partition.is_none_or(|partition| partition == *of));

@@ -1,10 +1,11 @@
-//! Ottla beside Apache Kafka in one run: Apache Kafka's own ProducerPerformance and ConsumerPerformance against each
-//! broker in turn, what the broker spent from `/proc`, and a table for `docs/measured.md`.
-//! `--coordinators` measures only its rows of transactions and groups.
+//! Ottla beside Apache Kafka in one run: Apache Kafka's own ProducerPerformance and
+//! ConsumerPerformance against each broker in turn, what the broker spent from `/proc`, and a table
+//! for `docs/measured.md`. `--coordinators` measures only its rows of transactions and groups.
 //!
-//! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` looks at a node with many partitions instead, and
-//! `--failover [--rounds N] [--only kills|restarts|hangs] [--ottla-only | --kafka-only]` at three nodes of which one dies, hangs or is restarted,
-//! and `--replicated [--rounds N] [--records N]` at what three replicas cost.
+//! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` looks at a node
+//! with many partitions instead, and `--failover [--rounds N] [--only kills|restarts|hangs]
+//! [--ottla-only | --kafka-only]` at three nodes of which one dies, hangs or is restarted, and
+//! `--replicated [--rounds N] [--records N]` at what three replicas cost.
 //! `--tls [--rounds N] [--records N]` measures both brokers with TLS.
 
 mod coordinators;
@@ -200,7 +201,8 @@ fn produce_records(
     (before(" records/sec"), before(" ms 99th"))
 }
 
-/// How long an acknowledgement takes at a steady rate, in microseconds: the 50th and the 99th percentile.
+/// How long an acknowledgement takes at a steady rate, in microseconds: the 50th and the 99th
+/// percentile.
 fn pace(bootstrap: &str) -> (f64, f64) {
     let ([rate, records], size) = (PACE, SMALL_BYTES.to_string());
     let arguments = [bootstrap, "paced", records, rate, &size];

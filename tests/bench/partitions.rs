@@ -1,5 +1,5 @@
-//! Many partitions: how soon a node with thousands of them answers after a clean stop and after `kill -9` under load, and what they
-//! cost in memory.
+//! Many partitions: how soon a node with thousands of them answers after a clean stop and after
+//! `kill -9` under load, and what they cost in memory.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -153,7 +153,8 @@ fn all_tell_their_end(peer: &Peer, topics: i32) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Writes to one of `apart` partitions in turn, from several connections. Returns what was acknowledged, in MB.
+/// Writes to one of `apart` partitions in turn, from several connections. Returns what was
+/// acknowledged, in MB.
 fn load(peer: &Peer, topics: i32, apart: usize) -> f64 {
     let (stop, batches) = (AtomicBool::new(false), AtomicU64::new(0));
     let now = UNIX_EPOCH.elapsed().expect("a clock after 1970").as_millis();

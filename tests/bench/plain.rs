@@ -1,4 +1,5 @@
-//! What the machine itself takes: a process that receives bytes and writes them to a file, and does nothing else.
+//! What the machine itself takes: a process that receives bytes and writes them to a file, and does
+//! nothing else.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};

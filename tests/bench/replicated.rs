@@ -1,5 +1,6 @@
-//! `cargo xtask bench --replicated`: three nodes, each a broker and a controller, and a topic with three replicas: Apache Kafka's own
-//! ProducerPerformance at acks=all, and what all three processes spend.
+//! `cargo xtask bench --replicated`: three nodes, each a broker and a controller, and a topic with
+//! three replicas: Apache Kafka's own ProducerPerformance at acks=all, and what all three processes
+//! spend.
 
 use std::thread;
 use std::time::{Duration, Instant};

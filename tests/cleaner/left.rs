@@ -1,7 +1,8 @@
 //! The same segments to both cleaners, several times over.
 //!
-//! Every log is cleaned several times, each time both from what Apache Kafka left the time before. Batches that were compressed anew
-//! are compared as what they hold: two implementations of a codec need not give the same bytes.
+//! Every log is cleaned several times, each time both from what Apache Kafka left the time before.
+//! Batches that were compressed anew are compared as what they hold: two implementations of a codec
+//! need not give the same bytes.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,5 @@
-//! Random logs with everything that a cleaning can meet, and the way from memory to the disk and back.
+//! Random logs with everything that a cleaning can meet, and the way from memory to the disk and
+//! back.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -51,7 +52,8 @@ pub fn open(store: &mut MemoryStore, config: &LogConfig) -> Log<MemoryStore> {
     log
 }
 
-/// Producers of one log: the next sequence of each, its epoch, and whether it has a transaction open.
+/// Producers of one log: the next sequence of each, its epoch, and whether it has a transaction
+/// open.
 type Producers = BTreeMap<i64, (i32, i16, bool)>;
 
 fn append_random(

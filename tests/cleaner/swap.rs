@@ -1,4 +1,5 @@
-//! A swap that was interrupted, at every step of it: both open the directory and must find the same log.
+//! A swap that was interrupted, at every step of it: both open the directory and must find the same
+//! log.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -128,8 +129,8 @@ fn an_interrupted_swap_ends_as_apache_kafka_ends_it() {
         let case = case(2 * seed + 1);
         let at = case.rounds[0].0;
         let states = states(case.store.clone(), &case.config, at);
-        // Apache Kafka syncs each file that it opens after a crash. The groups of segments are of several lengths, so that every
-        // step of a swap is among these.
+        // Apache Kafka syncs each file that it opens after a crash. The groups of segments are of
+        // several lengths, so that every step of a swap is among these.
         for (number, store) in states.into_iter().enumerate().step_by(3) {
             let mut state =
                 crate::logs::Case { name: format!("{}-{number}", case.name), store, ..case.clone() };

@@ -1,8 +1,10 @@
-//! Metadata at scale: what an image of a million partitions on a hundred brokers costs to load and to hold, what one change of an ISR costs, and
-//! what it takes to give the partitions of a dead broker other leaders.
+//! Metadata at scale: what an image of a million partitions on a hundred brokers costs to load and
+//! to hold, what one change of an ISR costs, and what it takes to give the partitions of a dead
+//! broker other leaders.
 //!
-//! `cargo xtask scale [--partitions N]` prints times and bytes, and instructions where Valgrind is installed: the same program under Callgrind, which
-//! counts what the functions of [`steps`] include.
+//! `cargo xtask scale [--partitions N]` prints times and bytes, and instructions where Valgrind is
+//! installed: the same program under Callgrind, which counts what the functions of [`steps`]
+//! include.
 
 mod instructions;
 mod steps;

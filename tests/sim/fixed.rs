@@ -1,4 +1,5 @@
-//! The worlds that every run of the tests plays: the first seeds of each kind, and those that once found something.
+//! The worlds that every run of the tests plays: the first seeds of each kind, and those that once
+//! found something.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

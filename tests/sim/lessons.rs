@@ -4,11 +4,12 @@ use std::path::Path;
 
 use ottla_core::sim::playground::{Lesson, Session, type_lines};
 
-/// How long somebody thinks about a question whose clock goes on, virtual µs: long enough for the page to come by.
+/// How long somebody thinks about a question whose clock goes on, virtual µs: long enough for the
+/// page to come by.
 const THINKS_US: u64 = 300_000_000;
 
-/// Prints `NUMBER solution|wrong|question END RECORDING`, the end in virtual ms, for what can be answered to each lesson; false where there
-/// is none.
+/// Prints `NUMBER solution|wrong|question END RECORDING`, the end in virtual ms, for what can be
+/// answered to each lesson; false where there is none.
 pub fn print_all() -> bool {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../www/lessons");
     let lessons = (1..).map_while(|number| {
@@ -42,7 +43,8 @@ fn typed(lesson: &Lesson, lines: &[String]) -> Session {
     session
 }
 
-/// The way to the solution, left where the lesson asks what will happen, if it does and that does not happen by itself.
+/// The way to the solution, left where the lesson asks what will happen, if it does and that does
+/// not happen by itself.
 fn asked(lesson: &Lesson) -> Option<Session> {
     let (_, text) = lesson.texts.first()?;
     let after = text.predictions.first()?.after;

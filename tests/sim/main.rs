@@ -1,8 +1,9 @@
 //! Runs seeds of the simulator: `cargo xtask sim`, with the options of [`USAGE`].
 //!
-//! Prints what was done to the worlds and how often each checker had something to check. A seed that breaks a promise is named,
-//! with the command that repeats it; a checker that never had anything to check fails the run. This program has the planted bugs in it,
-//! and runs without any unless it is asked to look for them.
+//! Prints what was done to the worlds and how often each checker had something to check. A seed
+//! that breaks a promise is named, with the command that repeats it; a checker that never had
+//! anything to check fails the run. This program has the planted bugs in it, and runs without any
+//! unless it is asked to look for them.
 
 mod fixed;
 mod kinds;

@@ -1,7 +1,8 @@
 //! Planted bugs: each has to be caught by a checker.
 //!
-//! `planted.txt` has a seed for each that shows it, so that every run of the tests catches all of them within
-//! seconds. Where a change of behaviour has taken a bug out of its seed's way, [`hunt`] finds another one.
+//! `planted.txt` has a seed for each that shows it, so that every run of the tests catches all of
+//! them within seconds. Where a change of behaviour has taken a bug out of its seed's way, [`hunt`]
+//! finds another one.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -50,7 +51,8 @@ fn stored() -> BTreeMap<String, u64> {
     text.lines().filter_map(seed).collect()
 }
 
-/// Plants each bug in its `seeds` until a checker speaks; the seeds that showed them, if all were caught.
+/// Plants each bug in its `seeds` until a checker speaks; the seeds that showed them, if all were
+/// caught.
 fn catch(kinds: &[Kind], seeds: impl Fn(&Kind, &str) -> Vec<u64> + Sync) -> Option<BTreeMap<String, u64>> {
     // What a planted bug makes of a node may well be a panic: it is told as what caught it.
     std::panic::set_hook(Box::new(|_| {}));

@@ -137,7 +137,8 @@ impl Sum {
     }
 }
 
-/// Runs seeds. True if every promise was kept, every kind of fault was injected and every checker had something to check.
+/// Runs seeds. True if every promise was kept, every kind of fault was injected and every checker
+/// had something to check.
 pub fn seeds(kind: &Kind, from: u64, seeds: u64, trim: Trim) -> bool {
     let started = Instant::now();
     let sum = Mutex::new(Sum::default());

@@ -22,8 +22,8 @@ const KNOWN: &[(&str, &str)] = &[
     ),
 ];
 
-/// Dumps `files` with both tools and asserts that they say the same and end the same way. Answers what was said on standard output
-/// and on standard error.
+/// Dumps `files` with both tools and asserts that they say the same and end the same way. Answers
+/// what was said on standard output and on standard error.
 #[track_caller]
 pub fn dumped_alike(options: &[&str], files: &[impl AsRef<Path>]) -> (String, String) {
     let files: Vec<String> = files.iter().map(|file| file.as_ref().display().to_string()).collect();

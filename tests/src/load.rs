@@ -1,4 +1,5 @@
-//! A client that outlives its broker: it connects anew and asks again, so that what was acknowledged can be counted.
+//! A client that outlives its broker: it connects anew and asks again, so that what was
+//! acknowledged can be counted.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,8 +1,9 @@
-//! What Apache Kafka answered, kept in files: a test that asks its classes, or a running broker, reads the
-//! answers from `tests/recorded` and needs no Java.
+//! What Apache Kafka answered, kept in files: a test that asks its classes, or a running broker,
+//! reads the answers from `tests/recorded` and needs no Java.
 //!
-//! `OTTLA_TEST_KAFKA=live` asks Apache Kafka itself, and `record` keeps what it says as well. A recording
-//! holds for what was asked when it was made: where a test asks something else, it says so and fails.
+//! `OTTLA_TEST_KAFKA=live` asks Apache Kafka itself, and `record` keeps what it says as well. A
+//! recording holds for what was asked when it was made: where a test asks something else, it says
+//! so and fails.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};

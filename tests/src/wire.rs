@@ -102,8 +102,9 @@ pub fn brokers_known(address: SocketAddr) -> u32 {
     }
 }
 
-/// Waits until brokers go by everything that their quorum has committed: what a request changed is committed when it is answered, and seen in
-/// the answers of others a moment later. Who does not answer is not waited for.
+/// Waits until brokers go by everything that their quorum has committed: what a request changed is
+/// committed when it is answered, and seen in the answers of others a moment later. Who does not
+/// answer is not waited for.
 pub fn until_published(brokers: &[SocketAddr]) {
     const SOON: Duration = Duration::from_secs(3);
     let started = Instant::now();

@@ -1,5 +1,6 @@
-//! The same random use by the same clients to Apache Kafka's managers of client quotas and to ours, on one clock: they give the same
-//! limits and have clients wait as long (`tests/quotas/QuotaPeer.java`).
+//! The same random use by the same clients to Apache Kafka's managers of client quotas and to ours,
+//! on one clock: they give the same limits and have clients wait as long
+//! (`tests/quotas/QuotaPeer.java`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

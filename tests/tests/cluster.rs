@@ -120,7 +120,8 @@ fn loses_nothing(kinds: &[Kind], killed: &[usize]) {
     }
 }
 
-/// A client asks an Apache Kafka broker, which passes the request on in an envelope, to an active controller of each kind.
+/// A client asks an Apache Kafka broker, which passes the request on in an envelope, to an active
+/// controller of each kind.
 #[test]
 fn what_apache_kafka_brokers_pass_on_is_decided() {
     let mut cluster = Cluster::start(&[Ottla, Kafka, Ottla], Roles::Both, REPLICATION);

@@ -210,7 +210,8 @@ fn properties_are_read_as_java_reads_them() {
     }
 }
 
-/// Java makes an empty key of a lone backslash at the end of a file, depending on how its line ends.
+/// Java makes an empty key of a lone backslash at the end of a file, depending on how its line
+/// ends.
 fn without_empty_key(pairs: &str) -> Vec<&str> {
     pairs.split(' ').filter(|pair| !pair.is_empty() && !pair.starts_with('=')).collect()
 }

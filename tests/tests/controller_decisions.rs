@@ -1,9 +1,11 @@
-//! The same random requests to Apache Kafka's managers of brokers, replicas, quotas, credentials and delegation tokens and to our controller's
-//! decisions: they write the same records and give the same answers (`tests/controller/ControllerPeer.java`).
+//! The same random requests to Apache Kafka's managers of brokers, replicas, quotas, credentials
+//! and delegation tokens and to our controller's decisions: they write the same records and give
+//! the same answers (`tests/controller/ControllerPeer.java`).
 //!
-//! Known to differ, and left out: where new replicas go (it is drawn), the order of eligible replicas and of records of different
-//! partitions, that Apache Kafka lets a session outlive the permission to stop, and that its controller fails where the last known leader
-//! of a partition is no replica of it any more.
+//! Known to differ, and left out: where new replicas go (it is drawn), the order of eligible
+//! replicas and of records of different partitions, that Apache Kafka lets a session outlive the
+//! permission to stop, and that its controller fails where the last known leader of a partition is
+//! no replica of it any more.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -163,7 +165,8 @@ struct Broker {
     life: u128,
     epoch: i64,
     heard_at_ms: i64,
-    /// It has all metadata: a controller that has taken over does not know how much of it a registration takes.
+    /// It has all metadata: a controller that has taken over does not know how much of it a
+    /// registration takes.
     keeps_up: bool,
     offline: Vec<Uuid>,
 }
@@ -208,7 +211,8 @@ impl World {
         };
         let level =
             |name: &str, feature_level| FeatureLevelRecord { name: name.into(), feature_level }.into();
-        // Before and after the lists of eligible replicas, and while every smaller ISR took a new leader epoch.
+        // Before and after the lists of eligible replicas, and while every smaller ISR took a new
+        // leader epoch.
         let version = [30, 30, 30, 30, 24, 11][usize::try_from(seed % 6).expect("small")];
         let mut records = vec![level("metadata.version", version)];
         if version >= 23 && !seed.is_multiple_of(3) {
@@ -405,7 +409,8 @@ impl World {
     /// Another controller takes over, with the log and nothing else.
     fn fail_over(&mut self) {
         let unfenced: Vec<i32> = self.image().unfenced_brokers().map(|broker| broker.id).collect();
-        // Those that are not heard of any more would lose their sessions at once, in an order of chance.
+        // Those that are not heard of any more would lose their sessions at once, in an order of
+        // chance.
         if unfenced.iter().filter(|id| !self.brokers[id].is_alive).count() > 1 {
             return;
         }
@@ -530,7 +535,8 @@ impl World {
         let behind =
             if self.chance(25) && !broker.keeps_up { i64::try_from(self.draw(6)).expect("small") } else { 0 };
         let stale = i64::from(self.chance(2));
-        // With the heartbeat that unfences a broker Apache Kafka elects it from directories that the same heartbeat says are offline; Ottla does not.
+        // With the heartbeat that unfences a broker Apache Kafka elects it from directories that
+        // the same heartbeat says are offline; Ottla does not.
         let is_fenced = self.image().broker(id).is_some_and(|broker| broker.fenced);
         let offline_log_dirs = if is_fenced { Vec::new() } else { broker.offline };
         let request = BrokerHeartbeatRequest {

@@ -1,6 +1,8 @@
-//! One data directory, two brokers: what Apache Kafka wrote Ottla opens, goes on with and hands back.
+//! One data directory, two brokers: what Apache Kafka wrote Ottla opens, goes on with and hands
+//! back.
 //!
-//! `tests/interchange/Interchange.java` writes and tells; a telling has one line for each record, offset, setting and credential.
+//! `tests/interchange/Interchange.java` writes and tells; a telling has one line for each record,
+//! offset, setting and credential.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -108,7 +110,8 @@ fn looked_over_by_kafka(peer: &Peer) {
             let name = file.display().to_string();
             match file.extension().and_then(|extension| extension.to_str()) {
                 Some("log") => logs.push(name),
-                // Apache Kafka's tool reads the indexes of records; an empty one has nothing to say.
+                // Apache Kafka's tool reads the indexes of records; an empty one has nothing to
+                // say.
                 Some("index" | "timeindex") if file.metadata().is_ok_and(|file| file.len() > 0) => {
                     indexes.push(name);
                 }
@@ -171,7 +174,8 @@ fn has_records(index: &Path) -> bool {
     index.with_extension("log").metadata().is_ok_and(|log| log.len() > 0)
 }
 
-/// The metadata shell answers while another of its threads still reads the file: it is asked until it has read.
+/// The metadata shell answers while another of its threads still reads the file: it is asked until
+/// it has read.
 fn shows_topics(file: &str) {
     let asked = Instant::now();
     loop {

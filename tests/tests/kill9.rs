@@ -1,6 +1,6 @@
-//! `kill -9` in the middle of a mixed load with compaction on, again and again: no acknowledged record or commit is missing, an
-//! idempotent producer's records are there once, compaction keeps the newest of each key and every offset, and the broker answers
-//! again.
+//! `kill -9` in the middle of a mixed load with compaction on, again and again: no acknowledged
+//! record or commit is missing, an idempotent producer's records are there once, compaction keeps
+//! the newest of each key and every offset, and the broker answers again.
 //!
 //! `OTTLA_KILL9_ROUNDS` (20) sets how often.
 
@@ -128,7 +128,8 @@ fn check(partition: i32, sent: &Sent, found: &[Record]) {
     }
 }
 
-/// The newest acknowledged record of each key is there, or a newer one; what is there is where it was acknowledged.
+/// The newest acknowledged record of each key is there, or a newer one; what is there is where it
+/// was acknowledged.
 fn check_compacted(partition: i32, sent: &Sent, found: &[Record]) {
     assert!(found.is_sorted_by(|one, next| one.offset < next.offset), "partition {partition}: out of order");
     assert!(found.iter().map(number).is_sorted_by(|one, next| one < next), "partition {partition}: twice");
@@ -180,7 +181,8 @@ fn produce(address: SocketAddr, topic: &str, partition: i32, stop: &AtomicBool, 
     sent
 }
 
-/// Commits 1, 2, 3, … until told to stop: the last that was acknowledged, and the last that was asked for.
+/// Commits 1, 2, 3, … until told to stop: the last that was acknowledged, and the last that was
+/// asked for.
 fn commit(address: SocketAddr, stop: &AtomicBool, load: &AtomicU64) -> (i64, i64) {
     let mut client = Client::new(address);
     // Whoever looks for the coordinator has the offsets topic made.

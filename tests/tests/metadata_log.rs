@@ -1,4 +1,5 @@
-//! A metadata directory of ours in the hands of Apache Kafka: its dump tool reads every record, and its broker opens it.
+//! A metadata directory of ours in the hands of Apache Kafka: its dump tool reads every record, and
+//! its broker opens it.
 
 use std::fs;
 use std::net::TcpStream;

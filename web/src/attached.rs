@@ -1,5 +1,5 @@
-//! The worker of a page that shows the cluster of the server that it came from: events and Kafka's frames go over WebSockets, and the clock is that on
-//! the wall.
+//! The worker of a page that shows the cluster of the server that it came from: events and Kafka's
+//! frames go over WebSockets, and the clock is that on the wall.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! What a lane of the drawing shows, computed apart from how it is drawn. Lengths are in drawing units.
+//! What a lane of the drawing shows, computed apart from how it is drawn. Lengths are in drawing
+//! units.
 
 use std::fmt;
 

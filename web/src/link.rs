@@ -1,7 +1,8 @@
 //! What the page and the engine say to each other: bincode behind a hash of the schema.
 //!
-//! Both programs are loaded separately, and a cache may hold an old one of them. A frame therefore starts with
-//! [`SCHEMA`], eight bytes, little endian; a peer that was built from other types is recognised before anything is decoded.
+//! Both programs are loaded separately, and a cache may hold an old one of them. A frame therefore
+//! starts with [`SCHEMA`], eight bytes, little endian; a peer that was built from other types is
+//! recognised before anything is decoded.
 
 use ottla_core::feed::{self, FrameError};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -35,7 +36,8 @@ pub enum Command {
         seed: u64,
         setup: Vec<String>,
     },
-    /// Begins the world of a link, paused, and brings it to where the link says, or to that instant, virtual µs.
+    /// Begins the world of a link, paused, and brings it to where the link says, or to that
+    /// instant, virtual µs.
     Replay {
         recording: String,
         until_us: Option<u64>,
@@ -104,7 +106,8 @@ pub enum Report {
     NoLesson(LessonFault),
     /// A link holds no recording.
     Refused,
-    /// A world has begun, or another branch of it, with these inputs. The page keeps them for when the engine breaks.
+    /// A world has begun, or another branch of it, with these inputs. The page keeps them for when
+    /// the engine breaks.
     Began(Recording),
     /// This is done next, after so many inputs.
     Next(u32, Recorded),

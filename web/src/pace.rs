@@ -1,4 +1,5 @@
-//! How fast virtual time runs: a logarithmic scale, and the debt of virtual time that real time builds up.
+//! How fast virtual time runs: a logarithmic scale, and the debt of virtual time that real time
+//! builds up.
 
 use crate::draw::Px;
 
@@ -37,16 +38,16 @@ pub fn clock(now_us: u64) -> String {
     }
 }
 
-/// Virtual time owed. A tick pays what it can; what it cannot is forgiven, so that a slow machine gets a slow clock
-/// instead of an ever longer wait.
+/// Virtual time owed. A tick pays what it can; what it cannot is forgiven, so that a slow machine
+/// gets a slow clock instead of an ever longer wait.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Debt {
     owed_us: f64,
 }
 
 impl Debt {
-    /// Adds what `real_ms` milliseconds at `speed` are worth; returns the whole microseconds to run now. A tab that was
-    /// hidden owes a quarter of a second at most.
+    /// Adds what `real_ms` milliseconds at `speed` are worth; returns the whole microseconds to run
+    /// now. A tab that was hidden owes a quarter of a second at most.
     pub fn accrue(&mut self, real_ms: f64, speed: f64) -> u64 {
         self.owed_us += real_ms.clamp(0.0, 250.0) * 1_000.0 * speed;
         let whole = self.owed_us.floor();
@@ -59,13 +60,14 @@ impl Debt {
     }
 }
 
-/// How long a picture rests after it was drawn, as a multiple of what that took: so that the page moves freely between two large ones.
+/// How long a picture rests after it was drawn, as a multiple of what that took: so that the page
+/// moves freely between two large ones.
 const REST: f64 = 4.0;
 /// What takes less fits into a frame or two, ms.
 const QUICK_MS: f64 = 35.0;
 
-/// How long pictures follow each other without rest after somebody did something, ms: some that were on their way come before the one with
-/// what came of it.
+/// How long pictures follow each other without rest after somebody did something, ms: some that
+/// were on their way come before the one with what came of it.
 const ATTENTIVE_MS: f64 = 1_000.0;
 
 /// When the next picture may be drawn.

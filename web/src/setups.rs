@@ -42,7 +42,8 @@ impl Setup {
         }
     }
 
-    /// As a lesson has them. The first terminal is left for the visitor, and the topic of the first steps for the visitor to make.
+    /// As a lesson has them. The first terminal is left for the visitor, and the topic of the first
+    /// steps for the visitor to make.
     pub fn lines(self) -> &'static [&'static str] {
         match self {
             Setup::Group => &[
@@ -81,7 +82,8 @@ impl Setup {
     }
 }
 
-/// The broker whose death shows most and harms least: it leads a partition, and the controllers are led by another one.
+/// The broker whose death shows most and harms least: it leads a partition, and the controllers are
+/// led by another one.
 pub fn victim(view: &View) -> Option<i32> {
     let topics = view.topics.iter().filter(|topic| !topic.internal);
     let partitions = topics.flat_map(|topic| &topic.partitions);

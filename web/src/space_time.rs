@@ -133,7 +133,8 @@ impl Written {
     }
 }
 
-/// Which frames may have had a part in that one: those that its sender had heard of, directly or through others.
+/// Which frames may have had a part in that one: those that its sender had heard of, directly or
+/// through others.
 pub fn causes(frames: &[SaidView], number: u64) -> Vec<u64> {
     let Some(chosen) = frames.iter().find(|said| said.flight.number == number) else { return Vec::new() };
     // Up to when each of them was heard.

@@ -8,7 +8,8 @@ use crate::playground::{ClientView, FlightView, MessageKind, Place, View};
 
 /// Of a client's pill.
 pub const CHIP_HEIGHT: f64 = 26.0;
-/// A frame is shown for so long while the clock runs, virtual µs at speed 1, if its way takes less: else nobody would see it.
+/// A frame is shown for so long while the clock runs, virtual µs at speed 1, if its way takes less:
+/// else nobody would see it.
 const SHOWN_US: f64 = 400_000.0;
 /// From this speed on lines thicken and nothing moves on them.
 pub const SPEED_MAX: f64 = 1.2;

@@ -1,7 +1,9 @@
-//! What a server's `/events` sends, and how such messages are framed: bincode behind a hash of their schema.
+//! What a server's `/events` sends, and how such messages are framed: bincode behind a hash of
+//! their schema.
 //!
-//! Who listens hears [`Feed::Begins`] first, then how everything stands, as the traces that would have led there, then
-//! what happens. A view is a fold over that. Who cannot keep up hears `Begins` again and forgets what it knew.
+//! Who listens hears [`Feed::Begins`] first, then how everything stands, as the traces that would
+//! have led there, then what happens. A view is a fold over that. Who cannot keep up hears `Begins`
+//! again and forgets what it knew.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

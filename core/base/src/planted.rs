@@ -1,5 +1,5 @@
-//! Planted bugs: what the checkers must catch. They exist only with the feature `mutations`; without it every question is
-//! answered with a constant "no".
+//! Planted bugs: what the checkers must catch. They exist only with the feature `mutations`;
+//! without it every question is answered with a constant "no".
 
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,4 +1,5 @@
-//! The one named generator: ChaCha with eight rounds, seeded from outside, the same numbers on every target.
+//! The one named generator: ChaCha with eight rounds, seeded from outside, the same numbers on
+//! every target.
 
 use rand::{Rng as _, SeedableRng as _};
 
@@ -41,7 +42,8 @@ impl Rng {
         self.below(denominator) < numerator
     }
 
-    /// A random (version 4) UUID that is none of Kafka's reserved ones and whose text does not begin with a dash.
+    /// A random (version 4) UUID that is none of Kafka's reserved ones and whose text does not
+    /// begin with a dash.
     pub fn uuid(&mut self) -> ottla_protocol::Uuid {
         loop {
             let [high, low] = [self.next_u64(), self.next_u64()];

@@ -1,7 +1,8 @@
 //! [`SmallMap`] and [`SmallSet`]: ordered maps and sets of few entries, as vectors in order.
 //!
-//! They are for what is small by its nature, as brokers, voters and links are, never for what clients fill. Finding is a binary search, and an entry
-//! in the middle moves those behind it. Each pair of types costs a tenth of the code that a `BTreeMap` of them does.
+//! They are for what is small by its nature, as brokers, voters and links are, never for what
+//! clients fill. Finding is a binary search, and an entry in the middle moves those behind it. Each
+//! pair of types costs a tenth of the code that a `BTreeMap` of them does.
 
 use std::borrow::Borrow;
 use std::mem::{replace, take};

@@ -7,7 +7,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(pub u64);
 
-/// Wall-clock time in milliseconds since the Unix epoch, as Kafka's records carry it. −1 means "none".
+/// Wall-clock time in milliseconds since the Unix epoch, as Kafka's records carry it. −1 means
+/// "none".
 pub type Timestamp = i64;
 
 /// The two clocks, read once by the driver for each event.

@@ -1,7 +1,7 @@
 //! Everything that can be watched, declared once.
 //!
-//! Machines emit [`TraceEvent`]s in the past tense; the server logs the faults among them and sends all of them to
-//! whoever watches. A sink that nobody listens to costs one branch.
+//! Machines emit [`TraceEvent`]s in the past tense; the server logs the faults among them and sends
+//! all of them to whoever watches. A sink that nobody listens to costs one branch.
 
 use ottla_protocol::{ApiKey, Str};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,8 @@ pub enum TraceEvent {
     ResponseSent { connection: ConnectionId, api: ApiKey, bytes: usize },
     /// A connection was closed by this side.
     ConnectionClosed { connection: ConnectionId, reason: String },
-    /// A replica is here and stands like this: it was opened, leads in a new epoch, or was asked for.
+    /// A replica is here and stands like this: it was opened, leads in a new epoch, or was asked
+    /// for.
     PartitionServed {
         partition: TopicPartition,
         leader_epoch: i32,
@@ -37,7 +38,8 @@ pub enum TraceEvent {
     LogStartOffsetAdvanced { partition: TopicPartition, log_start_offset: i64 },
     /// A segment was begun.
     SegmentRolled { partition: TopicPartition, base_offset: i64 },
-    /// A log was compacted: segments of so many bytes became others of so many, and of their records so many stayed.
+    /// A log was compacted: segments of so many bytes became others of so many, and of their
+    /// records so many stayed.
     LogCleaned {
         partition: TopicPartition,
         first_dirty_offset: i64,

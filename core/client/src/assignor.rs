@@ -25,7 +25,8 @@ pub enum Assignor {
     RoundRobin,
     /// Even, and as it was where that is possible.
     Sticky,
-    /// As sticky; a partition changes hands in two rebalances, so that the others are never stopped (KIP-429).
+    /// As sticky; a partition changes hands in two rebalances, so that the others are never stopped
+    /// (KIP-429).
     CooperativeSticky,
 }
 
@@ -124,8 +125,8 @@ fn round_robin(
     }
 }
 
-/// Members keep what they hold up to their share; the rest goes to whoever has least; at last single partitions move until no
-/// member has two more than another that wants the same topic.
+/// Members keep what they hold up to their share; the rest goes to whoever has least; at last
+/// single partitions move until no member has two more than another that wants the same topic.
 fn sticky(
     partitions: &BTreeMap<Str, i32>,
     members: &BTreeMap<Str, Subscription>,
@@ -182,7 +183,8 @@ fn imbalance(members: &BTreeMap<Str, Subscription>, assignment: &Assignment) -> 
     None
 }
 
-/// What another member still holds is given to nobody this time: its owner lets go and the group rebalances once more.
+/// What another member still holds is given to nobody this time: its owner lets go and the group
+/// rebalances once more.
 fn hold_back_what_moves(members: &BTreeMap<Str, Subscription>, assignment: &mut Assignment) {
     let owner: BTreeMap<&TopicPartition, &Str> =
         members.iter().flat_map(|(id, member)| member.owned.iter().map(move |owned| (owned, id))).into_map();

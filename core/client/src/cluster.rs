@@ -52,7 +52,8 @@ pub struct PartitionInfo {
 impl Cluster {
     /// Takes a Metadata answer in. `all_topics` says that it listed all there are.
     ///
-    /// What it says of a partition counts unless a later leader was heard of (KIP-320): a broker may be behind.
+    /// What it says of a partition counts unless a later leader was heard of (KIP-320): a broker
+    /// may be behind.
     pub fn update(&mut self, answer: &MetadataResponse, all_topics: bool) {
         self.brokers = answer
             .brokers

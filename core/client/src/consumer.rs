@@ -155,7 +155,8 @@ struct Position {
     /// known of it.
     fetched_epoch: i32,
     consumed_epoch: i32,
-    /// The timestamp to look up, when the position must be found: −2 earliest, −1 latest, or a time.
+    /// The timestamp to look up, when the position must be found: −2 earliest, −1 latest, or a
+    /// time.
     look_up: Option<i64>,
     /// The leader epoch up to which the position is known to be on the leader's log (KIP-320).
     validated_epoch: i32,
@@ -351,7 +352,8 @@ impl Consumer {
         records
     }
 
-    /// What holds no records for the caller (control batches, aborted transactions) is consumed with what came before it.
+    /// What holds no records for the caller (control batches, aborted transactions) is consumed
+    /// with what came before it.
     fn catch_up(&mut self) {
         if self.buffered.is_empty() {
             for position in self.positions.values_mut().filter(|position| position.fetch.is_some()) {

@@ -382,7 +382,8 @@ impl Membership {
         }
     }
 
-    /// Leaves the group, so that its partitions go to others at once; names the request. A static member stays.
+    /// Leaves the group, so that its partitions go to others at once; names the request. A static
+    /// member stays.
     pub fn leave(&mut self, now: Instant, session: &mut Session) -> Option<RequestId> {
         if !self.is_classic() {
             return self.leave_consumer_group(now, session);

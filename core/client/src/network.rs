@@ -1,4 +1,5 @@
-//! Links to nodes: API versions first, then requests and their answers in order. Clients and nodes speak through one of these.
+//! Links to nodes: API versions first, then requests and their answers in order. Clients and nodes
+//! speak through one of these.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,8 @@ use ottla_protocol::{
 pub const IN_FLIGHT_MAX: usize = 5;
 /// How long a link may take to open, in ms (`socket.connection.setup.timeout.ms`).
 const SETUP_TIMEOUT_MS: i64 = 10_000;
-/// The version at which API versions are first asked for (KIP-511); a broker that does not know it says which it does.
+/// The version at which API versions are first asked for (KIP-511); a broker that does not know it
+/// says which it does.
 const API_VERSIONS_VERSION: i16 = 4;
 /// Who is speaking: the first thing that is said on a link (KIP-511).
 pub fn introduction() -> ApiVersionsRequest {
@@ -42,7 +44,8 @@ pub struct Target {
     pub port: u16,
 }
 
-/// Which of the links to a broker: a request of the group does not queue behind a fetch that waits for records.
+/// Which of the links to a broker: a request of the group does not queue behind a fetch that waits
+/// for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// What most requests use.
@@ -203,8 +206,8 @@ impl Network {
         }
     }
 
-    /// Sends a request to a broker at the highest version that both sides speak, opening a link when there is none.
-    /// `versions` bounds what this client can fill in.
+    /// Sends a request to a broker at the highest version that both sides speak, opening a link
+    /// when there is none. `versions` bounds what this client can fill in.
     pub fn send<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,
@@ -216,7 +219,8 @@ impl Network {
         self.send_on(now, (target, Lane::Data), versions, request, timeout_ms, true)
     }
 
-    /// As [`Network::send`], on one of the links, of a request whose body `encode` makes at the version that is chosen.
+    /// As [`Network::send`], on one of the links, of a request whose body `encode` makes at the
+    /// version that is chosen.
     pub fn send_encoded(
         &mut self,
         now: Instant,
@@ -256,7 +260,8 @@ impl Network {
         })
     }
 
-    /// As [`Network::send`], on one of the links; without a response (Produce with acks=0) the reply is an empty body once it was sent.
+    /// As [`Network::send`], on one of the links; without a response (Produce with acks=0) the
+    /// reply is an empty body once it was sent.
     pub fn send_on<R: Request + Send + Sync + 'static>(
         &mut self,
         now: Instant,

@@ -1,4 +1,5 @@
-//! Which partition a record goes to: by its key as every Kafka client agrees, or to one that sticks for a while (KIP-480, KIP-794).
+//! Which partition a record goes to: by its key as every Kafka client agrees, or to one that sticks
+//! for a while (KIP-480, KIP-794).
 
 use ottla_base::rng::Rng;
 
@@ -44,7 +45,8 @@ impl Sticky {
         Self { partition: i32::try_from(rng.below(below)).unwrap_or(0), bytes: 0 }
     }
 
-    /// The partition of the next record of so many bytes; after about `batch_size` bytes another one is chosen.
+    /// The partition of the next record of so many bytes; after about `batch_size` bytes another
+    /// one is chosen.
     pub fn next(&mut self, record_bytes: usize, batch_size: usize, partitions: i32, rng: &mut Rng) -> i32 {
         if self.bytes >= batch_size || self.partition >= partitions {
             *self = Self::choose(partitions, rng);

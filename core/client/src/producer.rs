@@ -1,7 +1,8 @@
-//! The producer: records gather in batches by partition and leave when a batch is full or has lingered long enough.
+//! The producer: records gather in batches by partition and leave when a batch is full or has
+//! lingered long enough.
 //!
-//! One batch of a partition is under way at a time, so that retries keep the order; idempotence (KIP-98) keeps them from being
-//! appended twice.
+//! One batch of a partition is under way at a time, so that retries keep the order; idempotence
+//! (KIP-98) keeps them from being appended twice.
 
 mod split;
 mod transactions;
@@ -54,7 +55,8 @@ pub struct ProducerConfig {
     pub max_request_size: usize,
     /// `max.block.ms`: how long a record waits for its topic to be known.
     pub max_block_ms: i64,
-    /// Sequence of the first record of each partition: 0 but in simulations that want to see sequences begin anew.
+    /// Sequence of the first record of each partition: 0 but in simulations that want to see
+    /// sequences begin anew.
     pub first_sequence: i32,
 }
 
@@ -291,7 +293,8 @@ impl Producer {
             if self.config.acks != 0 {
                 break;
             }
-            // What nobody answers is settled once it is sent, and the next batch of its partition may go.
+            // What nobody answers is settled once it is sent, and the next batch of its partition
+            // may go.
             replies = self.session.take_replies(now.monotonic);
             if replies.is_empty() {
                 break;

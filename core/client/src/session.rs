@@ -1,4 +1,5 @@
-//! A client's session with a cluster: bootstrap, metadata, and requests to whoever should have them.
+//! A client's session with a cluster: bootstrap, metadata, and requests to whoever should have
+//! them.
 
 use ottla_base::time::Instant;
 use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -39,7 +40,8 @@ pub struct SessionConfig {
     pub retry_backoff_ms: i64,
     /// `metadata.max.age.ms`
     pub metadata_max_age_ms: i64,
-    /// The addresses are of controllers (`bootstrap.controllers`), which have no metadata to tell but who they are (KIP-919).
+    /// The addresses are of controllers (`bootstrap.controllers`), which have no metadata to tell
+    /// but who they are (KIP-919).
     pub controllers: bool,
 }
 
@@ -131,7 +133,8 @@ impl Session {
         !self.cluster.brokers.is_empty()
     }
 
-    /// Counts the Metadata answers so far that nothing was wanted after: a caller that needs news remembers the number and waits for a higher one.
+    /// Counts the Metadata answers so far that nothing was wanted after: a caller that needs news
+    /// remembers the number and waits for a higher one.
     pub fn metadata_epoch(&self) -> u64 {
         self.epoch
     }
@@ -141,7 +144,8 @@ impl Session {
         self.trouble.as_ref()
     }
 
-    /// Says which topics to know of; asks soon when that is news. `allow_auto_create` lets brokers create them.
+    /// Says which topics to know of; asks soon when that is news. `allow_auto_create` lets brokers
+    /// create them.
     pub fn want_topics(&mut self, now: Instant, topics: Topics, allow_auto_create: bool) {
         self.allow_auto_create = allow_auto_create;
         if topics != self.topics {

@@ -14,7 +14,8 @@ use super::store::LogStore;
 use super::txn_index::AbortedTxn;
 use crate::record::{BatchHeader, NO_SEQUENCE, TimestampType, ValidatedBatch, batch_views, up_convert};
 
-/// A batch to be appended by a leader: final but for base offset and leader epoch, which are outside its checksum.
+/// A batch to be appended by a leader: final but for base offset and leader epoch, which are
+/// outside its checksum.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendBatch<'a> {
     /// The 61 bytes before the records.
@@ -38,7 +39,8 @@ pub struct LogAppendInfo {
     pub last_offset: i64,
     /// The largest timestamp; −1 without one.
     pub max_timestamp: Timestamp,
-    /// The append time under LogAppendTime, else −1; of a duplicate, the timestamp of the batch that is there.
+    /// The append time under LogAppendTime, else −1; of a duplicate, the timestamp of the batch
+    /// that is there.
     pub log_append_time: Timestamp,
     /// The first offset of the log.
     pub log_start_offset: i64,
@@ -46,7 +48,8 @@ pub struct LogAppendInfo {
     pub last_leader_epoch: i32,
     /// Bytes written.
     pub size: u64,
-    /// The batch was in the log already: nothing was written, and the answer is that of the first time.
+    /// The batch was in the log already: nothing was written, and the answer is that of the first
+    /// time.
     pub is_duplicate: bool,
     /// A new segment was begun, with the first of these records.
     pub has_rolled: bool,
@@ -62,8 +65,9 @@ struct Pending<'a> {
 }
 
 impl<S: LogStore> Log<S> {
-    /// Appends batches, assigning offsets from the log's end on and `leader_epoch`. All or none are appended; a batch that is
-    /// in the log already answers for all (a client sends one for each partition).
+    /// Appends batches, assigning offsets from the log's end on and `leader_epoch`. All or none are
+    /// appended; a batch that is in the log already answers for all (a client sends one for each
+    /// partition).
     ///
     /// Errors: see [`LogError`]; unless it is [`LogError::Store`], nothing has changed.
     pub fn append_as_leader(
@@ -116,12 +120,14 @@ impl<S: LogStore> Log<S> {
         self.append(store, now, &Pending { headers: &headers, markers: &markers, parts: &parts })
     }
 
-    /// Appends whole batches as a leader sent them, offsets and epochs included. What follows the last whole batch is ignored: a fetch
-    /// may cut it off. Batches that end below the log's end are left out (they are in the log already), and so is what begins with a batch of an
-    /// epoch above `leader_epoch`: the leader that wrote it is another one than was asked. Legacy messages become batches.
+    /// Appends whole batches as a leader sent them, offsets and epochs included. What follows the
+    /// last whole batch is ignored: a fetch may cut it off. Batches that end below the log's end
+    /// are left out (they are in the log already), and so is what begins with a batch of an epoch
+    /// above `leader_epoch`: the leader that wrote it is another one than was asked. Legacy
+    /// messages become batches.
     ///
-    /// Errors: [`LogError::InvalidRecords`] for bytes that are no batches or whose checksum is wrong,
-    /// [`LogError::UnexpectedOffset`] for offsets that go back.
+    /// Errors: [`LogError::InvalidRecords`] for bytes that are no batches or whose checksum is
+    /// wrong, [`LogError::UnexpectedOffset`] for offsets that go back.
     pub fn append_as_follower(
         &mut self,
         store: &mut S,
@@ -298,7 +304,8 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Begins a new segment at the log's end or, where a follower's log has a hole, at the first offset after it.
+    /// Begins a new segment at the log's end or, where a follower's log has a hole, at the first
+    /// offset after it.
     pub fn roll(&mut self, store: &mut S, now: Now, first_offset: i64) -> Result<(), LogError> {
         let base_offset = first_offset.max(self.log_end_offset);
         if let Some(active) = self.segments.last_mut() {

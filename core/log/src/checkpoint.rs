@@ -1,7 +1,8 @@
 //! Kafka's text checkpoints, version 0: a version line, a count line, then one entry a line.
 //!
-//! `recovery-point-offset-checkpoint`, `replication-offset-checkpoint`, `log-start-offset-checkpoint` and `cleaner-offset-checkpoint` hold
-//! `topic partition offset`; `leader-epoch-checkpoint` holds `epoch start_offset`.
+//! `recovery-point-offset-checkpoint`, `replication-offset-checkpoint`,
+//! `log-start-offset-checkpoint` and `cleaner-offset-checkpoint` hold `topic partition offset`;
+//! `leader-epoch-checkpoint` holds `epoch start_offset`.
 
 use std::fmt;
 

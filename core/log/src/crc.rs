@@ -1,8 +1,9 @@
 //! CRC-32C and CRC-32 (IEEE): the checksums of record batches and of legacy messages.
 //!
-//! Natively they come from `crc-fast` and its vector instructions. In WebAssembly that crate would bring the tables of
-//! every algorithm it knows, half of the page's first load. There the two are computed here, byte by byte: tables for eight bytes at
-//! a time would be thirty times as long, and nothing compresses them.
+//! Natively they come from `crc-fast` and its vector instructions. In WebAssembly that crate would
+//! bring the tables of every algorithm it knows, half of the page's first load. There the two are
+//! computed here, byte by byte: tables for eight bytes at a time would be thirty times as long, and
+//! nothing compresses them.
 
 #[cfg(not(target_arch = "wasm32"))]
 pub use crc_fast::{CrcAlgorithm, Digest, checksum};

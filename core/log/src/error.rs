@@ -7,13 +7,14 @@ use super::store::StoreError;
 /// Errors of a log's operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogError {
-    /// Storage failed. The state in memory no longer vouches for the files: the directory goes offline
-    /// (KAFKA_STORAGE_ERROR).
+    /// Storage failed. The state in memory no longer vouches for the files: the directory goes
+    /// offline (KAFKA_STORAGE_ERROR).
     Store(StoreError),
-    /// Storage failed half-way: the state in memory no longer vouches for this log's files, whatever becomes of the directory
-    /// (KAFKA_STORAGE_ERROR).
+    /// Storage failed half-way: the state in memory no longer vouches for this log's files,
+    /// whatever becomes of the directory (KAFKA_STORAGE_ERROR).
     HalfDone(StoreError),
-    /// A file does not hold what its format promises, below the recovery point (KAFKA_STORAGE_ERROR).
+    /// A file does not hold what its format promises, below the recovery point
+    /// (KAFKA_STORAGE_ERROR).
     Corrupt {
         /// Which file.
         path: String,
@@ -40,8 +41,8 @@ pub enum LogError {
         /// `segment.bytes`.
         segment_bytes: u64,
     },
-    /// A replicated batch does not follow the log's end: a hole is allowed, going back is not (UNKNOWN_SERVER_ERROR; a
-    /// follower truncates and fetches again).
+    /// A replicated batch does not follow the log's end: a hole is allowed, going back is not
+    /// (UNKNOWN_SERVER_ERROR; a follower truncates and fetches again).
     UnexpectedOffset {
         /// The batch's first offset.
         first_offset: i64,

@@ -22,7 +22,8 @@ pub const SWAP_SUFFIX: &str = ".swap";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// The topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// Says that recovery has changed what was durable, and has not been followed by a sync yet. Apache Kafka passes over it.
+/// Says that recovery has changed what was durable, and has not been followed by a sync yet. Apache
+/// Kafka passes over it.
 pub const UNSETTLED_FILE: &str = ".ottla_unsettled";
 /// Ends the name of a partition directory that is being deleted.
 pub const DELETE_DIR_SUFFIX: &str = "-delete";
@@ -50,12 +51,14 @@ pub fn partition_dir(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// `<topic>-<partition>.<id in 32 hex digits>-delete`, the topic cut short where the name would be too long.
+/// `<topic>-<partition>.<id in 32 hex digits>-delete`, the topic cut short where the name would be
+/// too long.
 pub fn delete_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, DELETE_DIR_SUFFIX)
 }
 
-/// `<topic>-<partition>.<id in 32 hex digits>-future`. A name that would be too long is not cut: see [`can_move`].
+/// `<topic>-<partition>.<id in 32 hex digits>-future`. A name that would be too long is not cut:
+/// see [`can_move`].
 pub fn future_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, FUTURE_DIR_SUFFIX)
 }
@@ -66,7 +69,8 @@ pub fn can_move(topic: &str, partition: i32) -> bool {
     name.into_iter().sum::<usize>() <= DIR_NAME_MAX
 }
 
-/// `<topic>-<partition>.<id in 32 hex digits>-stray`, the topic cut short where the name would be too long.
+/// `<topic>-<partition>.<id in 32 hex digits>-stray`, the topic cut short where the name would be
+/// too long.
 pub fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     dir_with_suffix(topic, partition, unique, STRAY_DIR_SUFFIX)
 }

@@ -1,4 +1,5 @@
-//! What has to be synced. The log does not sync: its owner asks the driver, and says when that is done.
+//! What has to be synced. The log does not sync: its owner asks the driver, and says when that is
+//! done.
 
 use ottla_base::time::{Instant, Now};
 
@@ -35,7 +36,8 @@ impl<S: LogStore> Log<S> {
         self.log_end_offset.saturating_sub(self.recovery_point)
     }
 
-    /// What is due by now: what recovery has found, and a completed segment, at once; everything after `flush.messages` records or `flush.ms`.
+    /// What is due by now: what recovery has found, and a completed segment, at once; everything
+    /// after `flush.messages` records or `flush.ms`.
     pub fn flush_due(&self, now: Instant) -> Option<FlushScope> {
         let unflushed = self.log_end_offset.saturating_sub(self.flushing_up_to.max(self.recovery_point));
         let overdue = self.unflushed_messages() > 0 && now.ms_since(self.last_flush) >= self.config.flush_ms;
@@ -51,7 +53,8 @@ impl<S: LogStore> Log<S> {
         bounded.then(|| self.last_flush.plus_ms(self.config.flush_ms))
     }
 
-    /// Says what to sync, and hands what the indexes hold back to their files. Call [`Log::flushed`] when it has been synced.
+    /// Says what to sync, and hands what the indexes hold back to their files. Call
+    /// [`Log::flushed`] when it has been synced.
     pub fn plan_flush(
         &mut self,
         store: &mut S,
@@ -73,7 +76,8 @@ impl<S: LogStore> Log<S> {
             FlushScope::Inactive => active_base_offset,
             FlushScope::All => self.log_end_offset,
         };
-        // The last entries of a completed segment's indexes are written when it is completed, though all its records may be synced.
+        // The last entries of a completed segment's indexes are written when it is completed,
+        // though all its records may be synced.
         let synced = self.recovery_point.saturating_sub(i64::from(self.rolled || self.unsettled));
         let first = self.segment_index(synced).unwrap_or(0);
         let has_news = self.recovery_point < self.log_end_offset;
@@ -90,7 +94,8 @@ impl<S: LogStore> Log<S> {
         if self.epochs_unwritten.is_some_and(|start_offset| start_offset < self.log_end_offset) {
             self.write_epochs(store)?;
             if self.epochs_unwritten.is_some() {
-                // There is no room. Recovery reads the epochs from the batches, but not from those that it believes.
+                // There is no room. Recovery reads the epochs from the batches, but not from those
+                // that it believes.
                 if closing {
                     return Err(StoreError::NoSpace.into());
                 }
@@ -133,8 +138,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Nothing was written for a while. The plan includes what a start after an unclean stop would have to read records for, if nothing is written any
-    /// more: the indexes, and the producers.
+    /// Nothing was written for a while. The plan includes what a start after an unclean stop would
+    /// have to read records for, if nothing is written any more: the indexes, and the producers.
     pub fn rest(&mut self, store: &mut S, now: Now) -> Result<FlushPlan<S::File>, LogError> {
         let end = self.log_end_offset;
         self.producers.set_map_end_offset(end);
@@ -149,8 +154,8 @@ impl<S: LogStore> Log<S> {
         self.plan(store, now, FlushScope::All, false)
     }
 
-    /// Before a clean shutdown: indexes and producer state reach their files. The plan has to be carried out before
-    /// `.kafka_cleanshutdown` is written.
+    /// Before a clean shutdown: indexes and producer state reach their files. The plan has to be
+    /// carried out before `.kafka_cleanshutdown` is written.
     pub fn close(&mut self, store: &mut S, now: Now) -> Result<FlushPlan<S::File>, LogError> {
         self.producers.set_map_end_offset(self.log_end_offset);
         self.take_producer_snapshot(store)?;
@@ -158,7 +163,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Without room the entries stay in memory: records are more important, and an unclean stop has the indexes rebuilt.
+/// Without room the entries stay in memory: records are more important, and an unclean stop has the
+/// indexes rebuilt.
 fn write_out_indexes<S: LogStore>(
     segment: &mut Segment<S::File>,
     store: &mut S,

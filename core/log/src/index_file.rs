@@ -1,8 +1,10 @@
-//! A file of fixed-size entries, in rising order: what the offset index and the time index have in common.
+//! A file of fixed-size entries, in rising order: what the offset index and the time index have in
+//! common.
 //!
-//! New entries wait in a small tail in memory and reach the file together, so that an append of records costs one write and not
-//! three. Nothing is lost by that: after an unclean stop the indexes of the segments that could be concerned are rebuilt from
-//! the records. Entries in the file are read when they are searched; nothing of them is kept.
+//! New entries wait in a small tail in memory and reach the file together, so that an append of
+//! records costs one write and not three. Nothing is lost by that: after an unclean stop the
+//! indexes of the segments that could be concerned are rebuilt from the records. Entries in the
+//! file are read when they are searched; nothing of them is kept.
 
 use std::io::IoSlice;
 
@@ -87,8 +89,8 @@ impl<F: Clone, const N: usize> IndexFile<F, N> {
         }
     }
 
-    /// How many entries, from `from` on, come before the first one for which `before` is false. `before` is true for a prefix
-    /// of the entries.
+    /// How many entries, from `from` on, come before the first one for which `before` is false.
+    /// `before` is true for a prefix of the entries.
     pub fn partition_point<S: LogStore<File = F>>(
         &self,
         store: &mut S,

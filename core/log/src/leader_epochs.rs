@@ -37,7 +37,8 @@ impl LeaderEpochs {
         format_epochs(self.entries.iter().map(|entry| (entry.epoch, entry.start_offset)))
     }
 
-    /// Notes that `epoch` begins at `start_offset`, dropping entries that contradict it. True if the file has to be written.
+    /// Notes that `epoch` begins at `start_offset`, dropping entries that contradict it. True if
+    /// the file has to be written.
     pub fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
         if epoch < 0 || start_offset < 0 {
             return false;
@@ -81,8 +82,9 @@ impl LeaderEpochs {
         self.entries.get(after.checked_sub(1)?).map(|entry| entry.epoch)
     }
 
-    /// The answer to OffsetForLeaderEpoch: the largest epoch not above `requested`, and where it ended. For the newest epoch
-    /// that is `log_end_offset`; (−1, −1) when this log has not heard of `requested` yet.
+    /// The answer to OffsetForLeaderEpoch: the largest epoch not above `requested`, and where it
+    /// ended. For the newest epoch that is `log_end_offset`; (−1, −1) when this log has not heard
+    /// of `requested` yet.
     pub fn end_offset_for(&self, requested: i32, log_end_offset: i64) -> (i32, i64) {
         const UNDEFINED: (i32, i64) = (UNDEFINED_EPOCH, UNDEFINED_EPOCH_OFFSET);
         if requested == UNDEFINED_EPOCH {

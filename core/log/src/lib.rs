@@ -1,8 +1,9 @@
 //! A partition's log: segments, indexes, recovery, retention, producer state, leader epochs.
 //!
-//! [`Log`] is what the rest of the node uses. Beside it stand the files of a log directory as a whole (checkpoints, `meta.properties`,
-//! `.kafka_cleanshutdown`) and the storage seam, [`LogStore`]. All files are byte for byte those of Apache Kafka.
-//! Nothing here panics on what it reads from a disk.
+//! [`Log`] is what the rest of the node uses. Beside it stand the files of a log directory as a
+//! whole (checkpoints, `meta.properties`, `.kafka_cleanshutdown`) and the storage seam,
+//! [`LogStore`]. All files are byte for byte those of Apache Kafka. Nothing here panics on what it
+//! reads from a disk.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 

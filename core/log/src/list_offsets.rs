@@ -48,8 +48,9 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// The offset for a timestamp or for one of the special ones above; `None` when there is no such record. The latest
-    /// is the log end offset: what a consumer may see of it is the partition's to say.
+    /// The offset for a timestamp or for one of the special ones above; `None` when there is no
+    /// such record. The latest is the log end offset: what a consumer may see of it is the
+    /// partition's to say.
     pub fn fetch_offset_by_timestamp(
         &self,
         store: &mut S,

@@ -1,11 +1,13 @@
 //! [`Log`]: one partition's replica on disk, and what is known about it in memory.
 //!
-//! A log is a value without a store: every operation that touches files is lent one. It holds no record bytes and no index
-//! pages, so that an idle partition is a few hundred bytes. An operation that fails with [`LogError::Store`] may have left the
-//! memory ahead of the files or the files ahead of the memory; its owner takes the log directory offline and reopens it.
+//! A log is a value without a store: every operation that touches files is lent one. It holds no
+//! record bytes and no index pages, so that an idle partition is a few hundred bytes. An operation
+//! that fails with [`LogError::Store`] may have left the memory ahead of the files or the files
+//! ahead of the memory; its owner takes the log directory offline and reopens it.
 //!
-//! What the other files of this directory add to it: `append` writes, `read` reads, `list_offsets` finds offsets by time,
-//! `retention` and `truncation` shorten it, `cleaner` compacts it, `flush` says what has to be synced, `recovery` opens it.
+//! What the other files of this directory add to it: `append` writes, `read` reads, `list_offsets`
+//! finds offsets by time, `retention` and `truncation` shorten it, `cleaner` compacts it, `flush`
+//! says what has to be synced, `recovery` opens it.
 
 use std::collections::VecDeque;
 
@@ -38,10 +40,11 @@ pub struct Log<S: LogStore> {
     pub(super) high_watermark_position: Option<SegmentPosition>,
     /// Everything below is on the disk.
     pub(super) recovery_point: i64,
-    /// It was opened after an unclean stop and has not been synced since: what recovery has cut off, in this life or in one that ended too
-    /// soon, may come back.
+    /// It was opened after an unclean stop and has not been synced since: what recovery has cut
+    /// off, in this life or in one that ended too soon, may come back.
     pub(super) unsettled: bool,
-    /// The checkpoint may name a recovery point up to this one that is not true any more: a file says so, should this life end too soon as well.
+    /// The checkpoint may name a recovery point up to this one that is not true any more: a file
+    /// says so, should this life end too soon as well.
     pub(super) unsettled_below: Option<i64>,
     pub(super) epochs: LeaderEpochs,
     pub(super) producers: ProducerState,
@@ -65,7 +68,8 @@ pub struct Log<S: LogStore> {
     pub(super) flushing_up_to: i64,
     /// The leader epochs were written since they were last synced.
     pub(super) epochs_changed: bool,
-    /// Where the oldest leader epoch begins that the file does not have: until there are records of it, and room.
+    /// Where the oldest leader epoch begins that the file does not have: until there are records of
+    /// it, and room.
     pub(super) epochs_unwritten: Option<i64>,
     /// A segment was completed that has not been synced.
     pub(super) rolled: bool,
@@ -112,8 +116,8 @@ impl<S: LogStore> Log<S> {
         self.config = config;
     }
 
-    /// Milliseconds to take off `segment.ms` of the active segment, below `segment.jitter.ms`: other ones for each segment of each log, so that
-    /// those of a broker do not roll together.
+    /// Milliseconds to take off `segment.ms` of the active segment, below `segment.jitter.ms`:
+    /// other ones for each segment of each log, so that those of a broker do not roll together.
     pub(super) fn roll_jitter_ms(&self) -> i64 {
         let max = self.config.segment_jitter_ms.min(self.config.segment_ms);
         let (Ok(max @ 1..), Some(active)) = (u64::try_from(max), self.active()) else { return 0 };
@@ -159,7 +163,8 @@ impl<S: LogStore> Log<S> {
         self.recovery_point
     }
 
-    /// The offset up to which the log has been compacted, for `cleaner-offset-checkpoint`; `None` if it never was.
+    /// The offset up to which the log has been compacted, for `cleaner-offset-checkpoint`; `None`
+    /// if it never was.
     pub fn cleaned_up_to(&self) -> Option<i64> {
         self.cleaned_up_to
     }
@@ -199,8 +204,9 @@ impl<S: LogStore> Log<S> {
         self.epochs.end_offset_for(leader_epoch, self.log_end_offset)
     }
 
-    /// A leader takes over: records from the log's end on are of `leader_epoch`. The file hears of it with the first of them: a reign
-    /// without records has nothing to say to anybody, and a start touches no file of an idle partition.
+    /// A leader takes over: records from the log's end on are of `leader_epoch`. The file hears of
+    /// it with the first of them: a reign without records has nothing to say to anybody, and a
+    /// start touches no file of an idle partition.
     pub fn assign_epoch_start_offset(&mut self, leader_epoch: i32, start_offset: i64) {
         let noted = !self.config.planted.is(Mutation::LeaderEpochNotNoted);
         if noted && self.epochs.assign(leader_epoch, start_offset) {
@@ -209,13 +215,15 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// Moves the high watermark up to `high_watermark`, never beyond the log's end and never down. Returns it if it moved.
+    /// Moves the high watermark up to `high_watermark`, never beyond the log's end and never down.
+    /// Returns it if it moved.
     pub fn maybe_increment_high_watermark(&mut self, high_watermark: i64) -> Option<i64> {
         let new = high_watermark.min(self.log_end_offset);
         (new > self.high_watermark).then(|| self.set_high_watermark(new))
     }
 
-    /// Moves the high watermark, up or down, within the log (a follower does what its leader says). Returns what it is now.
+    /// Moves the high watermark, up or down, within the log (a follower does what its leader says).
+    /// Returns what it is now.
     pub fn set_high_watermark(&mut self, high_watermark: i64) -> i64 {
         let mut new = high_watermark.max(self.log_start_offset).min(self.log_end_offset);
         if self.config.planted.is(Mutation::HighWatermarkTooHigh) {
@@ -253,8 +261,9 @@ impl<S: LogStore> Log<S> {
         Ok(())
     }
 
-    /// Before what was durable is changed: should this process be killed, the page cache shows the next one what the disk may not have, and
-    /// that a log which ends at the recovery point that the checkpoint names, `checkpointed`, was not synced there.
+    /// Before what was durable is changed: should this process be killed, the page cache shows the
+    /// next one what the disk may not have, and that a log which ends at the recovery point that
+    /// the checkpoint names, `checkpointed`, was not synced there.
     pub(super) fn unsettle(&mut self, store: &mut S, checkpointed: i64) -> Result<(), LogError> {
         self.unsettled = true;
         self.unsettled_below = self.unsettled_below.max(Some(checkpointed));
@@ -264,7 +273,8 @@ impl<S: LogStore> Log<S> {
         }
     }
 
-    /// A sync has ended well: what the checkpoint names is true again once the log is durable up to there.
+    /// A sync has ended well: what the checkpoint names is true again once the log is durable up to
+    /// there.
     pub fn settle(&mut self, store: &mut S) -> Result<(), LogError> {
         if self.unsettled_below.take_if(|below| *below <= self.recovery_point).is_none() {
             return Ok(());
@@ -292,7 +302,8 @@ impl<S: LogStore> Log<S> {
         let text = self.epochs.to_text();
         match store.write_replacing(&self.path(LEADER_EPOCH_CHECKPOINT), text.as_bytes()) {
             Ok(()) => self.epochs_unwritten = None,
-            // Every batch carries its epoch: the file can wait for room, and recovery does without it.
+            // Every batch carries its epoch: the file can wait for room, and recovery does without
+            // it.
             Err(StoreError::NoSpace) => {
                 self.epochs_unwritten.get_or_insert(self.log_start_offset);
                 return Ok(());

@@ -51,8 +51,8 @@ pub struct FoundPartition {
     pub topic_id: Option<Uuid>,
 }
 
-/// Looks at a log directory, creating it if need be. Directories whose deletion or arrival was interrupted and the clean-shutdown file
-/// are removed: sync the directory before counting on that.
+/// Looks at a log directory, creating it if need be. Directories whose deletion or arrival was
+/// interrupted and the clean-shutdown file are removed: sync the directory before counting on that.
 pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, LogError> {
     store.create_dir(path)?;
     let mut contents = LogDirContents::default();

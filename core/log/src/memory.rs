@@ -1,9 +1,10 @@
 //! [`MemoryStore`]: a file system that is a value.
 //!
-//! Cloning it is O(1) and the clones share everything that neither has changed: directories and files are persistent maps, a
-//! file is a persistent list of pages. A slice is a clone of its file's pages, so truncating, overwriting or removing
-//! the file never changes what a slice shows. The page size is that of a disk's page cache, which lets the simulator keep a
-//! second `MemoryStore` for what is durable and copy single pages into it.
+//! Cloning it is O(1) and the clones share everything that neither has changed: directories and
+//! files are persistent maps, a file is a persistent list of pages. A slice is a clone of its
+//! file's pages, so truncating, overwriting or removing the file never changes what a slice shows.
+//! The page size is that of a disk's page cache, which lets the simulator keep a second
+//! `MemoryStore` for what is durable and copy single pages into it.
 
 use std::fmt;
 use std::io::IoSlice;
@@ -84,7 +85,8 @@ impl Content {
         self.pages.len()
     }
 
-    /// Replaces a page that is there by another of the same length; anything else changes nothing. For simulated disks.
+    /// Replaces a page that is there by another of the same length; anything else changes nothing.
+    /// For simulated disks.
     #[must_use]
     pub fn with_page(&self, index: usize, page: Bytes) -> Self {
         match self.pages.get(index) {
@@ -261,7 +263,8 @@ impl MemoryStore {
         }
     }
 
-    /// The power is lost: there is what was [kept](Self::keep). How many files have another length now.
+    /// The power is lost: there is what was [kept](Self::keep). How many files have another length
+    /// now.
     pub fn forget(&mut self) -> u64 {
         let kept = |inode: &u64| self.kept.get(inode).cloned().unwrap_or_default();
         let files: Vec<_> = self.files.iter().map(|(inode, was)| (*inode, was.len(), kept(inode))).collect();

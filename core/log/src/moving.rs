@@ -1,4 +1,5 @@
-//! Moving a log to another log directory of the same node (KIP-113): a copy catches up, and takes its place.
+//! Moving a log to another log directory of the same node (KIP-113): a copy catches up, and takes
+//! its place.
 
 use ottla_base::time::Now;
 
@@ -23,7 +24,8 @@ impl<S: LogStore> Log<S> {
         Ok(Self::open(store, now, options)?.0)
     }
 
-    /// Appends about `bytes_max` bytes of what `source` has and this copy lacks, one batch at least; answers how many. 0 when it has everything.
+    /// Appends about `bytes_max` bytes of what `source` has and this copy lacks, one batch at
+    /// least; answers how many. 0 when it has everything.
     pub fn copy(
         &mut self,
         store: &mut S,
@@ -40,7 +42,8 @@ impl<S: LogStore> Log<S> {
         Ok(self.append_as_follower(store, now, i32::MAX, &records)?.size)
     }
 
-    /// The copy, which has everything that `self` has, takes its place, and the other way round; its directory is called `dir` now.
+    /// The copy, which has everything that `self` has, takes its place, and the other way round;
+    /// its directory is called `dir` now.
     pub fn trade_places(&mut self, copy: &mut Self, dir: String) {
         copy.dir = dir;
         copy.config = self.config.clone();

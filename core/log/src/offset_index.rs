@@ -1,7 +1,7 @@
 //! `.index`: offset → position, one entry about every `index.interval.bytes`.
 //!
-//! An entry is 8 bytes: the offset relative to the segment's base offset and the position of the batch that
-//! it is the last offset of, both unsigned for what they mean and `i32` on the disk.
+//! An entry is 8 bytes: the offset relative to the segment's base offset and the position of the
+//! batch that it is the last offset of, both unsigned for what they mean and `i32` on the disk.
 
 use super::index_file::IndexFile;
 use super::store::{LogStore, StoreError};
@@ -92,7 +92,8 @@ impl<F: Clone> OffsetIndex<F> {
         Ok(self.entries.entry(store, slot)?.map(|entry| self.parse(entry)))
     }
 
-    /// Where to start looking for `offset`: the last entry at or below it, or the start of the segment.
+    /// Where to start looking for `offset`: the last entry at or below it, or the start of the
+    /// segment.
     pub fn lookup<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -102,8 +103,8 @@ impl<F: Clone> OffsetIndex<F> {
         self.before(store, after)
     }
 
-    /// The last entry whose batch begins at or below `position`, and its slot; or the start of the segment.
-    /// `from` is a slot that is known to lie below.
+    /// The last entry whose batch begins at or below `position`, and its slot; or the start of the
+    /// segment. `from` is a slot that is known to lie below.
     pub fn lookup_position<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -155,7 +156,8 @@ impl<F: Clone> OffsetIndex<F> {
     }
 }
 
-/// The entries in the bytes of an index file; a last, torn entry is left out. `base_offset` is in the file's name.
+/// The entries in the bytes of an index file; a last, torn entry is left out. `base_offset` is in
+/// the file's name.
 pub fn entries(bytes: &[u8], base_offset: i64) -> impl Iterator<Item = OffsetPosition> {
     bytes.as_chunks().0.iter().map(move |entry| parse(base_offset, *entry))
 }

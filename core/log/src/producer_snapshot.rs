@@ -1,8 +1,8 @@
 //! `.snapshot` files: the producers of a log up to the offset in the name.
 //!
-//! Version 1: `version i16, crc u32 (CRC-32C of what follows), count i32`, then 46 bytes for each producer: id, epoch, last
-//! sequence, last offset, offset delta, timestamp, coordinator epoch, first offset of the open transaction (−1: none). Of the
-//! batches only the last one is kept.
+//! Version 1: `version i16, crc u32 (CRC-32C of what follows), count i32`, then 46 bytes for each
+//! producer: id, epoch, last sequence, last offset, offset delta, timestamp, coordinator epoch,
+//! first offset of the open transaction (−1: none). Of the batches only the last one is kept.
 
 use std::fmt;
 
@@ -88,7 +88,8 @@ pub fn read(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, SnapshotError> {
     let (stored, checked) = rest.split_first_chunk::<4>().ok_or(SnapshotError::Malformed)?;
     let (count, entries) = checked.split_first_chunk::<4>().ok_or(SnapshotError::Malformed)?;
     let (entries, rest) = entries.as_chunks::<ENTRY_SIZE>();
-    // A count that the bytes cannot hold is Kafka's schema error; any other damage is for the checksum to tell.
+    // A count that the bytes cannot hold is Kafka's schema error; any other damage is for the
+    // checksum to tell.
     let count = usize::try_from(i32::from_be_bytes(*count)).map_err(|_| SnapshotError::Malformed)?;
     if count > entries.len() {
         return Err(SnapshotError::Malformed);

@@ -1,8 +1,9 @@
 //! What a log knows of its producers: idempotence (KIP-98, KIP-360) and open transactions.
 //!
-//! For each producer id the last five batches are remembered, so that a repeated one is recognised and answered with its first
-//! offset. The checks and the effects are apart: [`ProducerState::check`] reads, [`ProducerState::append`] writes and
-//! cannot fail, so that nothing has to be undone when storage refuses.
+//! For each producer id the last five batches are remembered, so that a repeated one is recognised
+//! and answered with its first offset. The checks and the effects are apart:
+//! [`ProducerState::check`] reads, [`ProducerState::append`] writes and cannot fail, so that
+//! nothing has to be undone when storage refuses.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,8 @@ use ottla_base::tree::IntoTree as _;
 use super::error::LogError;
 use crate::record::{BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, NO_SEQUENCE, record_views};
 
-/// Batches remembered for each producer; the reason why a client may have at most five requests in flight.
+/// Batches remembered for each producer; the reason why a client may have at most five requests in
+/// flight.
 pub const BATCHES_MAX: usize = 5;
 
 /// Who appends.
@@ -141,7 +143,8 @@ impl ProducerEntry {
         Ok(())
     }
 
-    /// A producer that is not known (any more: retention, DeleteRecords, expiry) may begin with any sequence.
+    /// A producer that is not known (any more: retention, DeleteRecords, expiry) may begin with any
+    /// sequence.
     fn check_sequence(&self, header: &BatchHeader) -> Result<(), LogError> {
         let first_sequence = header.base_sequence;
         let last_sequence = self.last_sequence();
@@ -203,7 +206,8 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Reads the body of a control batch; `None` if it holds no marker (a cleaned batch, a record of the quorum).
+    /// Reads the body of a control batch; `None` if it holds no marker (a cleaned batch, a record
+    /// of the quorum).
     pub fn read(header: &BatchHeader, body: &[u8]) -> Option<Self> {
         let record = record_views(body, header.records_count).next()?.ok()?;
         let marker = EndTxnMarker::read(record.key?, record.value?)?;
@@ -351,7 +355,8 @@ impl ProducerState {
         self.map_end_offset = self.map_end_offset.max(log_start_offset);
     }
 
-    /// Forgets producers that have been silent for `producer.id.expiration.ms` and have no transaction open.
+    /// Forgets producers that have been silent for `producer.id.expiration.ms` and have no
+    /// transaction open.
     pub fn remove_expired(&mut self, now_ms: Timestamp, expiration_ms: i64) {
         self.producers.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
     }

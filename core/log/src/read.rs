@@ -17,8 +17,8 @@ pub enum FetchIsolation {
     TxnCommitted,
 }
 
-/// Where a reader stands, so that the next read in sequence finds its position without a search. Void hints are
-/// harmless: they are recognised and ignored.
+/// Where a reader stands, so that the next read in sequence finds its position without a search.
+/// Void hints are harmless: they are recognised and ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadHint {
     offset: i64,
@@ -31,8 +31,8 @@ pub struct ReadHint {
 /// Readers that a log remembers.
 const READERS_MAX: usize = 8;
 
-/// Where the last readers of a log stand, so that those who follow the log find their place without a search even if they
-/// bring no hint. Empty until somebody reads.
+/// Where the last readers of a log stand, so that those who follow the log find their place without
+/// a search even if they bring no hint. Empty until somebody reads.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readers {
     hints: Vec<ReadHint>,
@@ -63,24 +63,27 @@ impl Readers {
 pub struct FetchDataInfo<L> {
     /// Where the read began: the start of the batch that holds the offset asked for.
     pub fetch_offset: LogOffsetMetadata,
-    /// Whole batches; `None` when there are none to be seen, or the first one is larger than `max_bytes`.
+    /// Whole batches; `None` when there are none to be seen, or the first one is larger than
+    /// `max_bytes`.
     pub records: Option<L>,
     /// Bytes in `records`.
     pub size: u64,
     /// The first batch is larger than `max_bytes`, and so was left out.
     pub first_entry_incomplete: bool,
-    /// For `TxnCommitted`: the transactions aborted among these records, in the order of their first offsets.
+    /// For `TxnCommitted`: the transactions aborted among these records, in the order of their
+    /// first offsets.
     pub aborted_transactions: Vec<AbortedTxn>,
     /// For the next read in sequence.
     pub next: Option<ReadHint>,
 }
 
 impl<S: LogStore> Log<S> {
-    /// Reads whole batches from the one that holds `offset` on (so the first may begin below it), within one segment and up to `max_bytes`.
-    /// With `min_one_message` the first batch is returned whatever its size.
+    /// Reads whole batches from the one that holds `offset` on (so the first may begin below it),
+    /// within one segment and up to `max_bytes`. With `min_one_message` the first batch is returned
+    /// whatever its size.
     ///
-    /// Errors: [`LogError::OffsetOutOfRange`] below the log start offset and above the log end offset; between what
-    /// `isolation` shows and the log end there is just nothing to be seen.
+    /// Errors: [`LogError::OffsetOutOfRange`] below the log start offset and above the log end
+    /// offset; between what `isolation` shows and the log end there is just nothing to be seen.
     pub fn read(
         &mut self,
         store: &mut S,

@@ -1,11 +1,14 @@
-//! Opening a log: what is past the recovery point is read and checked, in steps; a torn tail is cut.
+//! Opening a log: what is past the recovery point is read and checked, in steps; a torn tail is
+//! cut.
 //!
-//! After a clean shutdown only the last few batches are looked at, and so they are without one where the log ends at its recovery point: it was
-//! synced as it is. Otherwise every segment from the one that holds the recovery point on is read whole: checksums are verified, the indexes, the leader epochs and the index of aborted transactions are rebuilt,
-//! the first batch that is not whole ends the log. Below the recovery point it does so only if nothing valid follows: a hole
-//! in the middle is an error, for the operator to look at. Segments below are believed; one whose index is missing or
-//! impossible is read whole too, and must be sound. Producer state comes from the newest snapshot and the batches after
-//! it.
+//! After a clean shutdown only the last few batches are looked at, and so they are without one
+//! where the log ends at its recovery point: it was synced as it is. Otherwise every segment from
+//! the one that holds the recovery point on is read whole: checksums are verified, the indexes, the
+//! leader epochs and the index of aborted transactions are rebuilt, the first batch that is not
+//! whole ends the log. Below the recovery point it does so only if nothing valid follows: a hole in
+//! the middle is an error, for the operator to look at. Segments below are believed; one whose
+//! index is missing or impossible is read whole too, and must be sound. Producer state comes from
+//! the newest snapshot and the batches after it.
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
@@ -38,11 +41,12 @@ pub struct OpenLog {
     pub recovery_point: i64,
     /// From `replication-offset-checkpoint`; 0 without an entry.
     pub high_watermark: i64,
-    /// `.kafka_cleanshutdown` was in the log directory. It is believed of a log that ends at its recovery point: a power
-    /// loss can bring the file back.
+    /// `.kafka_cleanshutdown` was in the log directory. It is believed of a log that ends at its
+    /// recovery point: a power loss can bring the file back.
     pub clean_shutdown: bool,
-    /// Other brokers have replicas of it. What is broken is cut off then with all that follows, as Apache Kafka does: the leader has it. Below
-    /// the recovery point of the only replica it is not for us to drop.
+    /// Other brokers have replicas of it. What is broken is cut off then with all that follows, as
+    /// Apache Kafka does: the leader has it. Below the recovery point of the only replica it is not
+    /// for us to drop.
     pub has_others: bool,
 }
 
@@ -57,7 +61,8 @@ pub struct RecoveryReport {
     pub truncation: Option<Truncation>,
     /// Segments whose indexes were rebuilt though the log is believed there.
     pub rebuilt_indexes: Vec<i64>,
-    /// Where records may be missing, if compaction has not taken them: nobody can tell, but a leader has them.
+    /// Where records may be missing, if compaction has not taken them: nobody can tell, but a
+    /// leader has them.
     pub doubtful_from: Option<i64>,
 }
 
@@ -100,7 +105,8 @@ impl<S: LogStore> Log<S> {
 }
 
 impl<S: LogStore> Recovery<S> {
-    /// Opens the files. Reads index ends, the leader epochs and a producer snapshot, and no records.
+    /// Opens the files. Reads index ends, the leader epochs and a producer snapshot, and no
+    /// records.
     ///
     /// Errors: [`LogError::Store`].
     pub fn start(store: &mut S, now: Now, mut options: OpenLog) -> Result<Self, LogError> {
@@ -145,7 +151,8 @@ impl<S: LogStore> Recovery<S> {
                 *whole = true;
                 continue;
             }
-            // All its records may have been synced before it was completed: then its indexes' last entries were not.
+            // All its records may have been synced before it was completed: then its indexes' last
+            // entries were not.
             let is_last_believed = index.saturating_add(2) == first_unflushed;
             let lacks_entries = match options.clean_shutdown {
                 false => is_last_believed && !segment.has_whole_indexes(store)?,
@@ -202,9 +209,11 @@ impl<S: LogStore> Recovery<S> {
         Ok(Self { log, options, report, whole, producers, current, scan: None, next_offset })
     }
 
-    /// Walks over about `budget` bytes. True when there is nothing left to do but [`Recovery::finish`].
+    /// Walks over about `budget` bytes. True when there is nothing left to do but
+    /// [`Recovery::finish`].
     ///
-    /// Errors: [`LogError::Corrupt`] for what is wrong below the recovery point, [`LogError::Store`].
+    /// Errors: [`LogError::Corrupt`] for what is wrong below the recovery point,
+    /// [`LogError::Store`].
     pub fn step(&mut self, store: &mut S, budget: u64) -> Result<bool, LogError> {
         let mut walked = 0_u64;
         while walked < budget {
@@ -228,7 +237,8 @@ impl<S: LogStore> Recovery<S> {
         };
         log.producers = self.producers;
         if log.log_end_offset < self.options.log_start_offset {
-            // The files are older than what is known of the log: they hold nothing that may be read.
+            // The files are older than what is known of the log: they hold nothing that may be
+            // read.
             log.unsettle(store, self.options.recovery_point)?;
             log.truncate_fully_and_start_at(store, now, self.options.log_start_offset)?;
         }
@@ -273,8 +283,9 @@ impl<S: LogStore> Recovery<S> {
         sizes.fold(0_u64, u64::saturating_add).saturating_sub(walked)
     }
 
-    /// Where the segment before the one that comes ended, if records are missing between the two: above the recovery point that is
-    /// what a power loss leaves of a segment of which only the beginning was written, or compaction took them.
+    /// Where the segment before the one that comes ended, if records are missing between the two:
+    /// above the recovery point that is what a power loss leaves of a segment of which only the
+    /// beginning was written, or compaction took them.
     fn gap(&self) -> Option<i64> {
         let before = self.current.checked_sub(1)?;
         let next = self.log.segments.get(self.current)?;
@@ -321,7 +332,8 @@ impl<S: LogStore> Recovery<S> {
         }
         if self.producers.map_end_offset() <= base_offset {
             self.producers.set_map_end_offset(base_offset);
-            // One for each of the last two segments, so that losing the tail once does not mean reading everything.
+            // One for each of the last two segments, so that losing the tail once does not mean
+            // reading everything.
             if self.current.saturating_add(2) >= count && base_offset > self.log.log_start_offset {
                 std::mem::swap(&mut self.log.producers, &mut self.producers);
                 let taken = self.log.take_producer_snapshot(store);
@@ -385,7 +397,8 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// Whether what is broken at `position` lies in the middle of the log: then it is not for us to drop what follows.
+    /// Whether what is broken at `position` lies in the middle of the log: then it is not for us to
+    /// drop what follows.
     fn continues_after(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
         let mut from_here = self.log.segments.iter().skip(self.current);
         let Some(segment) = from_here.next() else { return Ok(false) };
@@ -420,7 +433,8 @@ impl<S: LogStore> Recovery<S> {
             if self.log.epochs.latest_epoch().is_none_or(|latest| epoch > latest)
                 && self.log.epochs.assign(epoch, header.base_offset)
             {
-                // Written at the end: an opening that does not get there leaves no file with a part of them to be believed.
+                // Written at the end: an opening that does not get there leaves no file with a part
+                // of them to be believed.
                 self.log.epochs_unwritten.get_or_insert(header.base_offset);
             }
         }
@@ -497,8 +511,8 @@ pub(super) fn replay_producers<S: LogStore>(
     }
 }
 
-/// Producer state from which the walk begins: the newest snapshot below the first segment that is read whole. Snapshots
-/// above speak of records that may turn out not to be there.
+/// Producer state from which the walk begins: the newest snapshot below the first segment that is
+/// read whole. Snapshots above speak of records that may turn out not to be there.
 fn load_producers<S: LogStore>(
     store: &mut S,
     now: Now,

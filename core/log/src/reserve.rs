@@ -1,5 +1,6 @@
-//! The reserve of a log directory: room that is given back when the disk is full, so that deletion, checkpoints, group
-//! commits under way and compaction have some. Whether it can be taken again tells that there is room.
+//! The reserve of a log directory: room that is given back when the disk is full, so that deletion,
+//! checkpoints, group commits under way and compaction have some. Whether it can be taken again
+//! tells that there is room.
 
 use std::io::IoSlice;
 
@@ -11,10 +12,12 @@ pub const RESERVE_FILE: &str = ".ottla_reserve";
 /// Bytes that are written at a time.
 const STEP_BYTES: usize = 64 * 1024;
 
-/// More than the reserve has to be free before a full disk counts as one with room, or it would be full again at once.
+/// More than the reserve has to be free before a full disk counts as one with room, or it would be
+/// full again at once.
 const SPARE_BYTES_MIN: u64 = 64 * 1024;
 
-/// Sees to it that the directory has `bytes` in reserve. An error, which may be [`StoreError::NoSpace`], leaves none.
+/// Sees to it that the directory has `bytes` in reserve. An error, which may be
+/// [`StoreError::NoSpace`], leaves none.
 pub fn take<S: LogStore>(store: &mut S, directory: &str, bytes: u64) -> Result<(), StoreError> {
     if bytes == 0 { give_back(store, directory) } else { grow(store, directory, bytes) }
 }

@@ -9,8 +9,8 @@ use super::segment::Segment;
 use super::store::LogStore;
 
 impl<S: LogStore> Log<S> {
-    /// DeleteRecords: records below `log_start_offset` are gone, their segments go with [`Log::delete_old_segments`].
-    /// False if it was that far already.
+    /// DeleteRecords: records below `log_start_offset` are gone, their segments go with
+    /// [`Log::delete_old_segments`]. False if it was that far already.
     ///
     /// Errors: [`LogError::OffsetOutOfRange`] above the high watermark.
     pub fn increment_log_start_offset(
@@ -36,11 +36,13 @@ impl<S: LogStore> Log<S> {
         Ok(true)
     }
 
-    /// Deletes the segments that lie below the log start offset or that `retention.bytes` or `retention.ms` no longer covers, oldest
-    /// first and never beyond the high watermark. Returns how many.
+    /// Deletes the segments that lie below the log start offset or that `retention.bytes` or
+    /// `retention.ms` no longer covers, oldest first and never beyond the high watermark. Returns
+    /// how many.
     pub fn delete_old_segments(&mut self, store: &mut S, now: Now) -> Result<usize, LogError> {
         let below_start = self.deletable(|_, upper_bound, start| upper_bound <= start);
-        // The active segment stays for as long as it is only the log start offset that has passed it.
+        // The active segment stays for as long as it is only the log start offset that has passed
+        // it.
         let below_start = below_start.min(self.segments.len().saturating_sub(1));
         let mut deleted = self.delete_first(store, now, below_start)?;
         if !self.config.delete {
@@ -64,7 +66,8 @@ impl<S: LogStore> Log<S> {
         Ok(deleted)
     }
 
-    /// How many of the oldest segments `may_go`, which is told the segment, the offset after it and the log start offset.
+    /// How many of the oldest segments `may_go`, which is told the segment, the offset after it and
+    /// the log start offset.
     fn deletable(&self, mut may_go: impl FnMut(&Segment<S::File>, i64, i64) -> bool) -> usize {
         let nexts = self.segments.iter().skip(1).map(|next| next.base_offset).chain([self.log_end_offset]);
         let last = self.segments.len().saturating_sub(1);
@@ -90,14 +93,16 @@ impl<S: LogStore> Log<S> {
         }
         let deleted: Vec<_> = self.segments.drain(..count).map(|segment| segment.base_offset).collect();
         let start = self.segments.first().map_or(self.log_end_offset, |first| first.base_offset);
-        // In this order, so that a crash between the two leaves no records of epochs that are forgotten.
+        // In this order, so that a crash between the two leaves no records of epochs that are
+        // forgotten.
         let removed = self.delete_segments(store, now, &deleted);
         self.increment_log_start_offset(store, start)?;
         removed?;
         Ok(count)
     }
 
-    /// Files of segments that are out of the log, producer snapshots at their base offsets included.
+    /// Files of segments that are out of the log, producer snapshots at their base offsets
+    /// included.
     pub(super) fn delete_segments(
         &mut self,
         store: &mut S,

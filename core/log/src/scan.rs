@@ -41,7 +41,8 @@ pub enum ScanError {
     Store(StoreError),
     /// What is at the position is no whole, valid batch.
     Torn(String),
-    /// A message of format v0 or v1, for a caller that cannot use one. [`Scan`] itself walks over them.
+    /// A message of format v0 or v1, for a caller that cannot use one. [`Scan`] itself walks over
+    /// them.
     Legacy,
 }
 
@@ -57,7 +58,8 @@ impl Scan {
         Self { position, buffer: Vec::new(), buffer_position: 0 }
     }
 
-    /// The next batch; `None` at the end. With `check` its checksum is computed; without, only headers are read.
+    /// The next batch; `None` at the end. With `check` its checksum is computed; without, only
+    /// headers are read.
     pub fn next<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -144,7 +146,8 @@ impl Scan {
         Ok(digest.finalize())
     }
 
-    /// The bytes at the position: at least `wanted` (no more than the buffer holds) unless the file ends before.
+    /// The bytes at the position: at least `wanted` (no more than the buffer holds) unless the file
+    /// ends before.
     fn fill<S: LogStore>(
         &mut self,
         store: &mut S,
@@ -168,8 +171,9 @@ impl Scan {
     }
 }
 
-/// Whether a valid batch follows what is broken at `position`: then that is not the end of the log. Such a batch would have an
-/// offset from `next_offset` on. Looks at every byte, and is only for logs that are known to be damaged.
+/// Whether a valid batch follows what is broken at `position`: then that is not the end of the log.
+/// Such a batch would have an offset from `next_offset` on. Looks at every byte, and is only for
+/// logs that are known to be damaged.
 pub fn continues_after<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -29,7 +29,8 @@ pub struct Segment<F> {
     pub(super) offset_index: OffsetIndex<F>,
     pub(super) time_index: TimeIndex<F>,
     pub(super) txn_index: Option<F>,
-    /// The newest timestamp and the last offset of the first batch that has it; −1 before there is one.
+    /// The newest timestamp and the last offset of the first batch that has it; −1 before there is
+    /// one.
     pub(super) newest: TimestampOffset,
     pub(super) bytes_since_last_index_entry: u64,
     /// Wall clock: when the first record's timestamp is not known, `segment.ms` counts from here.
@@ -118,7 +119,8 @@ impl<F: Clone> Segment<F> {
         Self::assemble(store, base_offset, (log, 0), (index, 0), (time_index, 0), None, now_ms)
     }
 
-    /// Opens the files of a segment; indexes that are missing are created empty. Nothing is checked.
+    /// Opens the files of a segment; indexes that are missing are created empty. Nothing is
+    /// checked.
     pub fn open<S: LogStore<File = F>>(
         store: &mut S,
         dir: &str,
@@ -236,7 +238,8 @@ impl<F: Clone> Segment<F> {
         (0..=RELATIVE_OFFSET_MAX).contains(&offset.saturating_sub(self.base_offset))
     }
 
-    /// Appends batches, whose bytes are `parts`, and indexes them. Nothing has happened if it fails.
+    /// Appends batches, whose bytes are `parts`, and indexes them. Nothing has happened if it
+    /// fails.
     pub fn append<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -258,7 +261,8 @@ impl<F: Clone> Segment<F> {
         Ok(())
     }
 
-    /// Notes a batch that is in the file; the indexes get an entry about every `index_interval_bytes`.
+    /// Notes a batch that is in the file; the indexes get an entry about every
+    /// `index_interval_bytes`.
     pub(super) fn index_batch(&mut self, batch: &BatchAt, index_interval_bytes: u64) {
         let header = &batch.header;
         if batch.position == 0 && header.max_timestamp >= 0 {
@@ -276,8 +280,8 @@ impl<F: Clone> Segment<F> {
             self.bytes_since_last_index_entry.saturating_add(header.size_in_bytes() as u64);
     }
 
-    /// Writes what the indexes hold back; with `closing`, the newest timestamp gets its entry first. False if they held
-    /// nothing back.
+    /// Writes what the indexes hold back; with `closing`, the newest timestamp gets its entry
+    /// first. False if they held nothing back.
     pub fn write_out_indexes<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -338,8 +342,9 @@ impl<F: Clone> Segment<F> {
         self.find_from(store, start.position, offset)
     }
 
-    /// The largest position up to `end` at which a batch ends, at or after `start`, which is such a position too.
-    /// `slot` is an index slot at or before `start`; the slot returned serves the next call.
+    /// The largest position up to `end` at which a batch ends, at or after `start`, which is such a
+    /// position too. `slot` is an index slot at or before `start`; the slot returned serves the
+    /// next call.
     pub fn batch_boundary<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -360,8 +365,8 @@ impl<F: Clone> Segment<F> {
         Ok(boundary)
     }
 
-    /// Reads the batches after the last index entry: the offset after the last batch is returned, the newest timestamp and the distance
-    /// from the index entry are brought up to date.
+    /// Reads the batches after the last index entry: the offset after the last batch is returned,
+    /// the newest timestamp and the distance from the index entry are brought up to date.
     pub fn load_tail<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<i64, LogError> {
         let indexed = self.offset_index.last(store)?;
         let mut position = indexed.map_or(0, |entry| entry.position);
@@ -382,13 +387,14 @@ impl<F: Clone> Segment<F> {
         Ok(next_offset)
     }
 
-    /// Whether the indexes are as the completion of the segment has left them: entries rise, and that of the newest timestamp is
-    /// the last. An offset index that ends early is as good.
+    /// Whether the indexes are as the completion of the segment has left them: entries rise, and
+    /// that of the newest timestamp is the last. An offset index that ends early is as good.
     pub(super) fn has_whole_indexes<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         self.has_indexes_of(store, self.size)
     }
 
-    /// Whether the indexes are as they are while the segment grows up to `end`, and the aborted transactions, too.
+    /// Whether the indexes are as they are while the segment grows up to `end`, and the aborted
+    /// transactions, too.
     pub(super) fn has_sound_indexes<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -401,7 +407,8 @@ impl<F: Clone> Segment<F> {
         self.has_sound_txn_index(store, end)
     }
 
-    /// Whether the indexes are not as the completion of the segment has left them, though nothing is wrong with its batches.
+    /// Whether the indexes are not as the completion of the segment has left them, though nothing
+    /// is wrong with its batches.
     pub(super) fn lacks_index_entries<S: LogStore<File = F>>(&self, store: &mut S) -> Result<bool, LogError> {
         match self.check_indexes(store, self.size) {
             Err(LogError::Corrupt { .. }) => Ok(false),
@@ -416,7 +423,8 @@ impl<F: Clone> Segment<F> {
         }
     }
 
-    /// Whether the entries of the indexes rise, and no batch that begins below `position` is newer than the time index says.
+    /// Whether the entries of the indexes rise, and no batch that begins below `position` is newer
+    /// than the time index says.
     ///
     /// Errors: [`LogError::Corrupt`] for a batch on the way that is none.
     fn check_indexes<S: LogStore<File = F>>(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
@@ -443,7 +451,8 @@ impl<F: Clone> Segment<F> {
         Ok(true)
     }
 
-    /// Drops the batches that contain `offset` or later ones. Returns the offset after the last batch that stays.
+    /// Drops the batches that contain `offset` or later ones. Returns the offset after the last
+    /// batch that stays.
     pub fn truncate_to<S: LogStore<File = F>>(
         &mut self,
         store: &mut S,
@@ -475,8 +484,8 @@ impl<F: Clone> Segment<F> {
         Ok(())
     }
 
-    /// The batch that an entry of the time index leads to: the first, from `position` on, that has a record as new as
-    /// `timestamp`.
+    /// The batch that an entry of the time index leads to: the first, from `position` on, that has
+    /// a record as new as `timestamp`.
     pub fn find_by_timestamp<S: LogStore<File = F>>(
         &self,
         store: &mut S,
@@ -557,7 +566,8 @@ impl<F: Clone> Segment<F> {
         self.time_index.entries() == 0 || self.time_index.last().offset < end
     }
 
-    /// Whether the index of aborted transactions is one of a segment that ends at `end`: what was not synced of it may be torn, or zeros.
+    /// Whether the index of aborted transactions is one of a segment that ends at `end`: what was
+    /// not synced of it may be torn, or zeros.
     pub(super) fn has_sound_txn_index<S: LogStore<File = F>>(
         &self,
         store: &mut S,

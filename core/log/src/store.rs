@@ -1,8 +1,9 @@
 //! [`LogStore`]: the only seam between the core and storage.
 //!
-//! Paths are plain strings as the configuration gives them (`./data/exam-topic-0/00000000000000000000.log`), separated
-//! by `/`. A store is lent to a machine for one event; natively it is a cheap handle on the file system, in the simulator it
-//! is the node's disk. Calls may touch the page cache and never wait for a disk: making bytes durable is
+//! Paths are plain strings as the configuration gives them
+//! (`./data/exam-topic-0/00000000000000000000.log`), separated by `/`. A store is lent to a machine
+//! for one event; natively it is a cheap handle on the file system, in the simulator it is the
+//! node's disk. Calls may touch the page cache and never wait for a disk: making bytes durable is
 //! `Effect::Sync`, with a completion event.
 
 use std::fmt::Debug;
@@ -46,9 +47,11 @@ pub struct Volume {
 
 /// Files and directories of one node.
 pub trait LogStore: Debug {
-    /// A logical handle: cheap, opened on demand through a bounded cache, following the file through renames.
+    /// A logical handle: cheap, opened on demand through a bounded cache, following the file
+    /// through renames.
     type File: Clone + Debug;
-    /// (inode, range): bytes of a file that stay readable when the file is truncated, renamed or removed.
+    /// (inode, range): bytes of a file that stay readable when the file is truncated, renamed or
+    /// removed.
     type Slice: Clone + Debug;
 
     /// Creates a directory and its parents; one that exists is fine.
@@ -67,7 +70,8 @@ pub trait LogStore: Debug {
     fn read_at(&mut self, file: &Self::File, at: u64, into: &mut [u8]) -> Result<usize, StoreError>;
     /// A slice of the file; `range` lies within its present length.
     fn slice(&mut self, file: &Self::File, range: Range<u64>) -> Result<Self::Slice, StoreError>;
-    /// The bytes of a slice, for those who cannot send it from the file (WebSocket, TLS, the simulated network).
+    /// The bytes of a slice, for those who cannot send it from the file (WebSocket, TLS, the
+    /// simulated network).
     fn read_slice(&mut self, slice: &Self::Slice) -> Result<Bytes, StoreError>;
     /// Cuts the file to `len`. Slices that are out keep their bytes.
     fn truncate(&mut self, file: &Self::File, len: u64) -> Result<(), StoreError>;
@@ -76,7 +80,8 @@ pub trait LogStore: Debug {
     /// Removes a file, or a directory with all it holds. Slices that are out keep their bytes.
     fn remove(&mut self, path: &str) -> Result<(), StoreError>;
 
-    /// How large the volume is that a directory is on, and how much of it is left; `None` where nobody knows.
+    /// How large the volume is that a directory is on, and how much of it is left; `None` where
+    /// nobody knows.
     fn volume(&self, _path: &str) -> Option<Volume> {
         None
     }
@@ -96,8 +101,8 @@ pub trait LogStore: Debug {
         Ok(bytes)
     }
 
-    /// Replaces a small file: written beside it as `.tmp`, then renamed over it. Durable once both the file
-    /// (before the rename) and its directory are synced; see [`SyncTarget`].
+    /// Replaces a small file: written beside it as `.tmp`, then renamed over it. Durable once both
+    /// the file (before the rename) and its directory are synced; see [`SyncTarget`].
     fn write_replacing(&mut self, path: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let temporary = format!("{path}.tmp");
         match self.remove(&temporary) {
@@ -130,8 +135,9 @@ pub enum SyncTarget<S: LogStore> {
     File(S::File),
     /// A directory's entries.
     Directory(String),
-    /// All that was written below a directory, however deep: the bytes of files and the entries of directories. The disk is asked once, where
-    /// asking for each of very many files would take longer than writing them.
+    /// All that was written below a directory, however deep: the bytes of files and the entries of
+    /// directories. The disk is asked once, where asking for each of very many files would take
+    /// longer than writing them.
     Tree(String),
 }
 

@@ -1,8 +1,9 @@
 //! How a cleaned segment takes the place of those that it was made of, through every crash.
 //!
-//! Its files are written as `.cleaned` and synced, renamed to `.swap` when they are whole, and to their plain names when what
-//! they replace is renamed to `.deleted`. The renames reach the disk in their order. What has reached `.swap` as a whole is finished
-//! when the log is opened; a `.cleaned` file at or below shows that it has not, and that the old segments are all there.
+//! Its files are written as `.cleaned` and synced, renamed to `.swap` when they are whole, and to
+//! their plain names when what they replace is renamed to `.deleted`. The renames reach the disk in
+//! their order. What has reached `.swap` as a whole is finished when the log is opened; a
+//! `.cleaned` file at or below shows that it has not, and that the old segments are all there.
 
 use ottla_base::time::Now;
 
@@ -14,8 +15,9 @@ use super::store::{LogStore, StoreError};
 use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 
 impl<S: LogStore> Log<S> {
-    /// Puts `cleaned`, whose files end with `.cleaned` and are synced, in the place of the segments with these base offsets (rising), of
-    /// which the first is its own. Reads go on: slices of the old files stay. The directory is to be synced before anything relies on it.
+    /// Puts `cleaned`, whose files end with `.cleaned` and are synced, in the place of the segments
+    /// with these base offsets (rising), of which the first is its own. Reads go on: slices of the
+    /// old files stay. The directory is to be synced before anything relies on it.
     pub(super) fn replace_segments(
         &mut self,
         store: &mut S,
@@ -59,7 +61,8 @@ impl<S: LogStore> Log<S> {
     }
 }
 
-/// Finishes or undoes what an interrupted cleaner (Apache Kafka's too) left. True if there was something to finish.
+/// Finishes or undoes what an interrupted cleaner (Apache Kafka's too) left. True if there was
+/// something to finish.
 pub fn finish<S: LogStore>(store: &mut S, dir: &str) -> Result<bool, LogError> {
     let names: Vec<_> =
         store.list(dir)?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();

@@ -45,7 +45,8 @@ pub(super) fn options(config: LogConfig) -> OpenLog {
     }
 }
 
-/// Segments of about three of the batches that tests append, and an index entry for every other one.
+/// Segments of about three of the batches that tests append, and an index entry for every other
+/// one.
 pub(super) fn small() -> LogConfig {
     LogConfig {
         segment_bytes: 1_000,

@@ -1,7 +1,7 @@
 //! `.timeindex`: timestamp → offset, for lookups by time.
 //!
-//! An entry is 12 bytes: a timestamp, and an offset relative to the segment's base offset such that no record up to
-//! that offset is newer. Entries rise in both.
+//! An entry is 12 bytes: a timestamp, and an offset relative to the segment's base offset such that
+//! no record up to that offset is newer. Entries rise in both.
 
 use super::index_file::IndexFile;
 use super::store::{LogStore, StoreError};
@@ -144,7 +144,8 @@ impl<F: Clone> TimeIndex<F> {
     }
 }
 
-/// The entries in the bytes of an index file; a last, torn entry is left out. `base_offset` is in the file's name.
+/// The entries in the bytes of an index file; a last, torn entry is left out. `base_offset` is in
+/// the file's name.
 pub fn entries(bytes: &[u8], base_offset: i64) -> impl Iterator<Item = TimestampOffset> {
     bytes.as_chunks().0.iter().map(move |entry| parse(base_offset, *entry))
 }

@@ -12,8 +12,9 @@ use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 
 impl<S: LogStore> Log<S> {
-    /// Drops the records from `offset` on, and those that share a batch with it. False if the log ends there or before: then it is a reign without
-    /// records that goes, and the file has not heard of that.
+    /// Drops the records from `offset` on, and those that share a batch with it. False if the log
+    /// ends there or before: then it is a reign without records that goes, and the file has not
+    /// heard of that.
     pub fn truncate_to(&mut self, store: &mut S, now: Now, offset: i64) -> Result<bool, LogError> {
         if offset >= self.log_end_offset {
             if self.epochs.truncate_from_end(self.log_end_offset)
@@ -47,8 +48,8 @@ impl<S: LogStore> Log<S> {
         Ok(true)
     }
 
-    /// Drops everything; the next record will be at `offset`. A follower that fell behind its leader's log start offset, or a
-    /// replica that begins with a snapshot.
+    /// Drops everything; the next record will be at `offset`. A follower that fell behind its
+    /// leader's log start offset, or a replica that begins with a snapshot.
     pub fn truncate_fully_and_start_at(
         &mut self,
         store: &mut S,
@@ -100,8 +101,8 @@ impl<S: LogStore> Log<S> {
         self.take_producer_snapshot(store)
     }
 
-    /// The state in the newest snapshot up to `end` that can be read; broken ones are removed. Without one, an empty state at the log
-    /// start offset.
+    /// The state in the newest snapshot up to `end` that can be read; broken ones are removed.
+    /// Without one, an empty state at the log start offset.
     pub(super) fn load_snapshot(
         &mut self,
         store: &mut S,

@@ -1,7 +1,8 @@
-//! `.txnindex`: the transactions that were aborted in a segment (KIP-98), as `read_committed` fetches report them.
+//! `.txnindex`: the transactions that were aborted in a segment (KIP-98), as `read_committed`
+//! fetches report them.
 //!
-//! An entry is 34 bytes: version 0, producer id, first and last offset, and the last stable offset when the abort marker was written.
-//! The file is created by the first abort.
+//! An entry is 34 bytes: version 0, producer id, first and last offset, and the last stable offset
+//! when the abort marker was written. The file is created by the first abort.
 
 use std::io::IoSlice;
 

@@ -1,7 +1,8 @@
 //! What a machine is given and what it may ask for.
 //!
-//! A machine takes one closed enum of events and pushes effects into a sink that the driver lends it. It never waits, and it
-//! never calls another machine: it tells it something, and the driver delivers.
+//! A machine takes one closed enum of events and pushes effects into a sink that the driver lends
+//! it. It never waits, and it never calls another machine: it tells it something, and the driver
+//! delivers.
 
 use std::sync::Arc;
 
@@ -66,8 +67,8 @@ pub enum Effect<S: LogStore> {
         /// Why, for the log.
         reason: String,
     },
-    /// Make files and directories durable, then deliver `then`. A failure is delivered as [`SyncOutcome::Failed`] and is
-    /// never retried.
+    /// Make files and directories durable, then deliver `then`. A failure is delivered as
+    /// [`SyncOutcome::Failed`] and is never retried.
     Sync {
         /// What.
         targets: Vec<SyncTarget<S>>,
@@ -76,7 +77,8 @@ pub enum Effect<S: LogStore> {
     },
     /// A request of a client of ZooKeeper is over: another may be read.
     Served(ConnectionId),
-    /// Tell every shard, the log directories and every connection, present and (the newest only) future.
+    /// Tell every shard, the log directories and every connection, present and (the newest only)
+    /// future.
     Publish(Arc<Published>),
     /// Open, use or close a connection to another node; what happens to it comes back to the owner.
     Link {
@@ -93,8 +95,8 @@ pub enum Effect<S: LogStore> {
     Pushed(Box<Pushed>),
     /// What a shard has measured, which was asked for.
     Measured(Box<Measured>),
-    /// Tell [`Quotas`](crate::broker::Quotas) how long this event has taken, before anything else that it asks for: it was for a client whose
-    /// time is limited.
+    /// Tell [`Quotas`](crate::broker::Quotas) how long this event has taken, before anything else
+    /// that it asks for: it was for a client whose time is limited.
     Time(ConnectionId),
     /// Log at these levels from now on.
     SetLevels(Vec<LevelChange>),
@@ -105,7 +107,8 @@ pub enum Effect<S: LogStore> {
         /// Which.
         request: u64,
     },
-    /// The node leads no partition any more, and all brokers know who does: its clients may be sent to them.
+    /// The node leads no partition any more, and all brokers know who does: its clients may be sent
+    /// to them.
     Relieved,
     /// A clean stop has ended: everything is on the disk.
     Stopped,

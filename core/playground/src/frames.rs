@@ -46,8 +46,8 @@ pub fn body<M: Message>(flight: &Flight) -> Option<M> {
     M::decode(&mut decoder, question.version).ok()
 }
 
-/// What a frame says that was not known before, in a few words; nothing where it only asks for more, or says that it is alive. What brokers copy of their
-/// own topics is left out.
+/// What a frame says that was not known before, in a few words; nothing where it only asks for
+/// more, or says that it is alive. What brokers copy of their own topics is left out.
 pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
     let said = match (flight.question?.api, flight.is_response) {
         (ApiKey::Produce, false) => produced(flight, names),

@@ -25,9 +25,11 @@ pub enum Goal {
     FirstRead { topic: String, offset: i64 },
     /// `read TOPIC RECORDS`: a console consumer has printed so many, at least.
     Read { topic: String, records: usize },
-    /// `reordered TOPIC`: a console consumer has printed a newer record before an older one, of another partition.
+    /// `reordered TOPIC`: a console consumer has printed a newer record before an older one, of
+    /// another partition.
     Reordered { topic: String },
-    /// `key-together TOPIC RECORDS`: a key has so many records, at least, and all are in one partition.
+    /// `key-together TOPIC RECORDS`: a key has so many records, at least, and all are in one
+    /// partition.
     KeyTogether { topic: String, records: usize },
     /// `key-split TOPIC`: a key has records in two partitions.
     KeySplit { topic: String },
@@ -47,15 +49,18 @@ pub enum Goal {
     Empty { group: String },
     /// `committed GROUP OFFSET`: it has committed that offset in all partitions that it reads.
     Committed { group: String, offset: i64 },
-    /// `twice GROUP RECORDS`: so many records were printed by more than one of its members, at least.
+    /// `twice GROUP RECORDS`: so many records were printed by more than one of its members, at
+    /// least.
     Twice { group: String, records: usize },
     /// `skipped GROUP`: its members have left out a record, and printed a later one.
     Skipped { group: String },
     /// `offline TOPIC`: a partition has no leader.
     Offline { topic: String },
-    /// `lost TOPIC RECORDS`: so many records were acknowledged, at least, and the next leader does not have them.
+    /// `lost TOPIC RECORDS`: so many records were acknowledged, at least, and the next leader does
+    /// not have them.
     Lost { topic: String, records: usize },
-    /// `kept TOPIC RECORDS`: so many records were acknowledged, at least, and the next leader has them.
+    /// `kept TOPIC RECORDS`: so many records were acknowledged, at least, and the next leader has
+    /// them.
     Kept { topic: String, records: usize },
     /// `accepted TOPIC ISR`: a record was acknowledged while so many replicas were in sync.
     Accepted { topic: String, isr: usize },
@@ -230,7 +235,8 @@ fn ends(topic: &TopicView) -> i64 {
     led.map(|replica| replica.log_end_offset).sum()
 }
 
-/// Of all partitions of the topics that a group reads; where nothing is committed, all that there is.
+/// Of all partitions of the topics that a group reads; where nothing is committed, all that there
+/// is.
 fn lag(group: &GroupView, topics: &[TopicView]) -> i64 {
     let committed = |topic: &TopicView, index: i32| {
         let is_it = |offset: &&OffsetView| offset.topic == topic.name && offset.partition == index;

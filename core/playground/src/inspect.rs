@@ -1,4 +1,5 @@
-//! [`Detail`]: all that is known of one thing, in Kafka's words, and the commands that are about it.
+//! [`Detail`]: all that is known of one thing, in Kafka's words, and the commands that are about
+//! it.
 
 use ottla_log::file_names::{INDEX_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, offset_of, with_offset};
 use ottla_log::log_file::LogFile;

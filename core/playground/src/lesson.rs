@@ -40,8 +40,8 @@ pub struct Lesson {
     pub wrong: Vec<String>,
     /// For each goal, how many lines of the solution lead to it. Empty if the file does not say.
     pub parts: Vec<usize>,
-    /// What it is about, drawn: a name and cells in each row, `P0: 0 1 2`. `|HW` is a line with its name, `^c1` a flag, `~3` not committed, `x3` lost,
-    /// and `_` nothing.
+    /// What it is about, drawn: a name and cells in each row, `P0: 0 1 2`. `|HW` is a line with its
+    /// name, `^c1` a flag, `~3` not committed, `x3` lost, and `_` nothing.
     pub picture: Vec<String>,
     /// Its prose, by language.
     pub texts: Vec<(String, LessonText)>,

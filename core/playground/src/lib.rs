@@ -1,6 +1,7 @@
 //! [`Playground`]: a world with terminals, as a page shows it.
 //!
-//! Everything a user does is an [`Input`] at an instant, so that a session is its seed and its inputs.
+//! Everything a user does is an [`Input`] at an instant, so that a session is its seed and its
+//! inputs.
 
 mod attached;
 mod clients;
@@ -86,7 +87,8 @@ pub enum Input {
     Operate { broker: i32, operation: Operation },
     /// A lesson begins: this is to come true, and that must not.
     Learn { goals: Vec<Goal>, forbid: Vec<Goal> },
-    /// The editor in a terminal is closed, and its file holds this; without a text it stays as it was.
+    /// The editor in a terminal is closed, and its file holds this; without a text it stays as it
+    /// was.
     Save { terminal: u8, text: Option<String> },
     /// A terminal is closed, and its program interrupted. The last one stays open.
     CloseTerminal { terminal: u8 },
@@ -213,8 +215,8 @@ impl Playground {
         }
     }
 
-    /// Terminals print what their programs said, and what is worth it is remembered. After every event: so nothing depends on how often
-    /// somebody looks.
+    /// Terminals print what their programs said, and what is worth it is remembered. After every
+    /// event: so nothing depends on how often somebody looks.
     fn notice(&mut self) {
         for terminal in &mut self.terminals {
             if let Some((tool, code)) = terminal

@@ -1,4 +1,5 @@
-//! The machines of a playground: brokers that are controllers, too, as Apache Kafka's own samples for several nodes set them up.
+//! The machines of a playground: brokers that are controllers, too, as Apache Kafka's own samples
+//! for several nodes set them up.
 
 use std::sync::Arc;
 
@@ -26,9 +27,10 @@ const START_MAX_US: u64 = 60_000_000;
 /// How often that is looked at, µs.
 const START_LOOK_US: u64 = 20_000;
 
-/// What differs from a broker's defaults: partitions of the offsets topic are few, so that they fit a picture, and groups do not
-/// wait three seconds for members that nobody has started.
-/// Nobody watches for a week: segments close after seconds, and what retention and compaction do is seen soon after.
+/// What differs from a broker's defaults: partitions of the offsets topic are few, so that they fit
+/// a picture, and groups do not wait three seconds for members that nobody has started. Nobody
+/// watches for a week: segments close after seconds, and what retention and compaction do is seen
+/// soon after.
 const SETTINGS: [(&str, &str); 11] = [
     ("ottla.shards", "1"),
     ("offsets.topic.num.partitions", "1"),
@@ -118,7 +120,8 @@ pub fn start_by<P: Program>(world: &mut World<MemoryStore, P>, config: BrokerCon
     world.start_host(id)
 }
 
-/// A broker as a file has it, with the path of that file, and `--override`s over it. The error says where it is wrong.
+/// A broker as a file has it, with the path of that file, and `--override`s over it. The error says
+/// where it is wrong.
 pub fn read(
     path: &str,
     text: &str,

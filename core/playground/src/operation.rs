@@ -24,7 +24,8 @@ pub enum Operation {
     Reconnect,
 }
 
-/// Does it; the error is what is wrong about the broker, as a shell would say. It is started by its file, as that is now.
+/// Does it; the error is what is wrong about the broker, as a shell would say. It is started by its
+/// file, as that is now.
 pub fn carry_out(
     world: &mut Machines,
     files: &Files,

@@ -126,7 +126,8 @@ impl Receipts {
         Some(())
     }
 
-    /// Records of a topic that were there and are not, or others are in their place: who was elected since did not have them.
+    /// Records of a topic that were there and are not, or others are in their place: who was
+    /// elected since did not have them.
     pub fn lost(&self, topic: &TopicView) -> usize {
         self.of(topic).filter(|(is_there, is_since)| !is_there && *is_since).count()
     }
@@ -136,7 +137,8 @@ impl Receipts {
         self.of(topic).filter(|(is_there, is_since)| *is_there && *is_since).count()
     }
 
-    /// Whether each of its records is in the leader's log, and whether there was an election since it was acknowledged.
+    /// Whether each of its records is in the leader's log, and whether there was an election since
+    /// it was acknowledged.
     fn of(&self, topic: &TopicView) -> impl Iterator<Item = (bool, bool)> {
         self.records.iter().filter(|receipt| receipt.topic == topic.name).filter_map(|receipt| {
             let partition = topic.partitions.iter().find(|partition| partition.index == receipt.partition)?;

@@ -26,7 +26,8 @@ pub struct Recording {
     pub inputs: Vec<Recorded>,
     /// Where the clock stood, virtual µs ...
     pub at_us: u64,
-    /// ... and the world's [`trace_hash`](super::Playground::trace_hash) there, if it is known: another build may come to another world.
+    /// ... and the world's [`trace_hash`](super::Playground::trace_hash) there, if it is known:
+    /// another build may come to another world.
     pub hash: Option<u64>,
 }
 

@@ -1,7 +1,8 @@
 //! [`Session`]: a playground whose time can be wound back.
 //!
-//! A session is its seed and its inputs with their instants. Checkpoints, which share what has not changed since, make every instant
-//! near. An input in the past begins another branch; the one before is kept and can be returned to.
+//! A session is its seed and its inputs with their instants. Checkpoints, which share what has not
+//! changed since, make every instant near. An input in the past begins another branch; the one
+//! before is kept and can be returned to.
 
 use std::rc::Rc;
 
@@ -84,7 +85,8 @@ impl Session {
         session
     }
 
-    /// A session that somebody else had, at its beginning: [`Session::ends_us`] says how far it went.
+    /// A session that somebody else had, at its beginning: [`Session::ends_us`] says how far it
+    /// went.
     pub fn replay(recording: Recording) -> Self {
         let mut session = Self::new(recording.seed);
         session.branch.ends_us = recording.at_us.max(session.now_us());

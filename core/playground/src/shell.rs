@@ -1,4 +1,5 @@
-//! A terminal on a broker's machine: a small shell around the tools, with the commands of lecture notes.
+//! A terminal on a broker's machine: a small shell around the tools, with the commands of lecture
+//! notes.
 
 mod applications;
 mod disks;

@@ -133,7 +133,8 @@ fn controller(playground: &Playground) -> i32 {
     controllers[0]
 }
 
-/// A topic with three replicas, and a producer with `acks=all` that knows all brokers in terminal 0.
+/// A topic with three replicas, and a producer with `acks=all` that knows all brokers in terminal
+/// 0.
 fn produced(seed: u64) -> Playground {
     let mut playground = Playground::new(seed);
     say(&mut playground, CREATE, 3);
@@ -368,7 +369,8 @@ fn one_direction_between_two_brokers_is_cut_and_healed() {
     let before = partition(&playground);
     let follower =
         before.replicas.iter().map(|replica| replica.broker).find(|id| *id != before.leader).unwrap();
-    // What it asks for does not reach the leader, which waits for `replica.lag.time.max.ms` and half as long again.
+    // What it asks for does not reach the leader, which waits for `replica.lag.time.max.ms` and
+    // half as long again.
     let way = format!("--from {follower} --to {}", before.leader);
     sim(&mut playground, &format!("sim cut {way}"), 0);
     say(&mut playground, "two", 50);

@@ -134,7 +134,8 @@ pub struct ReplicaView {
     pub log_end_offset: i64,
     /// First offset that `read_committed` consumers do not see.
     pub last_stable_offset: i64,
-    /// The newest records, oldest first: all that there are from `cells_from` on. Compaction leaves gaps.
+    /// The newest records, oldest first: all that there are from `cells_from` on. Compaction leaves
+    /// gaps.
     pub cells: Vec<CellView>,
     /// An offset.
     pub cells_from: i64,
@@ -480,7 +481,8 @@ fn view_positions<'a>(view: &mut View, programs: impl Iterator<Item = (ProcessId
     }
 }
 
-/// Of each group what the leader of its offsets partition knows, in order of name; one that does not know yet that it leads no longer has no say.
+/// Of each group what the leader of its offsets partition knows, in order of name; one that does
+/// not know yet that it leads no longer has no say.
 pub fn groups(world: &Machines) -> Vec<GroupView> {
     let Some(newest) = newest(world) else { return Vec::new() };
     let image = &newest.image;

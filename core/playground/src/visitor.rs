@@ -1,4 +1,5 @@
-//! Visitors from a seed: records are written while brokers fall and rise again. What goes wrong is a [`Recording`], which the page opens.
+//! Visitors from a seed: records are written while brokers fall and rise again. What goes wrong is
+//! a [`Recording`], which the page opens.
 
 use std::fmt;
 

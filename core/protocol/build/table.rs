@@ -9,12 +9,13 @@
 //!     Name      string 0+
 //! ```
 //!
-//! A message is a line at the margin: what it is (`request`, `response`, `header`, `data`, `metadata`, `key`,
-//! `value`), Kafka's name, the API key or record type where there is one, and attributes. Below it stand its
-//! fields, one a line: name, type, versions, then `null:` (versions in which it may be null), `tag:` (and
-//! `@versions` where it is tagged in fewer versions than it exists), `=` default, `ignorable` (dropped silently
-//! at versions that lack it) and `inflexible` (the old encoding even in flexible versions). The fields of a
-//! structure are indented below the field that uses it first; `struct` declares one that several fields share.
+//! A message is a line at the margin: what it is (`request`, `response`, `header`, `data`,
+//! `metadata`, `key`, `value`), Kafka's name, the API key or record type where there is one, and
+//! attributes. Below it stand its fields, one a line: name, type, versions, then `null:` (versions
+//! in which it may be null), `tag:` (and `@versions` where it is tagged in fewer versions than it
+//! exists), `=` default, `ignorable` (dropped silently at versions that lack it) and `inflexible`
+//! (the old encoding even in flexible versions). The fields of a structure are indented below the
+//! field that uses it first; `struct` declares one that several fields share.
 
 use std::{fs, path::Path};
 
@@ -88,7 +89,8 @@ impl Field {
 /// All messages of one table file.
 pub fn messages(path: &Path) -> Vec<Message> {
     let mut messages: Vec<Message> = Vec::new();
-    // The structures that are open at the current indentation: (indentation of their fields, index).
+    // The structures that are open at the current indentation: (indentation of their fields,
+    // index).
     let mut open: Vec<(usize, usize)> = Vec::new();
     for (number, indent, words) in lines(path) {
         let fail = |what: &str| -> ! { panic!("{}:{number}: {what}", path.display()) };

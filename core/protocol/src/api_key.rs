@@ -43,8 +43,8 @@ impl ApiKey {
         generated::facts(self).name
     }
 
-    /// The versions of the request that this codec speaks; `None` when it has no messages for the API. Which
-    /// of them a broker serves is another matter.
+    /// The versions of the request that this codec speaks; `None` when it has no messages for the
+    /// API. Which of them a broker serves is another matter.
     pub fn valid_versions(self) -> Option<Versions> {
         self.request().map(|spec| spec.versions)
     }
@@ -77,8 +77,8 @@ impl ApiKey {
         if self.request().is_some_and(|spec| spec.flexible.contains(version)) { 2 } else { 1 }
     }
 
-    /// 1 where the response is flexible, else 0; always 0 for ApiVersions, whose answer a client must read
-    /// before it knows what the broker speaks (KIP-511).
+    /// 1 where the response is flexible, else 0; always 0 for ApiVersions, whose answer a client
+    /// must read before it knows what the broker speaks (KIP-511).
     pub fn response_header_version(self, version: i16) -> i16 {
         let flexible = self.response().is_some_and(|spec| spec.flexible.contains(version));
         i16::from(flexible && self != Self::ApiVersions)

@@ -7,9 +7,10 @@ use crate::{
 
 /// Reads the header of a request (the frame without its size) and leaves the decoder at the body.
 ///
-/// The first eight bytes are the same in all header versions: an unknown API key or version is an error of
-/// [`DecodeErrorKind::UnknownType`] or [`DecodeErrorKind::UnsupportedVersion`], except for ApiVersions, whose
-/// unknown versions read as version 0 of the header's tail so that the broker can answer which it speaks.
+/// The first eight bytes are the same in all header versions: an unknown API key or version is an
+/// error of [`DecodeErrorKind::UnknownType`] or [`DecodeErrorKind::UnsupportedVersion`], except for
+/// ApiVersions, whose unknown versions read as version 0 of the header's tail so that the broker
+/// can answer which it speaks.
 pub fn decode_request_header(decoder: &mut Decoder) -> Result<(ApiKey, RequestHeader), DecodeError> {
     let mut ahead = decoder.clone();
     let key = ahead.i16()?;
@@ -50,7 +51,8 @@ pub fn encode_request<R: Request>(
     })
 }
 
-/// Appends a whole response frame, its size first. Where the body holds slices of a log, the size counts them.
+/// Appends a whole response frame, its size first. Where the body holds slices of a log, the size
+/// counts them.
 pub fn encode_response<R: Response>(
     encoder: &mut Encoder,
     version: i16,

@@ -1,6 +1,6 @@
-//! Messages as JSON, in the shape in which Kafka's tools print them (`kafka-dump-log`, request logs): fields of
-//! the version by their names in lower camel case, tagged fields only where they differ from their default, bytes
-//! in base64, ids as text, and of records only their size.
+//! Messages as JSON, in the shape in which Kafka's tools print them (`kafka-dump-log`, request
+//! logs): fields of the version by their names in lower camel case, tagged fields only where they
+//! differ from their default, bytes in base64, ids as text, and of records only their size.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,8 @@ pub fn write(out: &mut String, message: &dyn Struct, version: i16) {
     write_with(out, message, version, &|_, _| None);
 }
 
-/// What stands in place of a bytes field, given its name in lower camel case; `None` leaves it as it is.
+/// What stands in place of a bytes field, given its name in lower camel case; `None` leaves it as
+/// it is.
 pub type Embedded<'a> = &'a dyn Fn(&str, &[u8]) -> Option<String>;
 
 /// The same, with what some bytes fields hold shown as `embedded` says.

@@ -10,8 +10,8 @@ use std::{
 
 use bytes::Bytes;
 
-/// UTF-8 over [`Bytes`]: a clone counts a reference, and a decoded string shares its frame. What outlives the
-/// request takes [`Str::detached`], or it holds the whole frame.
+/// UTF-8 over [`Bytes`]: a clone counts a reference, and a decoded string shares its frame. What
+/// outlives the request takes [`Str::detached`], or it holds the whole frame.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Str(Bytes);
 
@@ -26,7 +26,8 @@ impl Str {
     }
 
     pub fn as_str(&self) -> &str {
-        // Every constructor has checked; without `unsafe` the type cannot say so, and checking again is cheap.
+        // Every constructor has checked; without `unsafe` the type cannot say so, and checking
+        // again is cheap.
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 

@@ -2,7 +2,8 @@
 
 use std::{fmt, str::FromStr};
 
-/// An id of a topic, a directory, a client instance … written as 22 characters of base64url, as Kafka does.
+/// An id of a topic, a directory, a client instance … written as 22 characters of base64url, as
+/// Kafka does.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid(pub [u8; 16]);
 

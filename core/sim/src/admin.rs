@@ -1,5 +1,5 @@
-//! The workload's administrator: creates, grows and deletes topics, commits and deletes offsets of groups without members, and
-//! keeps a ledger of what it was told is so.
+//! The workload's administrator: creates, grows and deletes topics, commits and deletes offsets of
+//! groups without members, and keeps a ledger of what it was told is so.
 
 use std::collections::VecDeque;
 
@@ -49,7 +49,8 @@ pub enum Subject {
 pub struct Known {
     /// What was acknowledged last; `None` when a power loss may have undone it.
     pub acknowledged: Option<i64>,
-    /// What else may be so: what was asked for and not answered yet, and what a deletion may not have found.
+    /// What else may be so: what was asked for and not answered yet, and what a deletion may not
+    /// have found.
     or: Vec<i64>,
 }
 
@@ -69,7 +70,8 @@ impl Known {
         *self = Self { acknowledged: Some(value), or: Vec::new() };
     }
 
-    /// A coordinator that is none any more, and does not know, finds nothing that it had to delete (as Apache Kafka's).
+    /// A coordinator that is none any more, and does not know, finds nothing that it had to delete
+    /// (as Apache Kafka's).
     fn is_not_found(&mut self) {
         if let Some(before) = self.acknowledged.replace(ABSENT) {
             self.may_be(before);
@@ -114,7 +116,8 @@ pub struct AdminClient {
     replication_factor: i16,
     chores: VecDeque<Chore>,
     asked: Option<RequestId>,
-    /// Which of the brokers is asked: another one after each that does not do it, until it is the right one.
+    /// Which of the brokers is asked: another one after each that does not do it, until it is the
+    /// right one.
     turn: usize,
     not_before: Instant,
     /// The request that is under way may have been answered before a power loss.
@@ -244,7 +247,8 @@ impl Chore {
         }
     }
 
-    /// Reads the answer. A chore that turns out to be done already was done by an attempt whose answer was lost.
+    /// Reads the answer. A chore that turns out to be done already was done by an attempt whose
+    /// answer was lost.
     fn outcome(&self, reply: &Reply) -> Result<Outcome, Failure> {
         let read =
             |code: Option<i16>| code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError);

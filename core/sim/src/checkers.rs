@@ -1,4 +1,5 @@
-//! What is promised of one node, and whether it was kept. Every checker counts how often there was something to check.
+//! What is promised of one node, and whether it was kept. Every checker counts how often there was
+//! something to check.
 
 use std::ops::Range;
 
@@ -197,13 +198,16 @@ pub struct Checkers {
     read_up_to: BTreeMap<(&'static str, TopicPartition), i64>,
     read_tags: BTreeMap<&'static str, BTreeSet<Tag>>,
     owners: BTreeMap<(&'static str, u32, i32, TopicPartition), usize>,
-    /// The last generation that a member heard of, and how often that was lower than the one before.
+    /// The last generation that a member heard of, and how often that was lower than the one
+    /// before.
     generations: BTreeMap<(&'static str, usize), (i32, u32)>,
     ledger: BTreeMap<Subject, Known>,
-    /// Offsets below were there before a power loss: a group may stand past what has taken their place.
+    /// Offsets below were there before a power loss: a group may stand past what has taken their
+    /// place.
     forgiven: BTreeMap<TopicPartition, i64>,
     power_losses: u32,
-    /// How often the broker was started again, and how often since then a static member was fenced: each start may fence one.
+    /// How often the broker was started again, and how often since then a static member was fenced:
+    /// each start may fence one.
     restarts: u32,
     fenced: u32,
     damage: Option<Damage>,
@@ -214,8 +218,8 @@ pub struct Checkers {
 }
 
 impl Checkers {
-    /// Of a cluster: an append need not be in order there unless its producer is idempotent; what is not committed may go, and each replica
-    /// is shortened and compacted by itself.
+    /// Of a cluster: an append need not be in order there unless its producer is idempotent; what
+    /// is not committed may go, and each replica is shortened and compacted by itself.
     pub fn of_cluster() -> Self {
         Self { is_cluster: true, ..Self::default() }
     }
@@ -278,7 +282,8 @@ impl Checkers {
         self.acknowledged.extend(records);
     }
 
-    /// A record is to be sent. If it deletes its key: until that is acknowledged nobody can say what the key's newest record is.
+    /// A record is to be sent. If it deletes its key: until that is acknowledged nobody can say
+    /// what the key's newest record is.
     pub fn ordered(&mut self, order: &Order) {
         let Some(key) = order.key_bytes().filter(|_| order.padding.is_none()) else { return };
         let partition = TopicPartition { topic: order.topic.into(), partition: order.partition };
@@ -369,8 +374,9 @@ impl Checkers {
         }
     }
 
-    /// Whether a power loss explains that a member begins again further down: each does so once. Where records are deleted, so may a leader that
-    /// is cut off: it alone begins where it was told to, and sends those who read below away to one that still begins further down.
+    /// Whether a power loss explains that a member begins again further down: each does so once.
+    /// Where records are deleted, so may a leader that is cut off: it alone begins where it was
+    /// told to, and sends those who read below away to one that still begins further down.
     fn may_go_back(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
         let times = self.went_back.entry((member, partition.clone())).or_default();
         *times += 1;
@@ -379,7 +385,8 @@ impl Checkers {
         offset < next && *times <= times_max
     }
 
-    /// Looks at a node that runs, and holds what clients were told against it. `None` when none runs.
+    /// Looks at a node that runs, and holds what clients were told against it. `None` when none
+    /// runs.
     pub fn snapshot(&mut self, host: &Host<SimDisk>, now: Timestamp) -> Option<Snapshot> {
         let snapshot = self.look(host, now)?;
         self.compare(&snapshot);
@@ -640,7 +647,8 @@ impl Checkers {
         }
     }
 
-    /// A batch that is still in a damaged log, and wrong: it was synced, or the log was not opened since.
+    /// A batch that is still in a damaged log, and wrong: it was synced, or the log was not opened
+    /// since.
     fn check_refusal(&mut self, name: &TopicPartition, offset: i64) {
         let Some(damage) = self.damage.clone() else { return };
         let holds = damage.is_cold && damage.offset == offset;

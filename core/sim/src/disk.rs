@@ -40,7 +40,8 @@ pub trait Disk: LogStore + Clone {
         Ok((formatted.cluster_id, formatted.directories))
     }
 
-    /// Where the process died, if that was in the middle of what it has just been writing: the disk as it was left.
+    /// Where the process died, if that was in the middle of what it has just been writing: the disk
+    /// as it was left.
     fn take_remains(&mut self) -> Option<Self> {
         None
     }

@@ -1,5 +1,5 @@
-//! What a log has held, and what of it must be there still: everything that was not lost to a fault, but for what retention and
-//! compaction may take.
+//! What a log has held, and what of it must be there still: everything that was not lost to a
+//! fault, but for what retention and compaction may take.
 
 use ottla_base::time::Timestamp;
 use ottla_base::tree::BTreeMap;
@@ -141,7 +141,8 @@ impl History {
         }
     }
 
-    /// Whether a record was there and is not lost, as far as anybody knows: it may have come and gone between two looks.
+    /// Whether a record was there and is not lost, as far as anybody knows: it may have come and
+    /// gone between two looks.
     pub fn has_held(&self, record: &Stored) -> bool {
         let is_it = |known: &Known| known.key == record.key && known.tag == record.tag;
         record.offset < self.log_start_offset || self.known.get(&record.offset).is_none_or(is_it)

@@ -120,7 +120,8 @@ impl<S: LogStore + Clone> Host<S> {
         zookeeper(&self.config).filter(|_| self.serves_zookeeper)
     }
 
-    /// Opens ZooKeeper beside the broker that runs, and from then on with it, where its configuration has a place for that.
+    /// Opens ZooKeeper beside the broker that runs, and from then on with it, where its
+    /// configuration has a place for that.
     pub fn open_zookeeper(&mut self, now: Now) -> Result<Vec<Effect<S>>, String> {
         if self.serves_zookeeper || zookeeper(&self.config).is_none() {
             return Ok(Vec::new());
@@ -190,8 +191,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.is_some() && self.opening == 0
     }
 
-    /// The listener of a port, if it accepts: the controllers' does once the node is open, the brokers' when the cluster has let the
-    /// broker in.
+    /// The listener of a port, if it accepts: the controllers' does once the node is open, the
+    /// brokers' when the cluster has let the broker in.
     pub fn admits(&mut self, port: u16) -> Option<&str> {
         if !self.is_open() {
             return None;
@@ -245,7 +246,8 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.as_ref().and_then(Node::deadline)
     }
 
-    /// The broker and its disk as they would be had everything that waits to be opened been opened at once: what a checker looks at.
+    /// The broker and its disk as they would be had everything that waits to be opened been opened
+    /// at once: what a checker looks at.
     pub fn all_open(&self) -> Option<(Node<S>, S)> {
         let (mut node, mut store) = (self.node.clone()?, self.store.clone());
         let (mut effects, mut traces) = (Effects::default(), Traces::default().with(self.traces.planted()));

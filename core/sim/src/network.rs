@@ -1,9 +1,11 @@
-//! The network between clients and brokers: links with a delay each way, in order, until they are cut.
+//! The network between clients and brokers: links with a delay each way, in order, until they are
+//! cut.
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 
-/// After so long TCP sends again what nobody has acknowledged, µs; twice as long after each further loss ...
+/// After so long TCP sends again what nobody has acknowledged, µs; twice as long after each further
+/// loss ...
 const AGAIN_US: u64 = 200_000;
 /// ... up to this.
 const AGAIN_US_MAX: u64 = 120_000_000;

@@ -1,5 +1,6 @@
-//! One log on one disk, from one seed: appends, transactions, leader epochs, rolls, flushes and deletions, and deaths in the middle
-//! of every one of them. After each opening all that the log derives from its records is held against the records themselves.
+//! One log on one disk, from one seed: appends, transactions, leader epochs, rolls, flushes and
+//! deletions, and deaths in the middle of every one of them. After each opening all that the log
+//! derives from its records is held against the records themselves.
 
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
@@ -218,7 +219,8 @@ impl Run {
         self.model.last().map_or(0, |last| last.last_offset + 1).max(self.checkpoint.log_start_offset)
     }
 
-    /// The first offset of the transaction that each producer has open; producer, first offset and marker of each that was aborted.
+    /// The first offset of the transaction that each producer has open; producer, first offset and
+    /// marker of each that was aborted.
     fn transactions(&self) -> (BTreeMap<i64, i64>, Vec<(i64, i64, i64)>) {
         let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
         for batch in self.model.iter().filter(|batch| batch.is_transactional) {

@@ -1,4 +1,5 @@
-//! Clients of one broker on a virtual clock, of which some have a limit: they are answered at once, and wait before they are read again.
+//! Clients of one broker on a virtual clock, of which some have a limit: they are answered at once,
+//! and wait before they are read again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

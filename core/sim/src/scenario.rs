@@ -594,7 +594,8 @@ impl Scenario {
         }
     }
 
-    /// Goes on until the broker's process is gone, for so long at most; answers the machine as it was just before that.
+    /// Goes on until the broker's process is gone, for so long at most; answers the machine as it
+    /// was just before that.
     pub(super) fn run_until_dead(&mut self, microseconds: u64) -> Option<Host<SimDisk>> {
         let until = Instant(self.world.now().monotonic.0 + microseconds);
         self.host().filter(|host| host.node().is_some())?;
@@ -763,7 +764,8 @@ mod tests {
         }
     }
 
-    /// Clones are taken while the broker runs and while it is down, with frames, syncs and timers on their way.
+    /// Clones are taken while the broker runs and while it is down, with frames, syncs and timers
+    /// on their way.
     #[test]
     fn a_clone_in_the_middle_of_the_faults_goes_on_the_same_way() {
         let mut original = Scenario::new(9, None);

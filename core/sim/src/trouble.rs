@@ -1,4 +1,5 @@
-//! What befalls the devices of a scenario's broker while it runs, and bits that turn over while it does not.
+//! What befalls the devices of a scenario's broker while it runs, and bits that turn over while it
+//! does not.
 
 use bytes::Bytes;
 use ottla_log::record::batches;
@@ -114,7 +115,8 @@ impl Scenario {
         });
     }
 
-    /// Before the next start devices are sound again; answers one that has lost what was not synced.
+    /// Before the next start devices are sound again; answers one that has lost what was not
+    /// synced.
     pub(super) fn repair(&mut self, death: Death) -> Option<usize> {
         // What the process that died had asked for may have failed since.
         self.note_trouble();

@@ -1,4 +1,5 @@
-//! What simulated clients do all day: producers of three kinds send records that can be told apart, members of groups read them.
+//! What simulated clients do all day: producers of three kinds send records that can be told apart,
+//! members of groups read them.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use ottla_protocol::{ErrorCode, Str};
 use super::admin::{AdminClient, Chore};
 use super::{Program, ProgramEvent};
 
-/// The topics that the workload writes to: one that keeps everything, one that retention shortens, one that is compacted, one that is both.
+/// The topics that the workload writes to: one that keeps everything, one that retention shortens,
+/// one that is compacted, one that is both.
 pub const TOPICS: [&str; 4] = ["exam-topic", "other-topic", "latest-topic", "ledger-topic"];
 /// Partitions of each.
 pub const PARTITIONS: i32 = 3;
@@ -101,7 +103,8 @@ impl Tag {
     }
 }
 
-/// The member of this group has a name of its own (`group.instance.id`): who takes its place is the same member.
+/// The member of this group has a name of its own (`group.instance.id`): who takes its place is the
+/// same member.
 pub const STATIC_GROUP: &str = "auditors";
 
 /// What a producer promises.
@@ -349,7 +352,8 @@ impl ProducerClient {
         self.id
     }
 
-    /// How often its sequences were refused, or it gave up on one: each time it takes a new producer id.
+    /// How often its sequences were refused, or it gave up on one: each time it takes a new
+    /// producer id.
     pub fn renewed(&self) -> u64 {
         self.renewed
     }

@@ -75,7 +75,8 @@ struct Change {
     action: Action,
     /// What is to be done yet.
     left: VecDeque<(Pattern, Vec<Entry>)>,
-    /// That the first of them may be done: what is there already was looked up, or the user has agreed.
+    /// That the first of them may be done: what is there already was looked up, or the user has
+    /// agreed.
     is_cleared: bool,
 }
 

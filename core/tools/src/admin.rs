@@ -1,4 +1,5 @@
-//! What all administrative tools share: a session, steps of requests that are repeated until they are answered, and the end.
+//! What all administrative tools share: a session, steps of requests that are repeated until they
+//! are answered, and the end.
 
 use ottla_base::time::Instant;
 use ottla_client::cluster::Cluster;
@@ -12,7 +13,8 @@ const PATIENCE_MS: i64 = 60_000;
 /// `client.id` of tools that are told none.
 pub const CLIENT_ID: &str = "adminclient-1";
 
-/// A session and the step that is under way: some requests, all of whose answers are awaited together.
+/// A session and the step that is under way: some requests, all of whose answers are awaited
+/// together.
 #[derive(Clone, Debug)]
 pub struct Admin {
     session: Session,

@@ -1,11 +1,14 @@
-//! `ottla check DIR...`: looks over log directories that no broker runs on, and names file, position and fault.
+//! `ottla check DIR...`: looks over log directories that no broker runs on, and names file,
+//! position and fault.
 //!
-//! Everything in a log directory is read: segments batch by batch and record by record, indexes, producer snapshots, leader epochs,
-//! checkpoints, `meta.properties`, the metadata log with its snapshots, and each file is held against the others. Nothing is
-//! ever written: the tool sees its store through [`ReadOnly`].
+//! Everything in a log directory is read: segments batch by batch and record by record, indexes,
+//! producer snapshots, leader epochs, checkpoints, `meta.properties`, the metadata log with its
+//! snapshots, and each file is held against the others. Nothing is ever written: the tool sees its
+//! store through [`ReadOnly`].
 //!
-//! A *fault* is what no broker leaves behind. A *note* is what one may leave, and deals with when it starts: what a deletion or a
-//! cleaner had not finished, stray replicas, and after an unclean stop what recovery rebuilds or cuts off.
+//! A *fault* is what no broker leaves behind. A *note* is what one may leave, and deals with when
+//! it starts: what a deletion or a cleaner had not finished, stray replicas, and after an unclean
+//! stop what recovery rebuilds or cuts off.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 

@@ -1,4 +1,5 @@
-//! `kafka-cluster`: the id of a cluster, its endpoints, and brokers that are taken off its register.
+//! `kafka-cluster`: the id of a cluster, its endpoints, and brokers that are taken off its
+//! register.
 
 use ottla_base::time::Instant;
 use ottla_client::{Failure, Reply};

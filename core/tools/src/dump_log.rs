@@ -1,6 +1,7 @@
 //! `kafka-dump-log`: what is in the files of a log, in the lines of Apache Kafka's tool.
 //!
-//! It needs no cluster and no clock: a shell lends it a store and prints what it says. Nothing is ever written.
+//! It needs no cluster and no clock: a shell lends it a store and prints what it says. Nothing is
+//! ever written.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 
@@ -270,7 +271,8 @@ impl<S: LogStore> Dump<'_, S> {
             Err(error) => return Err(storage(path, &error)),
         };
         let mut text = String::new();
-        // A cut last entry is none. Of the version Apache Kafka looks at the first byte only, and where it is wrong shows nothing.
+        // A cut last entry is none. Of the version Apache Kafka looks at the first byte only, and
+        // where it is wrong shows nothing.
         for entry in bytes.as_chunks().0 {
             let mut entry: [u8; TXN_INDEX_ENTRY_SIZE] = *entry;
             let version = entry[0] as i8;

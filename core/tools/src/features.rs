@@ -227,7 +227,8 @@ fn dependencies_of(feature: &str) -> Result<String, String> {
         .map_err(|known| known.unwrap_or_else(|| format!("No feature:{name} with feature level {level}")))
 }
 
-/// What a level needs of other features; without a sentence for a level that the feature does not have.
+/// What a level needs of other features; without a sentence for a level that the feature does not
+/// have.
 pub fn requirements(name: &str, level: i16) -> Result<String, Option<String>> {
     let release = |level: i16| releases().find(|(other, _)| *other == level).map(|(_, release)| release);
     if name == METADATA_VERSION {

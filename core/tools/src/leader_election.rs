@@ -1,5 +1,5 @@
-//! `kafka-leader-election`: has preferred leaders lead again, or, unclean, any replica that is there; and `kafka-preferred-replica-election`,
-//! which it took the place of.
+//! `kafka-leader-election`: has preferred leaders lead again, or, unclean, any replica that is
+//! there; and `kafka-preferred-replica-election`, which it took the place of.
 
 use ottla_base::json::Json;
 use ottla_base::time::Instant;

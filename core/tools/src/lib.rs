@@ -1,7 +1,8 @@
-//! Kafka's command-line tools as machines: arguments in, client calls, lines out. The same code natively and in the tab.
+//! Kafka's command-line tools as machines: arguments in, client calls, lines out. The same code
+//! natively and in the tab.
 //!
-//! A shell starts a tool with [`start`], carries its links, hands it lines that are typed, and prints what it says until it has
-//! an exit code.
+//! A shell starts a tool with [`start`], carries its links, hands it lines that are typed, and
+//! prints what it says until it has an exit code.
 
 mod acls;
 pub mod admin;
@@ -59,7 +60,8 @@ pub use storage::STORAGE;
 
 use self::options::OptionSpec;
 
-/// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin` directory (without `.sh`).
+/// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin`
+/// directory (without `.sh`).
 pub const TOOLS: [&str; 27] = [
     "kafka-topics",
     "kafka-console-producer",
@@ -329,8 +331,8 @@ impl Tool {
     }
 }
 
-/// The addresses of a cluster whose ZooKeeper is named (`--zookeeper`). Who listens there tells of the brokers; beside ZooKeeper's usual port
-/// a broker may also be found at Kafka's.
+/// The addresses of a cluster whose ZooKeeper is named (`--zookeeper`). Who listens there tells of
+/// the brokers; beside ZooKeeper's usual port a broker may also be found at Kafka's.
 fn behind_zookeeper(connect: &str) -> Vec<Target> {
     let servers = servers(connect);
     let beside = servers.iter().filter(|(_, port)| *port == ZOOKEEPER_PORT).map(|(host, _)| (*host, 9092));

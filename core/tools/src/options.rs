@@ -1,4 +1,5 @@
-//! Arguments as Kafka's tools take them: `--name value`, `--name=value`, and any prefix that only one name has.
+//! Arguments as Kafka's tools take them: `--name value`, `--name=value`, and any prefix that only
+//! one name has.
 
 use ottla_base::small_map::SmallMap;
 use ottla_client::Target;
@@ -162,7 +163,8 @@ pub struct Manual {
 }
 
 impl Manual {
-    /// Reads arguments. `--help`, `--version` and nothing at all end the tool; what is not understood does as `unread` says.
+    /// Reads arguments. `--help`, `--version` and nothing at all end the tool; what is not
+    /// understood does as `unread` says.
     pub fn read(&self, arguments: &[String], unread: impl Fn(String) -> Exit) -> Result<Options, Exit> {
         let mut options = Options::parse(&[self.specs, &COMMON], arguments).map_err(unread)?;
         if let Some(connect) = options.value(ZOOKEEPER.name).filter(|_| !options.has(BOOTSTRAP.name)) {
@@ -209,8 +211,8 @@ pub const ZOOKEEPER: OptionSpec = value("zookeeper", "host:port", "In the place 
 /// The same for some tools.
 pub const BROKER_LIST: OptionSpec = value("broker-list", "host:port", "In the place of --bootstrap-server.");
 
-/// The option with this name, or the one that it is short for. An earlier list goes before a later one, so that an option that
-/// came to a tool later does not take a short form away.
+/// The option with this name, or the one that it is short for. An earlier list goes before a later
+/// one, so that an option that came to a tool later does not take a short form away.
 fn find(lists: &[&'static [OptionSpec]], name: &str) -> Result<&'static OptionSpec, String> {
     if let Some(spec) = lists.iter().copied().flatten().find(|spec| spec.name == name) {
         return Ok(spec);

@@ -30,7 +30,8 @@ impl Pattern {
         Self { text: Some(name.to_owned()), kind: Kind::Literal }
     }
 
-    /// A regular expression that has to match the whole name; commas separate alternatives, quotes around it are dropped.
+    /// A regular expression that has to match the whole name; commas separate alternatives, quotes
+    /// around it are dropped.
     pub fn parse(text: &str) -> Result<Self, String> {
         let cleaned = text.trim().replace(',', "|").replace(' ', "");
         let cleaned = cleaned.trim_start_matches(['"', '\'']).trim_end_matches(['"', '\'']);

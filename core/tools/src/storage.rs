@@ -1,4 +1,5 @@
-//! `kafka-storage`, and `ottla format`, which is its command `format` with defaults. The shell lends the disks.
+//! `kafka-storage`, and `ottla format`, which is its command `format` with defaults. The shell
+//! lends the disks.
 
 use std::fmt::Display;
 
@@ -128,7 +129,8 @@ pub trait Disks {
     /// What is at the place of one of its log directories.
     fn look(&mut self, config: &BrokerConfig, directory: &str) -> Found;
 
-    /// Formats all of them: the id of the cluster, and the directories with theirs. What was written is durable then.
+    /// Formats all of them: the id of the cluster, and the directories with theirs. What was
+    /// written is durable then.
     fn format(&mut self, config: &BrokerConfig, options: &FormatOptions) -> Result<Written, FormatError>;
 }
 

@@ -1,5 +1,5 @@
-//! Arguments of the tools whose grammar is argparse4j's: options of the tool, the command, options of the command. A tool without commands has
-//! one that has no name.
+//! Arguments of the tools whose grammar is argparse4j's: options of the tool, the command, options
+//! of the command. A tool without commands has one that has no name.
 
 use super::Exit;
 use super::options::{OptionSpec, Options, Takes, value};

@@ -1,4 +1,5 @@
-//! `zookeeper-shell`: what ZooKeeper's own command line shows of znodes and does with them, in its words.
+//! `zookeeper-shell`: what ZooKeeper's own command line shows of znodes and does with them, in its
+//! words.
 
 mod command;
 

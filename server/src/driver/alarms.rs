@@ -1,4 +1,5 @@
-//! What the driver does at a time: ticks for machines whose deadline has passed, and a look at what was left behind.
+//! What the driver does at a time: ticks for machines whose deadline has passed, and a look at what
+//! was left behind.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -17,7 +18,8 @@ use super::slot::Timer;
 use crate::dispatcher::Work;
 use crate::store::Durable;
 
-/// How long a machine may wait behind another on the same thread; it may be twice that before somebody looks.
+/// How long a machine may wait behind another on the same thread; it may be twice that before
+/// somebody looks.
 const PATIENCE: Duration = Duration::from_millis(10);
 
 /// What an alarm is for.
@@ -130,7 +132,8 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Whether the oldest has waited for too long. The watch ends once nothing was left behind in a whole round.
+    /// Whether the oldest has waited for too long. The watch ends once nothing was left behind in a
+    /// whole round.
     fn are_leftovers_stuck(&self) -> bool {
         let (left, oldest) = self.leftovers.look();
         if left {

@@ -49,7 +49,8 @@ impl<S: Durable> Connections<S> {
         Self { table: Mutex::new(Table { clients: HashMap::new(), next: 0, seed, published }) }
     }
 
-    /// Adds a client; `make` gets its number, the newest metadata and a seed. No metadata is published in between.
+    /// Adds a client; `make` gets its number, the newest metadata and a seed. No metadata is
+    /// published in between.
     pub(super) fn add(
         &self,
         outbox: Arc<dyn Outbox>,
@@ -58,7 +59,8 @@ impl<S: Durable> Connections<S> {
         let mut table = self.table();
         let id = ConnectionId(table.next);
         table.next += 1;
-        // Each connection draws from a stream of its own: the node's seed, stepped by an odd number.
+        // Each connection draws from a stream of its own: the node's seed, stepped by an odd
+        // number.
         let seed = table.seed.wrapping_add(id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let client = Arc::new(Client {
             id,

@@ -1,8 +1,9 @@
 //! The driver: the machines of one node, the routes between them, and how threads take their turns.
 //!
-//! Whoever brings an event drives the machine it is for, and then the machines that were told something meanwhile. Machines
-//! that may touch a disk (shards, controller, log directories) come last, one at a time, and what waits behind them is left where
-//! any thread can take it: a stalled disk delays nobody else.
+//! Whoever brings an event drives the machine it is for, and then the machines that were told
+//! something meanwhile. Machines that may touch a disk (shards, controller, log directories) come
+//! last, one at a time, and what waits behind them is left where any thread can take it: a stalled
+//! disk delays nobody else.
 
 mod alarms;
 mod connections;
@@ -103,7 +104,8 @@ pub struct Surroundings<S> {
 }
 
 impl<S: Durable> Driver<S> {
-    /// Opens a node's files, which may take a while, and wakes every machine once. The error is a sentence for the user.
+    /// Opens a node's files, which may take a while, and wakes every machine once. The error is a
+    /// sentence for the user.
     pub fn open(config: Arc<BrokerConfig>, around: Surroundings<S>) -> Result<Arc<Self>, String> {
         let Surroundings { mut store, compressors, clock, dispatcher, runtime, halt, seed } = around;
         let (mut asked, mut traces) = (Effects::default(), Traces::default());
@@ -151,7 +153,8 @@ impl<S: Durable> Driver<S> {
             published: Notify::new(),
         });
         let mut ready = Ready::default();
-        // Nobody is let in before what the start has written is durable: a leader epoch that a client has seen is never begun again.
+        // Nobody is let in before what the start has written is durable: a leader epoch that a
+        // client has seen is never begun again.
         let mut syncs = Vec::new();
         for effect in asked.drain() {
             match effect {
@@ -180,13 +183,15 @@ impl<S: Durable> Driver<S> {
         self.run(ready);
     }
 
-    /// Has the leaderships of the node moved elsewhere, and waits until that is done; clients are still served.
+    /// Has the leaderships of the node moved elsewhere, and waits until that is done; clients are
+    /// still served.
     pub async fn leave(&self) {
         self.tell(Node::leave_message());
         self.relieved.notified().await;
     }
 
-    /// Begins a clean stop and waits for its end: everything flushed, checkpoints and `.kafka_cleanshutdown` written.
+    /// Begins a clean stop and waits for its end: everything flushed, checkpoints and
+    /// `.kafka_cleanshutdown` written.
     pub async fn stop(&self) {
         self.tell(Node::stop_message());
         self.stopped.notified().await;
@@ -271,7 +276,8 @@ impl<S: Durable> Driver<S> {
         more == Some(true)
     }
 
-    /// One turn of a machine. `None` when another thread has it or nothing waits for it; else whether more waits.
+    /// One turn of a machine. `None` when another thread has it or nothing waits for it; else
+    /// whether more waits.
     fn turn<M: Machine<S>>(
         &self,
         slot: &Slot<S, M>,
@@ -310,7 +316,8 @@ impl<S: Durable> Driver<S> {
         Some(turn.release())
     }
 
-    /// Carries out an effect as far as that is possible while a machine is held: nothing here waits or drives.
+    /// Carries out an effect as far as that is possible while a machine is held: nothing here waits
+    /// or drives.
     fn perform(&self, effect: Effect<S>, client: Option<&Arc<Client<S>>>, ready: &mut Ready<S>) {
         match effect {
             Effect::Tell(message) => self.post(message, ready),

@@ -26,7 +26,8 @@ pub(super) struct Ready<S: Durable> {
     storage: Vec<Storage>,
 }
 
-/// Machines whose thread is busy with another one; any thread that has nothing else to do takes them.
+/// Machines whose thread is busy with another one; any thread that has nothing else to do takes
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
     left: Mutex<Left>,

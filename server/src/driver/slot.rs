@@ -35,7 +35,8 @@ impl<S: LogStore + Clone, M: Machine<S>> Slot<S, M> {
 
 /// A machine's deadline, and the earliest alarm that is set for it.
 ///
-/// Deadlines move with almost every request, mostly to later; alarms are left as they are and look at the deadline when they ring.
+/// Deadlines move with almost every request, mostly to later; alarms are left as they are and look
+/// at the deadline when they ring.
 #[derive(Debug)]
 pub(super) struct Timer {
     deadline: AtomicU64,
@@ -57,7 +58,8 @@ impl Timer {
         (deadline < self.armed.fetch_min(deadline, Ordering::SeqCst)).then_some(Instant(deadline))
     }
 
-    /// An alarm rang. `true` when the deadline has passed; else [`to_arm`](Self::to_arm) is to be asked again.
+    /// An alarm rang. `true` when the deadline has passed; else [`to_arm`](Self::to_arm) is to be
+    /// asked again.
     pub(super) fn rang(&self, now: Instant) -> bool {
         self.armed.store(NEVER, Ordering::SeqCst);
         let deadline = self.deadline.load(Ordering::SeqCst);

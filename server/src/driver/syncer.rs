@@ -11,8 +11,8 @@ use super::Driver;
 use super::ready::Ready;
 use crate::store::{Durable, File};
 
-/// One lane of syncs: while the device is busy with some, those that come meanwhile are grouped, and a file that several ask for
-/// is synced once.
+/// One lane of syncs: while the device is busy with some, those that come meanwhile are grouped,
+/// and a file that several ask for is synced once.
 #[derive(Debug)]
 pub(super) struct Syncer<S: Durable> {
     runtime: Handle,

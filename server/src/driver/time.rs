@@ -29,7 +29,8 @@ impl Clock {
 
     /// The same instant as the system knows it.
     pub fn instant(&self, at: Instant) -> std::time::Instant {
-        // A deadline further off than the system can say is as good as a day: it is looked at again then.
+        // A deadline further off than the system can say is as good as a day: it is looked at again
+        // then.
         let far = self.start.elapsed() + Duration::from_secs(86_400);
         self.start + Duration::from_micros(at.0).min(far)
     }

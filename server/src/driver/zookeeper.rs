@@ -1,4 +1,5 @@
-//! The clients that come by ZooKeeper's port: where their answers go, and which of them are Kafka's.
+//! The clients that come by ZooKeeper's port: where their answers go, and which of them are
+//! Kafka's.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -78,7 +79,8 @@ impl Guests {
         self.with(id, |guest| _ = guest.in_hand.fetch_sub(1, Ordering::SeqCst));
     }
 
-    /// Sends what was pushed, and has those read on who were waited for. Called when no machine is held.
+    /// Sends what was pushed, and has those read on who were waited for. Called when no machine is
+    /// held.
     pub(super) fn flush(&self, dispatcher: &Dispatcher) {
         for guest in std::mem::take(&mut *lock(&self.touched)) {
             guest.outbox.flush();

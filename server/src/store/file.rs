@@ -80,7 +80,8 @@ impl Inner {
         self.state().path = Some(path);
     }
 
-    /// Lets go of the descriptor, unless somebody is at the file just now. `true` when none is left.
+    /// Lets go of the descriptor, unless somebody is at the file just now. `true` when none is
+    /// left.
     pub(super) fn try_close(&self) -> bool {
         match self.state.try_lock() {
             Ok(mut state) => {
@@ -100,10 +101,12 @@ impl Inner {
 }
 
 impl State {
-    /// Whether anybody but the cache and the caller, who holds `open`, has a descriptor on this inode.
+    /// Whether anybody but the cache and the caller, who holds `open`, has a descriptor on this
+    /// inode.
     pub(super) fn has_slices_out(&self, open: &Arc<Open>) -> bool {
         let cached = usize::from(self.open.is_some());
-        // The inode is held by this state and by each descriptor; `open` is the only one that is not a slice's.
+        // The inode is held by this state and by each descriptor; `open` is the only one that is
+        // not a slice's.
         Arc::strong_count(open) > 1 + cached || Arc::strong_count(&self.inode) > 2
     }
 }
@@ -158,7 +161,8 @@ impl Open {
         Ok(rustix::io::pwritev(&self.file, &rest, begin + written as u64)?)
     }
 
-    /// Removes a partial append, and returns why it was partial. Should even that fail, the next append overwrites it.
+    /// Removes a partial append, and returns why it was partial. Should even that fail, the next
+    /// append overwrites it.
     fn cut_back(&self, len: u64, cause: io::Error) -> io::Result<()> {
         if let Err(error) = self.file.set_len(len) {
             tracing::error!(target: "kafka.log", %error, %cause, len, "a partial append could not be cut back");

@@ -1,7 +1,8 @@
 //! [`FileStore`]: the core's storage seam over the file system.
 //!
-//! A handle is cheap to clone and safe to lend to several threads: what they share is a table of logical files (so that a file is
-//! one thing however often it is opened, and follows its renames) and a bounded cache of open descriptors.
+//! A handle is cheap to clone and safe to lend to several threads: what they share is a table of
+//! logical files (so that a file is one thing however often it is opened, and follows its renames)
+//! and a bounded cache of open descriptors.
 
 mod error;
 mod file;
@@ -56,12 +57,14 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
 }
 
 impl FileStore {
-    /// A store that keeps at most `open_files_max` descriptors open (slices on their way out not counted).
+    /// A store that keeps at most `open_files_max` descriptors open (slices on their way out not
+    /// counted).
     pub fn new(open_files_max: usize) -> Self {
         Self::with(OpenFiles::new(open_files_max, true))
     }
 
-    /// A store for tools that only look: its files are opened for reading alone, so that they may be another user's.
+    /// A store for tools that only look: its files are opened for reading alone, so that they may
+    /// be another user's.
     pub fn for_reading() -> Self {
         Self::with(OpenFiles::new(OPEN_FILES_MAX_OF_TOOLS, false))
     }
@@ -211,7 +214,8 @@ impl LogStore for FileStore {
         if from == to {
             return Ok(());
         }
-        // What stood at the target is gone; whoever still holds it must not find the new file by its path.
+        // What stood at the target is gone; whoever still holds it must not find the new file by
+        // its path.
         for (_, replaced) in Self::take_under(&mut files, &to) {
             replaced.removed();
         }
@@ -255,7 +259,8 @@ impl Durable for FileStore {
     }
 }
 
-/// One spelling for each path, so that the table of files finds it: no doubled and no trailing separators, no `.` steps.
+/// One spelling for each path, so that the table of files finds it: no doubled and no trailing
+/// separators, no `.` steps.
 fn normal(path: &str) -> String {
     let mut normal = String::with_capacity(path.len());
     if path.starts_with('/') {

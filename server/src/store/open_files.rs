@@ -51,7 +51,8 @@ impl OpenFiles {
     /// Takes in the descriptor of a file just created.
     pub(super) fn adopt(&self, file: &Arc<Inner>, opened: fs::File) -> Result<(), StoreError> {
         let mut state = file.state();
-        // A file removed from outside and created anew: whatever was known of the old inode is void.
+        // A file removed from outside and created anew: whatever was known of the old inode is
+        // void.
         state.inode = Arc::default();
         let open = Open::new(opened, Arc::clone(&state.inode));
         let path = state.path.clone().unwrap_or_default();
@@ -61,8 +62,8 @@ impl OpenFiles {
         Ok(())
     }
 
-    /// Cuts a file to `len` bytes. While slices of it are out its inode keeps its length: the kept prefix becomes a new
-    /// file under the same name, and the old one dies with its last slice.
+    /// Cuts a file to `len` bytes. While slices of it are out its inode keeps its length: the kept
+    /// prefix becomes a new file under the same name, and the old one dies with its last slice.
     pub(super) fn truncate(&self, file: &Arc<Inner>, len: u64) -> Result<(), StoreError> {
         let open = self.get(file)?;
         let mut state = file.state();
@@ -81,7 +82,8 @@ impl OpenFiles {
         Ok(())
     }
 
-    /// Opens something; when the process has no descriptor left, once more after closing what the cache can spare.
+    /// Opens something; when the process has no descriptor left, once more after closing what the
+    /// cache can spare.
     pub(super) fn with_room(&self, open: impl Fn() -> io::Result<fs::File>) -> io::Result<fs::File> {
         match open() {
             Err(error) if is_out_of_descriptors(&error) => {
@@ -103,7 +105,8 @@ impl OpenFiles {
         }
     }
 
-    /// Closes the files that were not used lately until `target` are left. A file that somebody holds locked is passed by.
+    /// Closes the files that were not used lately until `target` are left. A file that somebody
+    /// holds locked is passed by.
     fn shrink_to(&self, target: usize) {
         let mut clock = self.clock.lock().unwrap_or_else(PoisonError::into_inner);
         // Twice round: the first pass takes every second chance away.
@@ -121,8 +124,8 @@ impl OpenFiles {
     }
 }
 
-/// Copies the first `len` bytes of the file at `path` into a new file that then takes its place. The name that it has until
-/// then is one that Kafka and we remove when a log is opened.
+/// Copies the first `len` bytes of the file at `path` into a new file that then takes its place.
+/// The name that it has until then is one that Kafka and we remove when a log is opened.
 fn copy_prefix(path: &str, len: u64) -> io::Result<fs::File> {
     let temporary = format!("{path}.truncated.deleted");
     let mut copy =

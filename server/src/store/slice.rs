@@ -9,7 +9,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::file::Open;
 
-/// (inode, range): it holds the descriptor, so the bytes stay readable whatever becomes of the file's name and length.
+/// (inode, range): it holds the descriptor, so the bytes stay readable whatever becomes of the
+/// file's name and length.
 #[derive(Clone, Debug)]
 pub struct Slice {
     open: Arc<Open>,

@@ -1,4 +1,5 @@
-//! What the file store promises beyond the conformance test that every store passes (`tests/store_conformance.rs`).
+//! What the file store promises beyond the conformance test that every store passes
+//! (`tests/store_conformance.rs`).
 
 use std::fs;
 use std::io::IoSlice;

@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 /// The kernel from which on syncfs(2) tells of writes that failed.
 const SYNCFS_TELLS: (u32, u32) = (5, 8);
 
-/// Waits until the device has all of it: the file system is asked, and those of directories in it that are mounted from elsewhere or linked to.
-/// A file system holds more than this tree, so that one pays for many files what others have left to write.
+/// Waits until the device has all of it: the file system is asked, and those of directories in it
+/// that are mounted from elsewhere or linked to. A file system holds more than this tree, so that
+/// one pays for many files what others have left to write.
 pub(super) fn sync(path: &Path) -> io::Result<()> {
     if !syncfs_tells() {
         return sync_each(path);

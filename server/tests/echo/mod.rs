@@ -25,7 +25,8 @@ pub fn configured(settings: &[(&str, &str)]) -> BrokerConfig {
     BrokerConfig::resolve(settings.iter().map(setting), true).expect("configuration").config
 }
 
-/// Answers each frame with itself; `slice A-B` with that range of a file between two pieces of header; `close` by closing.
+/// Answers each frame with itself; `slice A-B` with that range of a file between two pieces of
+/// header; `close` by closing.
 pub struct Echo {
     file: (FileStore, File),
     /// What the file holds.

@@ -1,5 +1,5 @@
-//! Hostile frames: whatever comes, reading neither panics nor takes memory out of proportion to the frame. The
-//! same seed gives the same frames; `OTTLA_CODEC_COUNT` deepens a run.
+//! Hostile frames: whatever comes, reading neither panics nor takes memory out of proportion to the
+//! frame. The same seed gives the same frames; `OTTLA_CODEC_COUNT` deepens a run.
 //!
 //! One test only: it owns the allocator, and a second would count in its tally.
 
@@ -60,8 +60,9 @@ fn mutated_frames() {
                 );
                 if let Ok(written) = common::again(&entry, version, frame.clone()) {
                     accepted += 1;
-                    // At most as many bytes: lengths and tags may have had longer forms than they need. What was no text
-                    // is three bytes now, where it was one at least, and may have lengthened its length.
+                    // At most as many bytes: lengths and tags may have had longer forms than they
+                    // need. What was no text is three bytes now, where it was one at least, and may
+                    // have lengthened its length.
                     let marks = written.windows(3).filter(|bytes| *bytes == "\u{fffd}".as_bytes()).count();
                     assert!(written.len() <= frame.len() + 3 * marks, "{name} v{version}: {written:?}");
                 }

@@ -31,7 +31,8 @@ fn a_request_in_both_kinds_of_header() {
     }
 }
 
-/// KIP-511: a client of the future asks with a version that we do not know; the answer, in version 0, says so.
+/// KIP-511: a client of the future asks with a version that we do not know; the answer, in version
+/// 0, says so.
 #[test]
 fn api_versions_from_the_future() {
     let header =

@@ -38,8 +38,8 @@ fn every_message_comes_back_as_it_went_in() {
     }
 }
 
-/// Siblings follow each other without overlap, inside their parent; gives where the last ends. Between them
-/// stand only lengths, tags and null markers, which belong to the parent.
+/// Siblings follow each other without overlap, inside their parent; gives where the last ends.
+/// Between them stand only lengths, tags and null markers, which belong to the parent.
 fn covered(nodes: &[Node], from: usize) -> usize {
     nodes.iter().fold(from, |at, node| {
         assert!(node.range.start >= at && node.range.end >= node.range.start, "{node:?} begins before {at}");

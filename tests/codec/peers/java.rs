@@ -238,7 +238,8 @@ fn our_messages(entries: &BTreeMap<&str, Entry>) -> String {
     lines
 }
 
-/// Compiles CodecPeer with Maven, which also fetches both releases; gives the folder where they are.
+/// Compiles CodecPeer with Maven, which also fetches both releases; gives the folder where they
+/// are.
 fn build() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("codec");
     let status = Command::new("mvn")

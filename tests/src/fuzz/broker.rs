@@ -119,7 +119,8 @@ impl Broker {
         }
     }
 
-    /// Sends anything, which may be a request. What comes back by this connection is not looked at any more.
+    /// Sends anything, which may be a request. What comes back by this connection is not looked at
+    /// any more.
     pub fn send_any(&mut self, id: ConnectionId, frame: Bytes) {
         if let Some(asked) = self.clients.get_mut(&id) {
             asked.clear();

@@ -1,4 +1,5 @@
-//! Requests made of choices: names, numbers and ids that there are, next to those that there are not.
+//! Requests made of choices: names, numbers and ids that there are, next to those that there are
+//! not.
 
 use std::sync::OnceLock;
 

@@ -1,6 +1,8 @@
-//! Every way that bytes of others come in, as a function of any bytes: it panics where something is wrong.
+//! Every way that bytes of others come in, as a function of any bytes: it panics where something is
+//! wrong.
 //!
-//! `cargo xtask fuzz` has libFuzzer look for such bytes; the test `fuzz` tries a slice of random ones.
+//! `cargo xtask fuzz` has libFuzzer look for such bytes; the test `fuzz` tries a slice of random
+//! ones.
 
 mod arguments;
 mod batches;

@@ -1,5 +1,5 @@
-//! Any bytes as the files that a broker finds: a partition's segment and what lies beside it. The log opens or says why not; what it
-//! opens with holds what it says, and opens again to the same.
+//! Any bytes as the files that a broker finds: a partition's segment and what lies beside it. The
+//! log opens or says why not; what it opens with holds what it says, and opens again to the same.
 
 use std::io::IoSlice;
 

@@ -1,5 +1,5 @@
-//! Clients of a broker that may ask anything of it: any API at any version, with what there is and what there is not, and
-//! frames that are none. Nothing panics, and every answer reads.
+//! Clients of a broker that may ask anything of it: any API at any version, with what there is and
+//! what there is not, and frames that are none. Nothing panics, and every answer reads.
 
 use std::sync::OnceLock;
 

@@ -1,5 +1,6 @@
-//! Clients of ZooKeeper that may ask anything: operations on few paths with fields of any sense, and frames that are none. Nothing panics, answers keep
-//! their order, and another life of the server goes on with what there was.
+//! Clients of ZooKeeper that may ask anything: operations on few paths with fields of any sense,
+//! and frames that are none. Nothing panics, answers keep their order, and another life of the
+//! server goes on with what there was.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -48,7 +48,8 @@ struct Member {
 pub enum Roles {
     /// A metadata quorum and nothing else.
     Controllers,
-    /// A broker and nothing else; if clients may authenticate, with a second listener, SASL, at the port of a controller.
+    /// A broker and nothing else; if clients may authenticate, with a second listener, SASL, at the
+    /// port of a controller.
     Broker,
     /// Each is a controller and a broker.
     Both,
@@ -125,7 +126,8 @@ impl Cluster {
         cluster
     }
 
-    /// Formats and starts a controller that is no voter: its id. It finds the others by `controller.quorum.bootstrap.servers`, as all that are added do.
+    /// Formats and starts a controller that is no voter: its id. It finds the others by
+    /// `controller.quorum.bootstrap.servers`, as all that are added do.
     pub fn add_controller(&mut self, kind: Kind, overrides: &[(&str, &str)]) -> usize {
         let voters = self.voters(self.members.len());
         let id = self.join(kind, Roles::Controllers);
@@ -385,7 +387,8 @@ impl Cluster {
         panic!("not within {PATIENCE:?}: {what}; {last:?}\n{}", self.last_words());
     }
 
-    /// Waits until the brokers that run name each other, and no one else: a client that comes before waits for one that is not there.
+    /// Waits until the brokers that run name each other, and no one else: a client that comes
+    /// before waits for one that is not there.
     #[track_caller]
     pub fn until_brokers_know_each_other(&self) {
         let started = Instant::now();

@@ -184,8 +184,8 @@ impl Peer {
         self.started_within = started.elapsed();
     }
 
-    /// Lets another broker go on with its data directory, on the same port and with its own overrides. Apache Kafka keeps those
-    /// that it was formatted with.
+    /// Lets another broker go on with its data directory, on the same port and with its own
+    /// overrides. Apache Kafka keeps those that it was formatted with.
     pub fn hand_over(&mut self, kind: Kind, overrides: &[(&str, &str)]) {
         self.kind = kind;
         self.overrides = with_common(overrides);
@@ -255,7 +255,8 @@ pub fn ottla_binary() -> PathBuf {
     ottla::binary()
 }
 
-/// Ports that nobody listens on. They are below those that a system gives to whoever connects, so that they stay free until somebody binds them.
+/// Ports that nobody listens on. They are below those that a system gives to whoever connects, so
+/// that they stay free until somebody binds them.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     const FIRST: u16 = 10_000;
     const COUNT: u32 = 22_000;

@@ -1,6 +1,8 @@
-//! A network of its own for each node, so that links between nodes can be cut: namespaces that meet at a bridge. Needs root on Linux.
+//! A network of its own for each node, so that links between nodes can be cut: namespaces that meet
+//! at a bridge. Needs root on Linux.
 //!
-//! A cut link loses packets silently and in one direction: the sender believes its neighbour to be where nobody is.
+//! A cut link loses packets silently and in one direction: the sender believes its neighbour to be
+//! where nobody is.
 
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};

@@ -18,7 +18,8 @@ pub fn binary() -> PathBuf {
     newest.expect("no binary: run `cargo build -p ottla-server`").1
 }
 
-/// Fails a test whose server closed a connection as an answer had more to say than its version has room for: clients that try again hide that.
+/// Fails a test whose server closed a connection as an answer had more to say than its version has
+/// room for: clients that try again hide that.
 pub fn answers_fit(output: &Path) {
     let said = fs::read(output).unwrap_or_default();
     let said = String::from_utf8_lossy(&said);

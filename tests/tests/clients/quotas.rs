@@ -1,5 +1,5 @@
-//! What Apache Kafka and Ottla let clients have that have quotas: its own ProducerPerformance and ConsumerPerformance with 1 MB/s, and
-//! connections.
+//! What Apache Kafka and Ottla let clients have that have quotas: its own ProducerPerformance and
+//! ConsumerPerformance with 1 MB/s, and connections.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +13,8 @@ use ottla_tests::wire::{Wire, create_topic};
 const MB: f64 = 1_048_576.0;
 /// Bytes a second.
 const LIMIT: f64 = MB;
-/// A client may use at once what all windows but one allow: with three of a second that is a small part of what it sends here.
+/// A client may use at once what all windows but one allow: with three of a second that is a small
+/// part of what it sends here.
 const WINDOWS: &str = "3";
 const RECORDS: &str = "12000";
 const RECORD_BYTES: f64 = 1_000.0;
@@ -78,7 +79,8 @@ fn consumed(peer: &Peer) -> f64 {
         ["--timeout", "60000"],
     ];
     let printed = run(java("org.apache.kafka.tools.ConsumerPerformance", &arguments.concat())).ok();
-    // start.time, end.time, data.consumed.in.MB, …, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec
+    // start.time, end.time, data.consumed.in.MB, …, rebalance.time.ms, fetch.time.ms, fetch.MB.sec,
+    // fetch.nMsg.sec
     let figures = printed.lines().last().expect("a line of figures");
     let figure = |at: usize| figures.split(", ").nth(at).and_then(|word| word.trim().parse::<f64>().ok());
     let (megabytes, ms) = (figure(2).expect("megabytes"), figure(7).expect("milliseconds"));

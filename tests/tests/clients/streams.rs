@@ -1,4 +1,5 @@
-//! Kafka Streams and Kafka Connect, unmodified: what they ask of a broker that plain clients do not.
+//! Kafka Streams and Kafka Connect, unmodified: what they ask of a broker that plain clients do
+//! not.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! Apache Kafka's own command-line tools: each prints the same against both brokers, and Ottla's tools print what
-//! Apache Kafka's do.
+//! Apache Kafka's own command-line tools: each prints the same against both brokers, and Ottla's
+//! tools print what Apache Kafka's do.
 
 mod acl_steps;
 mod every;
@@ -13,8 +13,8 @@ use ottla_tests::peer::{Kind, Peer, chosen, ottla_binary};
 use ottla_tests::program::{Dialogue, Ended, command, from_base64, java, run_with};
 use ottla_tests::wire::until_published;
 
-/// What is particular to one run is masked: addresses, topic ids, member ids, stack traces, and the table of options
-/// after a wrong command line.
+/// What is particular to one run is masked: addresses, topic ids, member ids, stack traces, and the
+/// table of options after a wrong command line.
 fn masked(peer: &Peer, text: &str) -> String {
     let text = text.replace(&peer.bootstrap(), "<bootstrap>");
     let text = text.split("\nOption ").next().unwrap_or_default();
@@ -81,7 +81,8 @@ struct Said {
     err: String,
 }
 
-/// The steps with Apache Kafka's tools: those that read nothing in one JVM, the others in one of their own.
+/// The steps with Apache Kafka's tools: those that read nothing in one JVM, the others in one of
+/// their own.
 fn play(peer: &Peer, steps: &[Step<'_>]) -> Vec<Said> {
     let bootstrap = peer.bootstrap();
     let mut all = Vec::new();
@@ -106,8 +107,8 @@ fn play(peer: &Peer, steps: &[Step<'_>]) -> Vec<Said> {
     all
 }
 
-/// Runs Apache Kafka's tools, each a class and its arguments, one after another: what each said, as it did. None begins before the broker goes by what
-/// those before it have changed.
+/// Runs Apache Kafka's tools, each a class and its arguments, one after another: what each said, as
+/// it did. None begins before the broker goes by what those before it have changed.
 fn in_one_jvm(peer: &Peer, lines: impl Iterator<Item = String>) -> impl Iterator<Item = Said> {
     let mut jvm = Dialogue::start(java("tests/clients/java/Tools.java", &[]));
     lines.map(move |line| {
@@ -147,8 +148,9 @@ fn said(peer: &Peer, command: std::process::Command, input: &str) -> Said {
     Said { code, out: masked(peer, &out), err: masked(peer, &err) }
 }
 
-/// Plays the steps on Apache Kafka and on each chosen broker and compares what was printed. On Ottla they are played again
-/// with its own tools, which print the same; of what they complain of, the first line.
+/// Plays the steps on Apache Kafka and on each chosen broker and compares what was printed. On
+/// Ottla they are played again with its own tools, which print the same; of what they complain of,
+/// the first line.
 fn compare(steps: &[Step<'_>]) {
     let reference = Peer::shared(Kind::Kafka);
     let expected = play(reference, steps);

@@ -1,7 +1,9 @@
-//! Apache Kafka's tools against three nodes of Ottla and three of Apache Kafka: what they say, and how they end, must be the same.
+//! Apache Kafka's tools against three nodes of Ottla and three of Apache Kafka: what they say, and
+//! how they end, must be the same.
 //!
-//! One file for each family of tools; the families run one after another on the same two clusters ([`pair`]). Ports, ids and times are masked
-//! ([`masks`]). `OTTLA_TEST_PEERS=kafka` compares Apache Kafka with itself, which proves the masks; `OTTLA_TEST_SHOW=1` prints everything, and
+//! One file for each family of tools; the families run one after another on the same two clusters
+//! ([`pair`]). Ports, ids and times are masked ([`masks`]). `OTTLA_TEST_PEERS=kafka` compares
+//! Apache Kafka with itself, which proves the masks; `OTTLA_TEST_SHOW=1` prints everything, and
 //! `OTTLA_TEST_FAMILY=NAME` runs one family.
 
 mod known;
@@ -72,7 +74,8 @@ fn assert_alike(pair: Pair, kind: Kind) {
     );
 }
 
-/// A quorum with `controller.quorum.voters` goes over to `kraft.version` 1, and has its voters in its log from then on.
+/// A quorum with `controller.quorum.voters` goes over to `kraft.version` 1, and has its voters in
+/// its log from then on.
 #[test]
 fn a_static_quorum_is_upgraded() {
     for kind in chosen() {
@@ -83,7 +86,8 @@ fn a_static_quorum_is_upgraded() {
     }
 }
 
-/// Controllers of each kind, and a broker of Apache Kafka that passes on to them what its clients ask.
+/// Controllers of each kind, and a broker of Apache Kafka that passes on to them what its clients
+/// ask.
 #[test]
 fn security_is_decided_alike() {
     for kind in chosen() {

@@ -8,7 +8,8 @@ const ID_LEN: usize = 22;
 /// A voter of the quorum that leads or follows.
 const VOTER: &str = "<leader or follower>";
 
-/// The words `{brokers}`, `{broker:N}`, `{sasl:N}`, `{controllers}`, `{properties:N}` and `{file:NAME}`, as the cluster has them.
+/// The words `{brokers}`, `{broker:N}`, `{sasl:N}`, `{controllers}`, `{properties:N}` and
+/// `{file:NAME}`, as the cluster has them.
 pub fn fill(cluster: &Cluster, argument: &str) -> String {
     let address = |port: u16| format!("127.0.0.1:{port}");
     let mut filled = argument.to_owned();
@@ -51,7 +52,8 @@ pub fn mask(cluster: &Cluster, ended: &Ended) -> String {
     lines.join("\n")
 }
 
-/// Id and HMAC of the delegation token that is told of: the HMAC is 64 bytes in base 64, after the id.
+/// Id and HMAC of the delegation token that is told of: the HMAC is 64 bytes in base 64, after the
+/// id.
 pub fn token(text: &str) -> Option<(String, String)> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let at = words.iter().position(|word| word.len() == 88 && word.ends_with("=="))?;
@@ -141,7 +143,8 @@ fn mask_quorum(line: &str) -> String {
         ] => {
             *number = "<number>";
         }
-        // Its id, its directory, its offset, its lag, two times (that of an observer that has only begun is −1) and its place.
+        // Its id, its directory, its offset, its lag, two times (that of an observer that has only
+        // begun is −1) and its place.
         [_, _, numbers @ .., place @ ("Leader" | "Follower" | "Observer")] => {
             numbers.iter_mut().for_each(|number| *number = "<number>");
             if *place != "Observer" {

@@ -91,7 +91,8 @@ impl Pair {
         Self::both_start(move |of| side(if of == 0 { Kind::Kafka } else { kind }, quorum))
     }
 
-    /// One controller of Apache Kafka, and one of this kind; each with a broker of Apache Kafka, the node 2, whose clients authenticate.
+    /// One controller of Apache Kafka, and one of this kind; each with a broker of Apache Kafka,
+    /// the node 2, whose clients authenticate.
     pub fn start_secured(kind: Kind) -> Self {
         let side = |kind| {
             let mut cluster = Cluster::start(&[kind], Roles::Controllers, SECURED);
@@ -114,7 +115,8 @@ impl Pair {
         self.compare(tool, arguments, said);
     }
 
-    /// Runs a tool against each until it succeeds there: a leader of Apache Kafka that has not spoken to a node yet refuses to add it.
+    /// Runs a tool against each until it succeeds there: a leader of Apache Kafka that has not
+    /// spoken to a node yet refuses to add it.
     pub fn until_done(&mut self, tool: &str, arguments: &[&str]) {
         let started = Instant::now();
         let said = self.sides.each_mut().map(|side| {
@@ -134,7 +136,8 @@ impl Pair {
         self.both(tool, arguments);
     }
 
-    /// Runs a tool that changes nothing against both, until they say the same and it satisfies the condition.
+    /// Runs a tool that changes nothing against both, until they say the same and it satisfies the
+    /// condition.
     pub fn soon_when(&mut self, tool: &str, arguments: &[&str], is_so: impl Fn(&str) -> bool) {
         let started = Instant::now();
         loop {
@@ -179,7 +182,8 @@ impl Pair {
         self.sides.iter_mut().for_each(|side| act(&mut side.cluster));
     }
 
-    /// Kills a broker of both, and waits until its cluster knows: until then a client may be told that it is the controller, and wait for it.
+    /// Kills a broker of both, and waits until its cluster knows: until then a client may be told
+    /// that it is the controller, and wait for it.
     pub fn kill(&mut self, id: usize) {
         self.each(|cluster| cluster.kill(id));
         self.settle();

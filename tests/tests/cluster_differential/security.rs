@@ -1,4 +1,5 @@
-//! `kafka-configs.sh` for credentials and quotas, `kafka-delegation-tokens.sh`, `kafka-acls.sh`: through a broker of Apache Kafka.
+//! `kafka-configs.sh` for credentials and quotas, `kafka-delegation-tokens.sh`, `kafka-acls.sh`:
+//! through a broker of Apache Kafka.
 
 use super::pair::Pair;
 

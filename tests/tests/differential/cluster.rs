@@ -1,4 +1,5 @@
-//! ApiVersions, DescribeCluster, DescribeLogDirs, ListConfigResources, DescribeQuorum, UpdateFeatures, nodes that are not there, and frames that are none.
+//! ApiVersions, DescribeCluster, DescribeLogDirs, ListConfigResources, DescribeQuorum,
+//! UpdateFeatures, nodes that are not there, and frames that are none.
 
 use ottla_core::broker::api::kept_from;
 use ottla_protocol::messages::add_raft_voter_request::Listener;
@@ -22,7 +23,8 @@ fn api_versions() {
     family("api-versions", &[ApiKey::ApiVersions], &[("all", versions)]);
 }
 
-/// An API is advertised with the versions that Apache Kafka has, and with those that it has removed.
+/// An API is advertised with the versions that Apache Kafka has, and with those that it has
+/// removed.
 #[test]
 fn advertised_versions_are_within_apache_kafkas() {
     let theirs = advertised_by_kafka();
@@ -94,7 +96,8 @@ fn hostile_frames() {
     family("frames", &[ApiKey::Metadata], &[("all", frames)]);
 }
 
-/// The lists of APIs and features are compared by a test of their own; here, that and how it answers.
+/// The lists of APIs and features are compared by a test of their own; here, that and how it
+/// answers.
 fn versions(session: &mut Session) {
     let named = |name: &str, version: &str| ApiVersionsRequest {
         client_software_name: name.into(),

@@ -303,7 +303,8 @@ fn loggers(session: &mut Session, topic: &str) {
     validated.validate_only = true;
     session.ask("loggers, validated", &validated);
     session.ask("loggers, validated: then", &shown);
-    // The loggers' part is decided by the broker, the others' by the controller: the answers are in the order of the request.
+    // The loggers' part is decided by the broker, the others' by the controller: the answers are in
+    // the order of the request.
     let mut mixed = incremental(TOPIC, topic, &[("retention.ms", SET, Some("70000"))]);
     mixed.resources.extend(incremental(LOGGER, "1", &[("root", SET, Some("ERROR"))]).resources);
     mixed.resources.extend(incremental(TOPIC, "no spaces", &[("retention.ms", SET, Some("1"))]).resources);
@@ -356,7 +357,8 @@ fn alter_topic(session: &mut Session) {
     session.ask("no resources", &AlterConfigsRequest::default());
 }
 
-/// A topic without a setting of its own obeys what all brokers were told while they run, after a restart too.
+/// A topic without a setting of its own obeys what all brokers were told while they run, after a
+/// restart too.
 #[test]
 fn topics_inherit_what_is_set_at_run_time() {
     for kind in chosen() {

@@ -1,4 +1,5 @@
-//! What was compared, API by API and version by version, over all families: the last one to end prints the table, and looks for gaps.
+//! What was compared, API by API and version by version, over all families: the last one to end
+//! prints the table, and looks for gaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};

@@ -1,5 +1,5 @@
-//! What a broker says of partitions and groups that are another's, and of those that nobody leads any more: three brokers of each kind, of which
-//! one is the controller.
+//! What a broker says of partitions and groups that are another's, and of those that nobody leads
+//! any more: three brokers of each kind, of which one is the controller.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::LazyLock;
@@ -149,7 +149,8 @@ fn start(kind: Kind) -> Cluster {
     cluster
 }
 
-/// Topics whose partitions are everywhere, and that of the groups, whose coordinators are the first node and the third.
+/// Topics whose partitions are everywhere, and that of the groups, whose coordinators are the first
+/// node and the third.
 fn create(cluster: &Cluster, versions: &Ranges) -> Vec<Topic> {
     let open = |id| Session::open(cluster.broker_address(id), versions, 0, PREFIX);
     let mut session = open(1);

@@ -1,5 +1,6 @@
-//! FindCoordinator, JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch, ListGroups,
-//! DescribeGroups, DeleteGroups, OffsetDelete. All at one level: each at its own version there.
+//! FindCoordinator, JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch,
+//! ListGroups, DescribeGroups, DeleteGroups, OffsetDelete. All at one level: each at its own
+//! version there.
 
 use bytes::Bytes;
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;

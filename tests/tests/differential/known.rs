@@ -1,5 +1,5 @@
-//! Where Ottla is known to answer differently, and why. What is not listed here fails the test, and so does an entry
-//! that nothing meets any more.
+//! Where Ottla is known to answer differently, and why. What is not listed here fails the test, and
+//! so does an entry that nothing meets any more.
 
 /// A difference that is known.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 //!
 //! One file per API family. A family is a list of scenarios; a scenario is a conversation on one
 //! connection ([`session::Session`]), held with each broker, and the two transcripts are compared
-//! ([`compare`]). Apache Kafka's are recorded ([`recorded`]). `OTTLA_TEST_PEERS=kafka` compares Apache Kafka with itself, which must find
-//! nothing: that proves the masks.
+//! ([`compare`]). Apache Kafka's are recorded ([`recorded`]). `OTTLA_TEST_PEERS=kafka` compares
+//! Apache Kafka with itself, which must find nothing: that proves the masks.
 
 mod compare;
 mod coverage;
@@ -131,8 +131,8 @@ fn every_advertised_api_is_compared() {
 /// A conversation with a broker.
 pub type Scenario = (&'static str, fn(&mut Session));
 
-/// Runs each scenario on both brokers, once for each version that one of `apis` has. What Apache Kafka says to it is
-/// recorded.
+/// Runs each scenario on both brokers, once for each version that one of `apis` has. What Apache
+/// Kafka says to it is recorded.
 fn family(name: &str, apis: &[ApiKey], scenarios: &[Scenario]) {
     for kind in chosen() {
         let again;

@@ -1,5 +1,5 @@
-//! Bodies that are none, of every API that both advertise, at every version: whether the connection is closed, and what
-//! is answered where it is not, must agree.
+//! Bodies that are none, of every API that both advertise, at every version: whether the connection
+//! is closed, and what is answered where it is not, must agree.
 
 #[path = "../../codec/common/mod.rs"]
 #[allow(dead_code)]
@@ -65,7 +65,8 @@ fn cut_off(session: &mut Session) {
     }
 }
 
-/// Before version 3, Produce is advertised and not served; ApiVersions is not read: it may come from a client of any time.
+/// Before version 3, Produce is advertised and not served; ApiVersions is not read: it may come
+/// from a client of any time.
 fn served(session: &Session) -> Vec<(ApiKey, i16)> {
     let mut apis = session.apis();
     apis.retain(|(api, version)| *api != ApiKey::Produce || *version >= 3);

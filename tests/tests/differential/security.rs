@@ -1,4 +1,5 @@
-//! SASL, ACLs and delegation tokens where there is no authorizer and nobody authenticates: what a broker refuses, and how.
+//! SASL, ACLs and delegation tokens where there is no authorizer and nobody authenticates: what a
+//! broker refuses, and how.
 
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;

@@ -23,7 +23,8 @@ use ottla_tests::wire::Wire;
 
 use crate::transcript::{Answer, Transcript};
 
-/// For topics whose records carry old timestamps: retention, which looks after half a minute, must not meet the comparison.
+/// For topics whose records carry old timestamps: retention, which looks after half a minute, must
+/// not meet the comparison.
 pub const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
 
 /// How long a broker may take to get ready for a scenario.
@@ -139,14 +140,16 @@ impl Session {
         format!("{}{stem}", self.prefix).into()
     }
 
-    /// The version in which this session speaks an API; the highest level stops at the last version.
+    /// The version in which this session speaks an API; the highest level stops at the last
+    /// version.
     pub fn version<R: Request>(&self) -> Option<i16> {
         let range = self.versions.get(&R::API_KEY.key())?;
         Some((range.min + self.level).min(range.max))
     }
 
-    /// Sends a request and notes the answer under `label`. `None` where there is no answer: the version
-    /// cannot carry the request, the broker closed the connection, or it serves no such API.
+    /// Sends a request and notes the answer under `label`. `None` where there is no answer: the
+    /// version cannot carry the request, the broker closed the connection, or it serves no such
+    /// API.
     pub fn ask<R: Request>(&mut self, label: &str, request: &R) -> Option<R::Response> {
         let version = self.version::<R>()?;
         self.ask_at(label, request, version)
@@ -364,7 +367,8 @@ fn fields(api: ApiKey, version: i16, frame: &Bytes) -> Answer {
     Answer::Fields { nodes, frame: frame.clone(), fault }
 }
 
-/// API and version that a request frame names, if the codec speaks them. What ApiVersions lists has tests of its own.
+/// API and version that a request frame names, if the codec speaks them. What ApiVersions lists has
+/// tests of its own.
 fn spoken(frame: &[u8]) -> Option<(ApiKey, i16)> {
     let [a, b, c, d, ..] = *frame else { return None };
     let (api, version) = (ApiKey::from_key(i16::from_be_bytes([a, b]))?, i16::from_be_bytes([c, d]));

@@ -1,4 +1,5 @@
-//! Client telemetry (KIP-714): without a receiver, which neither broker has by itself, clients are not told of it; who asks all the same is answered.
+//! Client telemetry (KIP-714): without a receiver, which neither broker has by itself, clients are
+//! not told of it; who asks all the same is answered.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The transaction coordinator: drawn histories of one transactional id, and requests at their bounds.
+//! The transaction coordinator: drawn histories of one transactional id, and requests at their
+//! bounds.
 
 use ottla_core::rng::Rng;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
@@ -239,7 +240,8 @@ fn history(session: &mut Session) {
         let place = [(&it.topic.0, index)];
         match kind {
             0 if flag => _ = session.ask(&label, &it.init()),
-            // Apache Kafka lets a fenced producer abort its successor's transaction; Ottla does not.
+            // Apache Kafka lets a fenced producer abort its successor's transaction; Ottla does
+            // not.
             0 if is_open && epoch_off != 0 => {}
             0 => {
                 _ = session.ask(
@@ -252,7 +254,8 @@ fn history(session: &mut Session) {
                     .ask(&label, &it.add(&place))
                     .or_else(|| session.ask(&label, &it.add_as_broker(&place, flag)));
             }
-            // A log takes a newer epoch as it comes, and Apache Kafka keeps it in mind even if refused.
+            // A log takes a newer epoch as it comes, and Apache Kafka keeps it in mind even if
+            // refused.
             4..=7 | 9 | 10 if epoch_off > 0 => {}
             4..=7 => {
                 let answer =

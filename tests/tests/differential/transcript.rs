@@ -272,8 +272,8 @@ fn without_times(sentence: &str) -> String {
     masked + rest
 }
 
-/// The records field without its length prefix and without the torn batch that Apache Kafka sends at the end where
-/// a limit falls into it: clients drop that, and Ottla does not send it.
+/// The records field without its length prefix and without the torn batch that Apache Kafka sends
+/// at the end where a limit falls into it: clients drop that, and Ottla does not send it.
 fn whole_batches<'a>(field: &'a [u8], value: &str) -> &'a [u8] {
     let length: usize = value.split(' ').next().and_then(|word| word.parse().ok()).unwrap_or(0);
     let records = &field[field.len() - length..];
@@ -288,7 +288,8 @@ fn whole_batches<'a>(field: &'a [u8], value: &str) -> &'a [u8] {
     &records[..end]
 }
 
-/// Batches without the times of those that were written today, and their checksums: a recording is of another day.
+/// Batches without the times of those that were written today, and their checksums: a recording is
+/// of another day.
 fn timeless(batches: &[u8]) -> Vec<u8> {
     const DAY_MS: u128 = 24 * 60 * 60 * 1_000;
     const CRC: Range<usize> = 17..21;

@@ -1,4 +1,5 @@
-//! Three nodes with two log directories each, one of which fails (KIP-858): the others go on with what it led.
+//! Three nodes with two log directories each, one of which fails (KIP-858): the others go on with
+//! what it led.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -81,7 +82,8 @@ impl Bench {
         (0..PARTITIONS).for_each(|partition| self.writer.check(partition, 0));
     }
 
-    /// Writes until node 1 has no part any more in what it had there, as the other nodes have heard; and in the rest as before.
+    /// Writes until node 1 has no part any more in what it had there, as the other nodes have
+    /// heard; and in the rest as before.
     fn write_until_it_is_left_out(&mut self) {
         let began = Instant::now();
         loop {
@@ -123,7 +125,8 @@ impl Bench {
     fn offline_by_tool(&self) -> Vec<String> {
         let arguments = ["--bootstrap-server", &self.cluster.brokers(), "--describe", "--topic-list", TOPIC];
         let said = program::run(program::java("org.apache.kafka.tools.LogDirsCommand", &arguments)).ok();
-        // `{"brokers":[{"broker":1,"logDirs":[{"error":…,"logDir":"…",…`, in no order that is promised.
+        // `{"brokers":[{"broker":1,"logDirs":[{"error":…,"logDir":"…",…`, in no order that is
+        // promised.
         let directories = said.split('{').filter(|object| object.contains("\"logDir\""));
         let broken = directories.filter(|object| object.contains("KafkaStorageException"));
         broken

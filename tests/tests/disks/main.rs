@@ -1,5 +1,5 @@
-//! Disks that are full, and directories that fail: nothing acknowledged is lost, what can be served is, and what was refused is
-//! served again when its reason has gone.
+//! Disks that are full, and directories that fail: nothing acknowledged is lost, what can be served
+//! is, and what was refused is served again when its reason has gone.
 
 mod cluster;
 mod moves;
@@ -181,7 +181,8 @@ struct Told {
     end: ErrorCode,
 }
 
-/// Which of the two Apache Kafka says of a directory that is gone depends on what it had heard of the leader when it looked for it.
+/// Which of the two Apache Kafka says of a directory that is gone depends on what it had heard of
+/// the leader when it looked for it.
 fn either(error: ErrorCode) -> ErrorCode {
     if error == ErrorCode::KafkaStorageError { ErrorCode::NotLeaderOrFollower } else { error }
 }
@@ -198,7 +199,8 @@ fn told(writer: &mut Writer, partition: i32) -> Told {
     }
 }
 
-/// A start without one of two directories; what is told of a partition in it, and of one in the other.
+/// A start without one of two directories; what is told of a partition in it, and of one in the
+/// other.
 fn told_without_a_directory(kind: Kind) -> [Told; 2] {
     let place = std::env::temp_dir().join(format!("ottla-without-{kind:?}-{}", std::process::id()));
     let [kept, lost] = ["kept", "lost"].map(|name| place.join(name));

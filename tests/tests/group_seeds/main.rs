@@ -1,11 +1,13 @@
-//! Random group requests, from seeds: Apache Kafka's coordinator and ours are asked the same, one request after the other, and must
-//! answer the same, or let the request wait both.
+//! Random group requests, from seeds: Apache Kafka's coordinator and ours are asked the same, one
+//! request after the other, and must answer the same, or let the request wait both.
 //!
-//! Ours is asked in process (no server needed), through the codec. Member ids are random on both sides, so they are compared by
-//! the request that first told them. Where Kafka's choice depends on the order of a hash map (who leads next, which of two
-//! equal protocols), a seed ends early; a few do.
+//! Ours is asked in process (no server needed), through the codec. Member ids are random on both
+//! sides, so they are compared by the request that first told them. Where Kafka's choice depends on
+//! the order of a hash map (who leads next, which of two equal protocols), a seed ends early; a few
+//! do.
 //!
-//! What both said is kept as the story of each seed; without a live Apache Kafka ours has to tell the same one again.
+//! What both said is kept as the story of each seed; without a live Apache Kafka ours has to tell
+//! the same one again.
 //!
 //! `OTTLA_GROUP_SEEDS=from..to` chooses the seeds.
 
@@ -25,7 +27,8 @@ use ottla_tests::recorded::{self, Source};
 use ottla_tests::wire::create_topic;
 use sides::{Asked, Core, Kafka};
 
-/// How both are configured: rebalances complete at once unless somebody is missing, and no session ends during a seed.
+/// How both are configured: rebalances complete at once unless somebody is missing, and no session
+/// ends during a seed.
 const OVERRIDES: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "1"),
     ("offsets.topic.replication.factor", "1"),

@@ -1,4 +1,5 @@
-//! The two that are asked: our coordinator in process, and Apache Kafka over sockets, one per request because requests wait.
+//! The two that are asked: our coordinator in process, and Apache Kafka over sockets, one per
+//! request because requests wait.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
@@ -126,7 +127,8 @@ impl Kafka {
         asked.stream = self.send(request).stream;
     }
 
-    /// Who asks what there is is told what is committed, and who joins may be answered before his group is: what is written after it is committed later.
+    /// Who asks what there is is told what is committed, and who joins may be answered before his
+    /// group is: what is written after it is committed later.
     fn until_committed(&self) {
         let partition = OffsetCommitRequestPartition { committed_offset: 1, ..Default::default() };
         let topic = OffsetCommitRequestTopic {
@@ -202,7 +204,8 @@ pub fn await_coordinator(address: SocketAddr) {
     panic!("Kafka's group coordinator does not come up");
 }
 
-/// A request as a frame, at its version or, where the coordinator does not care, at one that has all fields.
+/// A request as a frame, at its version or, where the coordinator does not care, at one that has
+/// all fields.
 fn frame(request: &GroupRequest) -> (ApiKey, i16, Bytes) {
     fn of<R: Request>(version: i16, request: &R) -> (ApiKey, i16, Bytes) {
         (R::API_KEY, version, framed(version, request))

@@ -251,7 +251,8 @@ fn hostile_lengths(attack: &Attack) -> usize {
     count
 }
 
-/// What is well-formed and large: a batch that unpacks to a hundred times its size, very many partitions, sessions, long metadata.
+/// What is well-formed and large: a batch that unpacks to a hundred times its size, very many
+/// partitions, sessions, long metadata.
 fn crowded(attack: &Attack) -> usize {
     let partition = |partition| FetchPartition { partition, ..FetchPartition::default() };
     let topic = FetchTopic {

@@ -189,7 +189,8 @@ impl Partition {
     }
 }
 
-/// Writes batches of one to three numbers, one after the other, until the end; the last is acknowledged, too.
+/// Writes batches of one to three numbers, one after the other, until the end; the last is
+/// acknowledged, too.
 pub fn produce(shared: &Shared, index: i32, number: u64) -> Written {
     let _alarm = Alarm(shared);
     let mut partition = Partition::new(shared, index);

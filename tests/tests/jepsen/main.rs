@@ -1,5 +1,7 @@
-//! Three real nodes, each a controller and a broker, with a network of its own each: killed, stopped, hung, restarted one after the other, cut off
-//! in both directions or one, all under load. Idempotent producers write numbers at acks=all and consumers read along; the whole history is checked.
+//! Three real nodes, each a controller and a broker, with a network of its own each: killed,
+//! stopped, hung, restarted one after the other, cut off in both directions or one, all under load.
+//! Idempotent producers write numbers at acks=all and consumers read along; the whole history is
+//! checked.
 //!
 //! `OTTLA_JEPSEN_SECONDS` (25) sets for how long there are faults, `OTTLA_JEPSEN_SEED` which.
 

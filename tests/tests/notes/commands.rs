@@ -1,6 +1,8 @@
-//! Every command of the five notes that Ottla's first users learned from, as they are printed, in their order.
+//! Every command of the five notes that Ottla's first users learned from, as they are printed, in
+//! their order.
 //!
-//! A note that shows a command as a picture says what it does; then the command is that of Apache Kafka 2.0's own quick start.
+//! A note that shows a command as a picture says what it does; then the command is that of Apache
+//! Kafka 2.0's own quick start.
 
 /// A command, and where it stands.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +46,8 @@ pub struct Note {
     pub commands: &'static [Command],
 }
 
-/// Docker, whose part the test plays, Kafka's tools and Python. Line 125: the producer sends once and ends; line 124: the consumer goes on.
+/// Docker, whose part the test plays, Kafka's tools and Python. Line 125: the producer sends once
+/// and ends; line 124: the consumer goes on.
 pub const DOCKER: Note = Note {
     file: "000_9110dc309a1b300d.txt",
     directory: "/opt/lesson",

@@ -1,6 +1,8 @@
-//! A machine of its own for each test, with Ottla in `/opt/kafka`: the notes name ports and paths that others may use.
+//! A machine of its own for each test, with Ottla in `/opt/kafka`: the notes name ports and paths
+//! that others may use.
 //!
-//! The test runs itself again in namespaces of its own, where it is the first process: whatever it starts ends with it.
+//! The test runs itself again in namespaces of its own, where it is the first process: whatever it
+//! starts ends with it.
 
 use std::env;
 use std::fs;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use commands::{ARCHIVE, CONNECT, DOCKER, Note, SPARK, THEORY, Then};
 use machine::{Terminal, on_a_machine};
 
-/// Types the commands of a note, each in its terminal, and looks whether what the note says happens.
+/// Types the commands of a note, each in its terminal, and looks whether what the note says
+/// happens.
 fn replay(note: &Note) {
     let mut terminals: BTreeMap<&str, Terminal> = BTreeMap::new();
     for command in note.commands {

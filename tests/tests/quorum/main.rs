@@ -59,7 +59,8 @@ fn are_the_same(quorum: &Cluster, ids: impl Iterator<Item = usize>) {
     let logs: Vec<_> = ids.map(|id| log(quorum, id)).collect();
     let shortest = logs.iter().map(Vec::len).min().expect("logs");
     assert!(shortest > 0);
-    // Of the records. Apache Kafka preallocates nothing here, and a log may lack what was written last.
+    // Of the records. Apache Kafka preallocates nothing here, and a log may lack what was written
+    // last.
     assert!(
         logs.iter().all(|log| log[..shortest] == logs[0][..shortest]),
         "logs of {shortest} bytes and more"
@@ -154,7 +155,8 @@ fn levels_that_a_node_does_not_know_are_refused_alike() {
     assert_eq!(said[0].1.iter().filter(|answer| answer.contains("does not support")).count(), 2);
 }
 
-/// What the active controller says to a feature's new level, whoever it or the one that it speaks of is.
+/// What the active controller says to a feature's new level, whoever it or the one that it speaks
+/// of is.
 fn upgrade(quorum: &Cluster, level: &str) -> String {
     let bootstrap = quorum.bootstrap();
     let all = ["--bootstrap-controller", &bootstrap, "upgrade", "--feature", level];
@@ -164,7 +166,8 @@ fn upgrade(quorum: &Cluster, level: &str) -> String {
     (1..=3).fold(said, |said, id| said.replace(&format!("Controller {id} "), "Controller ID "))
 }
 
-/// What the active controller says to a broker that knows `metadata.version` up to this level, or not at all.
+/// What the active controller says to a broker that knows `metadata.version` up to this level, or
+/// not at all.
 fn registration(quorum: &Cluster, leader_id: usize, max: Option<i16>) -> String {
     let feature = |max_supported_version| Feature {
         name: "metadata.version".into(),

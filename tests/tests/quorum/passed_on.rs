@@ -1,4 +1,5 @@
-//! What a broker that is not the active controller passes on: every version of it is answered as by Apache Kafka.
+//! What a broker that is not the active controller passes on: every version of it is answered as by
+//! Apache Kafka.
 
 use std::fmt::Debug;
 

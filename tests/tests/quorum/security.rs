@@ -1,5 +1,5 @@
-//! What a controller says about credentials, quotas, ACLs and delegation tokens, to whoever speaks to it itself and has not authenticated, and to
-//! brokers that pass requests on in envelopes.
+//! What a controller says about credentials, quotas, ACLs and delegation tokens, to whoever speaks
+//! to it itself and has not authenticated, and to brokers that pass requests on in envelopes.
 
 use std::fmt::Debug;
 use std::net::Ipv4Addr;

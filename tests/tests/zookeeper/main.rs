@@ -1,7 +1,9 @@
-//! ZooKeeper's port: kazoo and Curator with their recipes, the same requests to Apache ZooKeeper and to Ottla, the old tools and the old consumer of Apache
-//! Kafka, what survives a `kill -9`, and an ensemble of three.
+//! ZooKeeper's port: kazoo and Curator with their recipes, the same requests to Apache ZooKeeper
+//! and to Ottla, the old tools and the old consumer of Apache Kafka, what survives a `kill -9`, and
+//! an ensemble of three.
 //!
-//! `OTTLA_TEST_PEERS=kafka` has kazoo ask Apache ZooKeeper: a scenario that passes there tests what is true.
+//! `OTTLA_TEST_PEERS=kafka` has kazoo ask Apache ZooKeeper: a scenario that passes there tests what
+//! is true.
 
 mod client;
 mod differential;

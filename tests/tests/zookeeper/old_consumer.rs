@@ -1,4 +1,5 @@
-//! Apache Kafka 0.8.2's consumer, which keeps its group and offsets in ZooKeeper and fetches message sets.
+//! Apache Kafka 0.8.2's consumer, which keeps its group and offsets in ZooKeeper and fetches
+//! message sets.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! Apache Kafka 2.0's own tools, which write into ZooKeeper: against a broker of then with Apache ZooKeeper, and against Ottla. They say the same, and
-//! leave the same znodes.
+//! Apache Kafka 2.0's own tools, which write into ZooKeeper: against a broker of then with Apache
+//! ZooKeeper, and against Ottla. They say the same, and leave the same znodes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,8 @@ use ottla_tests::program::{command, from_base64, java_with, run_with};
 use crate::client::Client;
 use crate::peer::{ZooKeeper, jars, java};
 
-/// How long a broker of then may take to register, and its znodes to come to rest, on a busy machine.
+/// How long a broker of then may take to register, and its znodes to come to rest, on a busy
+/// machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Classes of `kafka`, and what they are given: `ZK` and `KAFKA` are addresses, `PLAN` is a file.
@@ -98,7 +99,8 @@ impl Old {
         }
     }
 
-    /// Runs the tools, each after the other: what they print, without what is no two clusters' same.
+    /// Runs the tools, each after the other: what they print, without what is no two clusters'
+    /// same.
     fn run(&self, plan: &str) -> Vec<String> {
         self.wait(|tree| tree.contains_key("/brokers/ids/1") && tree.contains_key("/controller"));
         let (zookeeper, kafka) = (self.zookeeper.address.to_string(), self.kafka.to_string());
@@ -201,7 +203,8 @@ fn the_shell_says_what_zookeepers_says() {
     let plain = |out: &str, err: &str| {
         // ZooKeeper 3.5 does not end the line before a stat.
         let out = out.replace("]cZxid", "]\ncZxid");
-        // That it is connected ZooKeeper's shell says from another thread, maybe while it does what comes next.
+        // That it is connected ZooKeeper's shell says from another thread, maybe while it does what
+        // comes next.
         let is_own = |line: &&str| {
             let own = ["cZxid", "mZxid", "pZxid", "ctime", "mtime", "SLF4J", "WATCHER::", "WatchedEvent"];
             !own.iter().any(|own| line.starts_with(own))

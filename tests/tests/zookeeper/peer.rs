@@ -36,7 +36,8 @@ impl ZooKeeper {
                     ("ottla.zookeeper.listeners", address.to_string()),
                     ("ottla.zookeeper.4lw.commands.whitelist", "*".to_owned()),
                     ("ottla.zookeeper.max.client.cnxns", "0".to_owned()),
-                    // Thousands that come at once would be turned away by the system, one second each.
+                    // Thousands that come at once would be turned away by the system, one second
+                    // each.
                     ("socket.listen.backlog.size", "4096".to_owned()),
                 ];
                 let listeners = listeners.each_ref().map(|(key, value)| (*key, value.as_str()));

@@ -1,11 +1,12 @@
-//! Requests as lines: `create /a data open 0`, `get /a watch`; and answers as text, without what is no two servers' same.
+//! Requests as lines: `create /a data open 0`, `get /a watch`; and answers as text, without what is
+//! no two servers' same.
 
 use ottla_core::zookeeper::jute::{Malformed, Reader, Writer};
 
 use crate::client::Answer;
 
-/// Requests by their names: the operation, and its fields as they follow each other in the line and on the wire (path or text, data, ACL, int, long,
-/// watch).
+/// Requests by their names: the operation, and its fields as they follow each other in the line and
+/// on the wire (path or text, data, ACL, int, long, watch).
 const REQUESTS: &[(&str, i32, &str)] = &[
     ("create", 1, "pdai"),
     ("create2", 15, "pdai"),

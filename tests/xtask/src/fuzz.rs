@@ -1,4 +1,5 @@
-//! libFuzzer over every entry of `ottla_tests::fuzz`, with the stable compiler: coverage is an option of LLVM's.
+//! libFuzzer over every entry of `ottla_tests::fuzz`, with the stable compiler: coverage is an
+//! option of LLVM's.
 
 use std::fs;
 use std::time::Duration;

@@ -57,7 +57,8 @@ impl Quality {
     }
 }
 
-/// Builds the page: what `www/index.html` tells Trunk to build, which takes minutes to be installed.
+/// Builds the page: what `www/index.html` tells Trunk to build, which takes minutes to be
+/// installed.
 pub fn build(quality: Quality) -> Outcome {
     let (www, dist) = (root().join("www"), quality.folder());
     let say = |step: &str| {
@@ -132,7 +133,8 @@ fn at_once<T: Send>(all: impl IntoIterator<Item = T>, act: impl Fn(T) -> Outcome
 }
 
 fn compile(programs: &[Program], quality: Quality) -> Outcome {
-    // Both packages are named wherever something is compiled for WebAssembly, so that it is compiled once.
+    // Both packages are named wherever something is compiled for WebAssembly, so that it is
+    // compiled once.
     let build =
         "cargo build --target wasm32-unknown-unknown --package ottla-core --package ottla-web --profile";
     let is_published = quality == Quality::Published;

@@ -8,8 +8,8 @@ use crate::shell::{Failure, Outcome};
 /// One row of the table that `cargo xtask test` prints.
 pub struct Phase {
     pub name: &'static str,
-    /// What it takes on two cores, in seconds. A slow machine is no fault: past this the row says so, and
-    /// only a phase that hangs reaches [`Phase::limit`].
+    /// What it takes on two cores, in seconds. A slow machine is no fault: past this the row says
+    /// so, and only a phase that hangs reaches [`Phase::limit`].
     pub budget_s: u64,
     pub about: &'static str,
     pub advice: &'static str,
@@ -45,8 +45,9 @@ struct Row {
     failure: Option<String>,
 }
 
-/// Runs the phases in order, all of them, and prints the table. True when every phase passed. Where `OTTLA_TEST_MINUTES` is set, that is all the time
-/// there is: what has none left fails, and the table says what took it.
+/// Runs the phases in order, all of them, and prints the table. True when every phase passed. Where
+/// `OTTLA_TEST_MINUTES` is set, that is all the time there is: what has none left fails, and the
+/// table says what took it.
 pub fn run_all(phases: &[&Phase], given: &Given) -> bool {
     let minutes = env::var("OTTLA_TEST_MINUTES").ok().and_then(|minutes| minutes.parse().ok());
     let all = minutes.map_or(Duration::MAX, |minutes: u64| Duration::from_secs(60 * minutes));

@@ -1,4 +1,5 @@
-//! The phases of `cargo xtask test`: [`GATE`] is what every change has to pass, [`DEEP`] what `--full` runs besides.
+//! The phases of `cargo xtask test`: [`GATE`] is what every change has to pass, [`DEEP`] what
+//! `--full` runs besides.
 
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -338,8 +339,8 @@ fn in_chromium(hashes: &str, given: &Given) -> Outcome {
     run(test, given.limit)
 }
 
-/// Whatever is compiled natively is compiled with these words, so that it is compiled once: the features of a crate depend
-/// on what else is built.
+/// Whatever is compiled natively is compiled with these words, so that it is compiled once: the
+/// features of a crate depend on what else is built.
 pub const WHOLE: &str = "--workspace --features ottla-tests/mutations";
 
 /// Builds the server beside suites.

@@ -1,4 +1,5 @@
-//! That `core` is pure: its WebAssembly imports nothing, and none of its dependencies reaches outside.
+//! That `core` is pure: its WebAssembly imports nothing, and none of its dependencies reaches
+//! outside.
 
 use std::fs;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use crate::shell::{Failure, Outcome, command, quiet, run};
 const BANNED: [&str; 8] =
     ["getrandom", "chrono", "ahash", "time", "tokio", "js-sys", "wasm-bindgen", "web-sys"];
 
-/// The standard library alone has over a thousand: with fewer than this the probe does not hold the crate.
+/// The standard library alone has over a thousand: with fewer than this the probe does not hold the
+/// crate.
 const FUNCTIONS_MIN: u32 = 5000;
 
 /// No dependency of `core`, on any target, is among the banned.
@@ -30,7 +32,8 @@ pub fn dependencies() -> Outcome {
     }
 }
 
-/// Links all of `core` into one module, nothing collected as garbage, and looks at its import section.
+/// Links all of `core` into one module, nothing collected as garbage, and looks at its import
+/// section.
 pub fn wasm_imports_nothing(limit: Duration) -> Outcome {
     let probe = "cargo rustc --package ottla-core --lib --crate-type cdylib --target wasm32-unknown-unknown \
                  -- -C link-dead-code -C link-arg=--no-gc-sections";

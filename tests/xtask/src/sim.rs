@@ -1,4 +1,5 @@
-//! Seeds of the simulator: the runner is an example of the tests package, with the planted bugs in it.
+//! Seeds of the simulator: the runner is an example of the tests package, with the planted bugs in
+//! it.
 
 use std::process::Command;
 use std::time::Duration;
@@ -15,8 +16,8 @@ const SHARED: &str = "dev";
 const FAST: &str = "sim";
 const SIM_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Seeds of a deep run: of a broker with its clients, of a cluster, of a log alone, of a quorum, of a ZooKeeper ensemble,
-/// and of a playground.
+/// Seeds of a deep run: of a broker with its clients, of a cluster, of a log alone, of a quorum, of
+/// a ZooKeeper ensemble, and of a playground.
 const SEEDS: [(Option<&str>, u64); 9] = [
     (None, 5_000),
     (Some("--cluster"), 20_000),

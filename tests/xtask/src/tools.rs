@@ -1,6 +1,7 @@
 //! What tests and the page need beyond a Rust toolchain: each is found, or installed once and kept.
 //!
-//! Programs of Cargo's go to its home (shared by all checkouts), everything else to `.tools`, which git ignores.
+//! Programs of Cargo's go to its home (shared by all checkouts), everything else to `.tools`, which
+//! git ignores.
 
 use std::env;
 use std::fs;
@@ -102,7 +103,8 @@ pub fn browser() -> Outcome {
     page()
 }
 
-/// Finds wasm-bindgen in the version that the lock file names, or compiles it into a folder of its own.
+/// Finds wasm-bindgen in the version that the lock file names, or compiles it into a folder of its
+/// own.
 fn wasm_bindgen() -> Outcome {
     let lock = fs::read_to_string(root().join("Cargo.lock"))?;
     let version =
@@ -273,7 +275,8 @@ fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
     })
 }
 
-/// Runs `install` for a folder below `.tools`, unless what is `wanted` is there; half an installation counts as none.
+/// Runs `install` for a folder below `.tools`, unless what is `wanted` is there; half an
+/// installation counts as none.
 fn installed(name: &str, wanted: &str, install: impl FnOnce(&Path) -> Outcome) -> Outcome {
     let place = folder().join(name);
     let done = place.join(".installed");

@@ -22,7 +22,8 @@ Ottla listens on localhost:9092. Ctrl-C stops it; its data stays in ./data. Try,
 const PAGE: &str =
     "its page is http://localhost:8080, and shows this very server at http://localhost:8080/?attach";
 
-/// Builds the server and runs it until it is stopped. The page is built behind it, and served once it is there.
+/// Builds the server and runs it until it is stopped. The page is built behind it, and served once
+/// it is there.
 pub fn up(arguments: &[&str]) -> Outcome {
     println!("[1/2] the server (a first build takes some minutes)");
     let mut build = command("cargo build --release --package ottla-server".split(' '));

@@ -202,7 +202,8 @@ struct SharesProps {
     names: Names,
 }
 
-/// Who had which partition when: a row for each partition, a bar for each owner, and a line where the group shared out anew.
+/// Who had which partition when: a row for each partition, a bar for each owner, and a line where
+/// the group shared out anew.
 #[component]
 fn Shares(props: &SharesProps) -> Html {
     let place = use_node_ref();

@@ -1,4 +1,5 @@
-//! Terminals: a log of whole lines and a native input, in which Hangul is composed as everywhere else.
+//! Terminals: a log of whole lines and a native input, in which Hangul is composed as everywhere
+//! else.
 
 use std::rc::Rc;
 

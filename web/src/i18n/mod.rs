@@ -1,4 +1,5 @@
-//! Every sentence of the page: a key, and a table per language. A missing sentence does not compile.
+//! Every sentence of the page: a key, and a table per language. A missing sentence does not
+//! compile.
 
 mod en;
 mod ko;

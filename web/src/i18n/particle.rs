@@ -1,4 +1,5 @@
-//! Korean particles after interpolated names: which form follows depends on the sound the name ends with.
+//! Korean particles after interpolated names: which form follows depends on the sound the name ends
+//! with.
 
 /// A pair of forms: after a consonant, after a vowel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +35,8 @@ pub fn with(name: &str, particle: Particle) -> String {
     format!("{name}{form}")
 }
 
-/// Whether the sound of the last character is closed by a consonant, and whether that is ㄹ. Digits are read in Korean,
-/// Latin letters as a reader of the word would end it.
+/// Whether the sound of the last character is closed by a consonant, and whether that is ㄹ. Digits
+/// are read in Korean, Latin letters as a reader of the word would end it.
 fn ending(last: char) -> (bool, bool) {
     match last {
         '가'..='힣' => {

@@ -104,7 +104,8 @@ impl Settings {
         }
     }
 
-    /// Puts them on the document, so that styles and screen readers follow, into the address and into memory.
+    /// Puts them on the document, so that styles and screen readers follow, into the address and
+    /// into memory.
     pub fn apply(&self, title: &str) {
         let document = window().document();
         if let Some(root) = document.as_ref().and_then(|document| document.document_element()) {
@@ -147,7 +148,8 @@ impl Settings {
     }
 }
 
-/// What a link brings in the part of the address that no server sees: a recording, and a lesson's file. Either may be missing.
+/// What a link brings in the part of the address that no server sees: a recording, and a lesson's
+/// file. Either may be missing.
 pub fn brought() -> (Option<String>, Option<String>) {
     let hash = window().location().hash().unwrap_or_default();
     let hash = hash.trim_start_matches('#');

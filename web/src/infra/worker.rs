@@ -79,7 +79,8 @@ impl Drop for Engine {
     }
 }
 
-/// Reports come as buffers; the few lines of script that load the engine send `[received, total]` and error texts.
+/// Reports come as buffers; the few lines of script that load the engine send `[received, total]`
+/// and error texts.
 fn arrival(data: &JsValue) -> Arrival {
     if let Some(progress) = data.dyn_ref::<Array>() {
         let number =

@@ -66,7 +66,8 @@ impl Heartbeat {
                 FindCoordinatorRequest { key: self.group_id.clone(), ..Default::default() },
             ),
             Some(coordinator) => {
-                // With its topics a heartbeat is always answered with the assignment, so none is lost.
+                // With its topics a heartbeat is always answered with the assignment, so none is
+                // lost.
                 let request = ShareGroupHeartbeatRequest {
                     group_id: self.group_id.clone(),
                     member_id: self.member_id.clone(),

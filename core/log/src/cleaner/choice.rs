@@ -39,11 +39,13 @@ impl LogToClean {
 }
 
 impl<S: LogStore> Log<S> {
-    /// What can be cleaned now: below the active segment, the last stable offset (and so the high watermark), and the first segment
-    /// with a record younger than `min.compaction.lag.ms`; and below `durable`, or a power loss could take the newer record for which the older
-    /// one was removed. A checkpoint that does not fit the log is set back to the log start offset.
+    /// What can be cleaned now: below the active segment, the last stable offset (and so the high
+    /// watermark), and the first segment with a record younger than `min.compaction.lag.ms`; and
+    /// below `durable`, or a power loss could take the newer record for which the older one was
+    /// removed. A checkpoint that does not fit the log is set back to the log start offset.
     ///
-    /// Errors: those of reading the first batch of a segment, which is only looked at under `max.compaction.lag.ms`.
+    /// Errors: those of reading the first batch of a segment, which is only looked at under
+    /// `max.compaction.lag.ms`.
     pub fn to_clean(
         &mut self,
         store: &mut S,

@@ -21,7 +21,8 @@ pub(super) struct Filter<'a> {
     pub now_ms: Timestamp,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// Nothing from here on is cleaned. The batch before it stays, so that the offset it ends with is not lost.
+    /// Nothing from here on is cleaned. The batch before it stays, so that the offset it ends with
+    /// is not lost.
     pub first_uncleanable_offset: i64,
 }
 
@@ -83,7 +84,8 @@ impl Filter<'_> {
         Ok(Cleaned { batch, aborted })
     }
 
-    /// The last record of its key stays, unless it is a tombstone whose time is over. What the map does not reach stays.
+    /// The last record of its key stays, unless it is a tombstone whose time is over. What the map
+    /// does not reach stays.
     fn keeps(&self, header: &BatchHeader, record: &RecordView<'_>, stats: &mut CleaningStats) -> bool {
         let offset = record.offset(header);
         if offset > self.map.latest_offset() {
@@ -101,7 +103,8 @@ impl Filter<'_> {
         delete_horizon_ms.is_some_and(|horizon| horizon <= self.now_ms)
     }
 
-    /// Whether an active producer's last sequence, or where there is none its epoch, is known by this batch.
+    /// Whether an active producer's last sequence, or where there is none its epoch, is known by
+    /// this batch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         if !header.has_producer_id() {
             return false;

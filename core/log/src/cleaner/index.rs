@@ -1,4 +1,5 @@
-//! The first pass of a cleaning: which is the last offset of each key in the part of the log that is not compacted yet.
+//! The first pass of a cleaning: which is the last offset of each key in the part of the log that
+//! is not compacted yet.
 
 use std::collections::VecDeque;
 
@@ -99,7 +100,8 @@ impl Indexing {
 }
 
 impl<S: LogStore> Log<S> {
-    /// The segments from the one that would hold `from` on, up to those that begin at `to` or later.
+    /// The segments from the one that would hold `from` on, up to those that begin at `to` or
+    /// later.
     pub(super) fn segments_between(&self, from: i64, to: i64) -> &[Segment<S::File>] {
         let first = self.segment_index(from).unwrap_or(0);
         let end = self.segments.partition_point(|segment| segment.base_offset < to);

@@ -1,12 +1,15 @@
 //! Compaction: of every key the last record stays.
 //!
-//! A [`Cleaning`] takes one log through two passes. The first reads the dirty part and notes the last offset of each key, as many
-//! keys as memory allows. The second writes all segments up to there anew, without what has a later record, without what was
-//! aborted, without tombstones and markers whose time is over; several small segments become one. Offsets, timestamps, headers
-//! and compression stay what they were. The active segment, and all that is not replicated or not decided, is not touched.
+//! A [`Cleaning`] takes one log through two passes. The first reads the dirty part and notes the
+//! last offset of each key, as many keys as memory allows. The second writes all segments up to
+//! there anew, without what has a later record, without what was aborted, without tombstones and
+//! markers whose time is over; several small segments become one. Offsets, timestamps, headers and
+//! compression stay what they were. The active segment, and all that is not replicated or not
+//! decided, is not touched.
 //!
-//! A cleaning does no IO of its own and never waits: its owner steps it, does something else in between (appends and reads go
-//! on), and has synced what it asks to be synced. It may be dropped at any time.
+//! A cleaning does no IO of its own and never waits: its owner steps it, does something else in
+//! between (appends and reads go on), and has synced what it asks to be synced. It may be dropped
+//! at any time.
 
 mod choice;
 mod filter;
@@ -58,8 +61,8 @@ pub struct CleanerLimits {
 }
 
 impl CleanerLimits {
-    /// From `log.cleaner.dedupe.buffer.size`, `log.cleaner.io.buffer.load.factor` and `log.cleaner.io.buffer.size`, which `cleaners`
-    /// share.
+    /// From `log.cleaner.dedupe.buffer.size`, `log.cleaner.io.buffer.load.factor` and
+    /// `log.cleaner.io.buffer.size`, which `cleaners` share.
     pub fn new(dedupe_buffer_bytes: i64, load_factor: f64, io_buffer_bytes: i32, cleaners: u16) -> Self {
         let cleaners = u64::from(cleaners.max(1));
         let share = |bytes: u64| bytes.checked_div(cleaners).unwrap_or(0);
@@ -177,8 +180,9 @@ impl<S: LogStore> Cleaning<S> {
 
     /// Does a bounded piece of work: a chunk of the log, at least a batch.
     ///
-    /// Errors: [`LogError::Corrupt`] and [`LogError::LargerThanSegment`] if this log cannot be cleaned, [`LogError::Store`]; nothing has
-    /// changed then that [`Cleaning::abandon`] does not undo, unless storage failed otherwise than for want of space.
+    /// Errors: [`LogError::Corrupt`] and [`LogError::LargerThanSegment`] if this log cannot be
+    /// cleaned, [`LogError::Store`]; nothing has changed then that [`Cleaning::abandon`] does not
+    /// undo, unless storage failed otherwise than for want of space.
     pub fn step(
         &mut self,
         store: &mut S,
@@ -213,7 +217,8 @@ impl<S: LogStore> Cleaning<S> {
         Ok(())
     }
 
-    /// Takes all steps at once. For tests and for logs that nobody else uses: nothing is synced in between.
+    /// Takes all steps at once. For tests and for logs that nobody else uses: nothing is synced in
+    /// between.
     pub fn run(
         mut self,
         store: &mut S,

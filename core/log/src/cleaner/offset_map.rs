@@ -1,7 +1,8 @@
 //! The last offset of each key, in bounded memory: Kafka's `SkimpyOffsetMap`.
 //!
-//! Keys are known by 128 bits of hash only; an entry is 24 bytes however long its key. The hash is keyed at random for each
-//! cleaning, so that nobody can make two keys that the cleaner takes for one.
+//! Keys are known by 128 bits of hash only; an entry is 24 bytes however long its key. The hash is
+//! keyed at random for each cleaning, so that nobody can make two keys that the cleaner takes for
+//! one.
 
 use std::fmt;
 use std::hash::Hasher as _;
@@ -25,7 +26,8 @@ pub(super) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map for `entries_max` keys in at most `slots_max` slots. Where at most `records` will be put, it takes no more room than those need.
+    /// A map for `entries_max` keys in at most `slots_max` slots. Where at most `records` will be
+    /// put, it takes no more room than those need.
     pub fn new([k0, k1]: [u64; 2], slots_max: usize, entries_max: usize, records: usize) -> Self {
         let slots_max = slots_max.max(1);
         let entries_max = entries_max.min(records).clamp(1, slots_max);

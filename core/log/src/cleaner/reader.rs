@@ -26,9 +26,11 @@ impl BatchReader {
         self.position
     }
 
-    /// The next batch; `None` at the end of the segment. Reads `chunk_bytes` at once, or a batch that is larger.
+    /// The next batch; `None` at the end of the segment. Reads `chunk_bytes` at once, or a batch
+    /// that is larger.
     ///
-    /// Errors: [`LogError::Corrupt`] for what is no whole batch, or has a wrong checksum: rewriting it would give it a right one.
+    /// Errors: [`LogError::Corrupt`] for what is no whole batch, or has a wrong checksum: rewriting
+    /// it would give it a right one.
     pub fn next<S: LogStore>(
         &mut self,
         store: &mut S,

@@ -1,4 +1,5 @@
-//! The second pass of a cleaning: segments are written anew, several small ones into one, and take the place of the old.
+//! The second pass of a cleaning: segments are written anew, several small ones into one, and take
+//! the place of the old.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -24,8 +25,9 @@ const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 /// Segments that become one, by base offset; the new one has that of the first.
 pub(super) type Group = VecDeque<i64>;
 
-/// Divides the segments that begin below `end` into runs whose records and whose indexes fit into one segment, and whose offsets fit
-/// into one index. What comes together is at most as large as a full segment, so that cleaning does not make ever smaller ones.
+/// Divides the segments that begin below `end` into runs whose records and whose indexes fit into
+/// one segment, and whose offsets fit into one index. What comes together is at most as large as a
+/// full segment, so that cleaning does not make ever smaller ones.
 pub(super) fn groups<S: LogStore>(log: &Log<S>, end: i64, first_uncleanable_offset: i64) -> VecDeque<Group> {
     let segments = log.segments_between(i64::MIN, end);
     let nexts = segments.iter().skip(1).map(|segment| segment.base_offset).chain([first_uncleanable_offset]);
@@ -85,7 +87,8 @@ impl<F: Clone> Rewrite<F> {
         Ok(Self { ahead: sources.clone(), sources, reader: None, target })
     }
 
-    /// Writes on until the budget is spent. True when the new segment is whole, but for being durable.
+    /// Writes on until the budget is spent. True when the new segment is whole, but for being
+    /// durable.
     pub fn step<S: LogStore<File = F>>(
         &mut self,
         work: &mut Work<'_, S>,

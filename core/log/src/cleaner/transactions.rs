@@ -1,7 +1,8 @@
-//! Which transactions the cleaner is in the middle of, so that it knows what was aborted and which markers nobody needs.
+//! Which transactions the cleaner is in the middle of, so that it knows what was aborted and which
+//! markers nobody needs.
 //!
-//! A marker stays until no batch of its transaction is left, and then for `delete.retention.ms`, so that a reader who has seen
-//! records of the transaction sees its end too (KIP-98, KIP-534).
+//! A marker stays until no batch of its transaction is left, and then for `delete.retention.ms`, so
+//! that a reader who has seen records of the transaction sees its end too (KIP-98, KIP-534).
 
 use ottla_base::tree::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,8 @@ pub(super) struct Transactions {
 /// What a marker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// Batches of the transaction were there: the marker stays. An aborted one belongs into the index of what is written.
+    /// Batches of the transaction were there: the marker stays. An aborted one belongs into the
+    /// index of what is written.
     HadBatches(Option<AbortedTxn>),
     /// Nothing of the transaction is left.
     Empty,
@@ -53,11 +55,13 @@ impl Transactions {
         }
     }
 
-    /// Walks over a control batch. `marker` is `None` if it is empty, or something else than the end of a transaction.
+    /// Walks over a control batch. `marker` is `None` if it is empty, or something else than the
+    /// end of a transaction.
     pub fn saw_control(&mut self, header: &BatchHeader, marker: Option<&Marker>) -> Ended {
         self.begin_up_to(header.last_offset());
         let Some(marker) = marker else {
-            // One without records was emptied when nothing of its transaction was left. Others are not ours to judge.
+            // One without records was emptied when nothing of its transaction was left. Others are
+            // not ours to judge.
             return if header.records_count == 0 { Ended::Empty } else { Ended::HadBatches(None) };
         };
         if marker.marker.is_commit {

@@ -7,11 +7,12 @@ use bytes::Bytes;
 
 use super::header::{ATTRIBUTES_OFFSET, BATCH_HEADER_SIZE, BatchHeader, crc32c};
 
-/// Why bytes are not a batch. All of them are CORRUPT_MESSAGE on the wire, except that an incomplete batch at the end of
-/// a fetched buffer is normal.
+/// Why bytes are not a batch. All of them are CORRUPT_MESSAGE on the wire, except that an
+/// incomplete batch at the end of a fetched buffer is normal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchError {
-    /// The buffer ends inside the batch. `needed` is the size of the whole batch in bytes if its length could be read.
+    /// The buffer ends inside the batch. `needed` is the size of the whole batch in bytes if its
+    /// length could be read.
     Incomplete { needed: Option<usize>, available: usize },
     /// The length field is smaller than the header of its magic, or negative.
     InvalidLength { batch_length: i32 },
@@ -49,7 +50,8 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// Reads the batch at the start of `bytes`; what follows it is ignored. The checksum is not computed.
+    /// Reads the batch at the start of `bytes`; what follows it is ignored. The checksum is not
+    /// computed.
     pub fn read(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::read(bytes)?;
         let size = header.size_in_bytes();
@@ -111,7 +113,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Reads the batch at the start of `bytes`; what follows it is ignored. The checksum is not computed.
+    /// Reads the batch at the start of `bytes`; what follows it is ignored. The checksum is not
+    /// computed.
     pub fn read(bytes: &Bytes) -> Result<Self, BatchError> {
         let view = BatchView::read(bytes)?;
         Ok(Self { header: view.header, bytes: bytes.slice(..view.bytes.len()) })
@@ -158,8 +161,8 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// The batches of a buffer, in order, legacy messages converted. Ends after the first error; a batch that the buffer cuts off is
-/// [`BatchError::Incomplete`], which a fetch ignores.
+/// The batches of a buffer, in order, legacy messages converted. Ends after the first error; a
+/// batch that the buffer cuts off is [`BatchError::Incomplete`], which a fetch ignores.
 pub fn batches(bytes: &Bytes) -> Batches {
     Batches { rest: bytes.clone() }
 }

@@ -54,8 +54,8 @@ impl Default for BatchOptions {
     }
 }
 
-/// Builds one batch of format v2. Whoever appends keeps the batch under a bound of its own (`batch.size`,
-/// `max.message.bytes`) with the help of [`BatchBuilder::has_room_for`].
+/// Builds one batch of format v2. Whoever appends keeps the batch under a bound of its own
+/// (`batch.size`, `max.message.bytes`) with the help of [`BatchBuilder::has_room_for`].
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     options: BatchOptions,
@@ -194,8 +194,8 @@ impl BatchBuilder {
         BATCH_HEADER_SIZE.saturating_add(records)
     }
 
-    /// Whether the batch, with this record, is estimated at no more than `batch_bytes_max`. An empty batch takes any
-    /// record.
+    /// Whether the batch, with this record, is estimated at no more than `batch_bytes_max`. An
+    /// empty batch takes any record.
     pub fn has_room_for(
         &self,
         batch_bytes_max: usize,

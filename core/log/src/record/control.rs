@@ -129,7 +129,8 @@ impl BatchBuilder {
         Self::new(options)
     }
 
-    /// Appends a control record and answers its offset. The value is the encoded message with its version before it.
+    /// Appends a control record and answers its offset. The value is the encoded message with its
+    /// version before it.
     pub fn append_control(&mut self, timestamp: i64, kind: ControlRecordType, value: &[u8]) -> i64 {
         self.append(timestamp, Some(&kind.key()), Some(value), &[])
     }

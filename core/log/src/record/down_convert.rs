@@ -1,4 +1,5 @@
-//! Down-conversion: batches as message sets of the formats that [`super::legacy`] reads, for consumers that know no other.
+//! Down-conversion: batches as message sets of the formats that [`super::legacy`] reads, for
+//! consumers that know no other.
 
 use bytes::Bytes;
 
@@ -13,8 +14,8 @@ use crate::crc::{CrcAlgorithm, checksum};
 const OVERHEAD_MAX: usize = 34;
 
 /// The records from `offset` on as plain messages of this magic. They end before the one that would
-/// exceed `bytes_max`. The first is whole, and is compressed again if it fits only that way. Headers,
-/// which these formats do not have, are left out, and so are control batches.
+/// exceed `bytes_max`. The first is whole, and is compressed again if it fits only that way.
+/// Headers, which these formats do not have, are left out, and so are control batches.
 pub fn down_convert(
     log: &Bytes,
     magic: i8,

@@ -1,4 +1,5 @@
-//! What a broker sees of produced bytes before it validates them: one entry after the other, of whatever format.
+//! What a broker sees of produced bytes before it validates them: one entry after the other, of
+//! whatever format.
 
 use std::fmt;
 

@@ -15,8 +15,8 @@ pub enum FilteredBatch {
     Unchanged,
     /// Some records stay, or a delete horizon was set. Offsets stay what they were, gaps included.
     Rewritten(Bytes),
-    /// No record stays. The bytes are a batch without records, which keeps the producer's last sequence and epoch; the
-    /// caller decides whether that is still needed.
+    /// No record stays. The bytes are a batch without records, which keeps the producer's last
+    /// sequence and epoch; the caller decides whether that is still needed.
     Empty(Bytes),
 }
 
@@ -30,8 +30,8 @@ pub struct DeleteHorizon {
 }
 
 impl Batch {
-    /// The batch with those of its records that `keep` wants. Records whose offsets do not rise, or leave the batch, are
-    /// malformed.
+    /// The batch with those of its records that `keep` wants. Records whose offsets do not rise, or
+    /// leave the batch, are malformed.
     pub fn filter(
         &self,
         horizon: DeleteHorizon,
@@ -77,7 +77,8 @@ impl Batch {
 }
 
 impl Batch {
-    /// The batch without its records: what keeps a producer's last sequence and epoch, and the last offset.
+    /// The batch without its records: what keeps a producer's last sequence and epoch, and the last
+    /// offset.
     pub fn without_records(&self) -> Bytes {
         empty_batch(&without_records(self.header()))
     }

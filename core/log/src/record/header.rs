@@ -69,7 +69,8 @@ impl Attributes {
         self.0 & Self::CONTROL != 0
     }
 
-    /// The base timestamp is the time from which tombstones and markers in the batch may be removed (KIP-534).
+    /// The base timestamp is the time from which tombstones and markers in the batch may be removed
+    /// (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
@@ -133,8 +134,8 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header at the start of `bytes`, which need not hold the records. The magic and the length are checked,
-    /// nothing else; a header that is returned has `size_in_bytes() >= 61`.
+    /// Reads the header at the start of `bytes`, which need not hold the records. The magic and the
+    /// length are checked, nothing else; a header that is returned has `size_in_bytes() >= 61`.
     pub fn read(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(header) = bytes.first_chunk::<BATCH_HEADER_SIZE>() else {
             return Err(match log_entry_size(bytes) {
@@ -240,7 +241,8 @@ impl BatchHeader {
         }
     }
 
-    /// Time from which tombstones and markers in the batch may be removed, in ms, if the cleaner has set one (KIP-534).
+    /// Time from which tombstones and markers in the batch may be removed, in ms, if the cleaner
+    /// has set one (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }
@@ -258,8 +260,8 @@ pub fn decrement_sequence(sequence: i32, decrement: i32) -> i32 {
     i64::from(sequence).saturating_sub(i64::from(decrement)).rem_euclid(MODULUS) as i32
 }
 
-/// Size and, if it is there, magic of the entry at the start of `bytes`, of whatever version; `None` if not even the
-/// length is there.
+/// Size and, if it is there, magic of the entry at the start of `bytes`, of whatever version;
+/// `None` if not even the length is there.
 fn log_entry_size(bytes: &[u8]) -> Result<Option<(usize, Option<i8>)>, BatchError> {
     let Some(&[.., a, b, c, d]) = bytes.first_chunk::<LOG_OVERHEAD>() else { return Ok(None) };
     let batch_length = i32::from_be_bytes([a, b, c, d]);

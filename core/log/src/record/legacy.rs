@@ -1,5 +1,6 @@
-//! Message sets of the formats v0 and v1, which clients before Kafka 0.11 produce: read, and turned into batches by
-//! [`super::validate`]. An old log has them too: see [`Batch::read_stored`](super::Batch::read_stored).
+//! Message sets of the formats v0 and v1, which clients before Kafka 0.11 produce: read, and turned
+//! into batches by [`super::validate`]. An old log has them too: see
+//! [`Batch::read_stored`](super::Batch::read_stored).
 //!
 //! ```text
 //!  0  offset      i64
@@ -11,8 +12,8 @@
 //!  …  key, value        each after an i32 length, -1 for null
 //! ```
 //!
-//! A compressed message is a wrapper: its value is a message set, compressed. In v1 the offsets inside are relative and
-//! the wrapper's own offset is that of its last message.
+//! A compressed message is a wrapper: its value is a message set, compressed. In v1 the offsets
+//! inside are relative and the wrapper's own offset is that of its last message.
 
 use bytes::Bytes;
 
@@ -79,7 +80,8 @@ impl LegacyError {
     }
 }
 
-/// Reads all whole messages of `bytes`, or the one wrapper; a cut last one is left out. Checksums are checked.
+/// Reads all whole messages of `bytes`, or the one wrapper; a cut last one is left out. Checksums
+/// are checked.
 pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     let mut set = MessageSet::default();
     let (mut rest, mut magic) = (bytes.clone(), None);

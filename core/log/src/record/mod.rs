@@ -1,8 +1,9 @@
-//! Record batches: Kafka's message format v2 (KIP-98) in place, and the legacy message sets v0 and v1.
+//! Record batches: Kafka's message format v2 (KIP-98) in place, and the legacy message sets v0 and
+//! v1.
 //!
-//! A log, a produce request and a fetch response all carry the same thing: a run of batches, each an 8-byte base
-//! offset, a 4-byte length and that many bytes. All numbers are big-endian; inside a batch the records are counted
-//! with zig-zag varints.
+//! A log, a produce request and a fetch response all carry the same thing: a run of batches, each
+//! an 8-byte base offset, a 4-byte length and that many bytes. All numbers are big-endian; inside a
+//! batch the records are counted with zig-zag varints.
 //!
 //! ```text
 //!  0  base_offset             i64   ┐ log overhead: rewritten by the leader,
@@ -24,9 +25,9 @@
 //! record: length, attributes i8, timestamp delta, offset delta, key, value, headers count, (key, value)…
 //! ```
 //!
-//! The bytes in this module come from sockets and disks, so nothing here panics on them: indexing and unchecked
-//! arithmetic are lints, every length is checked against what remains before it is believed, and decompression is
-//! streamed under a bound.
+//! The bytes in this module come from sockets and disks, so nothing here panics on them: indexing
+//! and unchecked arithmetic are lints, every length is checked against what remains before it is
+//! believed, and decompression is streamed under a bound.
 
 mod batch;
 mod builder;

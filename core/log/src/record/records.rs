@@ -1,5 +1,5 @@
-//! The records inside a batch: borrowed views for walks that allocate nothing, and owned records that share the
-//! batch's buffer.
+//! The records inside a batch: borrowed views for walks that allocate nothing, and owned records
+//! that share the batch's buffer.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,7 +10,8 @@ use super::compression::{CompressionType, Compressors, DecompressError};
 use super::varint::Cursor;
 use super::{Batch, BatchHeader, HeaderRef, TimestampType};
 
-/// One record. Key, value and headers are slices of the batch (of its decompressed body if it was compressed).
+/// One record. Key, value and headers are slices of the batch (of its decompressed body if it was
+/// compressed).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     pub offset: i64,
@@ -21,7 +22,8 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
-/// A header of a record (KIP-82). The key is UTF-8 on the client's side; nothing checks it on the way.
+/// A header of a record (KIP-82). The key is UTF-8 on the client's side; nothing checks it on the
+/// way.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     pub key: Bytes,
@@ -38,7 +40,8 @@ impl Header {
 /// Why the body of a batch is not what its header says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// A record, its key, value or a header runs over the end of what holds it, or a number is too long.
+    /// A record, its key, value or a header runs over the end of what holds it, or a number is too
+    /// long.
     Malformed {
         index: u32,
     },
@@ -90,7 +93,8 @@ pub struct RecordView<'a> {
 }
 
 impl<'a> RecordView<'a> {
-    /// Reads one record and checks it to its last byte, headers included. `None` if it is malformed.
+    /// Reads one record and checks it to its last byte, headers included. `None` if it is
+    /// malformed.
     #[inline]
     fn read(cursor: &mut Cursor<'a>) -> Option<Self> {
         let before = cursor.rest().len();
@@ -141,13 +145,14 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// The records of an uncompressed body, as many as `records_count` says; after them the body must be over. Ends after
-/// the first error.
+/// The records of an uncompressed body, as many as `records_count` says; after them the body must
+/// be over. Ends after the first error.
 pub fn record_views(body: &[u8], records_count: i32) -> RecordViews<'_> {
     RecordViews { cursor: Cursor::new(body), declared: records_count, found: 0, ended: false }
 }
 
-/// The index of the first record that is malformed, of a body that breaks off: what breaks off with it is none.
+/// The index of the first record that is malformed, of a body that breaks off: what breaks off with
+/// it is none.
 pub(super) fn malformed_record(body: &[u8]) -> Option<u32> {
     let mut cursor = Cursor::new(body);
     for index in 0.. {

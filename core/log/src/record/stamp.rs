@@ -1,17 +1,18 @@
-//! What the leader writes into a batch that it appends: offset, epoch and, under LogAppendTime, the time. The header is
-//! stamped in a copy on the stack and appended with the untouched body.
+//! What the leader writes into a batch that it appends: offset, epoch and, under LogAppendTime, the
+//! time. The header is stamped in a copy on the stack and appended with the untouched body.
 
 use super::header::{ATTRIBUTES_OFFSET, BATCH_HEADER_SIZE, BatchHeader, TimestampType, crc32c};
 
 impl BatchHeader {
-    /// The bytes of the header with the offset and the epoch that the leader assigns. Both are outside the checksum.
+    /// The bytes of the header with the offset and the epoch that the leader assigns. Both are
+    /// outside the checksum.
     pub fn stamped(&self, base_offset: i64, partition_leader_epoch: i32) -> [u8; BATCH_HEADER_SIZE] {
         Self { base_offset, partition_leader_epoch, ..*self }.to_array()
     }
 
-    /// The header with another timestamp type and largest timestamp (ms), and with the checksum that the batch then
-    /// has. The body is not read: a change in the first bytes moves a CRC by what it does to those bytes, shifted by
-    /// the length of the rest.
+    /// The header with another timestamp type and largest timestamp (ms), and with the checksum
+    /// that the batch then has. The body is not read: a change in the first bytes moves a CRC by
+    /// what it does to those bytes, shifted by the length of the rest.
     #[must_use]
     pub fn with_max_timestamp(&self, timestamp_type: TimestampType, max_timestamp: i64) -> Self {
         let attributes = self.attributes.with_timestamp_type(timestamp_type);
@@ -30,7 +31,8 @@ fn header_crc(header: &BatchHeader) -> u32 {
     crc32c(&header.to_array()[ATTRIBUTES_OFFSET..])
 }
 
-/// CRC-32C's polynomial, the bits in the order in which the checksum has them: the highest power is the lowest bit.
+/// CRC-32C's polynomial, the bits in the order in which the checksum has them: the highest power is
+/// the lowest bit.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// The polynomial 1.
 const ONE: u32 = 1 << 31;

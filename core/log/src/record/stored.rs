@@ -1,5 +1,5 @@
-//! Entries of a log in any format. A log that began before Kafka 0.11 has messages of formats v0 and
-//! v1 among its batches. They stay as they are on the disk, and are read as batches.
+//! Entries of a log in any format. A log that began before Kafka 0.11 has messages of formats v0
+//! and v1 among its batches. They stay as they are on the disk, and are read as batches.
 
 use bytes::Bytes;
 
@@ -14,8 +14,8 @@ use super::{
 const MESSAGE_ATTRIBUTES: u8 = 0x0f;
 
 impl BatchHeader {
-    /// [`BatchHeader::read`] that also reads the head of a legacy message, as a batch of one record.
-    /// A compressed one names its last offset only: the records before it look like a gap.
+    /// [`BatchHeader::read`] that also reads the head of a legacy message, as a batch of one
+    /// record. A compressed one names its last offset only: the records before it look like a gap.
     pub fn read_stored(bytes: &[u8]) -> Result<Self, BatchError> {
         Self::read(bytes).or_else(|error| message_header(bytes).ok_or(error))
     }

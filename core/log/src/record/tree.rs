@@ -24,7 +24,8 @@ const HEADER: [(&str, usize); 13] = [
     ("recordsCount", 4),
 ];
 
-/// The batches in a range of a frame, as far as they are whole. Of compressed ones the records stay as they are.
+/// The batches in a range of a frame, as far as they are whole. Of compressed ones the records stay
+/// as they are.
 pub fn batch_tree(frame: &[u8], range: Range<usize>) -> Vec<Node> {
     let mut nodes = Vec::new();
     let mut at = range.start;

@@ -1,11 +1,13 @@
-//! The numbers inside a record: zig-zag varints, least significant group first, and a cursor that cannot run over.
+//! The numbers inside a record: zig-zag varints, least significant group first, and a cursor that
+//! cannot run over.
 
 /// The most bytes that a varint of 32 bits takes.
 const VARINT_BYTES_MAX: u32 = 5;
 /// The most bytes that a varint of 64 bits takes.
 const VARLONG_BYTES_MAX: u32 = 10;
 
-/// A cursor over borrowed bytes. Every read answers `None` when the bytes end or a number is too long.
+/// A cursor over borrowed bytes. Every read answers `None` when the bytes end or a number is too
+/// long.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cursor<'a> {
     rest: &'a [u8],
@@ -115,8 +117,8 @@ pub(super) fn nullable_bytes_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varint_len(length_i32(bytes)).saturating_add(bytes.len()))
 }
 
-/// Nothing of 2 GiB or more fits into a batch, whose own length is an `i32`: such a length is cut here and the batch
-/// refused by its size.
+/// Nothing of 2 GiB or more fits into a batch, whose own length is an `i32`: such a length is cut
+/// here and the batch refused by its size.
 pub(super) fn length_i32(bytes: &[u8]) -> i32 {
     i32::try_from(bytes.len()).unwrap_or(i32::MAX)
 }

@@ -27,8 +27,9 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
     }
 }
 
-/// Whether the log is as its last sync has left it, though nobody has stopped it: it ends at its recovery point, so that all of its records were
-/// synced, and what may have been written to the indexes since then has not reached them. What is in `segments` has sound ends of indexes.
+/// Whether the log is as its last sync has left it, though nobody has stopped it: it ends at its
+/// recovery point, so that all of its records were synced, and what may have been written to the
+/// indexes since then has not reached them. What is in `segments` has sound ends of indexes.
 pub(super) fn is_as_synced<S: LogStore>(
     store: &mut S,
     segments: &mut [Segment<S::File>],
@@ -38,7 +39,8 @@ pub(super) fn is_as_synced<S: LogStore>(
     else {
         return Ok(false);
     };
-    // An index that was to be rebuilt, and was not: as before, but nobody would find anything with it.
+    // An index that was to be rebuilt, and was not: as before, but nobody would find anything with
+    // it.
     let batch_bytes_max = u64::try_from(options.config.max_message_bytes).unwrap_or(0);
     let unindexed_max = options.config.index_interval_bytes.saturating_add(batch_bytes_max.saturating_mul(2));
     match last.load_tail(store) {
@@ -50,7 +52,8 @@ pub(super) fn is_as_synced<S: LogStore>(
     }
 }
 
-/// The leader epochs, and whether they have to be read from the batches: the file is broken, or a power loss took it.
+/// The leader epochs, and whether they have to be read from the batches: the file is broken, or a
+/// power loss took it.
 pub(super) fn load_epochs<S: LogStore>(
     store: &mut S,
     dir: &str,
@@ -75,7 +78,8 @@ pub(super) fn has_index_files(entries: &[Entry], base_offset: i64) -> bool {
         && whole(file_names::TIME_INDEX_SUFFIX, TIME_INDEX_ENTRY_SIZE)
 }
 
-/// Whether the last entries of the indexes can be right: that of the offset index names the batch that is there.
+/// Whether the last entries of the indexes can be right: that of the offset index names the batch
+/// that is there.
 pub(super) fn index_is_possible<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -1,9 +1,10 @@
 //! Devices: what a disk keeps when the power goes.
 //!
-//! A [`Device`] is a page cache over a disk. Everything is readable from the cache at once, and a killed process loses
-//! nothing of it. After a power loss there is what was synced, and of the rest whatever the disk happened to have written: pages of
-//! 4 KiB in any order (a size without its pages reads as zeros), the last one torn, and of what was created, renamed and
-//! removed in a directory the first few operations since its last sync.
+//! A [`Device`] is a page cache over a disk. Everything is readable from the cache at once, and a
+//! killed process loses nothing of it. After a power loss there is what was synced, and of the rest
+//! whatever the disk happened to have written: pages of 4 KiB in any order (a size without its
+//! pages reads as zeros), the last one torn, and of what was created, renamed and removed in a
+//! directory the first few operations since its last sync.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -136,7 +137,8 @@ impl Device {
         }
     }
 
-    /// Applies the changes that `keep` lets through, in order, and forgets the others that `drop` names.
+    /// Applies the changes that `keep` lets through, in order, and forgets the others that `drop`
+    /// names.
     fn settle(&mut self, mut durable: impl FnMut(u64, DirectoryId) -> bool) {
         let journal = std::mem::take(&mut self.journal);
         for (number, directory, change) in journal {
@@ -305,8 +307,8 @@ impl Device {
         let entries = self.journal.len() as u64;
         self.journal.clear();
         self.forsaken.clear();
-        // Inodes that are gone are not used again: what was sliced from them is not what comes next, and a sync that was under
-        // way ends with none of the new files.
+        // Inodes that are gone are not used again: what was sliced from them is not what comes
+        // next, and a sync that was under way ends with none of the new files.
         let mut rebuilt = Rebuilt { store: self.cache.emptied(), ..Rebuilt::default() };
         self.rebuild("", 0, rng, &mut rebuilt);
         let Rebuilt { store, paths, files, directories, damaged } = rebuilt;

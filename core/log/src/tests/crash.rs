@@ -7,7 +7,8 @@ use super::*;
 use crate::memory::{Content, Node, PAGE_SIZE};
 use crate::record::batches;
 
-/// What a disk holds after a power loss: of each file the durable bytes, and of the rest whole pages in any order.
+/// What a disk holds after a power loss: of each file the durable bytes, and of the rest whole
+/// pages in any order.
 fn lose_power(durable: &MemoryStore, cached: &MemoryStore, rng: &mut Rng) -> MemoryStore {
     let mut after = durable.clone();
     let new_files: Vec<_> = cached.nodes().filter(|(path, _)| durable.node(path).is_none()).collect();
@@ -133,7 +134,8 @@ fn what_was_synced_survives_and_nothing_is_half_there() {
     assert!(outcomes.iter().filter(|(_, lost)| *lost).count() > 10);
 }
 
-/// A power loss can leave the beginning of a segment, cut between two batches, and the one after it.
+/// A power loss can leave the beginning of a segment, cut between two batches, and the one after
+/// it.
 fn with_a_gap(config: &LogConfig) -> MemoryStore {
     let (mut store, mut log) = fresh(config.clone());
     let sizes: Vec<u64> = (0..6)

@@ -1,4 +1,5 @@
-//! Whatever is on the disk: an answer or an error, never a panic, never a batch whose checksum is wrong.
+//! Whatever is on the disk: an answer or an error, never a panic, never a batch whose checksum is
+//! wrong.
 
 use ottla_base::rng::Rng;
 

@@ -202,12 +202,14 @@ fn a_clean_log_is_not_scanned() {
     assert_eq!(report, RecoveryReport { log_end_offset: 20, ..RecoveryReport::default() });
     assert_eq!(opened.leader_epochs(), log.leader_epochs());
     assert_eq!(opened.producers(), log.producers());
-    // The clean-shutdown file came back after a power loss: the log does not end where its recovery point is.
+    // The clean-shutdown file came back after a power loss: the log does not end where its recovery
+    // point is.
     let (_, report) = reopen(&mut store, 10, true).unwrap();
     assert!(report.scanned_bytes > 0);
 }
 
-/// Twelve batches, all of them synced, and some files of the last segment changed by `damage` afterwards.
+/// Twelve batches, all of them synced, and some files of the last segment changed by `damage`
+/// afterwards.
 fn synced(damage: impl FnOnce(&mut MemoryStore, i64)) -> (MemoryStore, Log<MemoryStore>) {
     let (mut store, mut log) = ten_batches();
     for timestamp in [2_000, 2_010] {
@@ -231,7 +233,8 @@ fn a_log_that_ends_where_it_was_synced_is_not_scanned() {
     let is_news = |entry: &Entry| !before.contains(entry);
     let news: Vec<_> = store.list(DIR).unwrap().into_iter().filter(is_news).map(|entry| entry.name).collect();
     assert_eq!(news, ["00000000000000000024.snapshot"]);
-    // What the last life may have left unsynced beside the records goes with the first that are written.
+    // What the last life may have left unsynced beside the records goes with the first that are
+    // written.
     append(&mut opened, &mut store, &batch(2, 100, 2_020), 0);
     let plan = opened.plan_flush(&mut store, now(0), FlushScope::All).unwrap();
     assert_eq!(plan.directories, [DIR, "data"]);

@@ -1,4 +1,5 @@
-//! The purgatory of a shard: answers that wait until what they acknowledge is replicated, or durable (`ottla.log.sync=batch`).
+//! The purgatory of a shard: answers that wait until what they acknowledge is replicated, or
+//! durable (`ottla.log.sync=batch`).
 
 use std::collections::VecDeque;
 
@@ -83,8 +84,8 @@ impl<S: LogStore> Acknowledgements<S> {
         self.parts.contains_key(&(partition, until))
     }
 
-    /// A partition has come to `up_to`; what is told to those that waited for that, if it is not success. The answers that wait for nothing
-    /// more.
+    /// A partition has come to `up_to`; what is told to those that waited for that, if it is not
+    /// success. The answers that wait for nothing more.
     pub(super) fn reached(
         &mut self,
         partition: TopicIdPartition,

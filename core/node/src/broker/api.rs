@@ -1,4 +1,5 @@
-//! The APIs that a node answers, and the versions at which it does: the lists that ApiVersions advertises.
+//! The APIs that a node answers, and the versions at which it does: the lists that ApiVersions
+//! advertises.
 
 use ottla_protocol::ApiKey;
 
@@ -102,7 +103,8 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
 
-/// What is answered on the listeners of controllers (`controller.listener.names`), in the order of their keys.
+/// What is answered on the listeners of controllers (`controller.listener.names`), in the order of
+/// their keys.
 pub static CONTROLLER: &[Supported] = &[
     api(ApiKey::Fetch, 12, 18),
     api(ApiKey::SaslHandshake, 0, 1),
@@ -145,7 +147,8 @@ pub static CONTROLLER: &[Supported] = &[
     api(ApiKey::UpdateRaftVoter, 0, 0),
 ];
 
-/// What is answered where ZooKeeper used to listen: what controllers answer, and Metadata, which leads clients to the brokers.
+/// What is answered where ZooKeeper used to listen: what controllers answer, and Metadata, which
+/// leads clients to the brokers.
 pub static ZOOKEEPER: &[Supported] = &{
     let mut all = [api(ApiKey::Metadata, 0, 13); CONTROLLER.len() + 1];
     if let Some((_, others)) = all.split_first_mut() {
@@ -154,7 +157,8 @@ pub static ZOOKEEPER: &[Supported] = &{
     all
 };
 
-/// [`SUPPORTED`] with `unstable.api.versions.enable`: InitProducerId has two-phase commit (KIP-939).
+/// [`SUPPORTED`] with `unstable.api.versions.enable`: InitProducerId has two-phase commit
+/// (KIP-939).
 static UNSTABLE: &[Supported] = &{
     let mut all = [api(ApiKey::Produce, 0, 0); SUPPORTED.len()];
     all.copy_from_slice(SUPPORTED);

@@ -24,8 +24,8 @@ const CLASSES: [&str; 3] =
 const ALL: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// Bits of Kafka's operations by code: READ 3, WRITE 4, CREATE 5, DELETE 6, ALTER 7, DESCRIBE 8, CLUSTER_ACTION 9,
-/// DESCRIBE_CONFIGS 10, ALTER_CONFIGS 11, IDEMPOTENT_WRITE 12.
+/// Bits of Kafka's operations by code: READ 3, WRITE 4, CREATE 5, DELETE 6, ALTER 7, DESCRIBE 8,
+/// CLUSTER_ACTION 9, DESCRIBE_CONFIGS 10, ALTER_CONFIGS 11, IDEMPOTENT_WRITE 12.
 const fn bits(operations: &[u8]) -> i32 {
     let mut bits = 0;
     let mut at = 0;

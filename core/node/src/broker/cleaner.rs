@@ -1,4 +1,5 @@
-//! A shard's cleaner: compacts one partition at a time, the dirtiest first, in small steps between requests.
+//! A shard's cleaner: compacts one partition at a time, the dirtiest first, in small steps between
+//! requests.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::rng::Rng;

@@ -39,7 +39,8 @@ fn registered<'a>(image: &'a MetadataImage, broker: i32, listener: &str) -> Opti
     image.broker(broker)?.serves(listener)
 }
 
-/// The broker that clients are told is the controller: any that is alive, for it forwards (KIP-590).
+/// The broker that clients are told is the controller: any that is alive, for it forwards
+/// (KIP-590).
 pub fn controller_id(image: &MetadataImage) -> i32 {
     image.unfenced_brokers().next().map_or(-1, |broker| broker.id)
 }
@@ -52,7 +53,8 @@ pub fn drawn_controller_id(image: &MetadataImage, seed: u64) -> i32 {
     image.unfenced_brokers().nth(drawn).map_or(-1, |broker| broker.id)
 }
 
-/// Replicas that do not serve clients of a listener: their broker is fenced or has no such listener, or their log directory is lost.
+/// Replicas that do not serve clients of a listener: their broker is fenced or has no such
+/// listener, or their log directory is lost.
 pub fn offline_replicas(
     image: &MetadataImage,
     partition: &PartitionRegistration,

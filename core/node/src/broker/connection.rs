@@ -1,7 +1,8 @@
 //! A client's connection: frames in, frames out, in order.
 //!
-//! One request is executed at a time, as Apache Kafka does; only consecutive Produce requests overlap. What arrives meanwhile
-//! waits in a backlog that the shell bounds by not reading on (see [`Connection::wants_more`]).
+//! One request is executed at a time, as Apache Kafka does; only consecutive Produce requests
+//! overlap. What arrives meanwhile waits in a backlog that the shell bounds by not reading on (see
+//! [`Connection::wants_more`]).
 
 mod authentication;
 mod limits;
@@ -160,7 +161,8 @@ impl<S: LogStore> Connection<S> {
         !self.closed && self.muted_until.is_none() && self.backlog.len() < BACKLOG_MAX
     }
 
-    /// Whether the client would lose nothing if it were sent away now: nothing that it produces is on its way.
+    /// Whether the client would lose nothing if it were sent away now: nothing that it produces is
+    /// on its way.
     pub fn may_part(&self) -> bool {
         self.backlog.is_empty() && self.in_flight.iter().all(|one| one.request.api != ApiKey::Produce)
     }

@@ -1,7 +1,8 @@
-//! Incremental fetch sessions (KIP-227): the client names what changed, the broker answers what is new.
+//! Incremental fetch sessions (KIP-227): the client names what changed, the broker answers what is
+//! new.
 //!
-//! Sessions live with the connection that opened them; a client that reconnects is told `FETCH_SESSION_ID_NOT_FOUND` and opens
-//! another, as after an eviction.
+//! Sessions live with the connection that opened them; a client that reconnects is told
+//! `FETCH_SESSION_ID_NOT_FOUND` and opens another, as after an eviction.
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
@@ -12,11 +13,13 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::partition::api::Bounds;
 
-/// A session that nobody used for so long makes room for another (`min.incremental.fetch.session.eviction.ms`).
+/// A session that nobody used for so long makes room for another
+/// (`min.incremental.fetch.session.eviction.ms`).
 const EVICTION_MS: i64 = 120_000;
 /// Sessions of one connection at once. Clients have one for each broker that they fetch from.
 const SESSIONS_MAX: usize = 8;
-/// Partitions of all sessions of one connection: more than any broker leads, and few enough to remember.
+/// Partitions of all sessions of one connection: more than any broker leads, and few enough to
+/// remember.
 const PARTITIONS_MAX: usize = 100_000;
 /// So many changes are looked up one by one; for more, all partitions are put in order first.
 const CHANGES_FEW: usize = 8;
@@ -166,7 +169,8 @@ impl FetchSessions {
 
     /// Whether partition number `index` belongs into the answer; remembers what it will say.
     ///
-    /// Partitions with records or errors always do and go to the end of the order, so that all get their turn.
+    /// Partitions with records or errors always do and go to the end of the order, so that all get
+    /// their turn.
     pub fn answers(
         &mut self,
         resolved: &Resolved,
@@ -268,7 +272,8 @@ impl Wanted {
     }
 }
 
-/// The partitions in order; what is named twice counts once, where it stood first, as it was said last.
+/// The partitions in order; what is named twice counts once, where it stood first, as it was said
+/// last.
 fn wanted(topics: &[FetchTopic]) -> Vec<Wanted> {
     let mut wanted: Vec<Wanted> = Vec::new();
     let mut places = BTreeMap::new();
@@ -322,7 +327,8 @@ mod tests {
         resolved.wanted.iter().map(|wanted| wanted.partition).collect()
     }
 
-    /// As many as there may be, each changed and each forgotten: looked up one by one that would be ten billion steps.
+    /// As many as there may be, each changed and each forgotten: looked up one by one that would be
+    /// ten billion steps.
     #[test]
     fn many_partitions_change_at_once() {
         let (mut sessions, max) = (sessions(), PARTITIONS_MAX as i32);

@@ -1,7 +1,8 @@
-//! [`Lifecycle`]: keeps a broker in its cluster: registers it, sends its heartbeats, brings its leaders' proposals to the controller, and
-//! takes it out before it stops (KIP-631, KIP-841).
+//! [`Lifecycle`]: keeps a broker in its cluster: registers it, sends its heartbeats, brings its
+//! leaders' proposals to the controller, and takes it out before it stops (KIP-631, KIP-841).
 //!
-//! What it asks goes to the node's own controller machine, which decides or passes it on to the active one.
+//! What it asks goes to the node's own controller machine, which decides or passes it on to the
+//! active one.
 
 use std::sync::Arc;
 
@@ -28,7 +29,8 @@ use crate::replication::{AlterPartitions, DirectoryAssignments, IsrAnswer, IsrPr
 const RETRY_MS: i64 = 50;
 /// How often a broker that is fenced asks to be let in, ms, if nothing else reminds it.
 const FENCED_INTERVAL_MS: i64 = 100;
-/// The longest pause between two heartbeats that another controller of Ottla may take for usual, ms: silence is noticed the sooner.
+/// The longest pause between two heartbeats that another controller of Ottla may take for usual,
+/// ms: silence is noticed the sooner.
 const FAST_INTERVAL_MS: i64 = 500;
 /// How often a broker that leaves asks whether it may go, ms.
 const LEAVING_INTERVAL_MS: i64 = 2;
@@ -58,7 +60,8 @@ pub enum LifecycleEvent {
     Placed(TopicIdPartition, Uuid),
     /// A log directory went offline, and stays so while the node runs.
     DirectoryFailed(Uuid),
-    /// The node's leaderships are to go elsewhere: [`Effect::Relieved`] says when they have. Clients are served until then.
+    /// The node's leaderships are to go elsewhere: [`Effect::Relieved`] says when they have.
+    /// Clients are served until then.
     Leave,
     /// The node is to stop; it leaves first, if it has not.
     Stop,
@@ -91,7 +94,8 @@ pub struct Lifecycle {
     assignments: DirectoryAssignments,
     assign_asked: Option<u64>,
     assign_due: Option<Instant>,
-    /// The directories that have failed, and by when the controller has to know; `None` once it does.
+    /// The directories that have failed, and by when the controller has to know; `None` once it
+    /// does.
     failed: SmallMap<Uuid, Option<Instant>>,
     /// Those that the heartbeat under way tells of.
     said_failed: Vec<Uuid>,
@@ -412,8 +416,8 @@ impl Lifecycle {
         }
     }
 
-    /// Whether a broker that leaves waits to hear that this one knows who leads its partitions now. An interval later would be soon enough for
-    /// Apache Kafka, whose stops take as long.
+    /// Whether a broker that leaves waits to hear that this one knows who leads its partitions now.
+    /// An interval later would be soon enough for Apache Kafka, whose stops take as long.
     fn is_waited_for(&self) -> bool {
         let leaves = |broker: &BrokerRegistration| broker.in_controlled_shutdown && !broker.fenced;
         self.said_offset < self.published.offset && self.published.image.brokers().any(leaves)
@@ -433,7 +437,8 @@ impl Lifecycle {
         }
     }
 
-    /// It was registered when the cluster did not know of directories, and does now: it registers again, in the same epoch.
+    /// It was registered when the cluster did not know of directories, and does now: it registers
+    /// again, in the same epoch.
     fn names_directories(&mut self, now: Instant) {
         let registered = self.published.image.broker(self.config.node_id);
         let is_nameless = registered.is_some_and(|broker| {
@@ -450,7 +455,8 @@ impl Lifecycle {
         let is_led_by_another = self.published.leader_id != published.leader_id;
         self.published = published;
         let is_fenced = self.published.image.broker(id).is_none_or(|broker| broker.fenced);
-        // While it is fenced, every piece of news may be what it waits for. A new controller does not know yet which connection is whose.
+        // While it is fenced, every piece of news may be what it waits for. A new controller does
+        // not know yet which connection is whose.
         if self.due.is_none() || is_fenced || is_led_by_another || self.is_waited_for() {
             self.due = Some(self.due.map_or(now, |due| due.min(now)));
         }

@@ -1,8 +1,9 @@
 //! [`LogDirs`]: the keeper of what belongs to a log directory as a whole.
 //!
-//! It reads the checkpoint files when the node starts, hears from the shards where their partitions stand, writes the checkpoints on
-//! Kafka's schedule (the recovery points sooner, when there is news), and ends a clean stop with `.kafka_cleanshutdown`. A checkpoint is written beside the old one, synced,
-//! and renamed over it; a directory that refuses a sync is left alone from then on.
+//! It reads the checkpoint files when the node starts, hears from the shards where their partitions
+//! stand, writes the checkpoints on Kafka's schedule (the recovery points sooner, when there is
+//! news), and ends a clean stop with `.kafka_cleanshutdown`. A checkpoint is written beside the old
+//! one, synced, and renamed over it; a directory that refuses a sync is left alone from then on.
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used))]
 
@@ -138,9 +139,10 @@ struct Held {
 }
 
 impl Checkpoints {
-    /// Where a partition is, or should be created: in the directory that the metadata assigns, if it has one here, else spread by name.
-    /// What was found under the name of a topic with another id (deleted and created again) is not this partition's. `None` when it is, or
-    /// may be, in a directory that is offline.
+    /// Where a partition is, or should be created: in the directory that the metadata assigns, if
+    /// it has one here, else spread by name. What was found under the name of a topic with another
+    /// id (deleted and created again) is not this partition's. `None` when it is, or may be, in a
+    /// directory that is offline.
     pub fn of(
         &self,
         partition: &TopicPartition,
@@ -296,7 +298,8 @@ struct Pending<S: LogStore> {
 }
 
 impl<S: LogStore> LogDirs<S> {
-    /// Looks at the directories of `log.dirs`. One that storage refuses is offline; all of them, an error.
+    /// Looks at the directories of `log.dirs`. One that storage refuses is offline; all of them, an
+    /// error.
     pub fn open(cx: &mut Cx<'_, S>, config: &BrokerConfig) -> Result<(Self, Checkpoints), LogError> {
         let mut checkpoints = Checkpoints::default();
         let mut directories = Vec::new();
@@ -385,9 +388,9 @@ impl<S: LogStore> LogDirs<S> {
         Ok((log_dirs, checkpoints))
     }
 
-    /// Renames the directories of replicas that are not this node's (their topic was deleted while the node was on its way down, perhaps created
-    /// again), so that nothing takes them for what they are not. Nobody removes them: that is for the operator, as in
-    /// Apache Kafka.
+    /// Renames the directories of replicas that are not this node's (their topic was deleted while
+    /// the node was on its way down, perhaps created again), so that nothing takes them for what
+    /// they are not. Nobody removes them: that is for the operator, as in Apache Kafka.
     pub fn set_strays_aside(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -421,8 +424,8 @@ impl<S: LogStore> LogDirs<S> {
         Ok(())
     }
 
-    /// Keeps what was found until the metadata says whose it is: not before it knows of this life of the broker, which may have
-    /// lost what the one before was trusted with.
+    /// Keeps what was found until the metadata says whose it is: not before it knows of this life
+    /// of the broker, which may have lost what the one before was trusted with.
     pub fn hold(&mut self, checkpoints: Checkpoints, rng: Rng, is_broker: bool) {
         self.held = Some(Held { checkpoints, rng, is_broker, published: None });
     }
@@ -518,7 +521,8 @@ impl<S: LogStore> LogDirs<S> {
                 names.push(name);
             }
         }
-        // What a crash has to read again is what lies past the recovery points: news of them go with the high watermarks.
+        // What a crash has to read again is what lies past the recovery points: news of them go
+        // with the high watermarks.
         if !names.is_empty() {
             names.extend([RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT]);
         }
@@ -560,7 +564,8 @@ impl<S: LogStore> LogDirs<S> {
         let Some(directory) = self.directories.get(index).filter(|_| !texts.is_empty()) else { return };
         let path = directory.path.clone();
         let mut pending = Pending { directory: index, names: Vec::new(), files: Vec::new(), renamed: false };
-        // A write that is still on its way loses its file to this one, which says the same and more.
+        // A write that is still on its way loses its file to this one, which says the same and
+        // more.
         for (name, text) in texts {
             let path = format!("{path}/{name}");
             let mut written = write_beside(cx.store, &path, &text);
@@ -573,7 +578,8 @@ impl<S: LogStore> LogDirs<S> {
                     pending.names.push(name);
                     pending.files.push(file);
                 }
-                // The file on the disk says less, which costs work after an unclean stop, and nothing else.
+                // The file on the disk says less, which costs work after an unclean stop, and
+                // nothing else.
                 Err(StoreError::NoSpace) => _ = self.news.insert(name),
                 Err(error) => return self.fail(cx, index, &error.to_string()),
             }
@@ -617,7 +623,8 @@ impl<S: LogStore> LogDirs<S> {
         self.proceed(cx);
     }
 
-    /// The directory is not to be trusted any more. Without any, or without that of the metadata, the node cannot go on, as in Apache Kafka.
+    /// The directory is not to be trusted any more. Without any, or without that of the metadata,
+    /// the node cannot go on, as in Apache Kafka.
     fn fail(&mut self, cx: &mut Cx<'_, S>, index: usize, reason: &str) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -809,15 +816,16 @@ impl<S: LogStore> Machine<S> for LogDirs<S> {
     }
 }
 
-/// Tells the keeper of the directories what storage has refused in one of them, if that is the directory's affair.
+/// Tells the keeper of the directories what storage has refused in one of them, if that is the
+/// directory's affair.
 pub fn refused<S: LogStore>(cx: &mut Cx<'_, S>, log_dir: LogDirId, error: &StoreError) {
     if let StoreError::NoSpace | StoreError::Io(_) = error {
         cx.effects.tell(Message::LogDirs(LogDirsEvent::Refused { log_dir, error: error.clone() }));
     }
 }
 
-/// A replica is in two directories: a power loss came soon after it had moved. The one that goes further has taken over, and the other is set aside.
-/// Whether that is the one in `here`.
+/// A replica is in two directories: a power loss came soon after it had moved. The one that goes
+/// further has taken over, and the other is set aside. Whether that is the one in `here`.
 fn keep_further<S: LogStore>(
     cx: &mut Cx<'_, S>,
     partition: &TopicPartition,

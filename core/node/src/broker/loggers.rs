@@ -1,4 +1,5 @@
-//! Loggers: what a node logs, each at a level that can be changed while it runs (KIP-412). The shell writes the log, and keeps the levels.
+//! Loggers: what a node logs, each at a level that can be changed while it runs (KIP-412). The
+//! shell writes the log, and keeps the levels.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,8 +13,8 @@ use crate::request::ApiError;
 
 /// The logger that stands for all that have no level of their own.
 pub const ROOT: &str = "root";
-/// The others, by name: the metadata log and who leads it; groups; logs, their disks and compaction; connections; requests; the process; who
-/// leads what here.
+/// The others, by name: the metadata log and who leads it; groups; logs, their disks and
+/// compaction; connections; requests; the process; who leads what here.
 pub const LOGGERS: [&str; 7] = [
     "kafka.controller",
     "kafka.coordinator.group",

@@ -89,8 +89,9 @@ pub enum ConnectionEvent<S: LogStore> {
     Answered { request: u64, answer: Answer },
     /// The controller answered.
     Controller { request: u64, response: ControllerResponse },
-    /// A server of ZooKeeper's ensemble has answered another one; nothing, if that looks for somebody else. Or it knows consumers that keep their group
-    /// in ZooKeeper; nothing, if there are none.
+    /// A server of ZooKeeper's ensemble has answered another one; nothing, if that looks for
+    /// somebody else. Or it knows consumers that keep their group in ZooKeeper; nothing, if there
+    /// are none.
     ZooKeeper { request: u64, answer: Option<Bytes> },
     /// What is logged, which was asked for.
     Levels { request: u64, levels: Levels },
@@ -131,7 +132,8 @@ pub enum ShardEvent {
     IsrAnswered(Vec<IsrAnswer>),
     /// Trace how everything stands: somebody begins to watch.
     Survey,
-    /// Say how everything stands in numbers: [`Effect::Measured`](crate::machine::Effect::Measured).
+    /// Say how everything stands in numbers:
+    /// [`Effect::Measured`](crate::machine::Effect::Measured).
     Measure,
     /// Bring everything to the disk and stop.
     Stop,

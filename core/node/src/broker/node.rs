@@ -1,7 +1,8 @@
 //! A node: a handful of machines and the routes between them.
 //!
-//! Both shells build the same node with [`Node::open`] and differ only in how they drive it. Natively every machine gets a mailbox
-//! and threads; the simulator and the page use [`Node::deliver`], which runs all of them from one queue.
+//! Both shells build the same node with [`Node::open`] and differ only in how they drive it.
+//! Natively every machine gets a mailbox and threads; the simulator and the page use
+//! [`Node::deliver`], which runs all of them from one queue.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -54,13 +55,15 @@ pub struct Node<S: LogStore> {
 }
 
 impl<S: LogStore> Node<S> {
-    /// Opens what the log directories hold, formatting them when they are empty. The error is a sentence for the user.
+    /// Opens what the log directories hold, formatting them when they are empty. The error is a
+    /// sentence for the user.
     pub fn open(cx: &mut Cx<'_, S>, config: Arc<BrokerConfig>, seed: u64) -> Result<Self, String> {
         let mut rng = Rng::from_seed(seed);
         let controller_rng = rng.fork();
         let mut opened = controller::open(cx, &config, controller_rng.clone());
         if opened.as_ref().is_err_and(OpenError::is_no_space) {
-            // What is kept back is for this: without its metadata the node could not serve reads either.
+            // What is kept back is for this: without its metadata the node could not serve reads
+            // either.
             reserve::give_back(cx.store, &config.metadata_log_dir).map_err(|error| error.to_string())?;
             opened = controller::open(cx, &config, controller_rng);
         }
@@ -135,7 +138,8 @@ impl<S: LogStore> Node<S> {
         self.run(cx, closed(self.shards.len(), id).filter(|_| was_open).collect())
     }
 
-    /// Hands a message to its machine, and all that follows from it to theirs; what concerns the outside is returned, in order.
+    /// Hands a message to its machine, and all that follows from it to theirs; what concerns the
+    /// outside is returned, in order.
     pub fn deliver(&mut self, cx: &mut Cx<'_, S>, message: Message<S>) -> Vec<Effect<S>> {
         self.run(cx, VecDeque::from([message]))
     }
@@ -245,7 +249,8 @@ impl<S: LogStore> Node<S> {
         shards.chain(connections).chain(others.into_iter().flatten()).chain(lifecycle).min()
     }
 
-    /// The message that has the node's leaderships moved while it still serves its clients; they have when [`Effect::Relieved`] appears.
+    /// The message that has the node's leaderships moved while it still serves its clients; they
+    /// have when [`Effect::Relieved`] appears.
     pub fn leave_message() -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Leave)
     }

@@ -1,11 +1,13 @@
 //! The partitions of a shard that were found on the disk and are not served yet.
 //!
-//! A start opens none of them. They wait here, and are opened in the background, a bounded number of bytes a step, so that the shard's
-//! other partitions are served meanwhile. Whichever a client asks for goes first; after a clean stop it is opened at once.
-//! Until then it is as if it were not here: NOT_LEADER_OR_FOLLOWER, upon which clients ask again.
+//! A start opens none of them. They wait here, and are opened in the background, a bounded number
+//! of bytes a step, so that the shard's other partitions are served meanwhile. Whichever a client
+//! asks for goes first; after a clean stop it is opened at once. Until then it is as if it were not
+//! here: NOT_LEADER_OR_FOLLOWER, upon which clients ask again.
 //!
-//! What was not stopped cleanly is served once the disk has what its recovery did: what was cut off must not come back. The disk is asked once for
-//! all that a directory has ready, and again for those that have become ready meanwhile. What ends where it was last synced needs not to wait.
+//! What was not stopped cleanly is served once the disk has what its recovery did: what was cut off
+//! must not come back. The disk is asked once for all that a directory has ready, and again for
+//! those that have become ready meanwhile. What ends where it was last synced needs not to wait.
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -26,7 +28,8 @@ use crate::partition::{Opening, Partition};
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 /// Partitions that are opened before others have their turn.
 pub(super) const STEP_PARTITIONS: usize = 32;
-/// Recovered partitions whose files are synced one by one; more of them have the whole directory synced.
+/// Recovered partitions whose files are synced one by one; more of them have the whole directory
+/// synced.
 const SYNCED_APART_MAX: usize = 4;
 
 /// The partitions that are not open yet.
@@ -232,7 +235,8 @@ impl<S: LogStore> Openings<S> {
         }
     }
 
-    /// What has to be synced now for the partitions of a directory to be served; `paths` are those of the directories.
+    /// What has to be synced now for the partitions of a directory to be served; `paths` are those
+    /// of the directories.
     pub fn take_syncs(&mut self, paths: &[String]) -> Vec<(LogDirId, Vec<SyncTarget<S>>)> {
         let mut syncs = Vec::new();
         for (log_dir, recovered) in &mut self.recovered {
@@ -253,14 +257,16 @@ impl<S: LogStore> Openings<S> {
         syncs
     }
 
-    /// A sync of [`Openings::take_syncs`] ended: these partitions can be served, and are durable up to these offsets, of these generations.
+    /// A sync of [`Openings::take_syncs`] ended: these partitions can be served, and are durable up
+    /// to these offsets, of these generations.
     pub fn synced(&mut self, log_dir: LogDirId) -> Vec<(Box<Partition<S>>, (i64, u32))> {
         let Some(recovered) = self.recovered.get_mut(&log_dir) else { return Vec::new() };
         let syncing = std::mem::take(&mut recovered.syncing);
         syncing.into_iter().filter_map(|(id, reached)| Some((self.take_synced(id)?, reached))).collect()
     }
 
-    /// A partition that waits for the disk, as if that had what it waits for. `None` if it does not, or has gone.
+    /// A partition that waits for the disk, as if that had what it waits for. `None` if it does
+    /// not, or has gone.
     pub fn take_synced(&mut self, id: TopicIdPartition) -> Option<Box<Partition<S>>> {
         match self.stages.remove(&id)? {
             Stage::Syncing(partition) => Some(partition),

@@ -13,7 +13,8 @@ use crate::machine::{Chunk, Frame};
 use crate::request::RequestContext;
 use crate::request::envelope;
 
-/// Elements of all arrays of a request. An element of a few bytes is hundreds in memory, until it is answered.
+/// Elements of all arrays of a request. An element of a few bytes is hundreds in memory, until it
+/// is answered.
 pub const ELEMENTS_MAX: usize = 250_000;
 
 /// What every handler knows of its request.
@@ -71,7 +72,8 @@ pub fn parse(frame: Bytes, id: u64, context: &RequestContext, apis: &'static [Su
     }
 }
 
-/// Reads the request that is in an envelope, and none that is in two. An envelope that cannot be read ends its connection.
+/// Reads the request that is in an envelope, and none that is in two. An envelope that cannot be
+/// read ends its connection.
 fn unpack(mut outer: Request, body: Bytes, apis: &'static [Supported]) -> Parsed {
     let asked: EnvelopeRequest = match outer.decode(body) {
         Ok(asked) => asked,
@@ -125,8 +127,9 @@ impl Request {
             .map_err(|error| format!("{} v{}: {error}", self.api.name(), self.version))
     }
 
-    /// The response as a frame; `slices` fill the holes that [`ottla_protocol::Records::Slice`] left, in order. An answer that its
-    /// version cannot carry is an empty frame, for which the connection is closed: a mistake of ours never takes the node down.
+    /// The response as a frame; `slices` fill the holes that [`ottla_protocol::Records::Slice`]
+    /// left, in order. An answer that its version cannot carry is an empty frame, for which the
+    /// connection is closed: a mistake of ours never takes the node down.
     pub fn respond<M: ResponseMessage, L>(
         &self,
         response: &M,

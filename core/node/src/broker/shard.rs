@@ -93,7 +93,8 @@ pub struct Shard<S: LogStore> {
     acknowledgements: Acknowledgements<S>,
     replicas: Replicas,
     throttles: Throttles,
-    /// Partitions that could not be created, and the directory that refused: KAFKA_STORAGE_ERROR, until there is room.
+    /// Partitions that could not be created, and the directory that refused: KAFKA_STORAGE_ERROR,
+    /// until there is room.
     not_created: BTreeMap<TopicIdPartition, LogDirId>,
     /// What the log directories can take, where that has changed.
     log_dirs: SmallMap<LogDirId, LogDirState>,
@@ -134,7 +135,8 @@ struct Chores {
 }
 
 impl<S: LogStore> Shard<S> {
-    /// A shard without partitions; they come with the first metadata, once it is known what the log directories hold.
+    /// A shard without partitions; they come with the first metadata, once it is known what the log
+    /// directories hold.
     pub fn new(
         id: ShardId,
         shards: u16,
@@ -206,7 +208,8 @@ impl<S: LogStore> Shard<S> {
         self.partitions().map(Partition::offsets).collect()
     }
 
-    /// Something has happened to a partition: it may have another deadline, and news for the checkpoints.
+    /// Something has happened to a partition: it may have another deadline, and news for the
+    /// checkpoints.
     fn touched(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);

@@ -1,6 +1,7 @@
 //! What a client is asked to tell of itself, and when it may (KIP-714).
 //!
-//! Kafka keeps this for a broker, and forgets it with the connection; here it is the connection's from the start.
+//! Kafka keeps this for a broker, and forgets it with the connection; here it is the connection's
+//! from the start.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 

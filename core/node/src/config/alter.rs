@@ -40,7 +40,8 @@ impl AlterOp {
     }
 }
 
-/// One change of one key. `value` is ignored by DELETE; the handler has refused `None` for the others.
+/// One change of one key. `value` is ignored by DELETE; the handler has refused `None` for the
+/// others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alteration {
     pub name: String,
@@ -51,9 +52,9 @@ pub struct Alteration {
 /// A `ConfigRecord` holds a string of the protocol, so a value has as many bytes at most.
 const VALUE_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The changes to `current` that `alterations` ask for: `(name, new value)`, `None` to remove. They are not validated
-/// yet: apply them to a copy and call `validate_…` on it. A broker's keys are given even when nothing changes, so that
-/// it reloads what they name.
+/// The changes to `current` that `alterations` ask for: `(name, new value)`, `None` to remove. They
+/// are not validated yet: apply them to a copy and call `validate_…` on it. A broker's keys are
+/// given even when nothing changes, so that it reloads what they name.
 pub fn alter_configs(
     scope: Scope,
     current: &BTreeMap<String, String>,

@@ -1,4 +1,5 @@
-//! The broker's configuration: typed fields for the keys that we honour, over the settings that gave them.
+//! The broker's configuration: typed fields for the keys that we honour, over the settings that
+//! gave them.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;
@@ -203,8 +204,9 @@ impl BrokerConfig {
         self.ottla_log_sync == "batch"
     }
 
-    /// Reads settings in order, the later over the earlier. `single_node` puts the defaults of a lone node beneath
-    /// them, for a start without a file. All errors are given, not only the first.
+    /// Reads settings in order, the later over the earlier. `single_node` puts the defaults of a
+    /// lone node beneath them, for a start without a file. All errors are given, not only the
+    /// first.
     pub fn resolve(
         settings: impl IntoIterator<Item = (String, Setting)>,
         single_node: bool,
@@ -217,7 +219,8 @@ impl BrokerConfig {
             .collect();
         let listeners = fixed.remove("listeners");
         fixed.extend(settings);
-        // A node that has its place is one of several perhaps, and does not take a port that nobody gave it.
+        // A node that has its place is one of several perhaps, and does not take a port that nobody
+        // gave it.
         if !fixed.contains_key("listeners") {
             let address = Setting { value: "127.0.0.1:2181".into(), origin: Origin::SingleNode };
             fixed.or_insert_with("ottla.zookeeper.listeners".into(), || address);
@@ -250,14 +253,15 @@ impl BrokerConfig {
         }
     }
 
-    /// The same broker with what the cluster set at run time: for all brokers, then for this one. Values that do not
-    /// hold together are left out, as Kafka leaves them. What changes nothing leaves this broker as it is, values that no
-    /// setting gave it included.
+    /// The same broker with what the cluster set at run time: for all brokers, then for this one.
+    /// Values that do not hold together are left out, as Kafka leaves them. What changes nothing
+    /// leaves this broker as it is, values that no setting gave it included.
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
         let settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
         let Ok(mut config) = Self::build(&settings) else { return self.clone() };
-        // Simulations give topics defaults that no setting allows: they stay where the cluster has set nothing else.
+        // Simulations give topics defaults that no setting allows: they stay where the cluster has
+        // set nothing else.
         if config.topic_defaults == TopicConfig::defaults(&self.settings) {
             config.topic_defaults.clone_from(&self.topic_defaults);
         }
@@ -317,7 +321,8 @@ impl BrokerConfig {
         self.security_protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
     }
 
-    /// Whether the znodes are here: where ZooKeeper's protocol is spoken, be it in ZooKeeper's place, and at brokers that found their cluster there.
+    /// Whether the znodes are here: where ZooKeeper's protocol is spoken, be it in ZooKeeper's
+    /// place, and at brokers that found their cluster there.
     pub fn serves_zookeeper(&self) -> bool {
         !self.ottla_zookeeper_listeners.is_empty()
             || !self.ottla_zookeeper_secure_listeners.is_empty()

@@ -17,7 +17,8 @@ pub const SELECTORS: [&str; 6] = [
 pub struct Matching(Vec<(&'static str, Regex)>);
 
 impl Matching {
-    /// Reads `match`: `selector=regular expression`, separated by commas. The error is the part that is none.
+    /// Reads `match`: `selector=regular expression`, separated by commas. The error is the part
+    /// that is none.
     pub fn parse(text: &str) -> Result<Self, &str> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let read = |part: &'_ str| {

@@ -1,4 +1,5 @@
-//! DescribeConfigs: what a resource's keys are worth and who says so, as Kafka answers (KIP-226, KIP-524, KIP-569).
+//! DescribeConfigs: what a resource's keys are worth and who says so, as Kafka answers (KIP-226,
+//! KIP-524, KIP-569).
 
 use ottla_base::tree::BTreeMap;
 use ottla_base::tree::IntoTree as _;
@@ -33,7 +34,8 @@ pub struct DescribedSynonym {
     pub source: ConfigSource,
 }
 
-/// One entry of a DescribeConfigs response, complete: the handler drops synonyms and documentation that were not asked for.
+/// One entry of a DescribeConfigs response, complete: the handler drops synonyms and documentation
+/// that were not asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
     pub name: String,
@@ -211,8 +213,9 @@ fn described(
     }
 }
 
-/// Every setting and default of a broker key's family, from the strongest on. As in Kafka, what precedes the key's own
-/// first appearance is dropped, so that a key which only a weaker synonym sets has none.
+/// Every setting and default of a broker key's family, from the strongest on. As in Kafka, what
+/// precedes the key's own first appearance is dropped, so that a key which only a weaker synonym
+/// sets has none.
 fn synonyms_of(settings: &Settings, name: &str, key: Option<&'static ConfigKey>) -> Vec<DescribedSynonym> {
     let family = key.map_or(vec![name], |_| broker_synonyms(name));
     let fixed: BTreeMap<&str, &str> =

@@ -80,7 +80,8 @@ impl<T: FromValue> FromValue for Option<T> {
     }
 }
 
-/// Declares a struct whose fields are keys: `field: type = "key"`, then fields that are derived by hand.
+/// Declares a struct whose fields are keys: `field: type = "key"`, then fields that are derived by
+/// hand.
 macro_rules! config_struct {
     ($(#[$meta:meta])* $name:ident: $context:ty as $settings:ident { $($field:ident: $kind:ty = $key:literal,)+ }
      derived { $($(#[$derived_meta:meta])* $derived:ident: $derived_kind:ty = $with:expr,)* }) => {

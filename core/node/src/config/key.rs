@@ -1,4 +1,5 @@
-//! What a configuration key is: its name, type, default, bounds, who may change it and what we do with it.
+//! What a configuration key is: its name, type, default, bounds, who may change it and what we do
+//! with it.
 
 /// The type of a key's value, as Kafka names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -62,8 +62,8 @@ pub struct Listener {
     /// Upper case, as Kafka normalises it.
     pub name: String,
     pub security_protocol: SecurityProtocol,
-    /// Without the brackets of IPv6. Empty binds to every interface; an empty *advertised* host means that the shell
-    /// puts the machine's name there.
+    /// Without the brackets of IPv6. Empty binds to every interface; an empty *advertised* host
+    /// means that the shell puts the machine's name there.
     pub host: String,
     /// 0 lets the system choose.
     pub port: u16,
@@ -89,7 +89,8 @@ pub(super) fn parse_protocol_map(text: &str) -> Result<BTreeMap<String, Security
     Ok(map)
 }
 
-/// Parses the entries of `listeners` or `advertised.listeners` (`key` says which): names and ports are distinct.
+/// Parses the entries of `listeners` or `advertised.listeners` (`key` says which): names and ports
+/// are distinct.
 pub(super) fn parse_listeners(
     key: &str,
     entries: &[String],

@@ -1,5 +1,6 @@
-//! Configuration: every broker, topic, group and client-metrics key declared once, and what follows from the table:
-//! the properties parser, [`BrokerConfig`] and [`TopicConfig`], validation, incremental changes and DescribeConfigs.
+//! Configuration: every broker, topic, group and client-metrics key declared once, and what follows
+//! from the table: the properties parser, [`BrokerConfig`] and [`TopicConfig`], validation,
+//! incremental changes and DescribeConfigs.
 //!
 //! Nothing here reads a file: the shell hands text in and prints what comes back.
 

@@ -35,7 +35,8 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let mut lines = natural_lines(text).zip(1u32..);
     while let Some((first, line)) = lines.next() {
         let first = first.trim_start_matches(BLANK);
-        // A backslash alone continues nothing: what follows is a fresh line, which may be a comment.
+        // A backslash alone continues nothing: what follows is a fresh line, which may be a
+        // comment.
         if matches!(first, "" | "\\") || first.starts_with(['#', '!']) {
             continue;
         }
@@ -54,7 +55,8 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
     Ok(properties)
 }
 
-/// The settings of a file whose name is `file`, for `BrokerConfig::resolve`. The error names the file and the line.
+/// The settings of a file whose name is `file`, for `BrokerConfig::resolve`. The error names the
+/// file and the line.
 pub fn file_settings(file: &str, text: &str) -> Result<Vec<(String, Setting)>, String> {
     let properties = parse_properties(text).map_err(|error| format!("{file}: {error}"))?;
     let setting = |Property { key, value, line }| {
@@ -95,7 +97,8 @@ fn ends_in_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|b| *b == b'\\').count() % 2 == 1
 }
 
-/// The key ends at the first `=`, `:` or blank that is not escaped; blanks around the separator are dropped.
+/// The key ends at the first `=`, `:` or blank that is not escaped; blanks around the separator are
+/// dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c| {

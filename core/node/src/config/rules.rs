@@ -76,7 +76,8 @@ fn check_advertised(config: &BrokerConfig) -> Result<(), Broken> {
         if !config.listeners.iter().any(|l| l.name == *name) {
             return broken(KEY, format!("{KEY} has {name}, which is not in listeners"));
         }
-        // Only what was written: the default takes the host from `listeners`, where it means "every interface".
+        // Only what was written: the default takes the host from `listeners`, where it means "every
+        // interface".
         let written = !config.listeners.contains(advertised);
         if written && matches!(advertised.host.as_str(), "0.0.0.0" | "::") {
             return broken(KEY, format!("{KEY} has {}, which no client can reach", advertised.host));

@@ -1,4 +1,5 @@
-//! Settings as they were given: by a file, by the command line, and later by the cluster, each over the one before.
+//! Settings as they were given: by a file, by the command line, and later by the cluster, each over
+//! the one before.
 
 use std::fmt;
 
@@ -73,9 +74,9 @@ impl Settings {
         self.fixed.get(name).is_none_or(|setting| setting.origin == Origin::SingleNode)
     }
 
-    /// The value that holds for a broker key: the strongest setting that parses, or the default. A dynamic setting
-    /// also takes the place of its synonyms beneath it: `log.retention.ms` set at run time undoes the file's
-    /// `log.retention.hours`.
+    /// The value that holds for a broker key: the strongest setting that parses, or the default. A
+    /// dynamic setting also takes the place of its synonyms beneath it: `log.retention.ms` set at
+    /// run time undoes the file's `log.retention.hours`.
     pub fn effective(&self, name: &str) -> Value {
         let Some(key) = table::key(Scope::Broker, name) else { return Value::Null };
         for layer in [&self.broker, &self.cluster] {
@@ -89,8 +90,8 @@ impl Settings {
         self.fixed_value(key)
     }
 
-    /// The value that the broker works with: what is read-only stays as it was at the start, whatever the cluster says
-    /// of its synonyms.
+    /// The value that the broker works with: what is read-only stays as it was at the start,
+    /// whatever the cluster says of its synonyms.
     pub(super) fn in_force(&self, name: &str) -> Value {
         match table::key(Scope::Broker, name) {
             Some(key) if key.update_mode == UpdateMode::ReadOnly => self.fixed_value(key),

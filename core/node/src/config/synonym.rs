@@ -56,7 +56,8 @@ pub fn topic_synonyms(name: &str) -> &'static [Synonym] {
     TOPIC.iter().find(|(topic_key, _)| *topic_key == name).map_or(&[], |(_, synonyms)| synonyms)
 }
 
-/// Broker keys that mean the same thing in other units, the strongest first; `name` alone when it has none.
+/// Broker keys that mean the same thing in other units, the strongest first; `name` alone when it
+/// has none.
 pub fn broker_synonyms(name: &str) -> Vec<&str> {
     let family = TOPIC
         .iter()

@@ -9,7 +9,8 @@ use super::table;
 use super::value::Value;
 
 config_struct! {
-    /// What a topic's partitions obey. Times are milliseconds, sizes bytes; -1 means "no limit" where Kafka says so.
+    /// What a topic's partitions obey. Times are milliseconds, sizes bytes; -1 means "no limit"
+    /// where Kafka says so.
     TopicConfig: Settings as settings {
         cleanup_policy: CleanupPolicy = "cleanup.policy",
         compression_type: CompressionType = "compression.type",
@@ -49,8 +50,8 @@ config_struct! {
 }
 
 impl TopicConfig {
-    /// The topic's own settings (`name`, `value`) over `broker`'s. A setting that does not parse (it was checked when
-    /// it was made, perhaps by another version) falls back on the broker's.
+    /// The topic's own settings (`name`, `value`) over `broker`'s. A setting that does not parse
+    /// (it was checked when it was made, perhaps by another version) falls back on the broker's.
     pub fn new<'a>(broker: &BrokerConfig, overrides: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let overrides: Vec<(&str, &str)> = overrides.into_iter().collect();
         if overrides.is_empty() {
@@ -69,7 +70,8 @@ impl TopicConfig {
         TopicConfig::from_values(settings, topic_default)
     }
 
-    /// How old the active segment may grow: `max.compaction.lag.ms` bounds it when the topic is compacted.
+    /// How old the active segment may grow: `max.compaction.lag.ms` bounds it when the topic is
+    /// compacted.
     pub fn segment_ms_max(&self) -> i64 {
         if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)

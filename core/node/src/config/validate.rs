@@ -20,8 +20,8 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), ConfigError>
     key.parse(value).map(drop)
 }
 
-/// All settings that a topic would have, where it had `existing` ones: names first, then values, then what they mean
-/// together with the broker's.
+/// All settings that a topic would have, where it had `existing` ones: names first, then values,
+/// then what they mean together with the broker's.
 pub fn validate_topic_configs(
     broker: &BrokerConfig,
     existing: &Configs,
@@ -37,7 +37,8 @@ pub fn validate_topic_configs(
         )));
     }
     if topic.remote_storage_enable {
-        // `remote.log.storage.system.enable` is not built, so this is where it ends, as on any Kafka without it.
+        // `remote.log.storage.system.enable` is not built, so this is where it ends, as on any
+        // Kafka without it.
         return rule(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
              storage.",
@@ -130,8 +131,8 @@ pub fn validate_client_metrics_configs(name: &str, configs: &Configs) -> Result<
         .map_err(|part| ConfigError::Rule(format!("Illegal client matching pattern: {part}")))
 }
 
-/// All settings that a broker (`per_broker`) or the cluster's default for brokers would have at run time. Keys that the
-/// table does not know are let through, as Kafka lets plugins' keys through.
+/// All settings that a broker (`per_broker`) or the cluster's default for brokers would have at run
+/// time. Keys that the table does not know are let through, as Kafka lets plugins' keys through.
 pub fn validate_broker_configs(
     broker: &BrokerConfig,
     configs: &Configs,

@@ -1,7 +1,9 @@
-//! Files of the time when Kafka kept its metadata in ZooKeeper, as what they mean for a cluster without one.
+//! Files of the time when Kafka kept its metadata in ZooKeeper, as what they mean for a cluster
+//! without one.
 //!
-//! `zookeeper.properties` makes a node that is a controller, where ZooKeeper used to listen; a `server.properties` with `zookeeper.connect` makes a
-//! broker that finds its cluster by that address.
+//! `zookeeper.properties` makes a node that is a controller, where ZooKeeper used to listen; a
+//! `server.properties` with `zookeeper.connect` makes a broker that finds its cluster by that
+//! address.
 
 use ottla_base::small_map::SmallMap;
 use ottla_protocol::Uuid;
@@ -13,7 +15,8 @@ use super::settings::{Origin, Setting};
 pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
 /// ZooKeeper's port, where none is named.
 pub const ZOOKEEPER_PORT: u16 = 2181;
-/// `node.id` of the node that takes ZooKeeper's place, and those of several come after it: no `broker.id` of old is so high.
+/// `node.id` of the node that takes ZooKeeper's place, and those of several come after it: no
+/// `broker.id` of old is so high.
 const NODE_ID: i32 = 1_000_000_000;
 /// Where the servers of an ensemble speak to each other, and brokers to the one that leads.
 const ENSEMBLE_LISTENER: &str = "ENSEMBLE";
@@ -93,7 +96,8 @@ impl Connection {
     }
 }
 
-/// Settings in order, the later over the earlier, as [`BrokerConfig::resolve`](super::BrokerConfig::resolve) takes them.
+/// Settings in order, the later over the earlier, as
+/// [`BrokerConfig::resolve`](super::BrokerConfig::resolve) takes them.
 type Given = SmallMap<String, Setting>;
 
 /// The settings of a `server.properties`, with keys of old as those that took their place.
@@ -181,7 +185,8 @@ fn secure_port(given: &mut Given) -> Given {
     node
 }
 
-/// The settings of the node that a `zookeeper.properties` asks for; the error is a sentence. `my_id` reads the file `myid` of a directory.
+/// The settings of the node that a `zookeeper.properties` asks for; the error is a sentence.
+/// `my_id` reads the file `myid` of a directory.
 pub fn controller_settings(
     settings: impl IntoIterator<Item = (String, Setting)>,
     my_id: impl FnOnce(&str) -> Option<String>,
@@ -314,7 +319,8 @@ fn server(key: &str, Setting { value, origin }: &Setting) -> Result<Server, Stri
     }
 }
 
-/// The id of the cluster that an ensemble begins: all of its servers know it, for their files have the same voters.
+/// The id of the cluster that an ensemble begins: all of its servers know it, for their files have
+/// the same voters.
 pub fn cluster_id(voters: &str) -> String {
     let digest: [u8; 32] = Sha256::digest(voters).into();
     digest.first_chunk().map_or(Uuid::ZERO, |bytes| Uuid(*bytes)).to_string()

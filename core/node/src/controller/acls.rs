@@ -1,4 +1,5 @@
-//! CreateAcls and DeleteAcls (KIP-140, KIP-290, KIP-801). Whether anybody obeys them is the brokers' business.
+//! CreateAcls and DeleteAcls (KIP-140, KIP-290, KIP-801). Whether anybody obeys them is the
+//! brokers' business.
 
 use ottla_base::rng::Rng;
 use ottla_base::tree::{BTreeMap, BTreeSet};

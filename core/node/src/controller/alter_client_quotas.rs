@@ -21,7 +21,8 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// Decides which limits change. An entity that is named again is refused, but what was said of it first holds, as in Kafka.
+/// Decides which limits change. An entity that is named again is refused, but what was said of it
+/// first holds, as in Kafka.
 pub fn alter_client_quotas(
     image: &MetadataImage,
     request: &AlterClientQuotasRequest,
@@ -108,7 +109,8 @@ fn check_entity(entity: &QuotaEntity) -> Result<Scope, ApiError> {
             "Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"
                 .to_owned(),
         )),
-        // Kafka would ask its resolver for a name; there is none in here, where addresses are all that is known of networks.
+        // Kafka would ask its resolver for a name; there is none in here, where addresses are all
+        // that is known of networks.
         Some(Some(address)) if address.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("{address} is not a valid IP or resolvable host.")))
         }

@@ -100,7 +100,8 @@ fn alter(
     (records, outcomes)
 }
 
-/// Who was eligible under another `min.insync.replicas` may lack what was committed since (KIP-966).
+/// Who was eligible under another `min.insync.replicas` may lack what was committed since
+/// (KIP-966).
 fn clear_elr(image: &MetadataImage, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     if !image.features.has_eligible_leader_replicas() {
         return Vec::new();
@@ -237,7 +238,8 @@ fn check_name(
     }
 }
 
-/// With eligible leader replicas, `min.insync.replicas` belongs to the cluster and the topics (KIP-966).
+/// With eligible leader replicas, `min.insync.replicas` belongs to the cluster and the topics
+/// (KIP-966).
 fn check_elr(
     image: &MetadataImage,
     resource: &ConfigResource,

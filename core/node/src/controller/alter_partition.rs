@@ -11,8 +11,8 @@ use super::partition_change::{Election, PartitionChange, RECOVERED, RECOVERING};
 use crate::metadata::topics::NO_LEADER_CHANGE;
 use crate::metadata::{MetadataImage, PartitionRegistration, TopicImage};
 
-/// Decides about the ISRs that a leader asks for. One that completes a reassignment may cost it the lead: then the change
-/// is written, and the leader told that there is another.
+/// Decides about the ISRs that a leader asks for. One that completes a reassignment may cost it the
+/// lead: then the change is written, and the leader told that there is another.
 pub fn alter_partition(
     cluster: Cluster<'_>,
     request: &AlterPartitionRequest,
@@ -77,7 +77,8 @@ fn alter(
     if has_other_leader { Err(ErrorCode::NewLeaderElected) } else { Ok(altered) }
 }
 
-/// Members with the epochs of the lives that the leader has in mind; −1 where the version of the request has none.
+/// Members with the epochs of the lives that the leader has in mind; −1 where the version of the
+/// request has none.
 fn isr_with_epochs(asked: &Asked) -> Vec<(i32, i64)> {
     let with = asked.new_isr_with_epochs.iter().map(|member| (member.broker_id, member.broker_epoch));
     asked.new_isr.iter().map(|broker| (*broker, -1)).chain(with).collect()

@@ -19,7 +19,8 @@ use crate::security::scram::{ITERATIONS, Scram};
 const SCRAM_SHA_256: i8 = 1;
 const SCRAM_SHA_512: i8 = 2;
 
-/// Decides which credentials change. A user of whom more than one thing is said keeps what there is.
+/// Decides which credentials change. A user of whom more than one thing is said keeps what there
+/// is.
 pub fn alter_user_scram_credentials(
     image: &MetadataImage,
     request: &AlterUserScramCredentialsRequest,
@@ -98,7 +99,8 @@ fn check(user: &str, mechanism: i8) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Both keys in the place of the password, told by iterations below zero, which Apache Kafka refuses: ZooKeeper's clients know no more.
+/// Both keys in the place of the password, told by iterations below zero, which Apache Kafka
+/// refuses: ZooKeeper's clients know no more.
 fn known_keys(asked: &ScramCredentialUpsertion) -> Option<(Bytes, Bytes)> {
     let length = if asked.mechanism == SCRAM_SHA_256 { 32 } else { 64 };
     let (stored, server) = asked.salted_password.split_at_checked(length)?;

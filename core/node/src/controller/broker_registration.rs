@@ -16,8 +16,9 @@ use super::leadership;
 use crate::metadata::features::{KRAFT_VERSION, METADATA_VERSION};
 use crate::metadata::topics::is_reserved_directory;
 
-/// Decides whether a broker is let in. A new life of it begins fenced, in an epoch that is `next_offset`, and with what the one
-/// before had taken from it: its places in the ISRs, and unless it stopped cleanly those among the eligible replicas too.
+/// Decides whether a broker is let in. A new life of it begins fenced, in an epoch that is
+/// `next_offset`, and with what the one before had taken from it: its places in the ISRs, and
+/// unless it stopped cleanly those among the eligible replicas too.
 pub fn broker_registration(
     cluster: Cluster<'_>,
     heartbeats: &mut Heartbeats,
@@ -116,7 +117,8 @@ fn check_directories(cluster: Cluster<'_>, request: &BrokerRegistrationRequest) 
     if is_taken || is_nonsense { Err(ErrorCode::InvalidRegistration) } else { Ok(()) }
 }
 
-/// Every finalized level has to be one that the broker supports; a feature that it does not name it supports at 0.
+/// Every finalized level has to be one that the broker supports; a feature that it does not name it
+/// supports at 0.
 fn check_features(
     cluster: Cluster<'_>,
     kraft_version: i16,

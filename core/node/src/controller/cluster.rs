@@ -8,7 +8,8 @@ use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage,
 };
 
-/// The metadata with every appended record, and the controller's own settings for what it leaves open.
+/// The metadata with every appended record, and the controller's own settings for what it leaves
+/// open.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster<'a> {
     /// The metadata.

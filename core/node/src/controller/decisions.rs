@@ -50,7 +50,8 @@ pub struct Decisions {
     asker: Asker,
     /// Whose session the last decision ended.
     expired: Option<i32>,
-    /// When preferred replicas are next given the lead; never without `auto.leader.rebalance.enable`.
+    /// When preferred replicas are next given the lead; never without
+    /// `auto.leader.rebalance.enable`.
     rebalance_due: Option<Instant>,
     /// When partitions without a leader are next looked at for an unclean election.
     unclean_elections_due: Option<Instant>,
@@ -318,7 +319,8 @@ impl Coordinator for Decisions {
         }
     }
 
-    /// A controller that begins to lead knows when nobody was heard of last: every broker that is not fenced gets a whole session.
+    /// A controller that begins to lead knows when nobody was heard of last: every broker that is
+    /// not fenced gets a whole session.
     fn loaded(&mut self, now: Now, state: &MetadataState) {
         self.heartbeats.load(now.monotonic, state.tip());
         self.rebalance_due = self.rebalance_after(now.monotonic, 0);
@@ -336,7 +338,8 @@ impl Coordinator for Decisions {
         if let Some(broker) = self.expired.take() {
             self.heartbeats.renew(now.monotonic, broker);
         }
-        // Elections and expirations of which there were too many for one decision do not go on at once.
+        // Elections and expirations of which there were too many for one decision do not go on at
+        // once.
         let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= now.monotonic);
         if is_due(self.rebalance_due) {
             self.rebalance_due = self.rebalance_after(now.monotonic, 0);

@@ -1,6 +1,8 @@
-//! CreateDelegationToken, RenewDelegationToken and ExpireDelegationToken (KIP-48, KIP-373, KIP-900), and the end of those that have expired.
+//! CreateDelegationToken, RenewDelegationToken and ExpireDelegationToken (KIP-48, KIP-373,
+//! KIP-900), and the end of those that have expired.
 //!
-//! Times are milliseconds since the epoch. A token is known to clients by its HMAC, which every node derives from its id.
+//! Times are milliseconds since the epoch. A token is known to clients by its HMAC, which every
+//! node derives from its id.
 
 use hmac::{Hmac, Mac};
 use ottla_base::rng::Rng;
@@ -158,7 +160,8 @@ impl Tokens<'_> {
     }
 }
 
-/// Who a token is for: who asks, unless another is named. `None` where that one has a name and no type.
+/// Who a token is for: who asks, unless another is named. `None` where that one has a name and no
+/// type.
 pub fn token_owner(requester: &Str, request: &CreateDelegationTokenRequest) -> Option<Str> {
     match request.owner_principal_name.as_deref() {
         None | Some("") => Some(requester.detached()),

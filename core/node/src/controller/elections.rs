@@ -19,8 +19,8 @@ pub const ELECTIONS_MAX: usize = 1_000;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// Decides which partitions get another leader. Without partitions, all of them are asked for, and those that need none are
-/// not mentioned.
+/// Decides which partitions get another leader. Without partitions, all of them are asked for, and
+/// those that need none are not mentioned.
 pub fn elect_leaders(
     cluster: Cluster<'_>,
     request: &ElectLeadersRequest,
@@ -109,8 +109,8 @@ pub fn rebalance(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
         .collect()
 }
 
-/// Partitions without a leader get any replica that is alive, [`ELECTIONS_MAX`] at a time, where their topic allows it
-/// (`unclean.leader.election.enable`).
+/// Partitions without a leader get any replica that is alive, [`ELECTIONS_MAX`] at a time, where
+/// their topic allows it (`unclean.leader.election.enable`).
 pub fn elect_uncleanly(cluster: Cluster<'_>) -> Vec<MetadataRecord> {
     partitions(cluster)
         .filter(|(_, _, partition)| partition.leader == NO_LEADER)

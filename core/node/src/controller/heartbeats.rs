@@ -1,4 +1,5 @@
-//! [`Heartbeats`]: what brokers said last. Nothing of it is written down: a new controller gives every unfenced broker a whole session.
+//! [`Heartbeats`]: what brokers said last. Nothing of it is written down: a new controller gives
+//! every unfenced broker a whole session.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
@@ -18,7 +19,8 @@ struct Heartbeat {
     epoch: i64,
     /// Where its registration stands in the log: it is caught up once it has read that.
     registered_at: i64,
-    /// When it was heard of last; `None` before its first heartbeat and after its session has ended.
+    /// When it was heard of last; `None` before its first heartbeat and after its session has
+    /// ended.
     contact: Option<Instant>,
     /// It is known to be gone: its session is over.
     is_lost: bool,
@@ -47,7 +49,8 @@ impl Heartbeats {
         }
     }
 
-    /// A broker registers; the record is at the offset `at`. An amendment of a registration leaves the session as it is.
+    /// A broker registers; the record is at the offset `at`. An amendment of a registration leaves
+    /// the session as it is.
     pub fn register(&mut self, broker: i32, epoch: i64, at: i64) {
         let known = self.brokers.get(&broker).filter(|known| known.epoch == epoch);
         let contact = known.and_then(|known| known.contact);
@@ -62,7 +65,8 @@ impl Heartbeats {
         self.brokers.insert(broker, heartbeat);
     }
 
-    /// A broker is registered in this epoch, whatever was last said of it here: that may not have been written.
+    /// A broker is registered in this epoch, whatever was last said of it here: that may not have
+    /// been written.
     pub fn know(&mut self, broker: i32, epoch: i64) {
         if self.brokers.get(&broker).is_none_or(|known| known.epoch != epoch) {
             self.register(broker, epoch, epoch);
@@ -81,7 +85,8 @@ impl Heartbeats {
         contact.is_some_and(|contact| now < contact.plus_ms(self.session_timeout_ms))
     }
 
-    /// A broker was heard of: it has the metadata up to `metadata_offset`. One that is fenced is in no controlled shutdown any more.
+    /// A broker was heard of: it has the metadata up to `metadata_offset`. One that is fenced is in
+    /// no controlled shutdown any more.
     pub fn touch(&mut self, now: Instant, broker: i32, metadata_offset: i64, is_fenced: bool) {
         let Some(heartbeat) = self.brokers.get_mut(&broker) else { return };
         heartbeat.contact = Some(now);
@@ -92,7 +97,8 @@ impl Heartbeats {
         }
     }
 
-    /// What a broker has of the metadata counts from its next heartbeat on: its registration has changed.
+    /// What a broker has of the metadata counts from its next heartbeat on: its registration has
+    /// changed.
     pub fn registration_changed(&mut self, broker: i32) {
         if let Some(heartbeat) = self.brokers.get_mut(&broker) {
             heartbeat.metadata_offset = -1;
@@ -123,7 +129,8 @@ impl Heartbeats {
         }
     }
 
-    /// The least that any broker has of the metadata, of those that are neither fenced nor in controlled shutdown.
+    /// The least that any broker has of the metadata, of those that are neither fenced nor in
+    /// controlled shutdown.
     pub fn lowest_active_offset(&self, image: &MetadataImage) -> i64 {
         let is_fenced = |broker: i32| image.broker(broker).is_none_or(|registration| registration.fenced);
         let active =

@@ -1,4 +1,5 @@
-//! [`Held`]: what clients ask of a broker while no controller decides. It waits for the next one, as in Apache Kafka's brokers.
+//! [`Held`]: what clients ask of a broker while no controller decides. It waits for the next one,
+//! as in Apache Kafka's brokers.
 
 use ottla_base::ids::ConnectionId;
 use ottla_base::small_map::SmallMap;
@@ -20,7 +21,8 @@ pub type Ask = (RequestContext, ControllerRequest, i16);
 /// Those that another node decides.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
-    /// With the time at which it is given up, and that at which it is asked again if nobody was there.
+    /// With the time at which it is given up, and that at which it is asked again if nobody was
+    /// there.
     asked: SmallMap<Token, (Ask, Instant, Option<Instant>)>,
 }
 

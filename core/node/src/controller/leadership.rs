@@ -1,7 +1,8 @@
-//! What becomes of partitions when a broker comes, goes or loses a directory: ISRs, eligible replicas and leaders.
+//! What becomes of partitions when a broker comes, goes or loses a directory: ISRs, eligible
+//! replicas and leaders.
 //!
-//! Any number of the first records of each answer makes sense without the others: partitions come before what is said of the broker
-//! where it goes, and after it where it comes.
+//! Any number of the first records of each answer makes sense without the others: partitions come
+//! before what is said of the broker where it goes, and after it where it comes.
 
 use ottla_base::planted::Mutation;
 use ottla_base::tree::BTreeSet;
@@ -25,7 +26,8 @@ pub enum Event {
     Comes(i32),
     /// It leaves the ISRs; what it has is whole, and it may become eligible.
     Goes(i32),
-    /// It was here without having said that it went: what it had not synced may be gone, so it is eligible nowhere.
+    /// It was here without having said that it went: what it had not synced may be gone, so it is
+    /// eligible nowhere.
     CameBackLossy(i32),
 }
 
@@ -82,7 +84,8 @@ pub fn fence(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataR
     records
 }
 
-/// A broker is unfenced, and leads what has waited for it, but for what is in directories of which it says that they are offline.
+/// A broker is unfenced, and leads what has waited for it, but for what is in directories of which
+/// it says that they are offline.
 pub fn unfence(cluster: Cluster<'_>, broker: &BrokerRegistration, offline: &[Uuid]) -> Vec<MetadataRecord> {
     let change = BrokerRegistrationChangeRecord { fenced: UNFENCE, ..unchanged(broker) };
     let mut records = vec![change.into()];
@@ -103,7 +106,8 @@ pub fn begin_controlled_shutdown(cluster: Cluster<'_>, broker: &BrokerRegistrati
     change.into_iter().map(MetadataRecord::from).chain(leave_isrs(cluster, broker.id)).collect()
 }
 
-/// A new life of a broker registers: the one before is over. `is_clean` if it is known to have synced everything.
+/// A new life of a broker registers: the one before is over. `is_clean` if it is known to have
+/// synced everything.
 pub fn replace(cluster: Cluster<'_>, broker: i32, is_clean: bool) -> Vec<MetadataRecord> {
     if is_clean || !cluster.image.features.has_eligible_leader_replicas() {
         return leave_isrs(cluster, broker);
@@ -122,7 +126,8 @@ pub fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<Meta
     records
 }
 
-/// Directories of a broker are offline, of which `offline` may name some that are known to be (KIP-858).
+/// Directories of a broker are offline, of which `offline` may name some that are known to be
+/// (KIP-858).
 pub fn directories_offline(
     cluster: Cluster<'_>,
     broker: &BrokerRegistration,

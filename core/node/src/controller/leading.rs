@@ -57,8 +57,8 @@ impl Leading {
         self.runtime.committed()
     }
 
-    /// Decides. What the quorum asks for is returned; the error is one that a node does not survive. A full disk is none: what was written
-    /// before it was full is on its way.
+    /// Decides. What the quorum asks for is returned; the error is one that a node does not
+    /// survive. A full disk is none: what was written before it was full is on its way.
     pub fn submit<S: LogStore>(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -1,8 +1,9 @@
-//! The controller: decides what happens to topics, configurations, features and brokers, and writes it into the metadata log.
+//! The controller: decides what happens to topics, configurations, features and brokers, and writes
+//! it into the metadata log.
 //!
-//! Every node has a replica of that log, and [`Controller`] is the machine around it: it publishes what is committed, takes snapshots,
-//! speaks to the other replicas and, where the replica leads, lets [`Decisions`] decide on the shared decide/replay runtime and answers.
-//! One file per API.
+//! Every node has a replica of that log, and [`Controller`] is the machine around it: it publishes
+//! what is committed, takes snapshots, speaks to the other replicas and, where the replica leads,
+//! lets [`Decisions`] decide on the shared decide/replay runtime and answers. One file per API.
 
 mod acls;
 mod allocate_producer_ids;
@@ -89,7 +90,8 @@ use crate::zookeeper::ZooKeeperEvent;
 
 /// How long a leader of the quorum that stops may take to hand over, ms.
 const HAND_OVER_MS: i64 = 2_000;
-/// How long a client may wait to hear who leads instead of a broker that this node has lost sight of, ms.
+/// How long a client may wait to hear who leads instead of a broker that this node has lost sight
+/// of, ms.
 const NEWS_MS: i64 = 500;
 /// Committed bytes that are replayed at a time.
 const REPLAY_BYTES: u64 = 8 << 20;
@@ -152,8 +154,9 @@ struct SnapshotPlan {
     due: Instant,
 }
 
-/// Opens a node's metadata, formatting its directories if they are all empty, and takes its place in the quorum. The image is what the node
-/// starts with: a voter that is alone leads at once, registers itself, and knows all that its log holds; others know nothing yet.
+/// Opens a node's metadata, formatting its directories if they are all empty, and takes its place
+/// in the quorum. The image is what the node starts with: a voter that is alone leads at once,
+/// registers itself, and knows all that its log holds; others know nothing yet.
 pub fn open<S: LogStore>(
     cx: &mut Cx<'_, S>,
     config: &Arc<BrokerConfig>,
@@ -375,7 +378,8 @@ impl<S: LogStore> Controller<S> {
         self.carry_out(cx, effects.into())
     }
 
-    /// Another one decides. Who asked a controller that is not the active one is to look for that; what was asked of a broker is passed on.
+    /// Another one decides. Who asked a controller that is not the active one is to look for that;
+    /// what was asked of a broker is passed on.
     fn pass_on(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -405,8 +409,8 @@ impl<S: LogStore> Controller<S> {
         self.take_answers(cx)
     }
 
-    /// When something is due for a broker, or for tokens, which are given to clients of other brokers; never on a node that is alone with its
-    /// broker, which lives and dies with it.
+    /// When something is due for a broker, or for tokens, which are given to clients of other
+    /// brokers; never on a node that is alone with its broker, which lives and dies with it.
     fn brokers_deadline(&self) -> Option<Instant> {
         match &self.role {
             Role::Leading(leading) if !self.is_alone || self.published.brokers().count() > 1 => {
@@ -531,7 +535,8 @@ impl<S: LogStore> Controller<S> {
                     cx.effects.push(Effect::Sync { targets, then });
                 }
                 QuorumEffect::LeaderChanged { leader_id, epoch } => {
-                    // A controller that hangs answers nothing more; whoever asked asks the next one.
+                    // A controller that hangs answers nothing more; whoever asked asks the next
+                    // one.
                     self.peers.refuse_forwarded();
                     effects.extend(self.leader_changed(cx, leader_id, epoch)?);
                     if self.has_published && self.quorum.leader_id().unwrap_or(-1) != self.leader_published {
@@ -560,7 +565,8 @@ impl<S: LogStore> Controller<S> {
         Ok(())
     }
 
-    /// A controller, voter or not, tells the active one that it is there; where it is that itself, it writes it down.
+    /// A controller, voter or not, tells the active one that it is there; where it is that itself,
+    /// it writes it down.
     fn introduce(&mut self, cx: &mut Cx<'_, S>) -> Result<(), OpenError> {
         if !self.config.process_roles.controller || !self.has_published {
             return Ok(());
@@ -617,7 +623,8 @@ impl<S: LogStore> Controller<S> {
         epoch: i32,
     ) -> Result<Vec<QuorumEffect<S>>, OpenError> {
         let leads = leader_id == Some(self.config.node_id);
-        // It is said to lead once all from before is committed; a voter that is alone does not wait for that.
+        // It is said to lead once all from before is committed; a voter that is alone does not wait
+        // for that.
         let still_leads = self.quorum.epoch_start_offset().is_some();
         match &mut self.role {
             Role::Following { .. } if leads => self.lead(cx, epoch),
@@ -632,7 +639,8 @@ impl<S: LogStore> Controller<S> {
         }
     }
 
-    /// Begins to decide: what is committed has been replayed, and there is nothing else in the log but that it leads.
+    /// Begins to decide: what is committed has been replayed, and there is nothing else in the log
+    /// but that it leads.
     fn lead(&mut self, cx: &mut Cx<'_, S>, epoch: i32) -> Result<Vec<QuorumEffect<S>>, OpenError> {
         let Role::Following { state, .. } = &self.role else { return Ok(Vec::new()) };
         let state = state.clone();

@@ -1,4 +1,5 @@
-//! How many partitions clients may have created and deleted (KIP-599): a bucket of tokens for each, of which some come back every second.
+//! How many partitions clients may have created and deleted (KIP-599): a bucket of tokens for each,
+//! of which some come back every second.
 
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -96,8 +97,9 @@ impl Bucket {
 }
 
 impl MutationQuota<'_> {
-    /// So many partitions are to be created or deleted. Who has tokens may take more than there are, and waits before the next; who
-    /// has none is refused if it can be told so, or waits all the longer.
+    /// So many partitions are to be created or deleted. Who has tokens may take more than there
+    /// are, and waits before the next; who has none is refused if it can be told so, or waits all
+    /// the longer.
     pub fn take(&mut self, partitions: usize) -> Result<(), ApiError> {
         let Some(bucket) = &mut self.bucket else { return Ok(()) };
         let must_wait_ms = |bucket: &Bucket| (-bucket.tokens / bucket.rate * 1_000.0 + 0.5).floor() as i64;

@@ -1,8 +1,9 @@
 //! [`PartitionChange`]: what a partition shall be like, and the record that makes it so.
 //!
-//! Every change elects: a leader that can stay stays. With eligible leader replicas (KIP-966) the ISR may be empty; who left it
-//! while it was smaller than `min.insync.replicas` has every committed record, and may lead after a clean stop. The last leader is
-//! remembered in `last_known_elr` while there is none.
+//! Every change elects: a leader that can stay stays. With eligible leader replicas (KIP-966) the
+//! ISR may be empty; who left it while it was smaller than `min.insync.replicas` has every
+//! committed record, and may lead after a clean stop. The last leader is remembered in
+//! `last_known_elr` while there is none.
 
 use ottla_base::tree::BTreeSet;
 use ottla_base::tree::IntoTree as _;
@@ -16,7 +17,8 @@ use crate::metadata::{MetadataImage, PartitionRegistration};
 
 /// In `leader_recovery_state`: the leader has all that was committed.
 pub const RECOVERED: i8 = 0;
-/// In `leader_recovery_state`: the leader was elected uncleanly and has not said yet that it is ready (KIP-704).
+/// In `leader_recovery_state`: the leader was elected uncleanly and has not said yet that it is
+/// ready (KIP-704).
 pub const RECOVERING: i8 = 1;
 
 /// How a leader is looked for.
@@ -111,7 +113,8 @@ impl<'a> PartitionChange<'a> {
         if sorted(&elr) != sorted(&before.elr) {
             record.eligible_leader_replicas = Some(elr);
         }
-        // Without a list of eligible replicas the last one in sync stays in the ISR, for it to lead again.
+        // Without a list of eligible replicas the last one in sync stays in the ISR, for it to lead
+        // again.
         if record.isr.is_none() && (has_elr || !self.isr.is_empty()) && self.isr != before.isr {
             record.isr = Some(self.isr.clone());
         }
@@ -138,7 +141,8 @@ impl<'a> PartitionChange<'a> {
         (record != unchanged).then_some(record)
     }
 
-    /// A reassignment ends once all that it adds is in sync; one that adds less than it removes waits for every replica that stays.
+    /// A reassignment ends once all that it adds is in sync; one that adds less than it removes
+    /// waits for every replica that stays.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -198,7 +202,8 @@ impl<'a> PartitionChange<'a> {
         self.candidates.accepts(self.before, *replica)
     }
 
-    /// The change of `last_known_elr` that goes with `leader` in the record: remembered when it goes, forgotten when there is another.
+    /// The change of `last_known_elr` that goes with `leader` in the record: remembered when it
+    /// goes, forgotten when there is another.
     fn last_known_leader(&self, leader: i32) -> Option<Vec<i32>> {
         let before = self.before;
         match leader {

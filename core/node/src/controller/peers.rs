@@ -78,8 +78,9 @@ pub enum Look {
 macro_rules! forwarded {
     ($($name:ident $(($principal:tt))? $min:literal..=$max:literal,)*) => {
         impl Peers {
-            /// Passes a request on to the active controller: a client's at the version that it came at, for another may mean something else by
-            /// the same fields, and with a word on who asked (KIP-590).
+            /// Passes a request on to the active controller: a client's at the version that it came
+            /// at, for another may mean something else by the same fields, and with a word on who
+            /// asked (KIP-590).
             pub fn forward(
                 &mut self,
                 now: Instant,
@@ -163,7 +164,8 @@ impl Peers {
         let Some((version, context)) = asked else {
             return (self.network.send_on(now, link, versions, request, timeout_ms, true), None);
         };
-        // Controllers do not have the versions that Kafka 4 has removed; the next one means the same.
+        // Controllers do not have the versions that Kafka 4 has removed; the next one means the
+        // same.
         let version = version.max(versions.0);
         match envelope::seal(&request, version, &context) {
             Some(envelope) => {
@@ -181,8 +183,9 @@ impl Peers {
         self.asked.insert(id, Asked::ByQuorum(correlation, api));
     }
 
-    /// Passes on to the active controller what somebody asked this node about the quorum. Not behind the fetches, nor they behind it: a change of
-    /// the voters is answered when it is committed, for which the leader may need the next fetch of this replica.
+    /// Passes on to the active controller what somebody asked this node about the quorum. Not
+    /// behind the fetches, nor they behind it: a change of the voters is answered when it is
+    /// committed, for which the leader may need the next fetch of this replica.
     pub fn forward_to_quorum(
         &mut self,
         now: Instant,
@@ -236,7 +239,8 @@ impl Peers {
         self.unsent.push((token, refusal));
     }
 
-    /// Whoever something was passed on for is told that there is no answer: the controller that was asked is not the active one any more.
+    /// Whoever something was passed on for is told that there is no answer: the controller that was
+    /// asked is not the active one any more.
     pub fn refuse_forwarded(&mut self) {
         let is_forwarded =
             |asked: &Asked| matches!(asked, Asked::Forwarded(..) | Asked::ForwardedToQuorum(..));

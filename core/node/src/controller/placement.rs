@@ -102,7 +102,8 @@ pub fn validate_manual(
     }
 }
 
-/// A new partition: the first active replica leads, the active ones are in sync. `None` if none is active.
+/// A new partition: the first active replica leads, the active ones are in sync. `None` if none is
+/// active.
 fn new_partition(image: &MetadataImage, index: i32, replicas: Vec<i32>) -> Option<PartitionRegistration> {
     let is_active = |id: &i32| image.broker(*id).is_some_and(BrokerRegistration::is_active);
     let isr: Vec<i32> = replicas.iter().copied().filter(is_active).collect();
@@ -111,7 +112,8 @@ fn new_partition(image: &MetadataImage, index: i32, replicas: Vec<i32>) -> Optio
     Some(PartitionRegistration { directories, replicas, isr, leader, ..PartitionRegistration::default() })
 }
 
-/// The directory for a new replica: partitions of a topic stripe over those of the broker that are not cordoned.
+/// The directory for a new replica: partitions of a topic stripe over those of the broker that are
+/// not cordoned.
 pub fn directory(image: &MetadataImage, broker: i32, index: i32) -> Uuid {
     let Some(broker) = image.broker(broker) else { return DIRECTORY_UNASSIGNED };
     if broker.directories.is_empty() {

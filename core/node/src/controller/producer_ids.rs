@@ -1,4 +1,5 @@
-//! [`ProducerIds`]: the producer ids that a broker may give while another node is the active controller (KIP-730).
+//! [`ProducerIds`]: the producer ids that a broker may give while another node is the active
+//! controller (KIP-730).
 
 use ottla_base::ids::ConnectionId;
 use ottla_protocol::ErrorCode;
@@ -33,7 +34,8 @@ impl ProducerIds {
         (self.waiting.len() == 1).then_some(ControllerRequest::AllocateProducerIds(request))
     }
 
-    /// A block came, or did not: the answers to those who waited. Those for whom it does not suffice ask again.
+    /// A block came, or did not: the answers to those who waited. Those for whom it does not
+    /// suffice ask again.
     pub fn answered(&mut self, response: &ControllerResponse) -> Vec<(Token, ControllerResponse)> {
         if let ControllerResponse::AllocateProducerIds(AllocateProducerIdsResponse {
             error_code: 0,

@@ -1,8 +1,10 @@
-//! [`Racks`]: brokers in the order in which new partitions get them, as Kafka's `StripedReplicaPlacer` deals them out.
+//! [`Racks`]: brokers in the order in which new partitions get them, as Kafka's
+//! `StripedReplicaPlacer` deals them out.
 //!
-//! The replicas of a partition come from one rack after the other, beginning one rack further with each partition, and within a rack from one
-//! broker after the other, beginning one broker further. Fenced brokers come after all others of their rack, and never first: the first
-//! leads. Once there were as many partitions as brokers the order would repeat, and is drawn anew.
+//! The replicas of a partition come from one rack after the other, beginning one rack further with
+//! each partition, and within a rack from one broker after the other, beginning one broker further.
+//! Fenced brokers come after all others of their rack, and never first: the first leads. Once there
+//! were as many partitions as brokers the order would repeat, and is drawn anew.
 
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
@@ -65,7 +67,8 @@ impl Racks {
         self.unfenced
     }
 
-    /// Replicas for the next partition, the leader first: none where no broker may lead, and no more than there are brokers.
+    /// Replicas for the next partition, the leader first: none where no broker may lead, and no
+    /// more than there are brokers.
     pub fn place(&mut self, rng: &mut Rng, replicas: usize) -> Vec<i32> {
         if self.placed == self.unfenced && self.unfenced > 1 {
             self.shuffle(rng);

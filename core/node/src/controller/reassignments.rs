@@ -1,7 +1,8 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455, KIP-860).
 //!
-//! A partition that moves has its new replicas first and those on their way out at the end of its list, all of them at work. Once the new
-//! ones are in sync the old ones go: with the change of the ISR that makes it so, see [`PartitionChange`].
+//! A partition that moves has its new replicas first and those on their way out at the end of its
+//! list, all of them at work. Once the new ones are in sync the old ones go: with the change of the
+//! ISR that makes it so, see [`PartitionChange`].
 
 use ottla_base::tree::BTreeSet;
 use ottla_base::tree::IntoTree as _;
@@ -92,7 +93,8 @@ fn reassign(
     Ok(change.build(topic.id, index).map(MetadataRecord::from))
 }
 
-/// Those that are new are added, those that are not wanted any more removed. What the request leaves as it is may still be on its way.
+/// Those that are new are added, those that are not wanted any more removed. What the request
+/// leaves as it is may still be on its way.
 fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, target: &[i32]) {
     let difference = |one: &[i32], other: &[i32]| -> Vec<i32> {
         let sorted: BTreeSet<i32> = one.iter().copied().filter(|replica| !other.contains(replica)).into_set();
@@ -109,8 +111,8 @@ fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, 
     }
 }
 
-/// Takes back what was added and keeps what was to go. When nobody is in sync but those that were added, another has to lead that
-/// may lack records: whether that is so.
+/// Takes back what was added and keeps what was to go. When nobody is in sync but those that were
+/// added, another has to lead that may lack records: whether that is so.
 fn cancel(change: &mut PartitionChange<'_>, partition: &PartitionRegistration) -> Result<bool, ApiError> {
     if !partition.is_reassigning() {
         return Err(ApiError::bare(ErrorCode::NoReassignmentInProgress));

@@ -96,7 +96,8 @@ fn take_lead(partition: &PartitionRegistration, node_id: i32) -> Option<Partitio
     })
 }
 
-/// The last in-sync replica is in a directory that is offline: it stays one, or becomes eligible where there is a list of those (KIP-966).
+/// The last in-sync replica is in a directory that is offline: it stays one, or becomes eligible
+/// where there is a list of those (KIP-966).
 fn lose_lead(
     partition: &PartitionRegistration,
     node_id: i32,

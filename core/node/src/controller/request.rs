@@ -145,7 +145,8 @@ pub enum ControllerRequest {
 }
 
 impl ControllerRequest {
-    /// Whether it may take no time at all, and asks for something: Kafka's controller looks at the clock of these.
+    /// Whether it may take no time at all, and asks for something: Kafka's controller looks at the
+    /// clock of these.
     pub fn is_late(&self) -> bool {
         let (timeout_ms, asks) = match self {
             Self::CreateTopics(request) => (request.timeout_ms, !request.topics.is_empty()),
@@ -299,7 +300,8 @@ impl ControllerRequest {
                     ..ListPartitionReassignmentsResponse::default()
                 })
             }
-            // Tokens are asked for in envelopes, which say themselves that this is not the active controller.
+            // Tokens are asked for in envelopes, which say themselves that this is not the active
+            // controller.
             Self::NextProducerId
             | Self::CreateDelegationToken(..)
             | Self::RenewDelegationToken(..)

@@ -1,8 +1,9 @@
-//! [`Rhythms`]: brokers that hang. The kernel keeps the connections of a process that is stopped, so that only silence tells: an Ottla broker
-//! sends its heartbeats more often than Apache Kafka asks for, and is fenced when one is missing for far longer than its usual interval.
+//! [`Rhythms`]: brokers that hang. The kernel keeps the connections of a process that is stopped,
+//! so that only silence tells: an Ottla broker sends its heartbeats more often than Apache Kafka
+//! asks for, and is fenced when one is missing for far longer than its usual interval.
 //!
-//! A wrong suspicion costs availability only: a broker that is fenced comes back with its next heartbeat. Brokers of Apache Kafka, whose JVM
-//! may pause, are not listened to.
+//! A wrong suspicion costs availability only: a broker that is fenced comes back with its next
+//! heartbeat. Brokers of Apache Kafka, whose JVM may pause, are not listened to.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;

@@ -69,7 +69,8 @@ impl Suspects {
         .collect()
     }
 
-    /// What came of a look; the epoch of the broker if it is gone, or hangs: of one whose process `may_pause` silence says nothing.
+    /// What came of a look; the epoch of the broker if it is gone, or hangs: of one whose process
+    /// `may_pause` silence says nothing.
     pub fn looked(&mut self, now: Instant, broker: i32, look: Look, may_pause: bool) -> Option<i64> {
         let suspect = self.suspects.get_mut(&broker)?;
         let is_open = match look {

@@ -143,7 +143,8 @@ fn update_feature(
     Ok(FeatureChanges { records, kraft_version: None })
 }
 
-/// Why another node of the cluster could not run with a level: a feature that a node does not name it has at 0 only.
+/// Why another node of the cluster could not run with a level: a feature that a node does not name
+/// it has at 0 only.
 fn unsupported(
     image: &MetadataImage,
     node_id: i32,

@@ -1,8 +1,8 @@
 //! The decide/replay runtime that the controller and the coordinators share.
 //!
-//! A decision reads the *tip*. Its records are appended and replayed onto the tip at once; its replies wait until the high watermark has
-//! passed them. A decision without records waits for the last write before it. A failed append changes nothing and
-//! turns the replies into refusals.
+//! A decision reads the *tip*. Its records are appended and replayed onto the tip at once; its
+//! replies wait until the high watermark has passed them. A decision without records waits for the
+//! last write before it. A failed append changes nothing and turns the replies into refusals.
 
 pub mod group;
 pub mod replicated;
@@ -79,7 +79,8 @@ pub struct DecideCx<'a, State> {
 pub struct Decision<C: Coordinator> {
     /// To be appended, in order.
     pub records: Vec<C::Record>,
-    /// All of the records or none. Where any number of the first makes sense without the others, they may become several writes.
+    /// All of the records or none. Where any number of the first makes sense without the others,
+    /// they may become several writes.
     pub is_atomic: bool,
     /// The records are part of this producer's open transaction.
     pub producer: Option<Producer>,

@@ -27,7 +27,8 @@ impl<S: Clone> Replicated<S> {
         &self.tip
     }
 
-    /// The tip, to be changed by replay; call [`Replicated::appended`] after the last record of the write.
+    /// The tip, to be changed by replay; call [`Replicated::appended`] after the last record of the
+    /// write.
     pub fn tip_mut(&mut self) -> &mut S {
         &mut self.tip
     }

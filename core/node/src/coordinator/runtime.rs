@@ -8,7 +8,8 @@ use ottla_protocol::ErrorCode;
 
 use super::{Action, Coordinator, DecideCx, Decision, Producer, ReplayAt, Replicated, Token};
 
-/// Records in one write of a decision that may become several (Kafka's controller takes as many into a batch).
+/// Records in one write of a decision that may become several (Kafka's controller takes as many
+/// into a batch).
 const RECORDS_PER_WRITE_MAX: usize = 10_000;
 
 /// The log that a coordinator writes to.
@@ -19,7 +20,8 @@ pub trait Append<Record> {
     /// Appends the records as one write, or nothing.
     fn append(&mut self, now: Now, records: &[Record]) -> Result<Appended, ErrorCode>;
 
-    /// The same, as part of a producer's open transaction. Of the logs of coordinators only that of groups has such records.
+    /// The same, as part of a producer's open transaction. Of the logs of coordinators only that of
+    /// groups has such records.
     fn append_within(
         &mut self,
         _now: Now,
@@ -72,7 +74,8 @@ impl<C: Coordinator> Runtime<C> {
         Self { coordinator, state, rng, parked: VecDeque::new(), ready: Vec::new(), actions: VecDeque::new() }
     }
 
-    /// The log went elsewhere: what waited for it to be committed is refused, as if it had not been appended. Nothing is submitted any more.
+    /// The log went elsewhere: what waited for it to be committed is refused, as if it had not been
+    /// appended. Nothing is submitted any more.
     pub fn abandon(&mut self, now: Now, error: ErrorCode) -> Vec<(Token, C::Response)> {
         let parked = std::mem::take(&mut self.parked).into_iter().flat_map(|parked| parked.replies);
         let mut refused = std::mem::take(&mut self.ready);
@@ -80,7 +83,8 @@ impl<C: Coordinator> Runtime<C> {
         refused
     }
 
-    /// Asks the coordinator something. Answers appear in [`Runtime::take_ready`], at once or after later calls.
+    /// Asks the coordinator something. Answers appear in [`Runtime::take_ready`], at once or after
+    /// later calls.
     pub fn submit(&mut self, now: Now, log: &mut impl Append<C::Record>, token: Token, request: C::Request) {
         let mut cx = DecideCx {
             now,
@@ -136,7 +140,8 @@ impl<C: Coordinator> Runtime<C> {
         self.parked.front().map(|parked| parked.since)
     }
 
-    /// Gives up those that wait since `since` or longer, as if they were given: what they speak of is appended, and may be committed later.
+    /// Gives up those that wait since `since` or longer, as if they were given: what they speak of
+    /// is appended, and may be committed later.
     pub fn take_parked_since(&mut self, since: Instant) -> Vec<(Token, C::Response)> {
         let mut taken = Vec::new();
         while let Some(parked) = self.parked.pop_front_if(|parked| parked.since <= since) {

@@ -6,7 +6,8 @@ use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::records::metadata::AccessControlEntryRecord;
 use ottla_protocol::{Str, Uuid};
 
-/// Kafka's names of the numbers in entries and filters, from 0; a number without a name is the first.
+/// Kafka's names of the numbers in entries and filters, from 0; a number without a name is the
+/// first.
 pub const RESOURCE_TYPES: [&str; 8] =
     ["UNKNOWN", "ANY", "TOPIC", "GROUP", "CLUSTER", "TRANSACTIONAL_ID", "DELEGATION_TOKEN", "USER"];
 /// The same.

@@ -52,7 +52,8 @@ pub struct BrokerRegistration {
     pub in_controlled_shutdown: bool,
     /// Ids of its log directories, sorted (KIP-858).
     pub directories: Vec<Uuid>,
-    /// Directories that take no new replicas (KIP-1066); `None` when its metadata version has no such list.
+    /// Directories that take no new replicas (KIP-1066); `None` when its metadata version has no
+    /// such list.
     pub cordoned_directories: Option<Vec<Uuid>>,
 }
 
@@ -68,7 +69,8 @@ impl BrokerRegistration {
         self.endpoint(listener).filter(|_| !self.fenced)
     }
 
-    /// Whether a replica in this directory can be served. A broker without any registered when clusters knew no directories.
+    /// Whether a replica in this directory can be served. A broker without any registered when
+    /// clusters knew no directories.
     pub fn has_online_directory(&self, directory: Uuid) -> bool {
         match directory {
             DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING => true,

@@ -7,7 +7,8 @@ use ottla_protocol::{Str, Uuid};
 use super::configs::{ConfigResource, ConfigResourceType};
 use super::{MetadataImage, MetadataRecord};
 
-/// What changed, by name; the values are in the image. It may name what ended as it began, never miss a change.
+/// What changed, by name; the values are in the image. It may name what ended as it began, never
+/// miss a change.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataDelta {
     /// Topics that are new.

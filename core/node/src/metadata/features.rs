@@ -7,7 +7,8 @@ use super::MetadataVersion;
 
 /// `metadata.version`, the one feature that every cluster has.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// `kraft.version`, finalized by control records of the quorum and not by metadata records (KIP-853).
+/// `kraft.version`, finalized by control records of the quorum and not by metadata records
+/// (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// 1 has tagged fields in `__transaction_state`, 2 an epoch for each transaction (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -20,11 +21,12 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// What brokers of Ottla, and only these, name in their registrations: nothing in them pauses as a JVM may.
+/// What brokers of Ottla, and only these, name in their registrations: nothing in them pauses as a
+/// JVM may.
 pub const OTTLA_VERSION: &str = "ottla.version";
 
-/// The features this build supports besides `metadata.version`: (name, lowest, highest), as registrations and ApiVersions state
-/// them. A finalized level outside of these stops the node.
+/// The features this build supports besides `metadata.version`: (name, lowest, highest), as
+/// registrations and ApiVersions state them. A finalized level outside of these stops the node.
 pub const SUPPORTED: [(&str, i16, i16); 6] = [
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     (GROUP_VERSION, 0, 1),

@@ -1,7 +1,8 @@
-//! Cluster metadata: the records of `__cluster_metadata`, the image they add up to, and what changed between two images.
+//! Cluster metadata: the records of `__cluster_metadata`, the image they add up to, and what
+//! changed between two images.
 //!
-//! The image holds every record type of Kafka 4.3, acted upon or not: a snapshot written from an image that lacked one would
-//! delete it for the whole cluster.
+//! The image holds every record type of Kafka 4.3, acted upon or not: a snapshot written from an
+//! image that lacked one would delete it for the whole cluster.
 
 pub mod acls;
 pub mod cluster;
@@ -49,7 +50,8 @@ pub struct Published {
     pub leader_id: i32,
     /// The finalized `kraft.version`, which the log's own control records hold.
     pub kraft_version: i16,
-    /// Brokers to which a link of this node has just broken, and until when it is worth waiting to hear who leads what they led.
+    /// Brokers to which a link of this node has just broken, and until when it is worth waiting to
+    /// hear who leads what they led.
     pub lost: SmallMap<i32, Instant>,
 }
 

@@ -11,7 +11,8 @@ const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 const CONNECTIONS: &str = "connection_creation_rate";
 
-/// Whom a quota is for: kinds (`user`, `client-id`, `ip`) with names; `None` is the default of that kind.
+/// Whom a quota is for: kinds (`user`, `client-id`, `ip`) with names; `None` is the default of that
+/// kind.
 pub type QuotaEntity = BTreeMap<Str, Option<Str>>;
 
 /// What a client is limited in.
@@ -89,8 +90,9 @@ impl ClientQuotasImage {
         self.levels.get(kind as usize).is_some_and(|levels| *levels != Levels::default())
     }
 
-    /// With whom a client's use of this kind counts, and what is allowed; `None` is without limit. The most specific limit holds: of the user and
-    /// the client id, of the user, of the client id; and at each, a name before the default.
+    /// With whom a client's use of this kind counts, and what is allowed; `None` is without limit.
+    /// The most specific limit holds: of the user and the client id, of the user, of the client id;
+    /// and at each, a name before the default.
     pub fn limit(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> (QuotaTags, Option<f64>) {
         let tags = self.tags(kind, user, client_id);
         let limit = match &tags {
@@ -128,7 +130,8 @@ impl ClientQuotasImage {
         Some(rate as i32).filter(|rate| *rate < i32::MAX)
     }
 
-    /// With one level of limits it is that level; with several it is where the client has its limit.
+    /// With one level of limits it is that level; with several it is where the client has its
+    /// limit.
     fn tags(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> QuotaTags {
         let tags = |user: &Str, client_id: Option<&Str>| QuotaTags {
             user: user.clone(),

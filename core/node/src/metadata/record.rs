@@ -22,7 +22,8 @@ fn version_of(record: &MetadataRecord, metadata_version: MetadataVersion) -> i16
     }
 }
 
-/// The lowest version that can say it, as Kafka does: the change itself was allowed by `metadata.version` or not.
+/// The lowest version that can say it, as Kafka does: the change itself was allowed by
+/// `metadata.version` or not.
 fn broker_registration_change(change: &BrokerRegistrationChangeRecord) -> i16 {
     if change.cordoned_log_dirs.is_some() {
         3

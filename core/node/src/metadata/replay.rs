@@ -1,5 +1,5 @@
-//! How each record changes the image: the same at run time, at load and on followers. What is kept is copied out of the record, which
-//! is a slice of a frame or of a log.
+//! How each record changes the image: the same at run time, at load and on followers. What is kept
+//! is copied out of the record, which is a slice of a frame or of a log.
 
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::records::metadata::{
@@ -90,7 +90,8 @@ impl std::fmt::Display for ReplayError {
 impl std::error::Error for ReplayError {}
 
 impl MetadataImage {
-    /// Applies one record. Those of metadata transactions are [`MetadataState`](super::MetadataState)'s business and change nothing here.
+    /// Applies one record. Those of metadata transactions are
+    /// [`MetadataState`](super::MetadataState)'s business and change nothing here.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::RegisterBroker(record) => self.replay_register_broker(record),
@@ -367,8 +368,8 @@ impl MetadataImage {
             self.features.finalized.remove_mut(&record.name);
             return Ok(());
         }
-        // A level that Kafka 4.3 has is kept even where this build does not act on it: whether the node may run with it is
-        // asked when it opens, once all records are known.
+        // A level that Kafka 4.3 has is kept even where this build does not act on it: whether the
+        // node may run with it is asked when it opens, once all records are known.
         let known = KNOWN
             .iter()
             .any(|(name, max)| *record.name == **name && (1..=*max).contains(&record.feature_level));

@@ -3,7 +3,8 @@
 use super::record::name;
 use super::{MetadataImage, MetadataRecord, ReplayError};
 
-/// What the metadata log says: an image to be published and, inside a metadata transaction (KIP-868), the one to come.
+/// What the metadata log says: an image to be published and, inside a metadata transaction
+/// (KIP-868), the one to come.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataState {
     image: MetadataImage,

@@ -76,7 +76,8 @@ impl PartitionRegistration {
         self.directories.get(at).copied().filter(|directory| !RESERVED.contains(directory))
     }
 
-    /// With the fields that a change names; every change raises the partition epoch, every named leader the leader epoch.
+    /// With the fields that a change names; every change raises the partition epoch, every named
+    /// leader the leader epoch.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Self {
         let list = |new: &Option<Vec<i32>>, old: &Vec<i32>| new.clone().unwrap_or_else(|| old.clone());
         let replicas = list(&change.replicas, &self.replicas);

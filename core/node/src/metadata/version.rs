@@ -1,4 +1,5 @@
-//! `metadata.version`: which records, at which of their versions, a cluster may hold (KIP-584, KIP-778).
+//! `metadata.version`: which records, at which of their versions, a cluster may hold (KIP-584,
+//! KIP-778).
 
 /// A level of the feature `metadata.version`, 7 (3.3-IV3) to 30 (4.3-IV0).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +87,8 @@ impl MetadataVersion {
         }
     }
 
-    /// Whether a smaller ISR needs a new leader epoch, as brokers of that time expect (KAFKA-15021).
+    /// Whether a smaller ISR needs a new leader epoch, as brokers of that time expect
+    /// (KAFKA-15021).
     pub fn bumps_leader_epoch_on_isr_shrink(self) -> bool {
         self.0 < 12
     }

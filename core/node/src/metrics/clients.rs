@@ -1,4 +1,5 @@
-//! Metrics that clients push (KIP-714), in OpenTelemetry's protocol buffers: `MetricsData` with gauges and sums.
+//! Metrics that clients push (KIP-714), in OpenTelemetry's protocol buffers: `MetricsData` with
+//! gauges and sums.
 
 use bytes::{Buf as _, Bytes};
 use ottla_base::tree::BTreeMap;

@@ -1,5 +1,6 @@
-//! The text that Prometheus reads (exposition format 0.0.4). Names are those by which Apache Kafka's MBeans are known there: the type and the name of
-//! the bean in small letters, `_total` for what only grows.
+//! The text that Prometheus reads (exposition format 0.0.4). Names are those by which Apache
+//! Kafka's MBeans are known there: the type and the name of the bean in small letters, `_total` for
+//! what only grows.
 
 use std::fmt::{Display, Write as _};
 
@@ -189,7 +190,8 @@ fn replicas(text: &mut Text, shards: &[Measured]) {
     }
 }
 
-/// Metrics of clients under the names that they give them, with `_` for what Prometheus has no letter for.
+/// Metrics of clients under the names that they give them, with `_` for what Prometheus has no
+/// letter for.
 fn clients(text: &mut Text, clients: &ClientMeters) {
     let mut by_name = BTreeMap::<String, Vec<_>>::new();
     for (instance, client) in clients.clients() {

@@ -1,6 +1,8 @@
-//! What a node measures: machines count as they go, and [`exposition`] writes it down the way Prometheus reads it.
+//! What a node measures: machines count as they go, and [`exposition`] writes it down the way
+//! Prometheus reads it.
 //!
-//! Counters only grow while a node runs. A machine that is asked (`ShardEvent::Measure`) answers with an effect, so that nothing is shared.
+//! Counters only grow while a node runs. A machine that is asked (`ShardEvent::Measure`) answers
+//! with an effect, so that nothing is shared.
 
 pub mod clients;
 mod exposition;

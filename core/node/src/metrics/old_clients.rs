@@ -1,4 +1,5 @@
-//! The clients that speak versions which Apache Kafka 4 has removed (KIP-896): whom a team has to renew.
+//! The clients that speak versions which Apache Kafka 4 has removed (KIP-896): whom a team has to
+//! renew.
 
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::{ApiKey, Str};

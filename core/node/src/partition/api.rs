@@ -1,4 +1,5 @@
-//! The data path between connections and shards: partitions of a request, and what a shard says of them.
+//! The data path between connections and shards: partitions of a request, and what a shard says of
+//! them.
 
 use bytes::Bytes;
 use ottla_base::ids::{LogDirId, TopicIdPartition};
@@ -12,10 +13,11 @@ use crate::request::ApiError;
 /// Partitions of one request that one shard owns.
 #[derive(Clone, Debug)]
 pub enum DataRequest {
-    /// Append a batch to each partition; with acks=all the answer waits for the in-sync replicas, at most `timeout_ms`. A broker that leaves
-    /// may pass on what others lead.
+    /// Append a batch to each partition; with acks=all the answer waits for the in-sync replicas,
+    /// at most `timeout_ms`. A broker that leaves may pass on what others lead.
     Produce { version: i16, acks: i16, timeout_ms: i32, may_pass_on: bool, parts: Vec<ProducePart> },
-    /// Say what is readable now, and again whenever that grows, until `Unwatch` or `Read`. Of a follower it says what that has.
+    /// Say what is readable now, and again whenever that grows, until `Unwatch` or `Read`. Of a
+    /// follower it says what that has.
     Watch { parts: Vec<WatchPart>, reader: Reader },
     /// Stop watching.
     Unwatch,
@@ -27,7 +29,8 @@ pub enum DataRequest {
     OffsetsBefore { parts: Vec<(ListOffsetsPart, i32)>, isolation: Isolation },
     /// Where an epoch ended.
     OffsetForLeaderEpoch { parts: Vec<EpochPart> },
-    /// Move the log start offset up; the answer waits until all replicas have, at most `timeout_ms`.
+    /// Move the log start offset up; the answer waits until all replicas have, at most
+    /// `timeout_ms`.
     DeleteRecords { timeout_ms: i32, parts: Vec<DeleteRecordsPart> },
     /// End a transaction in each partition.
     WriteTxnMarkers { parts: Vec<MarkerPart> },
@@ -68,7 +71,8 @@ pub enum DataResponse<S: LogStore> {
     Watched(Vec<(usize, Result<Readable, ErrorCode>)>),
     /// To `Read`.
     Read(Vec<(usize, Result<Fetched<S>, ErrorCode>)>),
-    /// To a share consumer: the partitions that have records or an error, and the room that is left.
+    /// To a share consumer: the partitions that have records or an error, and the room that is
+    /// left.
     Acquired(Vec<(TopicIdPartition, Result<Acquired<S>, ApiError>)>, Appetite),
     /// To `ListOffsets`.
     Offsets(Vec<(usize, Result<ListedOffset, ErrorCode>)>),
@@ -329,7 +333,8 @@ pub struct TxnEnd {
     pub producer_epoch: i16,
     /// Commit or abort, and by which coordinator.
     pub marker: EndTxnMarker,
-    /// `transaction.version` of the transaction: 2 and more end it with an epoch of its own (KIP-890).
+    /// `transaction.version` of the transaction: 2 and more end it with an epoch of its own
+    /// (KIP-890).
     pub transaction_version: i8,
 }
 
@@ -368,7 +373,8 @@ pub struct DescribedLog {
     pub log_dir: LogDirId,
     /// Bytes on disk.
     pub size: u64,
-    /// Of a copy that is to take the place of a log in another directory: how many offsets it lacks.
+    /// Of a copy that is to take the place of a log in another directory: how many offsets it
+    /// lacks.
     pub offset_lag: Option<i64>,
 }
 

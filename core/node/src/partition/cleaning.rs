@@ -84,7 +84,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Deletes segments of a compacted log that retention does not cover, or that lie below the log start offset.
+    /// Deletes segments of a compacted log that retention does not cover, or that lie below the log
+    /// start offset.
     pub fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S>) {
         if self.failure.is_none() {
             self.delete_old_segments(cx);

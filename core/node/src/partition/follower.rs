@@ -36,7 +36,8 @@ pub enum Followed {
 }
 
 impl<S: LogStore> Partition<S> {
-    /// Follows from now on. True if that begins with a leader epoch; an older state of the metadata changes nothing.
+    /// Follows from now on. True if that begins with a leader epoch; an older state of the metadata
+    /// changes nothing.
     pub fn become_follower(&mut self, cx: &mut Cx<'_, S>, registration: &PartitionRegistration) -> bool {
         if registration.partition_epoch < self.partition_epoch {
             return false;
@@ -47,7 +48,8 @@ impl<S: LogStore> Partition<S> {
         if is_new_epoch {
             self.leader_epoch = registration.leader_epoch;
             if self.log.latest_epoch() < 0 {
-                // A log of before there were epochs: only what was committed is known to be the leader's, too.
+                // A log of before there were epochs: only what was committed is known to be the
+                // leader's, too.
                 let high_watermark = self.log.high_watermark();
                 self.truncate(cx, high_watermark);
             }
@@ -61,8 +63,8 @@ impl<S: LogStore> Partition<S> {
         is_new_epoch
     }
 
-    /// Where it goes on fetching; `None` while it does not follow, or while what it has is not as durable as is asked for: a fetch vouches for
-    /// everything below.
+    /// Where it goes on fetching; `None` while it does not follow, or while what it has is not as
+    /// durable as is asked for: a fetch vouches for everything below.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         let is_following = matches!(self.role, Role::Follower) && self.failure.is_none() && self.has_room;
         (is_following && self.unsynced().is_none()).then(|| FetchPosition {
@@ -125,15 +127,18 @@ impl<S: LogStore> Partition<S> {
         Followed::On { has_committed: after > before }
     }
 
-    /// Whether the leader begins where this replica ends, which has more than it knows to be committed, of earlier leaders: the leader has forgotten
-    /// their epochs, and cannot say that it never had those records. What is above its beginning it can tell, and this replica has vouched for.
+    /// Whether the leader begins where this replica ends, which has more than it knows to be
+    /// committed, of earlier leaders: the leader has forgotten their epochs, and cannot say that it
+    /// never had those records. What is above its beginning it can tell, and this replica has
+    /// vouched for.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
         let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
         committed < end && end == leader_start_offset && self.log.latest_epoch() < self.leader_epoch
     }
 
-    /// How far this log is the same as the leader's, as far as the two know: the leader says of which epoch it has records up to which offset,
-    /// the largest that is not above the one asked about (KIP-101, 279). An epoch that is unknown here is asked about again.
+    /// How far this log is the same as the leader's, as far as the two know: the leader says of
+    /// which epoch it has records up to which offset, the largest that is not above the one asked
+    /// about (KIP-101, 279). An epoch that is unknown here is asked about again.
     fn common_end(&self, (leader_epoch, leader_end_offset): (i32, i64)) -> i64 {
         let own_end = self.log.log_end_offset();
         if leader_end_offset < 0 {

@@ -1,7 +1,9 @@
-//! Leading replicas of other brokers: what they have, who of them is in sync, and what that commits (KIP-497, 841, 903, 966).
+//! Leading replicas of other brokers: what they have, who of them is in sync, and what that commits
+//! (KIP-497, 841, 903, 966).
 //!
-//! The leader never changes the in-sync replicas by itself. It proposes, one change at a time, and until the controller has answered
-//! counts on the larger of both sets: a proposal that was accepted while its answer got lost has then committed nothing too early.
+//! The leader never changes the in-sync replicas by itself. It proposes, one change at a time, and
+//! until the controller has answered counts on the larger of both sets: a proposal that was
+//! accepted while its answer got lost has then committed nothing too early.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::time::Instant;
@@ -110,7 +112,8 @@ impl Leadership {
         (self.change, self.proposal) = (None, None);
     }
 
-    /// Takes over who the replicas are. One that is none any more is not waited for: the controller lets it in no more.
+    /// Takes over who the replicas are. One that is none any more is not waited for: the controller
+    /// lets it in no more.
     pub fn assign(&mut self, registration: &PartitionRegistration, image: &MetadataImage) {
         let joining = self.change.as_ref().and_then(|change| change.joining);
         if joining.is_some_and(|broker| !registration.replicas.contains(&broker)) {
@@ -139,7 +142,8 @@ impl Leadership {
         }
     }
 
-    /// Brokers were fenced or unfenced, began to shut down or lost a directory: that says who may join.
+    /// Brokers were fenced or unfenced, began to shut down or lost a directory: that says who may
+    /// join.
     pub fn brokers_changed(&mut self, image: &MetadataImage) {
         for follower in &mut self.followers {
             let broker = image.broker(follower.broker);
@@ -186,8 +190,9 @@ impl Leadership {
         usize::try_from(min_insync_replicas).unwrap_or(0).min(self.followers.len().saturating_add(1))
     }
 
-    /// What is committed by what the replicas have: `own_end_offset` is what the leader counts for, `log_end_offset` where its log ends.
-    /// `None` while too few are in sync. One that has caught up and may join is waited for: once it has, it must have what is committed.
+    /// What is committed by what the replicas have: `own_end_offset` is what the leader counts for,
+    /// `log_end_offset` where its log ends. `None` while too few are in sync. One that has caught
+    /// up and may join is waited for: once it has, it must have what is committed.
     pub fn committed_offset(
         &self,
         now: Instant,
@@ -239,7 +244,8 @@ impl Leadership {
         Ok(has_moved)
     }
 
-    /// Proposes that a follower joins, if it has caught up with everything committed and with the start of the epoch.
+    /// Proposes that a follower joins, if it has caught up with everything committed and with the
+    /// start of the epoch.
     pub fn maybe_expand(&mut self, context: ProposalContext, broker: i32, high_watermark: i64) {
         let Some(follower) = self.followers.iter().find(|follower| follower.broker == broker) else { return };
         if self.change.is_some()
@@ -297,10 +303,12 @@ impl Leadership {
         self.proposal.take()
     }
 
-    /// The controller answered the proposal that was made in `partition_epoch`. The partition's epoch from now on, if it agreed.
+    /// The controller answered the proposal that was made in `partition_epoch`. The partition's
+    /// epoch from now on, if it agreed.
     ///
-    /// A replica that may not join leaves everything as it was; after any other refusal the metadata is behind, and what was proposed
-    /// counts until it has come. A failure that says nothing is asked again.
+    /// A replica that may not join leaves everything as it was; after any other refusal the
+    /// metadata is behind, and what was proposed counts until it has come. A failure that says
+    /// nothing is asked again.
     pub fn answered(
         &mut self,
         leader_epoch: i32,
@@ -341,8 +349,9 @@ impl Leadership {
         }
     }
 
-    /// The replica that a consumer in `rack` had better read from, as `RackAwareReplicaSelector` chooses it (KIP-392): one in its rack that is
-    /// in sync and has the offset, with the most records; the leader where that is in the rack, or nobody is (`None`).
+    /// The replica that a consumer in `rack` had better read from, as `RackAwareReplicaSelector`
+    /// chooses it (KIP-392): one in its rack that is in sync and has the offset, with the most
+    /// records; the leader where that is in the rack, or nobody is (`None`).
     pub fn preferred_read_replica(
         &self,
         now: Instant,

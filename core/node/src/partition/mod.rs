@@ -196,7 +196,8 @@ impl<S: LogStore> Partition<S> {
         self.config = config;
     }
 
-    /// Storage failed, or the log cannot be understood: it answers `KAFKA_STORAGE_ERROR` from now on.
+    /// Storage failed, or the log cannot be understood: it answers `KAFKA_STORAGE_ERROR` from now
+    /// on.
     pub fn fail(&mut self, reason: String) {
         self.failure.get_or_insert(reason);
     }
@@ -261,7 +262,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Deletes what lies below `offset` (−1: below the high watermark); answers the log start offset.
+    /// Deletes what lies below `offset` (−1: below the high watermark); answers the log start
+    /// offset.
     pub fn delete_records(&mut self, cx: &mut Cx<'_, S>, offset: i64) -> Result<i64, ErrorCode> {
         self.leading()?;
         // Without any policy nothing is deleted but what somebody wants deleted.
@@ -287,8 +289,8 @@ impl<S: LogStore> Partition<S> {
             .emit(|| TraceEvent::LogStartOffsetAdvanced { partition: partition.clone(), log_start_offset });
     }
 
-    /// Deletes segments that retention no longer covers, forgets producers that were silent for long. A compacted log's segments are the
-    /// cleaner's to delete, which works on them.
+    /// Deletes segments that retention no longer covers, forgets producers that were silent for
+    /// long. A compacted log's segments are the cleaner's to delete, which works on them.
     pub fn retain(&mut self, cx: &mut Cx<'_, S>) {
         if self.failure.is_some() {
             return;
@@ -334,7 +336,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// What has to be synced now, with the offset and generation to report in [`Partition::synced`].
+    /// What has to be synced now, with the offset and generation to report in
+    /// [`Partition::synced`].
     pub fn to_sync(&mut self, cx: &mut Cx<'_, S>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         let scope = self.log.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
         let plan = self.log.plan_flush(cx.store, cx.now, scope);
@@ -375,7 +378,8 @@ impl<S: LogStore> Partition<S> {
     /// A sync ended well. True if more is committed than before.
     pub fn synced(&mut self, cx: &mut Cx<'_, S>, (up_to, generation): (i64, u32)) -> bool {
         if self.failure.is_some() {
-            // After a sync that failed, one that succeeds proves nothing: the pages may be gone from the cache.
+            // After a sync that failed, one that succeeds proves nothing: the pages may be gone
+            // from the cache.
             return false;
         }
         self.log.flushed_up_to(up_to, generation);
@@ -405,7 +409,8 @@ impl<S: LogStore> Partition<S> {
         self.log.recovery_point()
     }
 
-    /// A sync failed: what it was to make durable may be gone from the page cache, so nothing is tried again.
+    /// A sync failed: what it was to make durable may be gone from the page cache, so nothing is
+    /// tried again.
     pub fn sync_failed(&mut self, cx: &mut Cx<'_, S>, reason: &str) {
         self.failed(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
@@ -436,7 +441,8 @@ impl<S: LogStore> Partition<S> {
         self.planned(cx, plan)
     }
 
-    /// Replays records from `from` up to `end`, whole batches, at least one, about `bytes_max` in all; answers where to go on.
+    /// Replays records from `from` up to `end`, whole batches, at least one, about `bytes_max` in
+    /// all; answers where to go on.
     pub fn for_each_record(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -457,7 +463,8 @@ impl<S: LogStore> Partition<S> {
             let batch = batch.map_err(|error| error.to_string())?;
             let header = *batch.header();
             next = header.next_offset();
-            // A producer's records count when its transaction commits; without one they count at once.
+            // A producer's records count when its transaction commits; without one they count at
+            // once.
             let (producer_id, producer_epoch) = if header.is_transactional() {
                 (header.producer_id, header.producer_epoch)
             } else {

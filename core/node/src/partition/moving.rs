@@ -55,7 +55,8 @@ impl<S: LogStore> Moving<S> {
         self.log.flushed_up_to(up_to, generation);
     }
 
-    /// A log operation on the copy failed: its directory is told, if that is the directory's affair.
+    /// A log operation on the copy failed: its directory is told, if that is the directory's
+    /// affair.
     fn failed(&self, cx: &mut Cx<'_, S>, error: &LogError) -> String {
         if let LogError::Store(error) = error {
             log_dirs::refused(cx, self.log_dir, error);
@@ -91,7 +92,8 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Copies on, about `bytes_max` bytes; once the copy has everything, and on the disk whatever of this log is, it takes its place.
+    /// Copies on, about `bytes_max` bytes; once the copy has everything, and on the disk whatever
+    /// of this log is, it takes its place.
     pub fn step_moving(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -1,4 +1,5 @@
-//! A partition on its way to being served: its log is opened, and recovered where need be, in steps.
+//! A partition on its way to being served: its log is opened, and recovered where need be, in
+//! steps.
 
 use std::sync::Arc;
 
@@ -26,7 +27,8 @@ pub struct Opening<S: LogStore> {
 }
 
 impl<S: LogStore> Opening<S> {
-    /// Opens the files that are at `place`, or creates them; reads no records. The error is a sentence for the log.
+    /// Opens the files that are at `place`, or creates them; reads no records. The error is a
+    /// sentence for the log.
     pub fn start(
         cx: &mut Cx<'_, S>,
         id: TopicIdPartition,
@@ -52,7 +54,8 @@ impl<S: LogStore> Opening<S> {
         Ok(Self { id, name, log_dir, config, cleaned_up_to, syncs_first, recovery })
     }
 
-    /// Reads and checks about `budget` bytes, which it takes off. True when there is nothing left to do but [`Opening::finish`].
+    /// Reads and checks about `budget` bytes, which it takes off. True when there is nothing left
+    /// to do but [`Opening::finish`].
     pub fn step(&mut self, cx: &mut Cx<'_, S>, budget: &mut u64) -> Result<bool, String> {
         let before = self.recovery.walked_bytes();
         let done = self.recovery.step(cx.store, *budget);
@@ -113,7 +116,8 @@ pub fn dir(broker: &BrokerConfig, log_dir: LogDirId, name: &TopicPartition) -> O
     Some(format!("{parent}/{}", file_names::partition_dir(&name.topic, name.partition)))
 }
 
-/// Renames a partition's directory so that a new topic of this name has no trouble with it; answers its new path.
+/// Renames a partition's directory so that a new topic of this name has no trouble with it; answers
+/// its new path.
 pub fn rename_for_deletion<S: LogStore>(
     cx: &mut Cx<'_, S>,
     dir: &str,

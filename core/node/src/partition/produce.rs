@@ -53,7 +53,8 @@ impl<S: LogStore> Partition<S> {
         })
     }
 
-    /// Appends a batch of the node itself (a coordinator's records), as with acks=all; answers its base offset.
+    /// Appends a batch of the node itself (a coordinator's records), as with acks=all; answers its
+    /// base offset.
     pub fn append(&mut self, cx: &mut Cx<'_, S>, records: &Bytes) -> Result<i64, ErrorCode> {
         self.leading().and_then(|()| self.writable())?;
         if self.has_too_few_in_sync() {
@@ -78,8 +79,8 @@ impl<S: LogStore> Partition<S> {
         self.append(cx, &marker.batch(producer_id, producer_epoch, cx.now.wall, self.leader_epoch))
     }
 
-    /// Since KIP-890 a transaction ends with an epoch above that of its records; a repeated marker, or one of the last epoch
-    /// there is, has the same.
+    /// Since KIP-890 a transaction ends with an epoch above that of its records; a repeated marker,
+    /// or one of the last epoch there is, has the same.
     fn may_end(&self, producer_id: i64, producer_epoch: i16) -> bool {
         let Some(producer) = self.log.producers().producer(producer_id) else { return true };
         let is_repeated = producer.current_txn_first_offset.is_none() || producer_epoch == i16::MAX;
@@ -104,7 +105,8 @@ impl<S: LogStore> Partition<S> {
         Ok(info)
     }
 
-    /// A refusal, with the log's start where Kafka tells it: not of a batch or a log that cannot be read.
+    /// A refusal, with the log's start where Kafka tells it: not of a batch or a log that cannot be
+    /// read.
     fn refused(&self, code: ErrorCode) -> ProduceError {
         let tells_start = !matches!(
             code,

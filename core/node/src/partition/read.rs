@@ -49,7 +49,8 @@ impl<S: LogStore> Partition<S> {
         Ok(Readable { bytes: self.log.bytes_between(from, bound.at), at_once, bounds })
     }
 
-    /// Reads whole batches, up to the lesser of the two limits; with `first_batch_whole` one batch at least.
+    /// Reads whole batches, up to the lesser of the two limits; with `first_batch_whole` one batch
+    /// at least.
     pub fn read(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -205,7 +206,8 @@ impl<S: LogStore> Partition<S> {
         Err(ErrorCode::OffsetOutOfRange)
     }
 
-    /// Where the reader's log and this one part, if they do (KIP-595). An epoch that this log never saw has no such place.
+    /// Where the reader's log and this one part, if they do (KIP-595). An epoch that this log never
+    /// saw has no such place.
     pub(super) fn diverging(&self, part: &WatchPart) -> Result<Option<(i32, i64)>, ErrorCode> {
         if part.last_fetched_epoch < 0 {
             return Ok(None);

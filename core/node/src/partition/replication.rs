@@ -13,7 +13,8 @@ use crate::partition::api::{Replica, WatchPart};
 use crate::replication::{AlteredIsr, IsrProposal};
 
 impl<S: LogStore> Partition<S> {
-    /// Leads from now on with the epoch of the metadata. True if more is committed than before; an older state of the metadata changes nothing.
+    /// Leads from now on with the epoch of the metadata. True if more is committed than before; an
+    /// older state of the metadata changes nothing.
     ///
     /// An epoch begins in memory: its first record says so in the log, and nobody asks before.
     pub fn become_leader(
@@ -39,7 +40,8 @@ impl<S: LogStore> Partition<S> {
         match &mut self.role {
             _ if registration.replicas.len() <= 1 => self.role = Role::Sole,
             Role::Leader(leadership) => {
-                // The answer to a proposal was here before: what has been proposed since counts until it is decided.
+                // The answer to a proposal was here before: what has been proposed since counts
+                // until it is decided.
                 if !is_known {
                     leadership.overrule(&registration.isr);
                 }
@@ -90,15 +92,16 @@ impl<S: LogStore> Partition<S> {
         if self.is_leader() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
-    /// Brokers came, went, are about to go, or lost a directory: who may not join any more is not waited for. True if more is committed than
-    /// before.
+    /// Brokers came, went, are about to go, or lost a directory: who may not join any more is not
+    /// waited for. True if more is committed than before.
     pub fn brokers_changed(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage) -> bool {
         let Role::Leader(leadership) = &mut self.role else { return false };
         leadership.brokers_changed(image);
         self.commit(cx)
     }
 
-    /// What is appended is committed once all in-sync replicas have it, durably where that is asked for. True if more is than before.
+    /// What is appended is committed once all in-sync replicas have it, durably where that is asked
+    /// for. True if more is than before.
     pub(super) fn commit(&mut self, cx: &mut Cx<'_, S>) -> bool {
         let log_end_offset = self.log.log_end_offset();
         let own_end_offset = if self.syncs_first { self.log.recovery_point() } else { log_end_offset };
@@ -150,7 +153,8 @@ impl<S: LogStore> Partition<S> {
         self.leadership().is_some_and(|it| it.is_under_min_isr(self.config.min_insync_replicas))
     }
 
-    /// What a write with acks=all is told that was appended when enough replicas were in sync, and is committed when they are not any more.
+    /// What a write with acks=all is told that was appended when enough replicas were in sync, and
+    /// is committed when they are not any more.
     pub fn error_after_append(&self) -> Option<ErrorCode> {
         let min_insync_replicas = self.config.min_insync_replicas;
         let leadership = self.leadership()?;
@@ -159,9 +163,11 @@ impl<S: LogStore> Partition<S> {
             .then_some(ErrorCode::NotEnoughReplicasAfterAppend)
     }
 
-    /// A follower's fetch came: what that says of the follower. True if more is committed than before.
+    /// A follower's fetch came: what that says of the follower. True if more is committed than
+    /// before.
     ///
-    /// Errors: of the read; for a replica that is not assigned UNKNOWN_LEADER_EPOCH where it named the epoch, so that it asks again.
+    /// Errors: of the read; for a replica that is not assigned UNKNOWN_LEADER_EPOCH where it named
+    /// the epoch, so that it asks again.
     pub fn follower_fetched(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -202,7 +208,8 @@ impl<S: LogStore> Partition<S> {
         Ok(has_moved && self.commit(cx))
     }
 
-    /// Whether a follower that ends where this log begins has records below, of an epoch that is forgotten here: they may never have been committed.
+    /// Whether a follower that ends where this log begins has records below, of an epoch that is
+    /// forgotten here: they may never have been committed.
     fn may_hold_unknown(&self, part: &WatchPart) -> bool {
         let start = self.log.log_start_offset();
         let is_forgotten =

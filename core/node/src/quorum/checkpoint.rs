@@ -1,4 +1,5 @@
-//! Snapshots of the metadata log: `<end offset>-<epoch>.checkpoint` (KIP-630), and `bootstrap.checkpoint` in the same format.
+//! Snapshots of the metadata log: `<end offset>-<epoch>.checkpoint` (KIP-630), and
+//! `bootstrap.checkpoint` in the same format.
 
 use ottla_log::record::compression::Compressors;
 use ottla_log::record::{BatchBuilder, BatchOptions, ControlRecordType, batches};

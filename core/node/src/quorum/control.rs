@@ -109,7 +109,8 @@ fn encode(message: &impl Message) -> Bytes {
     }
 }
 
-/// The value of [`ControlRecordType::LeaderChange`]: who leads, who votes, and who of them voted for it.
+/// The value of [`ControlRecordType::LeaderChange`]: who leads, who votes, and who of them voted
+/// for it.
 pub fn leader_change(leader_id: i32, voters: &[i32], granting: &[i32]) -> Bytes {
     let voter = |id: &i32| leader_change_message::Voter { voter_id: *id, ..Default::default() };
     encode(&LeaderChangeMessage {

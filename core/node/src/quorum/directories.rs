@@ -23,8 +23,8 @@ pub(super) struct Directories<F> {
     pub sync: ToSync<F>,
 }
 
-/// Reads `meta.properties` everywhere, formats a node without any, and gives directories that came later, or from before
-/// they had ids, an id.
+/// Reads `meta.properties` everywhere, formats a node without any, and gives directories that came
+/// later, or from before they had ids, an id.
 pub(super) fn open<S: LogStore>(
     store: &mut S,
     now: Now,

@@ -1,5 +1,5 @@
-//! Formatting: `meta.properties` in every log directory, `bootstrap.checkpoint`, and the snapshot that names the voter (KIP-853, what Kafka's
-//! storage tool does with `--standalone`).
+//! Formatting: `meta.properties` in every log directory, `bootstrap.checkpoint`, and the snapshot
+//! that names the voter (KIP-853, what Kafka's storage tool does with `--standalone`).
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Now;
@@ -308,7 +308,8 @@ pub fn initial_voter(config: &BrokerConfig, text: &str) -> Option<Voter> {
     })
 }
 
-/// Where other controllers would find this one. A node without a controller listener states the default port.
+/// Where other controllers would find this one. A node without a controller listener states the
+/// default port.
 pub(super) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
     let endpoints = controller_endpoints(config);
     Voter { id: config.node_id, directory_id, endpoints, kraft_versions: KRAFT_VERSIONS }

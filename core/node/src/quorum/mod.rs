@@ -1,6 +1,7 @@
 //! The metadata quorum: its files, its log and its snapshots.
 //!
-//! [`raft`] is KRaft for any number of replicas; [`open`] makes a replica of it from the directories of a node.
+//! [`raft`] is KRaft for any number of replicas; [`open`] makes a replica of it from the
+//! directories of a node.
 
 pub mod checkpoint;
 pub mod control;

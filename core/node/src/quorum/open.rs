@@ -1,4 +1,5 @@
-//! Opening: from the files of a node to a replica of the metadata log, and the state that the log adds up to.
+//! Opening: from the files of a node to a replica of the metadata log, and the state that the log
+//! adds up to.
 
 use std::sync::Arc;
 
@@ -31,7 +32,8 @@ pub struct Opened<S: LogStore> {
     pub quorum: Quorum<S>,
     /// What the replica asks for.
     pub effects: Vec<QuorumEffect<S>>,
-    /// What the log says below `next_offset`: its newest snapshot, or all of it if the replica leads.
+    /// What the log says below `next_offset`: its newest snapshot, or all of it if the replica
+    /// leads.
     pub state: MetadataState,
     /// Where to go on.
     pub next_offset: i64,
@@ -137,8 +139,8 @@ impl From<QuorumError> for OpenError {
     }
 }
 
-/// Opens the metadata log, formatting the node if all its directories are empty. Nothing that was written counts before it is synced:
-/// the first of the effects does that.
+/// Opens the metadata log, formatting the node if all its directories are empty. Nothing that was
+/// written counts before it is synced: the first of the effects does that.
 pub fn open<S: LogStore>(
     cx: &mut Cx<'_, S>,
     rng: &mut Rng,
@@ -163,7 +165,8 @@ pub fn open<S: LogStore>(
     let mut opened = Opened { quorum, effects, state, next_offset, directories };
     // A voter that is alone.
     if opened.quorum.role() == RoleName::Leader {
-        // What was in the log is published before it is synced again. It was synced before anybody was answered; what was not was never acknowledged.
+        // What was in the log is published before it is synced again. It was synced before anybody
+        // was answered; what was not was never acknowledged.
         while opened.next_offset < opened.quorum.log().end_offset() {
             let bytes = opened.quorum.read(cx.store, opened.next_offset, REPLAY_BYTES)?;
             let before = opened.next_offset;
@@ -178,7 +181,8 @@ pub fn open<S: LogStore>(
     Ok(opened)
 }
 
-/// What a quorum's log stands in goes to the disk before, or with, the first that the quorum asks for.
+/// What a quorum's log stands in goes to the disk before, or with, the first that the quorum asks
+/// for.
 pub fn sync_first<S: LogStore>(effects: &mut Vec<QuorumEffect<S>>, sync: ToSync<S::File>) {
     let more = sync.files.into_iter().map(SyncTarget::File);
     let more = more.chain(sync.directories.into_iter().map(SyncTarget::Directory));
@@ -260,8 +264,8 @@ fn read_checkpoint<S: LogStore>(
     checkpoint.map_err(|reason| OpenError::BadSnapshot(path.to_owned(), reason))
 }
 
-/// What a new leader writes before anything else: the end of a transaction that the one before left open, and the bootstrap records of a new
-/// cluster; and the `metadata.version` to write it with.
+/// What a new leader writes before anything else: the end of a transaction that the one before left
+/// open, and the bootstrap records of a new cluster; and the `metadata.version` to write it with.
 pub(crate) fn first_records<S: LogStore>(
     cx: &mut Cx<'_, S>,
     config: &BrokerConfig,
@@ -298,7 +302,8 @@ pub(crate) fn first_records<S: LogStore>(
     Ok((version, records))
 }
 
-/// With eligible leader replicas, `min.insync.replicas` is the cluster's and no longer each broker's (KIP-966).
+/// With eligible leader replicas, `min.insync.replicas` is the cluster's and no longer each
+/// broker's (KIP-966).
 fn cluster_min_insync_replicas(config: &BrokerConfig) -> MetadataRecord {
     ConfigRecord {
         resource_type: ConfigResourceType::Broker.code(),

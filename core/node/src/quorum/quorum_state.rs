@@ -1,4 +1,5 @@
-//! `quorum-state`: the epoch that this node is in and whom it voted for, as Kafka keeps it in JSON (KIP-595, version 1: KIP-853).
+//! `quorum-state`: the epoch that this node is in and whom it voted for, as Kafka keeps it in JSON
+//! (KIP-595, version 1: KIP-853).
 
 use ottla_protocol::Uuid;
 

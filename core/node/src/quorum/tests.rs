@@ -22,7 +22,8 @@ const BOOTSTRAP: &[u8] = include_bytes!("testdata/bootstrap.checkpoint");
 /// Its snapshot with the voter (`--standalone`).
 const VOTERS: &[u8] = include_bytes!("testdata/00000000000000000000-0000000000.checkpoint");
 
-/// The timestamps of the two batches of a snapshot by Kafka differ by some ms; ours are written at one.
+/// The timestamps of the two batches of a snapshot by Kafka differ by some ms; ours are written at
+/// one.
 fn without_times(bytes: &[u8]) -> Checkpoint {
     let checkpoint =
         Checkpoint::decode(&Bytes::copy_from_slice(bytes), &Compressors::default()).expect("it is whole");
@@ -108,10 +109,11 @@ fn features_to_format_with() {
     assert!(without_voters.list("./data/__cluster_metadata-0").is_err());
 }
 
-/// A metadata log that Apache Kafka 4.3.1 wrote: topics, configurations, quotas, credentials, access control entries, features,
-/// and a controlled shutdown at its end.
+/// A metadata log that Apache Kafka 4.3.1 wrote: topics, configurations, quotas, credentials,
+/// access control entries, features, and a controlled shutdown at its end.
 const LOG: &[u8] = include_bytes!("testdata/metadata.log");
-/// What Kafka's own image writer makes of that log: for each `metadata.version` its level, how many records, and each with its length.
+/// What Kafka's own image writer makes of that log: for each `metadata.version` its level, how many
+/// records, and each with its length.
 const IMAGES: &[u8] = include_bytes!("testdata/image.bin");
 
 fn load_kafkas_log() -> MetadataImage {
@@ -209,7 +211,8 @@ fn opened(store: &mut MemoryStore, config: &BrokerConfig) -> Result<Quorum<Memor
     super::open::open(&mut cx, &mut Rng::from_seed(1), config).map(|opened| opened.quorum)
 }
 
-/// `--no-initial-controllers`, of a node that is broker and controller: it joins those that its configuration names.
+/// `--no-initial-controllers`, of a node that is broker and controller: it joins those that its
+/// configuration names.
 #[test]
 fn who_is_told_of_others_begins_no_cluster() {
     let open = |properties: &str, voters: FirstVoters| {

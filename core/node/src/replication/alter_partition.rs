@@ -1,4 +1,5 @@
-//! AlterPartition: what leaders propose of their in-sync replicas, brought to the controller (KIP-497, 841, 903).
+//! AlterPartition: what leaders propose of their in-sync replicas, brought to the controller
+//! (KIP-497, 841, 903).
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
@@ -66,7 +67,8 @@ impl AlterPartitions {
         self.in_flight.is_empty() && !self.waiting.is_empty()
     }
 
-    /// Everything that waits, as one request of version [`ALTER_PARTITION_VERSION`]; `None` while one is on its way.
+    /// Everything that waits, as one request of version [`ALTER_PARTITION_VERSION`]; `None` while
+    /// one is on its way.
     pub fn next_request(&mut self, broker_id: i32, broker_epoch: i64) -> Option<AlterPartitionRequest> {
         if !self.is_due() {
             return None;
@@ -92,8 +94,8 @@ impl AlterPartitions {
         Some(AlterPartitionRequest { broker_id, broker_epoch, topics })
     }
 
-    /// The controller's answer, or `None` when there is none. What it does not settle waits again: it was refused as a whole, went to somebody
-    /// who is not the controller, or got lost.
+    /// The controller's answer, or `None` when there is none. What it does not settle waits again:
+    /// it was refused as a whole, went to somebody who is not the controller, or got lost.
     pub fn answered(&mut self, response: Option<&AlterPartitionResponse>) -> Vec<IsrAnswer> {
         let mut asked: BTreeMap<TopicIdPartition, IsrProposal> = std::mem::take(&mut self.in_flight)
             .into_iter()

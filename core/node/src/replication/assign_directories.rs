@@ -1,4 +1,5 @@
-//! AssignReplicasToDirs: which directories a broker's replicas are in, brought to the controller (KIP-858).
+//! AssignReplicasToDirs: which directories a broker's replicas are in, brought to the controller
+//! (KIP-858).
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;

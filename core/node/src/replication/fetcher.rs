@@ -1,7 +1,8 @@
 //! Copying from one broker: what to fetch, when, and from where on (KIP-74, 227, 279, 595).
 //!
-//! A fetcher has one Fetch on its way at a time and says in it only what has changed. Where a replica stands is not remembered here: the log says so
-//! whenever a request is built. A partition that was refused pauses; the others go on.
+//! A fetcher has one Fetch on its way at a time and says in it only what has changed. Where a
+//! replica stands is not remembered here: the log says so whenever a request is built. A partition
+//! that was refused pauses; the others go on.
 
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Instant;
@@ -33,7 +34,8 @@ pub fn client_id(node_id: i32, shard: u16) -> String {
 pub fn is_client_id(client_id: &str) -> bool {
     client_id.strip_prefix("broker-").is_some_and(|rest| rest.contains("-fetcher-"))
 }
-/// The first pause of a partition whose leader has not heard yet that it leads, in ms; each further one is twice as long.
+/// The first pause of a partition whose leader has not heard yet that it leads, in ms; each further
+/// one is twice as long.
 const FIRST_PAUSE_MS: i64 = 10;
 
 /// Where a replica goes on.
@@ -64,7 +66,8 @@ enum State {
     Fetching,
     /// Again at this time; the next pause would be so long, in ms.
     Paused(Instant, i64),
-    /// Its log and the leader's have nothing in common that is known: the leader is asked for one of its ends.
+    /// Its log and the leader's have nothing in common that is known: the leader is asked for one
+    /// of its ends.
     Asking(i64),
 }
 
@@ -98,8 +101,9 @@ pub struct Fetcher {
 impl Fetcher {
     /// Fetches a partition from now on; what was known of it is forgotten.
     ///
-    /// A Fetch that waits at the broker for records of others is not waited for: a leader that was just elected commits nothing before its
-    /// followers have fetched. It is left behind on its link, and a new session begins on another.
+    /// A Fetch that waits at the broker for records of others is not waited for: a leader that was
+    /// just elected commits nothing before its followers have fetched. It is left behind on its
+    /// link, and a new session begins on another.
     pub fn add(&mut self, id: TopicIdPartition) {
         self.set(id, State::Fetching);
         self.leave_fetch_behind();
@@ -169,7 +173,8 @@ impl Fetcher {
         }
     }
 
-    /// The leader has not heard of its office, or this broker has heard too early: again soon, then later and later up to `pause_ms_max`.
+    /// The leader has not heard of its office, or this broker has heard too early: again soon, then
+    /// later and later up to `pause_ms_max`.
     pub fn pause_briefly(&mut self, now: Instant, id: TopicIdPartition, pause_ms_max: i64) {
         let next_ms = match self.partitions.get(&id) {
             Some(State::Paused(_, last_ms)) => last_ms.saturating_mul(2),
@@ -301,7 +306,8 @@ impl Fetcher {
         }
     }
 
-    /// The next question for ends of the leader's logs, if there is one: first those who ask for the same end.
+    /// The next question for ends of the leader's logs, if there is one: first those who ask for
+    /// the same end.
     pub fn next_lookup(
         &self,
         me: Myself,
@@ -345,7 +351,8 @@ impl Fetcher {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
 
-    /// Takes an answer, or that there is none: what is known of each partition that was asked for and still is.
+    /// Takes an answer, or that there is none: what is known of each partition that was asked for
+    /// and still is.
     pub fn found(
         &mut self,
         response: Option<&ListOffsetsResponse>,

@@ -1,6 +1,8 @@
-//! Copying partitions from their leaders (KIP-101, 227, 279, 595): fetchers, and what leaders propose to the controller.
+//! Copying partitions from their leaders (KIP-101, 227, 279, 595): fetchers, and what leaders
+//! propose to the controller.
 //!
-//! A shard fetches its own partitions, one [`Fetcher`] for each broker that leads some of them: what comes is appended where it arrives.
+//! A shard fetches its own partitions, one [`Fetcher`] for each broker that leads some of them:
+//! what comes is appended where it arrives.
 
 pub mod alter_partition;
 pub mod assign_directories;

@@ -1,4 +1,5 @@
-//! The fetching side of an incremental fetch session (KIP-227): the broker is told what has changed since the last request.
+//! The fetching side of an incremental fetch session (KIP-227): the broker is told what has changed
+//! since the last request.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
@@ -32,8 +33,8 @@ impl Session {
         self.partitions.get(&id).copied()
     }
 
-    /// Names the partitions in a request that are fetched from another place than before, and those that are not fetched any more. False if there
-    /// is nothing to be fetched.
+    /// Names the partitions in a request that are fetched from another place than before, and those
+    /// that are not fetched any more. False if there is nothing to be fetched.
     pub(super) fn name(
         &mut self,
         request: &mut FetchRequest,
@@ -78,7 +79,8 @@ impl Session {
         }
     }
 
-    /// Nobody knows what the broker has heard: the next request closes this session and opens another.
+    /// Nobody knows what the broker has heard: the next request closes this session and opens
+    /// another.
     pub(super) fn lost(&mut self) {
         self.epoch = INITIAL_EPOCH;
         self.partitions.clear();

@@ -1,9 +1,10 @@
 //! Limits on what replicas copy that catch up (KIP-73).
 //!
-//! Topics name the replicas that count (`leader.` and `follower.replication.throttled.replicas`), brokers the rates
-//! (`leader.` and `follower.replication.throttled.rate`, bytes a second). What is copied of such a replica counts always; once it is too much, those that
-//! are not in sync wait. The rate is measured as Apache Kafka's metrics do: over the windows that are kept, the current one included, and over one
-//! window at least.
+//! Topics name the replicas that count (`leader.` and `follower.replication.throttled.replicas`),
+//! brokers the rates (`leader.` and `follower.replication.throttled.rate`, bytes a second). What is
+//! copied of such a replica counts always; once it is too much, those that are not in sync wait.
+//! The rate is measured as Apache Kafka's metrics do: over the windows that are kept, the current
+//! one included, and over one window at least.
 
 use std::collections::VecDeque;
 
@@ -56,7 +57,8 @@ struct Sample {
 }
 
 impl Throttles {
-    /// Takes over what the metadata says. A rate is the broker's: the shards that have replicas which count share it evenly.
+    /// Takes over what the metadata says. A rate is the broker's: the shards that have replicas
+    /// which count share it evenly.
     pub fn configure(&mut self, image: &MetadataImage, in_force: &BrokerConfig, shards: u16) {
         let sides = [
             (&mut self.leader, LEADER_REPLICAS, in_force.leader_replication_throttled_rate),

@@ -1,4 +1,5 @@
-//! Envelopes: a broker passes a client's request on to the active controller, and says who asked (KIP-590).
+//! Envelopes: a broker passes a client's request on to the active controller, and says who asked
+//! (KIP-590).
 
 use core::net::IpAddr;
 use std::fmt::Write as _;
@@ -12,7 +13,8 @@ use ottla_protocol::{
 
 use super::RequestContext;
 
-/// What is said to a request in an envelope that cannot be read, as Kafka does: the envelope itself is whole.
+/// What is said to a request in an envelope that cannot be read, as Kafka does: the envelope itself
+/// is whole.
 pub const UNREADABLE: ErrorCode = ErrorCode::UnsupportedVersion;
 
 #[cfg(test)]
@@ -65,7 +67,8 @@ pub fn open(
     Ok((asked.request_data, context))
 }
 
-/// A request at this version in its envelope; `None` where it goes without: it is not a client's, or no client's address is known.
+/// A request at this version in its envelope; `None` where it goes without: it is not a client's,
+/// or no client's address is known.
 pub fn seal<R: Request>(request: &R, version: i16, context: &RequestContext) -> Option<EnvelopeRequest> {
     if !is_forwardable(R::API_KEY) {
         return None;
@@ -104,7 +107,8 @@ pub fn close(correlation_id: i32, inner: Result<Bytes, ErrorCode>) -> Option<Enc
     Some(output)
 }
 
-/// The version of `DefaultPrincipalData`, and that: who it is, and whether it came by a delegation token.
+/// The version of `DefaultPrincipalData`, and that: who it is, and whether it came by a delegation
+/// token.
 fn principal(data: Bytes) -> Option<(Str, bool)> {
     let mut input = Decoder::new(data);
     let version = input.i16().ok().filter(|version| *version == 0)?;

@@ -1,4 +1,5 @@
-//! Who may do what with a znode, and as whom a client has made itself known: the schemes `world`, `auth`, `digest` and `ip`.
+//! Who may do what with a znode, and as whom a client has made itself known: the schemes `world`,
+//! `auth`, `digest` and `ip`.
 
 use core::net::IpAddr;
 use std::sync::Arc;

@@ -92,7 +92,8 @@ fn end(body: &mut Writer) {
     part(body, -1, true, -1);
 }
 
-/// Answers from what this server has, and remembers what the client wants to hear of. Events that it has missed come out first.
+/// Answers from what this server has, and remembers what the client wants to hear of. Events that
+/// it has missed come out first.
 pub fn read(
     (connection, client): (ConnectionId, &Client),
     tree: &Tree,

@@ -36,7 +36,8 @@ fn path_of(operation: &mut Operation) -> &mut String {
     }
 }
 
-/// Whether one of the answers is yes. All are asked for: `any` would leave the paths after the first.
+/// Whether one of the answers is yes. All are asked for: `any` would leave the paths after the
+/// first.
 fn of_any(answers: impl Iterator<Item = bool>) -> bool {
     answers.filter(|answer| *answer).count() > 0
 }

@@ -1,4 +1,5 @@
-//! [`Client`]: a connection, the session that it is for, and its requests, which are answered in their order.
+//! [`Client`]: a connection, the session that it is for, and its requests, which are answered in
+//! their order.
 
 use std::collections::VecDeque;
 
@@ -21,7 +22,8 @@ pub struct Client {
     /// 0 before it has one.
     pub session: i64,
     pub timeout_ms: i32,
-    /// What it asked and nobody has looked at: reads wait for the writes before them, and everything behind them too.
+    /// What it asked and nobody has looked at: reads wait for the writes before them, and
+    /// everything behind them too.
     pub waiting: VecDeque<(Instant, Request)>,
     /// Writes whose answers are still to be sent, oldest first.
     pub writes: VecDeque<Written>,

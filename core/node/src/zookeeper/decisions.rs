@@ -1,4 +1,5 @@
-//! [`Decisions`]: what the leader of the ensemble decides, on the decide/replay runtime: sessions, their ends, and what becomes of znodes.
+//! [`Decisions`]: what the leader of the ensemble decides, on the decide/replay runtime: sessions,
+//! their ends, and what becomes of znodes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,13 +18,16 @@ use crate::controller::ControllerRequest;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
 use crate::metadata::{MetadataImage, Published};
 
-/// How often it is looked for znodes that have outlived their use (`znode.container.checkIntervalMs`).
+/// How often it is looked for znodes that have outlived their use
+/// (`znode.container.checkIntervalMs`).
 const OUTLIVED_INTERVAL_MS: i64 = 60_000;
 /// How many of them go at once.
 const OUTLIVED_MAX: usize = 1_000;
-/// Changes of Kafka's znodes that are one transaction: all of a publication, unless that is of very many partitions.
+/// Changes of Kafka's znodes that are one transaction: all of a publication, unless that is of very
+/// many partitions.
 const MIRRORED_MAX: usize = 10_000;
-/// The upper byte of a session's number: the rest is the transaction that opened it, so that no two are the same.
+/// The upper byte of a session's number: the rest is the transaction that opened it, so that no two
+/// are the same.
 const SESSION_MARK: i64 = 1 << 56;
 
 /// What the leader is asked.
@@ -82,7 +86,8 @@ pub enum Answer {
 pub struct Decisions {
     epoch: i32,
     metadata: Arc<Published>,
-    /// The metadata that Kafka's znodes show, or will once all changes are made. Nobody can see them while there is no session.
+    /// The metadata that Kafka's znodes show, or will once all changes are made. Nobody can see
+    /// them while there is no session.
     mirrored: Option<MetadataImage>,
     changes: VecDeque<kafka_tree::Change>,
     /// Who asks: the server of a client.

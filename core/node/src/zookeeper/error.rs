@@ -53,7 +53,8 @@ impl Code {
         ALL.into_iter().find(|code| code.number() == number)
     }
 
-    /// Whether what became of a write is not known, or another server knows: the client has to look there.
+    /// Whether what became of a write is not known, or another server knows: the client has to look
+    /// there.
     pub const fn ends_connection(self) -> bool {
         matches!(self, Self::ConnectionLoss | Self::SessionMoved)
     }

@@ -1,4 +1,5 @@
-//! What operators ask with four letters and no session: `echo srvr | nc HOST 2181`. The lines are those that their tools read.
+//! What operators ask with four letters and no session: `echo srvr | nc HOST 2181`. The lines are
+//! those that their tools read.
 
 use std::fmt::Write as _;
 

@@ -1,10 +1,12 @@
-//! Jute, ZooKeeper's encoding: numbers with the high byte first; strings, buffers and vectors behind their length, which is −1 for none.
+//! Jute, ZooKeeper's encoding: numbers with the high byte first; strings, buffers and vectors
+//! behind their length, which is −1 for none.
 
 /// The bytes end too early, or a length cannot be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// Reads one frame. Nothing is allocated on the word of a length: what it announces has to be there.
+/// Reads one frame. Nothing is allocated on the word of a length: what it announces has to be
+/// there.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -113,7 +115,8 @@ impl Writer {
     }
 
     /// # Panics
-    /// If something is longer than a frame can be: everything here came in one, or is bounded by what did.
+    /// If something is longer than a frame can be: everything here came in one, or is bounded by
+    /// what did.
     fn length(&mut self, length: usize) -> &mut Self {
         match i32::try_from(length) {
             Ok(length) => self.int(length),

@@ -13,7 +13,8 @@ use crate::controller::peers;
 use crate::quorum::raft::rpc::{Request, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
 
-/// What it says goes in envelopes (KIP-590) to the listeners of controllers: Apache Kafka's refuse them.
+/// What it says goes in envelopes (KIP-590) to the listeners of controllers: Apache Kafka's refuse
+/// them.
 #[derive(Clone, Debug)]
 pub struct Links {
     network: Network,

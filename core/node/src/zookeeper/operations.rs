@@ -1,4 +1,5 @@
-//! [`Draft`]: a transaction in the making. Each operation is checked, as ZooKeeper does and in its order, against what those before it leave.
+//! [`Draft`]: a transaction in the making. Each operation is checked, as ZooKeeper does and in its
+//! order, against what those before it leave.
 
 use bytes::Bytes;
 

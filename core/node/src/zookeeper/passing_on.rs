@@ -1,4 +1,5 @@
-//! What is asked of a server that does not lead goes to the one that does, many at a time; and the leader's answers.
+//! What is asked of a server that does not lead goes to the one that does, many at a time; and the
+//! leader's answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +16,8 @@ use crate::quorum::raft::Peer;
 
 /// How often the leader hears who is alive, ms.
 const BEAT_MS: i64 = 1_000;
-/// Without a word of the leader for so long clients look elsewhere: their sessions may be over soon, and they would not know. Less than the shortest
-/// session lives.
+/// Without a word of the leader for so long clients look elsewhere: their sessions may be over
+/// soon, and they would not know. Less than the shortest session lives.
 const SILENCE_MAX_MS: i64 = 4_000;
 /// How long the leader may take, ms, and the controller that it asks.
 const TIMEOUT_MS: i64 = 10_000;

@@ -5,7 +5,8 @@ use super::error::Code;
 /// The root.
 pub const ROOT: &str = "/";
 
-/// Whether a path is one: absolute, without empty, `.` or `..` names, control characters, or what ZooKeeper takes for unprintable.
+/// Whether a path is one: absolute, without empty, `.` or `..` names, control characters, or what
+/// ZooKeeper takes for unprintable.
 pub fn validate(path: &str) -> Result<(), Code> {
     let names = path.strip_prefix('/').ok_or(Code::BadArguments)?;
     let is_name = |name: &str| !matches!(name, "" | "." | "..") && !name.contains(is_refused);
@@ -27,7 +28,8 @@ pub fn parent(path: &str) -> &str {
     }
 }
 
-/// What a znode is kept under: its parent's path and its name, apart by what no path holds. So children stand together, in order of their names.
+/// What a znode is kept under: its parent's path and its name, apart by what no path holds. So
+/// children stand together, in order of their names.
 pub fn key(path: &str) -> String {
     let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
     format!("{parent}\0{name}")

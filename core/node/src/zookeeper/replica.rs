@@ -1,5 +1,5 @@
-//! [`Replica`]: a node's replica of the log of the znodes, a second instance of the quorum beside the metadata's; and what its leader decides. A server
-//! that does not lead asks the one that does.
+//! [`Replica`]: a node's replica of the log of the znodes, a second instance of the quorum beside
+//! the metadata's; and what its leader decides. A server that does not lead asks the one that does.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -94,7 +94,8 @@ pub enum News {
 }
 
 impl<S: LogStore> Replica<S> {
-    /// Opens what is on the disk, beside the metadata log of `metadata`; also the tree as far as it is known.
+    /// Opens what is on the disk, beside the metadata log of `metadata`; also the tree as far as it
+    /// is known.
     pub fn open(
         cx: &mut Cx<'_, S>,
         metadata: &Quorum<S>,
@@ -201,7 +202,8 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// Tells the leader what is to be told, if that is another one, and lets out what is to be sent.
+    /// Tells the leader what is to be told, if that is another one, and lets out what is to be
+    /// sent.
     fn pass_on(&mut self, cx: &mut Cx<'_, S>) {
         let (now, own) = (cx.now.monotonic, self.quorum.config().node_id);
         if let Some(leader) = self.quorum.leader_peer() {
@@ -391,7 +393,8 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// Whoever led before has nothing to say any more; what is not committed when the lead is lost never was.
+    /// Whoever led before has nothing to say any more; what is not committed when the lead is lost
+    /// never was.
     fn leader_changed(&mut self, cx: &mut Cx<'_, S>, leads: bool, epoch: i32) {
         let now = cx.now;
         self.batches.give_up().into_iter().for_each(|token| reply(cx, token, None));
@@ -472,8 +475,9 @@ impl<S: LogStore> Replica<S> {
     }
 }
 
-/// Who votes first: those who vote on the metadata, as far as its log says so. It is written down before there is anything else, and again until
-/// the quorum's own state is durable, which comes after what is returned: before that, a power loss can have left an empty file of it.
+/// Who votes first: those who vote on the metadata, as far as its log says so. It is written down
+/// before there is anything else, and again until the quorum's own state is durable, which comes
+/// after what is returned: before that, a power loss can have left an empty file of it.
 fn found<S: LogStore>(cx: &mut Cx<'_, S>, metadata: &Quorum<S>) -> Result<ToSync<S::File>, OpenError> {
     let dir = join(&metadata.config().dir, DIR);
     let path = join(&dir, &SnapshotId::default().file_name());

@@ -72,7 +72,8 @@ impl<S: LogStore> ZooKeeper<S> {
                 self.answer(cx, connection, written);
             } else if let Phase::Greeted(asked) = &client.phase {
                 if !self.replica.has_leader() {
-                    // It has no session yet, and nobody leads for ever where the other controllers keep no znodes.
+                    // It has no session yet, and nobody leads for ever where the other controllers
+                    // keep no znodes.
                     self.replica.heard(cx.now.monotonic, 0);
                     return Ok(());
                 }
@@ -261,7 +262,8 @@ fn is_kafkas(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| operation.as_kafkas().is_some())
 }
 
-/// The next request, if it may be looked at: a write while somebody leads, anything else once the writes before it are answered.
+/// The next request, if it may be looked at: a write while somebody leads, anything else once the
+/// writes before it are answered.
 fn next(client: &mut Client, has_leader: bool) -> Option<(Instant, Request)> {
     if client.phase != Phase::Open {
         return None;

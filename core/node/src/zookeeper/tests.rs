@@ -1,4 +1,5 @@
-//! The machine as clients meet it: frames in, frames out, on a disk that a test can pull the plug of.
+//! The machine as clients meet it: frames in, frames out, on a disk that a test can pull the plug
+//! of.
 
 mod harness;
 mod kafka;

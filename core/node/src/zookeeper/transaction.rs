@@ -1,4 +1,5 @@
-//! What the log of the znodes holds: a transaction in a record of its own; and in a snapshot, the sessions and znodes one by one.
+//! What the log of the znodes holds: a transaction in a record of its own; and in a snapshot, the
+//! sessions and znodes one by one.
 
 use std::sync::Arc;
 

@@ -15,7 +15,8 @@ use super::transaction::Change;
 pub struct Tree {
     /// Of the last transaction.
     pub zxid: i64,
-    /// Kafka's znodes show the metadata up to this offset, and it is not gone back behind it; −1 for none.
+    /// Kafka's znodes show the metadata up to this offset, and it is not gone back behind it; −1
+    /// for none.
     pub metadata_offset: i64,
     /// By [`path::key`].
     znodes: RedBlackTreeMapSync<String, Znode>,
@@ -148,7 +149,8 @@ impl Tree {
 
     fn starting_with(&self, prefix: String) -> impl Iterator<Item = (&str, &Znode)> {
         let from = prefix.clone();
-        // Every key that begins with it comes before the prefix with its last letter, `\0` or `/`, one higher.
+        // Every key that begins with it comes before the prefix with its last letter, `\0` or `/`,
+        // one higher.
         let mut end = prefix;
         let last = end.pop().map_or('\u{1}', |last| if last == '/' { '0' } else { '\u{1}' });
         end.push(last);
@@ -178,7 +180,8 @@ impl Tree {
         self.ephemerals.iter().map(|(session, path)| (*session, path.as_str()))
     }
 
-    /// Znodes that nobody may want any more at `now` (ms): containers that have lost their last child, and those whose time to live is over.
+    /// Znodes that nobody may want any more at `now` (ms): containers that have lost their last
+    /// child, and those whose time to live is over.
     pub fn outlived(&self, now: i64) -> impl Iterator<Item = &str> {
         self.fleeting.iter().map(String::as_str).filter(move |path| {
             self.get(path).is_some_and(|znode| {

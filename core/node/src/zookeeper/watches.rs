@@ -1,4 +1,5 @@
-//! [`Watches`]: which client wants to hear of what. They live as long as the connection; a client that comes back says what it was watching.
+//! [`Watches`]: which client wants to hear of what. They live as long as the connection; a client
+//! that comes back says what it was watching.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub enum EventType {
 pub struct Watches {
     by_path: BTreeMap<String, BTreeMap<ConnectionId, Kinds>>,
     by_client: BTreeMap<ConnectionId, BTreeSet<String>>,
-    /// Paths with a recursive watch; only while there are some does an event look at the paths above it.
+    /// Paths with a recursive watch; only while there are some does an event look at the paths
+    /// above it.
     recursive: usize,
 }
 
@@ -105,7 +107,8 @@ impl Watches {
         }
     }
 
-    /// Something happened to a znode: who hears of it, each once. What was wanted once is gone with it.
+    /// Something happened to a znode: who hears of it, each once. What was wanted once is gone with
+    /// it.
     pub fn trigger(&mut self, path: &str, event: EventType) -> Vec<ConnectionId> {
         let mut heard = BTreeSet::new();
         let one_shot = event.heard_by().and(Kinds::DATA.or(Kinds::CHILDREN));

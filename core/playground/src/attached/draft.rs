@@ -102,7 +102,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Answers to ListOffsets of all leaders for the beginnings, then for the ends, and to DescribeLogDirs and ListGroups of each broker.
+    /// Answers to ListOffsets of all leaders for the beginnings, then for the ends, and to
+    /// DescribeLogDirs and ListGroups of each broker.
     pub fn take_offsets(&mut self, replies: &[Reply]) -> Result<(), Failure> {
         let (begins, rest) = replies.split_at(self.leaders.len().min(replies.len()));
         let (ends, of_brokers) = rest.split_at(self.leaders.len().min(rest.len()));
@@ -152,7 +153,8 @@ impl Draft {
         all
     }
 
-    /// Answers to the Fetches for [`unread`](Self::unread), and to DescribeGroups and OffsetFetch for each group.
+    /// Answers to the Fetches for [`unread`](Self::unread), and to DescribeGroups and OffsetFetch
+    /// for each group.
     pub fn take_records(&mut self, replies: &[Reply]) -> Result<(), Failure> {
         let (tails, of_groups) = replies.split_at(self.unread().len().min(replies.len()));
         for reply in tails {

@@ -1,7 +1,8 @@
 //! [`Attached`]: the terminals and pictures of a playground, of a cluster that is elsewhere.
 //!
-//! Its clock is that on the wall. Tools and an [`Observer`] speak to real nodes over links that whoever drives it opens; what the node that the page came
-//! from tells of itself ([`Feed`]) says when to look again. The past can be looked at, and not changed.
+//! Its clock is that on the wall. Tools and an [`Observer`] speak to real nodes over links that
+//! whoever drives it opens; what the node that the page came from tells of itself ([`Feed`]) says
+//! when to look again. The past can be looked at, and not changed.
 
 mod detail;
 mod draft;
@@ -109,7 +110,8 @@ impl Attached {
         self.playground.world.arrive(process, event);
     }
 
-    /// What is asked of links since the last call; [`node_of`](Self::node_of) says where a new one leads.
+    /// What is asked of links since the last call; [`node_of`](Self::node_of) says where a new one
+    /// leads.
     pub fn take_effects(&mut self) -> Vec<(Line, LinkEffect)> {
         let own = self.observer.take_effects().into_iter();
         let mut effects: Vec<_> = own.map(|effect| ((None, link_of(&effect)), effect)).collect();
@@ -129,7 +131,8 @@ impl Attached {
         effects
     }
 
-    /// The node that an address leads to: the one that is known by it, or by its port, or the one that the page came from, whatever it is called in a note.
+    /// The node that an address leads to: the one that is known by it, or by its port, or the one
+    /// that the page came from, whatever it is called in a note.
     pub fn node_of(&self, target: &Target) -> i32 {
         let known = || self.observer.nodes();
         let exact = known().find(|(_, other)| *other == target);

@@ -20,7 +20,8 @@ impl Terminal {
         }
     }
 
-    /// Where a file is and what it holds; those of brokers are there from the beginning. Notes are written for other directories at times.
+    /// Where a file is and what it holds; those of brokers are there from the beginning. Notes are
+    /// written for other directories at times.
     pub(super) fn find(&self, world: &Machines, files: &Files, path: &str) -> Option<(String, String)> {
         let held = |path: &str| {
             let mut brokers = world.hosts().map(|(_, host)| &host.config);

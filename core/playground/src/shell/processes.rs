@@ -70,7 +70,8 @@ impl Terminal {
         }
     }
 
-    /// `pkill [-SIGNAL] [-n] [-f] CLASS`: clients whose class has that in its name, or the newest of them.
+    /// `pkill [-SIGNAL] [-n] [-f] CLASS`: clients whose class has that in its name, or the newest
+    /// of them.
     pub(super) fn pkill(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
         let (flags, classes): (Vec<_>, Vec<_>) =
             arguments.iter().partition(|argument| argument.starts_with('-'));

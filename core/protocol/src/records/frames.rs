@@ -21,8 +21,8 @@ impl MetadataRecord {
         name
     }
 
-    /// Reads the value of a metadata record, frame and all; gives the record's version with it. Bytes after its
-    /// end are an error: nothing in the metadata is skipped.
+    /// Reads the value of a metadata record, frame and all; gives the record's version with it.
+    /// Bytes after its end are an error: nothing in the metadata is skipped.
     pub fn decode(value: Bytes) -> Result<(Self, i16), DecodeError> {
         let mut decoder = Decoder::new(value);
         let frame_version = decoder.varint()?;

@@ -1,8 +1,10 @@
-//! Records inside Kafka's internal topics, and the structures that other messages carry inside bytes fields.
+//! Records inside Kafka's internal topics, and the structures that other messages carry inside
+//! bytes fields.
 //!
-//! A metadata record is a frame: frame version 1, the record's type, its version (unsigned variable-length
-//! integers), then the record (KIP-631). The coordinators' records have a key (its type as an `i16`, then the
-//! key) and a value (its version as an `i16`, then the value); no value is a tombstone.
+//! A metadata record is a frame: frame version 1, the record's type, its version (unsigned
+//! variable-length integers), then the record (KIP-631). The coordinators' records have a key (its
+//! type as an `i16`, then the key) and a value (its version as an `i16`, then the value); no value
+//! is a tombstone.
 
 mod frames;
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use super::{DecodeError, DecodeErrorKind};
 use crate::{Str, Uuid};
 
-/// Reads a frame from front to back. Every length is checked against what remains before it is believed; strings
-/// and bytes are slices of the frame.
+/// Reads a frame from front to back. Every length is checked against what remains before it is
+/// believed; strings and bytes are slices of the frame.
 #[derive(Clone, Debug)]
 pub struct Decoder {
     frame: Bytes,
@@ -23,8 +23,8 @@ impl Decoder {
         Self { frame, at: 0, end, elements_left: usize::MAX }
     }
 
-    /// Refuses a message whose arrays have more elements than that, all of them together: one of a byte on the wire may be a hundred in
-    /// memory.
+    /// Refuses a message whose arrays have more elements than that, all of them together: one of a
+    /// byte on the wire may be a hundred in memory.
     #[must_use]
     pub fn with_elements_max(self, elements_max: usize) -> Self {
         Self { elements_left: elements_max, ..self }
@@ -161,14 +161,16 @@ impl Decoder {
         self.advance(count).map(drop)
     }
 
-    /// So many bytes of UTF-8, as a slice of the frame. What is none becomes U+FFFD, as it does in Kafka.
+    /// So many bytes of UTF-8, as a slice of the frame. What is none becomes U+FFFD, as it does in
+    /// Kafka.
     pub fn str(&mut self, count: usize) -> Result<Str, DecodeError> {
         let bytes = self.bytes(count)?;
         Ok(Str::from_utf8(bytes.clone())
             .unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned().into()))
     }
 
-    /// The length of what has one: an `i16` (strings) or `i32`, or compact (plus one, zero for null); `None` is null.
+    /// The length of what has one: an `i16` (strings) or `i32`, or compact (plus one, zero for
+    /// null); `None` is null.
     pub(crate) fn length(&mut self, prefix: Prefix) -> Result<Option<usize>, DecodeError> {
         let from = self.at;
         let length = match prefix {

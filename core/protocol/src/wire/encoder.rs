@@ -8,8 +8,8 @@ use crate::Uuid;
 /// Records at least as long are not copied into the frame: they become a piece of their own.
 const COPY_MAX: usize = 1024;
 
-/// Writes a frame. What it writes is a list of [`Piece`]s: its own bytes, interleaved with records that were not
-/// copied.
+/// Writes a frame. What it writes is a list of [`Piece`]s: its own bytes, interleaved with records
+/// that were not copied.
 #[derive(Debug, Default)]
 pub struct Encoder {
     buffer: Vec<u8>,

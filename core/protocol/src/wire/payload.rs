@@ -9,8 +9,8 @@ pub enum Records {
     Null,
     /// The batches themselves; decoding gives a slice of the frame.
     Bytes(Bytes),
-    /// So many bytes of a log, which the connection sends in their place: encoding writes the length, and the
-    /// encoder remembers the hole ([`Piece::Slice`](super::Piece::Slice)).
+    /// So many bytes of a log, which the connection sends in their place: encoding writes the
+    /// length, and the encoder remembers the hole ([`Piece::Slice`](super::Piece::Slice)).
     Slice { len: u32 },
 }
 

@@ -62,8 +62,8 @@ pub struct Field {
     /// The versions in which it is a tagged field.
     pub tagged: Versions,
     pub default: Preset,
-    /// A value other than the default is dropped silently at versions that lack the field; otherwise it is an
-    /// error.
+    /// A value other than the default is dropped silently at versions that lack the field;
+    /// otherwise it is an error.
     pub ignorable: bool,
     /// Keeps the encoding of inflexible versions always (only the client id of the request header).
     pub inflexible: bool,
@@ -94,7 +94,8 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// The fewest bytes a value takes at `version`: what bounds an array's capacity before it is read.
+    /// The fewest bytes a value takes at `version`: what bounds an array's capacity before it is
+    /// read.
     pub(crate) fn bytes_min(&self, version: i16, flexible: bool) -> usize {
         let plain = self.fields.iter().filter(|field| field.is_plain_at(version));
         let fields = plain.fold(0_usize, |sum, field| {
@@ -134,13 +135,14 @@ pub struct MessageSpec {
 }
 
 impl MessageSpec {
-    /// Where in its frame a field of the message begins, from where the decoder stands: to change a number in bytes that are written already.
+    /// Where in its frame a field of the message begins, from where the decoder stands: to change a
+    /// number in bytes that are written already.
     pub fn find(&self, decoder: &mut Decoder, version: i16, name: &str) -> Option<usize> {
         find(decoder, self, version, name)
     }
 
-    /// [`Message::decode`](super::Message::decode) for who has the type only at run time. `target` must be of
-    /// this message; without one, the frame is checked and dropped.
+    /// [`Message::decode`](super::Message::decode) for who has the type only at run time. `target`
+    /// must be of this message; without one, the frame is checked and dropped.
     pub fn decode(
         &self,
         decoder: &mut Decoder,

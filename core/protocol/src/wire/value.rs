@@ -24,14 +24,16 @@ pub trait Struct {
 pub trait Message: Struct + fmt::Debug + Clone + Default + PartialEq + Sized + 'static {
     const SPEC: &'static MessageSpec;
 
-    /// Reads one message; what follows it stays in the decoder ([`Decoder::finish`] insists on nothing).
+    /// Reads one message; what follows it stays in the decoder ([`Decoder::finish`] insists on
+    /// nothing).
     fn decode(decoder: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
         let mut message = Self::default();
         read(decoder, Self::SPEC, version, Some(&mut message), &mut Trace::Off)?;
         Ok(message)
     }
 
-    /// Appends the message. A field that `version` lacks must hold its default, unless Kafka calls it ignorable.
+    /// Appends the message. A field that `version` lacks must hold its default, unless Kafka calls
+    /// it ignorable.
     fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         write(encoder, Self::SPEC, version, self)
     }

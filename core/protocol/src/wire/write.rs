@@ -171,8 +171,8 @@ fn is_null(value: Ref<'_>) -> bool {
     matches!(value, Ref::Null | Ref::Records(Records::Null))
 }
 
-/// Whether `value` is the default that Kafka gives the field: such a field is not missed at versions without
-/// it, and not written when tagged.
+/// Whether `value` is the default that Kafka gives the field: such a field is not missed at
+/// versions without it, and not written when tagged.
 pub(crate) fn is_default(preset: Preset, value: Ref<'_>) -> bool {
     let number = match preset {
         Preset::Int(number) => number,

@@ -1,4 +1,5 @@
-//! What is promised of a cluster, beyond what is promised of the logs that its leaders have committed ([`Checkers`]).
+//! What is promised of a cluster, beyond what is promised of the logs that its leaders have
+//! committed ([`Checkers`]).
 
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Timestamp;
@@ -194,7 +195,8 @@ impl Promises {
         }
     }
 
-    /// Looks into all logs: what the leaders have committed, as one node would hold it. `None` if nobody knows of any metadata.
+    /// Looks into all logs: what the leaders have committed, as one node would hold it. `None` if
+    /// nobody knows of any metadata.
     pub fn inspect(&mut self, checkers: &mut Checkers, hosts: Hosts<'_>, now: Timestamp) -> Option<Snapshot> {
         self.watch(hosts);
         let newest = newest(hosts)?;
@@ -242,7 +244,8 @@ impl Promises {
             .then_some(registration.leader)
     }
 
-    /// Holds the replicas of a partition against what was committed, and each other; answers what is committed, as its leader has it.
+    /// Holds the replicas of a partition against what was committed, and each other; answers what
+    /// is committed, as its leader has it.
     fn partition(
         &mut self,
         looks: &BTreeMap<i32, Snapshot>,

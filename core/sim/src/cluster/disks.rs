@@ -7,8 +7,9 @@ use super::nemesis::Fault;
 use super::scenario::Scenario;
 use crate::Trouble;
 
-/// How long a disk is bad, µs at most: producers give up what cannot be delivered for half a minute. One that is bad when the other faults are over
-/// may stay so a little longer, until it was seen what became of it.
+/// How long a disk is bad, µs at most: producers give up what cannot be delivered for half a
+/// minute. One that is bad when the other faults are over may stay so a little longer, until it was
+/// seen what became of it.
 const BAD_MAX_US: u64 = 8_000_000;
 /// How long a disk is full, µs at most.
 const FULL_MAX_US: u64 = 25_000_000;
@@ -30,14 +31,16 @@ pub(super) struct BadDisk {
 }
 
 impl BadDisk {
-    /// Whether a node may end for it: its metadata is there, it has no other, or for long it could not tell the controller.
+    /// Whether a node may end for it: its metadata is there, it has no other, or for long it could
+    /// not tell the controller.
     pub(super) fn excuses(&self, reason: &str) -> bool {
         self.device == 0 || reason.contains("could not be told")
     }
 }
 
 impl Scenario {
-    /// A disk of a broker fills up, or fails and keeps what was synced; a node with another lives on.
+    /// A disk of a broker fills up, or fails and keeps what was synced; a node with another lives
+    /// on.
     pub(super) fn break_disk(&mut self, rng: &mut Rng, id: i32, is_full: bool) -> bool {
         let until_us =
             self.world.now().monotonic.0 + rng.below(if is_full { FULL_MAX_US } else { BAD_MAX_US });
@@ -71,7 +74,8 @@ impl Scenario {
         true
     }
 
-    /// A run that may meet disks that fail ends with one, of a node that can do without it: what becomes of that is looked at.
+    /// A run that may meet disks that fail ends with one, of a node that can do without it: what
+    /// becomes of that is looked at.
     pub(super) fn lose_a_directory(&mut self) {
         if !self.faults_met.contains(&Fault::DirectoryFailed) {
             return;
@@ -84,7 +88,8 @@ impl Scenario {
         }
     }
 
-    /// There is room again on disks that were full; those that failed are mounted again, and their nodes start anew.
+    /// There is room again on disks that were full; those that failed are mounted again, and their
+    /// nodes start anew.
     pub(super) fn mend_disks(&mut self, now_us: u64) {
         let due: Vec<_> = self
             .bad_disks
@@ -122,7 +127,8 @@ impl Scenario {
         }
     }
 
-    /// Some time after everything else was over, nobody leads from a directory that has failed; then it is mended.
+    /// Some time after everything else was over, nobody leads from a directory that has failed;
+    /// then it is mended.
     pub(super) fn hand_over(&mut self) {
         let hosts = self.hosts();
         let mut seen = Vec::new();

@@ -1,7 +1,8 @@
 //! Clusters of several brokers under faults, all from one seed.
 //!
-//! Every step of a run draws from a generator of its own, so that the faults of some steps can be left out while the others stay
-//! what they were: that is how a failing seed is made small ([`shrink`]).
+//! Every step of a run draws from a generator of its own, so that the faults of some steps can be
+//! left out while the others stay what they were: that is how a failing seed is made small
+//! ([`shrink`]).
 
 mod accidents;
 mod checkers;

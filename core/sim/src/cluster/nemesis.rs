@@ -204,7 +204,8 @@ impl Scenario {
             }
         };
         if has_struck {
-            // A coordinator may move that could not write down which member has taken another's place.
+            // A coordinator may move that could not write down which member has taken another's
+            // place.
             self.checkers.starts_again();
             self.note(format_args!("{fault:?} (of {node}, if it is of one)"));
             *self.faults.entry(fault).or_default() += 1;
@@ -220,7 +221,8 @@ impl Scenario {
         }
         let Some(topic) = pick(rng, &TOPICS) else { return false };
         let partition = i32::try_from(rng.below(3)).unwrap_or(0);
-        // As in Apache Kafka one that replaces another may name a replica as coming and as going, and then waits to be cancelled.
+        // As in Apache Kafka one that replaces another may name a replica as coming and as going,
+        // and then waits to be cancelled.
         let hosts = self.hosts();
         let known = newest(&hosts).and_then(|newest| newest.image.topic(topic)?.partitions.get(&partition));
         let is_idle = self.world.program(self.admin).is_some_and(Client::is_idle);
@@ -257,8 +259,10 @@ impl Scenario {
         true
     }
 
-    /// Whether every partition keeps a replica with all that is committed if a node dies now. With `acks=all` that is a promise as long as fewer than
-    /// `min.insync.replicas` of those that the controller believes in end uncleanly: after a power loss all others stay until that one has registered.
+    /// Whether every partition keeps a replica with all that is committed if a node dies now. With
+    /// `acks=all` that is a promise as long as fewer than `min.insync.replicas` of those that the
+    /// controller believes in end uncleanly: after a power loss all others stay until that one has
+    /// registered.
     pub(super) fn may_die(&self, id: i32, is_power_loss: bool) -> bool {
         if self.shape.syncs_first || !self.shape.brokers.contains(&id) {
             return true;
@@ -282,7 +286,8 @@ impl Scenario {
             if is_power_loss && partition.isr.iter().chain(&partition.elr).any(|member| *member == id) {
                 return members.clone().count() > 0 && members.all(is_whole);
             }
-            // Who led last may be behind those who are eligible, and leads if they are not any more.
+            // Who led last may be behind those who are eligible, and leads if they are not any
+            // more.
             partition.last_known_elr.is_empty() || members.any(is_whole)
         })
     }

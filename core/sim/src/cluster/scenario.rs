@@ -251,7 +251,8 @@ impl Scenario {
         for _ in 0..rng.below(7) {
             let Some((producer, id)) = pick(rng, &self.producers).copied() else { return };
             for _ in 0..=rng.below(4) {
-                // What only its leader has is nobody's to expect: of a key nobody could say what the newest is.
+                // What only its leader has is nobody's to expect: of a key nobody could say what
+                // the newest is.
                 let is_loose = ProducerKind::of(id) == ProducerKind::LeaderOnly;
                 let topics = &TOPICS[..if is_loose { LOOSE_TOPICS } else { TOPICS.len() }];
                 let topic = pick(rng, topics).copied().unwrap_or_default();

@@ -26,7 +26,8 @@ const NO_NODE: i32 = -101;
 const PERSISTENT: i32 = 0;
 const EPHEMERAL: i32 = 1;
 
-/// A write that was acknowledged: the version that it made, with what, when it was asked for and when it was answered.
+/// A write that was acknowledged: the version that it made, with what, when it was asked for and
+/// when it was answered.
 #[derive(Clone, Copy, Debug)]
 pub struct Written {
     pub version: i32,
@@ -67,7 +68,8 @@ pub struct Client {
     heard_at: Instant,
     /// When it was answered last.
     pub served_at: Instant,
-    /// When it was answered again after a silence that its session may not outlive: the leader may not have heard in time.
+    /// When it was answered again after a silence that its session may not outlive: the leader may
+    /// not have heard in time.
     back_at: Instant,
     session: i64,
     password: Vec<u8>,

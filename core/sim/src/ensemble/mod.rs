@@ -1,5 +1,5 @@
-//! A ZooKeeper ensemble of three under faults, all from one seed: clients count in one znode, each from what it has read, and go from server to server with
-//! their sessions.
+//! A ZooKeeper ensemble of three under faults, all from one seed: clients count in one znode, each
+//! from what it has read, and go from server to server with their sessions.
 
 mod client;
 #[cfg(test)]

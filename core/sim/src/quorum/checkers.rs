@@ -20,7 +20,8 @@ pub enum Checker {
     VoteRemembered,
     /// The high watermark of a replica goes up while it lives.
     HighWatermarkMonotonic,
-    /// What a leader takes for committed is on the disks of a majority; what others do, a leader has before.
+    /// What a leader takes for committed is on the disks of a majority; what others do, a leader
+    /// has before.
     HighWatermarkOnMajority,
     /// What a leader commits ends with something of its own epoch.
     HighWatermarkOfOwnEpoch,
@@ -36,7 +37,8 @@ pub enum Checker {
     AcknowledgedKept,
     /// Nobody finds something that cannot be.
     NobodyFails,
-    /// A replica in trouble, or coming back from it, does not depose a leader that the others follow.
+    /// A replica in trouble, or coming back from it, does not depose a leader that the others
+    /// follow.
     LeaderUndisturbed,
     /// Once everything is well somebody leads, soon.
     ElectionEnds,

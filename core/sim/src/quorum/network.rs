@@ -1,4 +1,5 @@
-//! The network between replicas: each direction between two of them may be cut, slow, lossy, or repeat what it carries.
+//! The network between replicas: each direction between two of them may be cut, slow, lossy, or
+//! repeat what it carries.
 
 use ottla_base::rng::Rng;
 use ottla_base::tree::BTreeSet;

@@ -104,7 +104,8 @@ impl Node {
         let newest = ottla_node::quorum::raft::rpc::VERSIONS.iter().find(|(key, ..)| *key == api_key);
         let newest = newest.map_or(0, |(_, _, newest)| *newest);
         match api_key {
-            // Before pre-votes, and where voters have no directories, before they are named by a key.
+            // Before pre-votes, and where voters have no directories, before they are named by a
+            // key.
             ApiKey::Vote if self.is_old => i16::from(is_versioned),
             ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch | ApiKey::FetchSnapshot if self.is_old => {
                 i16::from(is_versioned)

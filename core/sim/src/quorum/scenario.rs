@@ -425,7 +425,8 @@ impl Scenario {
         }
     }
 
-    /// Replicas that have died as they were to are counted; one that gave up for no reason breaks a promise.
+    /// Replicas that have died as they were to are counted; one that gave up for no reason breaks a
+    /// promise.
     fn bury(&mut self) {
         for id in self.ids() {
             let Some(node) = self.world.nodes.get_mut(&id) else { continue };
@@ -619,7 +620,8 @@ impl Scenario {
 
     fn remove_voter(&mut self) {
         let (Some(leader), Some(voters)) = (self.leader(), self.voters()) else { return };
-        // With two voters, a leader that is removed and gone before the other has heard of it leaves nobody who could be elected.
+        // With two voters, a leader that is removed and gone before the other has heard of it
+        // leaves nobody who could be elected.
         if !self.is_dynamic() || voters.len() < 3 {
             return;
         }
@@ -627,7 +629,8 @@ impl Scenario {
         for _ in 0..1 + self.rng.below(2) {
             let Some(id) = self.pick(&ids) else { return };
             let Some(voter) = voters.get(id) else { return };
-            // An administrator who leaves more voters that are gone for good than others gets what was asked for.
+            // An administrator who leaves more voters that are gone for good than others gets what
+            // was asked for.
             let is_there = |voter: &&Voter| {
                 self.world.nodes.get(&voter.id).is_some_and(|node| node.directory_id == voter.directory_id)
             };
@@ -666,17 +669,20 @@ impl Scenario {
         self.count(if is_replaced { Fault::DiskReplaced } else { Fault::PortChanged });
     }
 
-    /// Whether the voters can do without a disk: of those that are left a majority has what is committed. Where nobody leads nobody knows.
+    /// Whether the voters can do without a disk: of those that are left a majority has what is
+    /// committed. Where nobody leads nobody knows.
     fn may_lose_disk(&self, victim: i32) -> bool {
         let Some(voters) = self.voters() else { return false };
-        // Any set that a replica takes for the newest counts: it may be the one that is committed in the end.
+        // Any set that a replica takes for the newest counts: it may be the one that is committed
+        // in the end.
         let sets =
             self.world.nodes.values().filter_map(|node| node.quorum.as_ref()).map(|quorum| quorum.voters());
         let is_left = |voter: &&Voter| {
             let node = self.world.nodes.get(&voter.id);
             voter.id != victim && node.is_some_and(|node| node.directory_id == voter.directory_id)
         };
-        // All others have all of it, so that what is committed is not on a bare majority of which one goes.
+        // All others have all of it, so that what is committed is not on a bare majority of which
+        // one goes.
         let committed = self.world.nodes.get(&self.leader().unwrap_or(0));
         let end = committed.and_then(|node| Some(node.quorum.as_ref()?.log().end_offset()));
         let has_all = |voter: &Voter| {
@@ -800,7 +806,8 @@ impl Scenario {
             key.is_some_and(|key| voters.is_voter(key))
         };
         let others: Vec<i32> = voters.ids().into_iter().filter(|id| *id != leader).filter(live).collect();
-        // The leader and enough others are well without the one. Where somebody does not know pre-votes nobody asks for them.
+        // The leader and enough others are well without the one. Where somebody does not know
+        // pre-votes nobody asks for them.
         let has_old = self.world.nodes.values().any(|node| node.is_old);
         if has_old || others.len() < 2 || others.len() < voters.majority() {
             return;

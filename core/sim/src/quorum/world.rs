@@ -339,7 +339,8 @@ impl World {
         }
     }
 
-    /// A process that was to die in the middle of an operation of its disk has: only the disk is left.
+    /// A process that was to die in the middle of an operation of its disk has: only the disk is
+    /// left.
     fn dies(&mut self, id: i32) -> bool {
         let Some(node) = self.nodes.get_mut(&id) else { return false };
         let Some(remains) = node.disk.take_remains() else { return false };

@@ -238,7 +238,8 @@ impl Killed {
         table
     }
 
-    /// Every key has the last of its records up to the newest that there is, but for those that were lost.
+    /// Every key has the last of its records up to the newest that there is, but for those that
+    /// were lost.
     fn check(&mut self, seed: u64) {
         let table = self.table();
         let Some(Client::Producer(_, deliveries)) = self.world.program(self.writer) else { panic!() };
@@ -283,7 +284,8 @@ fn kill_and_clean(seed: u64) -> [usize; 3] {
         let after = killed.table();
         if is_power_loss {
             let newest = |table: &BTreeMap<u64, usize>| table.values().max().map_or(0, |newest| newest + 1);
-            // Any record may be gone that was not on the disk, and in a compacted log nobody can tell.
+            // Any record may be gone that was not on the disk, and in a compacted log nobody can
+            // tell.
             let is_gone = |n: &usize| after.get(&killed.sent[*n]).is_none_or(|left| n > left);
             killed.lost.extend((0..newest(&before)).filter(is_gone));
             for (key, number) in synced {

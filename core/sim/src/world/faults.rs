@@ -20,8 +20,8 @@ pub enum Astray {
 pub(super) const FOREVER: Instant = Instant(u64::MAX);
 
 impl<S: Disk, P: Program> World<S, P> {
-    /// Kills the broker's process; its disk keeps what was written. What was on its way to clients arrives, or is lost with the
-    /// connections.
+    /// Kills the broker's process; its disk keeps what was written. What was on its way to clients
+    /// arrives, or is lost with the connections.
     pub fn crash_host(&mut self, id: i32) {
         if let Some(host) = self.hosts.get_mut(&id) {
             host.crash();
@@ -86,7 +86,8 @@ impl<S: Disk, P: Program> World<S, P> {
         self.is_cut(id, CLIENTS) && self.is_cut(CLIENTS, id)
     }
 
-    /// A host that was cut off is back; what waited arrives. From hosts that are cut off themselves nothing comes.
+    /// A host that was cut off is back; what waited arrives. From hosts that are cut off themselves
+    /// nothing comes.
     pub fn reconnect(&mut self, id: i32) {
         for other in self.others(id).into_iter().filter(|other| !self.is_cut_off(*other)).collect::<Vec<_>>()
         {
@@ -95,7 +96,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// From one to another everything comes through again, as fast as elsewhere; what waited arrives.
+    /// From one to another everything comes through again, as fast as elsewhere; what waited
+    /// arrives.
     pub fn mend(&mut self, from: i32, to: i32) {
         self.cut.remove(&(from, to));
         self.slow.remove(&(from, to));
@@ -157,7 +159,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Cuts a connection of those there are, chosen at random; what was on its way is lost. False when there is none.
+    /// Cuts a connection of those there are, chosen at random; what was on its way is lost. False
+    /// when there is none.
     pub fn cut_connection(&mut self) -> bool {
         let chosen = self.rng.below(self.links.len());
         let chosen = self.links.nth(chosen);
@@ -175,12 +178,14 @@ impl<S: Disk, P: Program> World<S, P> {
         true
     }
 
-    /// Loses a frame that is on its way, and with it its connection: nothing else loses bytes of a stream. False when it is not.
+    /// Loses a frame that is on its way, and with it its connection: nothing else loses bytes of a
+    /// stream. False when it is not.
     pub fn drop_flight(&mut self, number: u64) -> bool {
         self.flying(number).is_some_and(|connection| self.break_connection(connection))
     }
 
-    /// A frame that is on its way takes longer, µs, and so does all that was sent behind it. False when it is not.
+    /// A frame that is on its way takes longer, µs, and so does all that was sent behind it. False
+    /// when it is not.
     pub fn delay_flight(&mut self, number: u64, delay_us: u64) -> bool {
         let Some(connection) = self.flying(number) else { return false };
         let flight_of = |event: &Event<S::Pending>| match event {

@@ -18,7 +18,8 @@ const LINGER_US: u64 = 400_000;
 const FLIGHTS_MAX: usize = 800;
 /// Bytes of each of them at most.
 const FRAME_MAX: usize = 8 << 10;
-/// Requests of a connection that wait for their answer and are remembered; those that are never answered make room.
+/// Requests of a connection that wait for their answer and are remembered; those that are never
+/// answered make room.
 const ASKED_MAX: usize = 64;
 /// The first version of Produce that brokers take (KIP-896).
 const PRODUCE_MIN: i16 = 3;

@@ -1,7 +1,7 @@
 //! Connections: who opened them and to whom, and what travels on them.
 //!
-//! A direction that is cut keeps what it carries until it is joined again, as TCP does; whether anybody waits for so long is up
-//! to both ends.
+//! A direction that is cut keeps what it carries until it is joined again, as TCP does; whether
+//! anybody waits for so long is up to both ends.
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
@@ -342,7 +342,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// The machine that an address leads to: by the port of its listener, and by the name where several listen on that port.
+    /// The machine that an address leads to: by the port of its listener, and by the name where
+    /// several listen on that port.
     fn resolve(&self, target: &Target) -> Option<i32> {
         let listens = |host: &Host<S>, is_named: bool| {
             let config = &host.config;

@@ -61,7 +61,8 @@ pub trait Program: Clone + std::fmt::Debug {
     /// What its user may tell it.
     type Input;
 
-    /// One of its links changed, its user said something, or a deadline passed. A fresh program is ticked first.
+    /// One of its links changed, its user said something, or a deadline passed. A fresh program is
+    /// ticked first.
     fn handle(&mut self, now: Now, compressors: &Compressors, event: ProgramEvent<Self::Input>);
 
     /// When it wants to be ticked.
@@ -371,7 +372,8 @@ impl<S: Disk, P: Program> World<S, P> {
         self.queue.keys().next().map(|(at, _)| *at).filter(|at| *at < FOREVER)
     }
 
-    /// Lets the next event happen; false when there is none up to `until`, where the clock then stands.
+    /// Lets the next event happen; false when there is none up to `until`, where the clock then
+    /// stands.
     pub fn step(&mut self, until: Instant) -> bool {
         match self.queue.first_key_value() {
             Some(((at, _), _)) if *at <= until => {}
@@ -580,7 +582,8 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Whether the process died in the middle of what it was writing: then nothing else of it has happened.
+    /// Whether the process died in the middle of what it was writing: then nothing else of it has
+    /// happened.
     fn died_writing(&mut self, host_id: i32) -> bool {
         let remains = self.hosts.get_mut(&host_id).and_then(|host| Some((host.store.take_remains()?, host)));
         let Some((remains, host)) = remains else { return false };

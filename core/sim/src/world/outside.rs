@@ -1,6 +1,7 @@
 //! Links that lead out of a world, to nodes that are elsewhere.
 //!
-//! In a world that is open the links of all programs do. What they ask of them is for whoever drives the world, who says in turn what happens there.
+//! In a world that is open the links of all programs do. What they ask of them is for whoever
+//! drives the world, who says in turn what happens there.
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;

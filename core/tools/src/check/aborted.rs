@@ -61,7 +61,8 @@ impl AbortedTransactions {
         read
     }
 
-    /// Follows the transactions of the log: whose abort marker goes by must be in the index if records of it went by.
+    /// Follows the transactions of the log: whose abort marker goes by must be in the index if
+    /// records of it went by.
     pub(super) fn pass<S: LogStore>(&mut self, run: &mut Run<'_, S>, batch: &Batch, walk: &mut Walk) {
         let header = batch.header();
         if !header.is_transactional() {

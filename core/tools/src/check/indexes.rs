@@ -25,7 +25,8 @@ impl<T> Default for Entries<T> {
 }
 
 impl<T: Copy> Entries<T> {
-    /// Reads a file whose size has to be one of entries. Room that an unclean stop left at its end is cut off.
+    /// Reads a file whose size has to be one of entries. Room that an unclean stop left at its end
+    /// is cut off.
     fn read<S: LogStore>(
         run: &mut Run<'_, S>,
         path: String,

@@ -1,4 +1,5 @@
-//! The metadata log: its records and snapshots, `quorum-state` and `bootstrap.checkpoint`, and what it says of the replicas.
+//! The metadata log: its records and snapshots, `quorum-state` and `bootstrap.checkpoint`, and what
+//! it says of the replicas.
 
 use ottla_base::tree::BTreeMap;
 use ottla_log::file_names::PARTITION_METADATA;
@@ -26,7 +27,8 @@ pub(super) struct Metadata {
 }
 
 impl Metadata {
-    /// Checks the metadata log of the node, and reads it. `None` if it is in none of the directories.
+    /// Checks the metadata log of the node, and reads it. `None` if it is in none of the
+    /// directories.
     pub(super) fn read<S: LogStore>(run: &mut Run<'_, S>, log_dirs: &[LogDir]) -> Option<Self> {
         let log_dir = log_dirs.iter().find(|log_dir| log_dir.has_metadata())?;
         let properties = log_dir.properties.as_ref();

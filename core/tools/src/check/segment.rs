@@ -17,7 +17,8 @@ use super::{LogStore, Run};
 /// What is carried from one segment to the next.
 #[derive(Debug)]
 pub(super) struct Walk {
-    /// The offset after the last batch; `None` before the first segment, and where a segment cannot be read to its end.
+    /// The offset after the last batch; `None` before the first segment, and where a segment cannot
+    /// be read to its end.
     pub(super) next_offset: Option<i64>,
     epochs: LeaderEpochs,
     /// Where the transactions that are open begin, by their producers.

@@ -1,4 +1,5 @@
-//! One fault of each kind is planted in a directory as a node leaves it: the check names it, and nothing else.
+//! One fault of each kind is planted in a directory as a node leaves it: the check names it, and
+//! nothing else.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -65,7 +66,8 @@ fn write_metadata(store: &mut MemoryStore) {
     }
 }
 
-/// Three segments: plain records, then a transaction that is aborted, then plain records again. Each has indexes.
+/// Three segments: plain records, then a transaction that is aborted, then plain records again.
+/// Each has indexes.
 fn write_partition(store: &mut MemoryStore) {
     let config = LogConfig { segment_bytes: 1_000, index_interval_bytes: 100, ..LogConfig::default() };
     let options = OpenLog {

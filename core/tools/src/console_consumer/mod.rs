@@ -56,7 +56,8 @@ impl ConsoleConsumer {
         })
     }
 
-    /// From now on each record takes so long, and is committed before something comes of it, or after.
+    /// From now on each record takes so long, and is committed before something comes of it, or
+    /// after.
     pub fn takes_time(&mut self, record_ms: i64, commits_first: bool) {
         self.work = Some(Work::new(record_ms, commits_first));
     }

@@ -1,4 +1,5 @@
-//! Records that take their time, one after another: Kafka's own tool only prints, programs do more. The playground has such consumers.
+//! Records that take their time, one after another: Kafka's own tool only prints, programs do more.
+//! The playground has such consumers.
 
 use ottla_base::time::Instant;
 use ottla_client::{Consumer, ConsumerRecord};

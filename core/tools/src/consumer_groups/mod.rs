@@ -1,4 +1,5 @@
-//! `kafka-consumer-groups`: lists, describes and deletes groups, and resets and deletes what they have committed.
+//! `kafka-consumer-groups`: lists, describes and deletes groups, and resets and deletes what they
+//! have committed.
 
 mod deletion;
 mod describe;

@@ -12,7 +12,8 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 /// Longer words are quoted by Kafka's writer, whatever is in them.
 const UNQUOTED_MAX: usize = 24;
 
-/// Reads `topic,partition,offset` of the one group that is named, or `group,topic,partition,offset`.
+/// Reads `topic,partition,offset` of the one group that is named, or
+/// `group,topic,partition,offset`.
 pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, Refusal> {
     let lines: Vec<Vec<String>> = text.lines().filter(|line| !line.is_empty()).map(fields).collect();
     let group = group.filter(|_| lines.first().is_some_and(|line| row(line).is_some()));

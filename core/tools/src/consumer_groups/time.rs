@@ -4,7 +4,8 @@ use crate::failure::Refusal;
 
 const DAY_MS: i64 = 86_400_000;
 
-/// ms since 1970 of `2026-01-31T23:59:59.999`, with an offset (`Z`, `+09`, `+09:00`) or without one, which means UTC.
+/// ms since 1970 of `2026-01-31T23:59:59.999`, with an offset (`Z`, `+09`, `+09:00`) or without
+/// one, which means UTC.
 pub fn datetime(text: &str) -> Result<i64, Refusal> {
     let unparsed =
         |sentence: String| Refusal::new("RuntimeException", format!("java.text.ParseException: {sentence}"));
@@ -63,7 +64,8 @@ fn zone_ms(text: &str) -> Option<i64> {
     Some(sign * (two(1)? * 60 + minutes) * 60_000)
 }
 
-/// ms of `P1DT2H3M4.5S`: of days, hours, minutes and seconds any may be missing, and any may be negative.
+/// ms of `P1DT2H3M4.5S`: of days, hours, minutes and seconds any may be missing, and any may be
+/// negative.
 pub fn duration(text: &str) -> Result<i64, Refusal> {
     let unparsed = || Refusal::new("DateTimeParseException", "Text cannot be parsed to a Duration");
     ottla_base::time::iso_duration_ms(text).ok_or_else(unparsed)

@@ -32,7 +32,8 @@ pub(super) enum Decoder {
     RemoteLogMetadata,
 }
 
-/// The decoders of `org.apache.kafka.tools.api`, but for the one that would show where Java keeps an array.
+/// The decoders of `org.apache.kafka.tools.api`, but for the one that would show where Java keeps
+/// an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plain {
     String,
@@ -62,8 +63,8 @@ impl Plain {
     }
 }
 
-/// UTF-8 as Java reads it: half a surrogate pair, even one that is cut, is one character that cannot be shown, where Rust sees one
-/// for each byte.
+/// UTF-8 as Java reads it: half a surrogate pair, even one that is cut, is one character that
+/// cannot be shown, where Rust sees one for each byte.
 fn java_text(bytes: &[u8]) -> String {
     let mut mended = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
@@ -198,7 +199,8 @@ impl Value for ShareValue {
     }
 }
 
-/// A message of the consumers' protocol, its version first; one of a version to come is left as it is.
+/// A message of the consumers' protocol, its version first; one of a version to come is left as it
+/// is.
 fn embedded<M: Message>(bytes: &[u8]) -> Option<String> {
     let mut input = ottla_protocol::Decoder::new(Bytes::copy_from_slice(bytes));
     let version = input.i16().ok()?;

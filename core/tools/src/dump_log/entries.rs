@@ -1,5 +1,5 @@
-//! The batches of a `.log` or `.checkpoint` file as Apache Kafka's reader finds them: it ends where no whole batch is left, and
-//! fails only at a size that no batch has.
+//! The batches of a `.log` or `.checkpoint` file as Apache Kafka's reader finds them: it ends where
+//! no whole batch is left, and fails only at a size that no batch has.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

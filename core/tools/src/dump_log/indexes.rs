@@ -1,7 +1,7 @@
 //! `.index` and `.timeindex`: their entries, and whether they fit their log.
 //!
-//! What a running or killed broker left room for in a file counts as entries, as it does for Apache Kafka's tool: an entry
-//! for the base offset that is not the first ends the file.
+//! What a running or killed broker left room for in a file counts as entries, as it does for Apache
+//! Kafka's tool: an entry for the base offset that is not the first ends the file.
 
 use ottla_log::LogStore;
 use ottla_log::offset_index::OFFSET_INDEX_ENTRY_SIZE;
@@ -46,7 +46,8 @@ impl IndexBytes<OFFSET_INDEX_ENTRY_SIZE> {
         (self.offset([a, b, c, d]), i32::from_be_bytes([e, f, g, h]))
     }
 
-    /// The position of the last entry at or below `offset`, found as Apache Kafka finds it, which matters where entries do not rise.
+    /// The position of the last entry at or below `offset`, found as Apache Kafka finds it, which
+    /// matters where entries do not rise.
     fn lookup(&self, offset: i64) -> i32 {
         let entries = self.entries();
         let at = |slot: usize| entries.get(slot).map_or((i64::MAX, 0), |entry| self.parse(entry));
@@ -155,7 +156,8 @@ impl<S: LogStore> Dump<'_, S> {
             let position = self.position(&log_path, offsets.lookup(offset))?;
             let mut batches = Entries::new(self.store, &log_path, &log, (position, i32::MAX as u64))?;
             let mut found = None;
-            // Apache Kafka's tool reads to the end of the file each time, and so notices what is wrong there: once is enough.
+            // Apache Kafka's tool reads to the end of the file each time, and so notices what is
+            // wrong there: once is enough.
             while found.is_none() || at == 0 {
                 let Some((position, header)) = batches.next_header(self.store)? else { break };
                 found = found.or_else(|| (header.last_offset() >= offset).then_some((position, header)));

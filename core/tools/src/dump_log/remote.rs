@@ -19,7 +19,8 @@ const DELETE_STATES: [&str; 3] =
 /// The frame version before every record.
 const FRAME_VERSION: u32 = 1;
 
-/// A value: frame version, type and version as variable-length integers, then the record. The error is a sentence.
+/// A value: frame version, type and version as variable-length integers, then the record. The error
+/// is a sentence.
 pub(super) fn shown(value: Bytes) -> Result<String, String> {
     let mut decoder = Decoder::new(value);
     let mut number = || decoder.varint().map_err(|error| error.to_string());

@@ -1,4 +1,5 @@
-//! Tools that load a cluster and measure it: performance and latency, and clients whose doings can be verified.
+//! Tools that load a cluster and measure it: performance and latency, and clients whose doings can
+//! be verified.
 
 mod committer;
 pub mod consumer_performance;

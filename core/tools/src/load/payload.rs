@@ -17,7 +17,8 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// The parts of a text between which the delimiter stands, a regular expression: as `java.util.Scanner` sees them.
+    /// The parts of a text between which the delimiter stands, a regular expression: as
+    /// `java.util.Scanner` sees them.
     pub fn split(whole: &str, delimiter: &str) -> Option<Vec<Bytes>> {
         let delimiter = Regex::new(delimiter).ok()?;
         let start = delimiter.find(whole).filter(|first| first.start() == 0).map_or(0, |first| first.end());

@@ -1,4 +1,5 @@
-//! `kafka-producer-perf-test`: writes records as fast as it goes, or at a rate, and says how fast that was.
+//! `kafka-producer-perf-test`: writes records as fast as it goes, or at a rate, and says how fast
+//! that was.
 
 use std::collections::VecDeque;
 
@@ -93,7 +94,8 @@ pub struct ProducerPerformance {
     steady_state: Option<Stats>,
     sent: u64,
     failed: u64,
-    /// When those were sent that are not delivered, and their sizes; the first is that of record `settled`.
+    /// When those were sent that are not delivered, and their sizes; the first is that of record
+    /// `settled`.
     waiting: VecDeque<Option<(Timestamp, u64)>>,
     settled: u64,
     waiting_bytes: u64,

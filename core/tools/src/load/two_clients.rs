@@ -1,4 +1,5 @@
-//! Links of two clients in one tool, told apart: those of the first have even numbers, those of the second odd ones.
+//! Links of two clients in one tool, told apart: those of the first have even numbers, those of the
+//! second odd ones.
 
 use ottla_client::{LinkEffect, LinkEvent, LinkId};
 

@@ -1,4 +1,5 @@
-//! `kafka-verifiable-consumer`: reads in a group, commits what it has read, and says what happens, a line of JSON each.
+//! `kafka-verifiable-consumer`: reads in a group, commits what it has read, and says what happens,
+//! a line of JSON each.
 
 use ottla_base::json::quoted;
 use ottla_base::rng::Rng;

@@ -1,4 +1,5 @@
-//! `kafka-verifiable-producer`: writes numbers that go up, and says of each what became of it, a line of JSON.
+//! `kafka-verifiable-producer`: writes numbers that go up, and says of each what became of it, a
+//! line of JSON.
 
 use bytes::Bytes;
 use ottla_base::json::quoted;

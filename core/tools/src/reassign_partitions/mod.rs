@@ -1,4 +1,5 @@
-//! `kafka-reassign-partitions`: moves replicas from broker to broker, and from directory to directory.
+//! `kafka-reassign-partitions`: moves replicas from broker to broker, and from directory to
+//! directory.
 
 mod answers;
 mod options;

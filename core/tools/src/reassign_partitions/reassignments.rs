@@ -107,7 +107,8 @@ pub fn directories(broker: i32, reply: &Reply) -> Result<BTreeMap<Replica, Direc
     Ok(found)
 }
 
-/// How the replicas of a plan stand that have to be in certain directories, and whether all are where they should be or will not move.
+/// How the replicas of a plan stand that have to be in certain directories, and whether all are
+/// where they should be or will not move.
 pub fn moves(wanted: &BTreeMap<Replica, Str>, found: &BTreeMap<Replica, Directories>) -> (String, bool) {
     let (mut lines, mut are_done) = (Vec::new(), true);
     for (place, target) in wanted {

@@ -1,4 +1,5 @@
-//! Throttles of replicas that move (KIP-73): who copies from whom, and what is set so that they do it slowly.
+//! Throttles of replicas that move (KIP-73): who copies from whom, and what is set so that they do
+//! it slowly.
 
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::Str;
@@ -50,7 +51,8 @@ impl Moves {
         Self(moves)
     }
 
-    /// What topics are set: which replicas are throttled where they are read, and where they are written.
+    /// What topics are set: which replicas are throttled where they are read, and where they are
+    /// written.
     pub fn of_topics(&self) -> BTreeMap<Str, Settings> {
         let mut topics: BTreeMap<Str, [BTreeSet<String>; 2]> = BTreeMap::new();
         for ((topic, partition), moving) in &self.0 {

@@ -51,7 +51,8 @@ enum Kind {
     },
     Create,
     Delete,
-    /// `deleteall` looks for all of them first, those above before their children; so many have been listed.
+    /// `deleteall` looks for all of them first, those above before their children; so many have
+    /// been listed.
     Find {
         found: Vec<String>,
         listed: usize,

@@ -1,6 +1,8 @@
-//! Every administrative tool with every option that it documents, four ways: Apache Kafka's tool against Apache Kafka and against Ottla, Ottla's
-//! tool against Ottla and against Apache Kafka. All must say the same, errors included, and end the same. Each way has a broker
-//! of its own, so that what a step changes is there for the next. At the end stands a table: tool, option, the same or why not.
+//! Every administrative tool with every option that it documents, four ways: Apache Kafka's tool
+//! against Apache Kafka and against Ottla, Ottla's tool against Ottla and against Apache Kafka. All
+//! must say the same, errors included, and end the same. Each way has a broker of its own, so that
+//! what a step changes is there for the next. At the end stands a table: tool, option, the same or
+//! why not.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -146,7 +148,8 @@ fn plain(peer: &Peer, family: &Family, step: &str, text: &str) -> String {
     lines.join("\n")
 }
 
-/// Causes, loggers' lines, and warnings that are logged: by Apache Kafka's scripts, and not by its classes.
+/// Causes, loggers' lines, and warnings that are logged: by Apache Kafka's scripts, and not by its
+/// classes.
 fn is_of_java(line: &str) -> bool {
     let begins = [
         "Caused by: ",

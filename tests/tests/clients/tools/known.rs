@@ -1,4 +1,5 @@
-//! Where a tool or a broker is known to say something else, and why. What is not listed fails the test, and so does what nothing meets any more.
+//! Where a tool or a broker is known to say something else, and why. What is not listed fails the
+//! test, and so does what nothing meets any more.
 
 /// A difference that is known.
 pub struct Known {

@@ -150,7 +150,8 @@ pub const LOAD_FAMILIES: [Family; 5] = [
     },
 ];
 
-/// A line whose figures are masked; none for progress, of which there is as much as there is time for.
+/// A line whose figures are masked; none for progress, of which there is as much as there is time
+/// for.
 pub fn unmeasured(line: &str) -> Option<String> {
     if line.ends_with(" max latency.") || line == "In steady state." {
         return None;

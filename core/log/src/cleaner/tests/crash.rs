@@ -105,7 +105,8 @@ fn open(store: &mut Faulty, recovery_point: i64, config: &LogConfig) -> Log<Faul
     log
 }
 
-/// A log of several groups of segments, with all that a cleaning can meet, on the disk. `flushed` is its recovery point.
+/// A log of several groups of segments, with all that a cleaning can meet, on the disk. `flushed`
+/// is its recovery point.
 fn prepared(flushed: i64) -> (Faulty, Log<Faulty>, LogConfig) {
     let config = LogConfig { segment_bytes: 400, file_delete_delay_ms: 0, ..config() };
     let disk = SimDisk::with_directory("data");
@@ -152,7 +153,8 @@ fn clean_until_refused(store: &mut Faulty, log: &mut Log<Faulty>) -> Result<Clea
     }
 }
 
-/// Whether the batches of the transactions that [`prepared`] aborts, as far as they are there, are in the index.
+/// Whether the batches of the transactions that [`prepared`] aborts, as far as they are there, are
+/// in the index.
 fn says_what_was_aborted(log: &Log<Faulty>, store: &mut Faulty) -> bool {
     let known: Vec<_> = log.segments().iter().flat_map(|segment| segment.aborted(store).unwrap()).collect();
     let is_known =

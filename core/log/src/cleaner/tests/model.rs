@@ -34,7 +34,8 @@ struct Model {
 }
 
 impl Model {
-    /// What a cleaning of `from..to` leaves at `now_ms`. The last segment that it writes anew reaches up to `reach`.
+    /// What a cleaning of `from..to` leaves at `now_ms`. The last segment that it writes anew
+    /// reaches up to `reach`.
     fn clean(&mut self, (from, to, reach): (i64, i64, i64), now_ms: i64, delete_retention_ms: i64) {
         let mut last = BTreeMap::new();
         for batch in self.batches.iter().filter(|batch| !batch.is_aborted) {

@@ -116,7 +116,8 @@ fn what_was_aborted_goes_at_once_and_its_marker_last() {
         let control = batches(log, store).into_iter().filter(|batch| batch.is_control());
         control.map(|batch| (batch.base_offset, batch.delete_horizon_ms())).collect()
     };
-    // The record of the aborted transaction was the last of its key, and is none. Its batch was there, so the marker stays as it is.
+    // The record of the aborted transaction was the last of its key, and is none. Its batch was
+    // there, so the marker stays as it is.
     clean(&mut log, &mut store, 1_000);
     assert_eq!(offsets(&log, &mut store), [0, 2, 6, 7]);
     assert_eq!(markers(&log, &mut store), [(3, None), (4, None)]);
@@ -352,7 +353,8 @@ fn reads_and_appends_go_on() {
             end
         );
     }
-    // What was read is still there, and the place that was remembered is not where the next batch is.
+    // What was read is still there, and the place that was remembered is not where the next batch
+    // is.
     assert_eq!(store.read_slice(&slice).unwrap(), bytes);
     let next = log.read(&mut store, 4, 1, FetchIsolation::HighWatermark, true, before.next.as_ref()).unwrap();
     let next = store.read_slice(&next.records.unwrap()).unwrap();

@@ -1,6 +1,7 @@
 //! gzip (RFC 1952): one member per batch is written; any number of them is read.
 //!
-//! The frame is written and read here, around raw deflate: what the decoder brings for it would be a second implementation of CRC-32.
+//! The frame is written and read here, around raw deflate: what the decoder brings for it would be
+//! a second implementation of CRC-32.
 
 use std::io::Write;
 

@@ -1,8 +1,9 @@
-//! lz4 in its frame format (version 1.6). Written as Kafka's clients write it: independent blocks of 64 KiB, no content
-//! size, no checksums but the header's. Read: any frame without a dictionary, one after another.
+//! lz4 in its frame format (version 1.6). Written as Kafka's clients write it: independent blocks
+//! of 64 KiB, no content size, no checksums but the header's. Read: any frame without a dictionary,
+//! one after another.
 //!
-//! The compressor is our own because its bytes must be the same on 32 and 64 bits: it is greedy, with one table of the
-//! last position of each hash.
+//! The compressor is our own because its bytes must be the same on 32 and 64 bits: it is greedy,
+//! with one table of the last position of each hash.
 
 use bytes::Bytes;
 use twox_hash::XxHash32;
@@ -75,8 +76,8 @@ pub(super) fn decompress(
     }
 }
 
-/// The frame with the header checksum that it should have, for those that got it wrong. What is too short or no frame
-/// stays as it is.
+/// The frame with the header checksum that it should have, for those that got it wrong. What is too
+/// short or no frame stays as it is.
 pub(in crate::record) fn with_valid_header(frame: &Bytes) -> Bytes {
     const DESCRIPTOR_START: usize = 4;
     let Some(flags) = frame.get(DESCRIPTOR_START) else { return frame.clone() };

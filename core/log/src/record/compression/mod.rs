@@ -1,9 +1,9 @@
 //! Compression of batches: the codecs that Kafka names, as values that the shell lends.
 //!
-//! [`Compressors::default`] holds codecs in pure Rust that give the same bytes on every target; the simulator and the
-//! page use them. A native server may put its own in their place (C zstd compresses better). Whatever decompresses
-//! keeps to the bound that it is given: a few bytes from a client never become more memory than [`DecompressionLimits`]
-//! allow.
+//! [`Compressors::default`] holds codecs in pure Rust that give the same bytes on every target; the
+//! simulator and the page use them. A native server may put its own in their place (C zstd
+//! compresses better). Whatever decompresses keeps to the bound that it is given: a few bytes from
+//! a client never become more memory than [`DecompressionLimits`] allow.
 
 mod gzip;
 mod lz4;
@@ -19,12 +19,12 @@ use bytes::Bytes;
 /// What batches become when they are decompressed, more or less: room for so much is made at once.
 const USUAL_RATIO: usize = 3;
 
-/// Compresses all of `input` and appends the result to `output`. The level is the codec's own (`compression.*.level`);
-/// `None` is its default.
+/// Compresses all of `input` and appends the result to `output`. The level is the codec's own
+/// (`compression.*.level`); `None` is its default.
 pub type Compress = fn(input: &[u8], level: Option<i32>, output: &mut Vec<u8>);
 
-/// Decompresses all of `input` and appends at most `output_max` bytes to `output`; after an error, what could be read
-/// before it.
+/// Decompresses all of `input` and appends at most `output_max` bytes to `output`; after an error,
+/// what could be read before it.
 pub type Decompress =
     fn(input: &[u8], output_max: usize, output: &mut Vec<u8>) -> Result<(), DecompressError>;
 
@@ -230,8 +230,8 @@ impl CompressionType {
         }
     }
 
-    /// Reads a name of `compression.type`: a producer's (`none`) or a topic's (`uncompressed`). A topic's `producer`
-    /// is no codec and gives `None`.
+    /// Reads a name of `compression.type`: a producer's (`none`) or a topic's (`uncompressed`). A
+    /// topic's `producer` is no codec and gives `None`.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "none" | "uncompressed" => Some(Self::None),

@@ -1,5 +1,6 @@
-//! snappy in the framing of xerial's snappy-java, which Kafka's clients write: a magic, two versions, then blocks, each
-//! after its length. Some clients send one bare block instead; that is read too.
+//! snappy in the framing of xerial's snappy-java, which Kafka's clients write: a magic, two
+//! versions, then blocks, each after its length. Some clients send one bare block instead; that is
+//! read too.
 
 use snap::raw::{Decoder, Encoder, decompress_len};
 

@@ -21,7 +21,8 @@ impl<T> OrCorrupt<T> for Option<T> {
     }
 }
 
-/// The bound on the output of one call: where the output must end at the latest, and the bytes that this is.
+/// The bound on the output of one call: where the output must end at the latest, and the bytes that
+/// this is.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bound {
     pub end: usize,
@@ -40,8 +41,8 @@ impl Bound {
         }
     }
 
-    /// Runs the decoder of one block, which by its format makes at most `block_max` bytes: more is corrupt, unless it is
-    /// the bound that is in the way.
+    /// Runs the decoder of one block, which by its format makes at most `block_max` bytes: more is
+    /// corrupt, unless it is the bound that is in the way.
     pub fn block(
         &self,
         output: &mut Vec<u8>,
@@ -56,7 +57,8 @@ impl Bound {
     }
 }
 
-/// So much is copied at once where there is so much: most pieces are shorter, and it costs less than a copy of any length.
+/// So much is copied at once where there is so much: most pieces are shorter, and it costs less
+/// than a copy of any length.
 const STEP_BYTES: usize = 16;
 
 #[derive(Debug)]

@@ -42,7 +42,8 @@ pub enum ValidationError {
         records_count: i32,
         last_offset_delta: i32,
     },
-    /// Offset deltas are 0, 1, 2 … (Kafka lets gaps pass in uncompressed batches, and fails on them in others.)
+    /// Offset deltas are 0, 1, 2 … (Kafka lets gaps pass in uncompressed batches, and fails on them
+    /// in others.)
     OffsetDelta {
         batch_index: i32,
         offset_delta: i32,
@@ -54,7 +55,8 @@ pub enum ValidationError {
     },
     /// The records are not what the header says.
     Records(RecordError),
-    /// Well-formed records that the topic's configuration refuses; at most [`REJECTED_RECORDS_MAX`].
+    /// Well-formed records that the topic's configuration refuses; at most
+    /// [`REJECTED_RECORDS_MAX`].
     Rejected(Vec<RejectedRecord>),
 }
 
@@ -181,7 +183,8 @@ impl ValidationError {
         }
     }
 
-    /// What goes into `record_errors` of the Produce response; empty unless single records are to blame.
+    /// What goes into `record_errors` of the Produce response; empty unless single records are to
+    /// blame.
     pub fn rejected_records(&self) -> &[RejectedRecord] {
         match self {
             Self::Rejected(records) => records,

@@ -1,7 +1,8 @@
 //! What a leader demands of a produced batch, and what it makes of it before it is appended.
 //!
-//! An uncompressed batch costs one pass for the checksum and one walk over its varints; nothing is allocated. A
-//! compressed batch is decompressed for the walk and appended as it came, unless the topic wants another codec.
+//! An uncompressed batch costs one pass for the checksum and one walk over its varints; nothing is
+//! allocated. A compressed batch is decompressed for the walk and appended as it came, unless the
+//! topic wants another codec.
 
 mod error;
 #[cfg(test)]
@@ -71,7 +72,8 @@ pub enum AppendOrigin {
 pub struct ValidatedBatch {
     header: BatchHeader,
     body: Bytes,
-    /// The first record with the largest timestamp, as an offset delta; under LogAppendTime the last record.
+    /// The first record with the largest timestamp, as an offset delta; under LogAppendTime the
+    /// last record.
     pub max_timestamp_offset_delta: i32,
     /// The bytes are not the producer's: codec or format were converted.
     pub is_rebuilt: bool,
@@ -98,8 +100,8 @@ impl ValidatedBatch {
     }
 }
 
-/// Validates the records of one partition of a Produce request. `now_ms` is the wall clock. What follows the first batch
-/// must be less than a batch, and is dropped.
+/// Validates the records of one partition of a Produce request. `now_ms` is the wall clock. What
+/// follows the first batch must be less than a batch, and is dropped.
 pub fn validate(
     records: &Bytes,
     origin: AppendOrigin,
@@ -353,7 +355,8 @@ impl Validation<'_> {
         }
     }
 
-    /// Kafka reads record by record: what is wrong with one is found before the end of what can be decompressed.
+    /// Kafka reads record by record: what is wrong with one is found before the end of what can be
+    /// decompressed.
     fn unreadable(&self, batch: &Batch, source: CompressionType, error: RecordError) -> ValidationError {
         if error == RecordError::Decompress(DecompressError::Corrupt) {
             let part = self.compressors.readable_part(source, &batch.body());

@@ -14,7 +14,8 @@ const STRICTER: [(&str, &str); 2] = [
     ("gaps-gzip", "INVALID_RECORD"),
 ];
 
-/// Kafka takes each message of a legacy set for a batch of one, and stops at the first that it rejects.
+/// Kafka takes each message of a legacy set for a batch of one, and stops at the first that it
+/// rejects.
 const OTHER_INDEXES: [&str; 2] = ["legacy0-keyless-none", "legacy1-keyless-none"];
 
 #[test]

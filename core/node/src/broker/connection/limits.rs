@@ -1,4 +1,5 @@
-//! Limits of clients as a connection meets them: what it has to ask [`Quotas`](crate::broker::Quotas) before it answers.
+//! Limits of clients as a connection meets them: what it has to ask
+//! [`Quotas`](crate::broker::Quotas) before it answers.
 
 use std::sync::Arc;
 
@@ -52,7 +53,8 @@ impl Limits {
 }
 
 impl<S: LogStore> Connection<S> {
-    /// Asks how long the client has to wait after this request, if there is a limit on what it has used.
+    /// Asks how long the client has to wait after this request, if there is a limit on what it has
+    /// used.
     pub(super) fn weigh(
         &self,
         cx: &mut Cx<'_, S>,
@@ -127,7 +129,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// The answer as it leaves. A Fetch of a client that has to wait is answered with nothing, as if it had not been.
+    /// The answer as it leaves. A Fetch of a client that has to wait is answered with nothing, as
+    /// if it had not been.
     pub(super) fn throttle(
         &mut self,
         now: Instant,
@@ -151,7 +154,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// Takes no other request for so long. Who has passed on a client's request sees to that itself.
+    /// Takes no other request for so long. Who has passed on a client's request sees to that
+    /// itself.
     pub(super) fn mute(&mut self, now: Instant, request: &Request, throttle_ms: i32) {
         if throttle_ms > 0 && request.context.envelope.is_none() {
             self.muted_until = self.muted_until.max(Some(now.plus_ms(i64::from(throttle_ms))));

@@ -1,4 +1,5 @@
-//! [`PartitionCoordinators`]: coordinators of one kind, each over a partition of an internal topic that this shard leads.
+//! [`PartitionCoordinators`]: coordinators of one kind, each over a partition of an internal topic
+//! that this shard leads.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -235,7 +236,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
                 self.ready.extend(runtime.take_ready());
                 hand_on_traces(cx, runtime);
             }
-            // Its replicas do not follow: what was written may be committed later, and nobody is told.
+            // Its replicas do not follow: what was written may be committed later, and nobody is
+            // told.
             while let Some(since) = runtime.parked_since()
                 && since.plus_ms(commit_timeout_ms) <= now.monotonic
             {
@@ -254,7 +256,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
         let mut last_offset = next_offset.saturating_sub(1);
         let replayed =
             partition.for_each_record(cx, *next_offset, *end_offset, LOAD_STEP_BYTES, |at, record| {
-                // From the high watermark on every state is kept until it is committed, as after an append.
+                // From the high watermark on every state is kept until it is committed, as after an
+                // append.
                 if at.offset >= high_watermark {
                     state.appended(last_offset);
                 }
@@ -315,7 +318,8 @@ impl<S: LogStore, C: PartitionCoordinator> TopicCoordinators<S> for PartitionCoo
         let phase = Phase::Loading {
             state: Replicated::new(C::State::default()),
             next_offset: partition.log_start_offset(),
-            // What a predecessor appended last may have been acknowledged, before this broker heard that it is committed.
+            // What a predecessor appended last may have been acknowledged, before this broker heard
+            // that it is committed.
             end_offset: partition.log_end_offset(),
             rng,
         };

@@ -1,5 +1,5 @@
-//! AlterConfigs and IncrementalAlterConfigs: levels of loggers are changed here (KIP-412), all else is the controller's; but a broker's configuration is
-//! altered by way of that broker.
+//! AlterConfigs and IncrementalAlterConfigs: levels of loggers are changed here (KIP-412), all else
+//! is the controller's; but a broker's configuration is altered by way of that broker.
 
 use bytes::Bytes;
 use ottla_log::LogStore;
@@ -102,7 +102,8 @@ fn ask<S: LogStore>(
     }
 }
 
-/// What is wrong with the name of a broker whose configuration is to be altered; a controller is asked for any.
+/// What is wrong with the name of a broker whose configuration is to be altered; a controller is
+/// asked for any.
 fn foreign<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

@@ -1,4 +1,5 @@
-//! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken and DescribeDelegationToken (KIP-48, KIP-373): who may ask.
+//! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken and DescribeDelegationToken
+//! (KIP-48, KIP-373): who may ask.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

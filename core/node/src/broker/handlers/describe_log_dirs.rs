@@ -1,4 +1,5 @@
-//! DescribeLogDirs: what is in each log directory of this node, and how much of it (KIP-113, KIP-827, KIP-1066).
+//! DescribeLogDirs: what is in each log directory of this node, and how much of it (KIP-113,
+//! KIP-827, KIP-1066).
 
 use bytes::Bytes;
 use ottla_base::ids::ShardId;

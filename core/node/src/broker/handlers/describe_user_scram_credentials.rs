@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials: by which mechanisms users can authenticate, and with how many iterations (KIP-554).
+//! DescribeUserScramCredentials: by which mechanisms users can authenticate, and with how many
+//! iterations (KIP-554).
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;

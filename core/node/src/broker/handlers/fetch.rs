@@ -1,7 +1,8 @@
 //! Fetch: reads batches, waiting for `min.bytes` up to `max.wait` (KIP-74, 227, 320, 516).
 //!
-//! The limits are of the whole request, so the connection owns it: it watches every partition at its shard until Kafka's
-//! completion cases hold, then reads in request order with what is left of `max.bytes`. The first batch is always whole.
+//! The limits are of the whole request, so the connection owns it: it watches every partition at
+//! its shard until Kafka's completion cases hold, then reads in request order with what is left of
+//! `max.bytes`. The first batch is always whole.
 
 use bytes::Bytes;
 use ottla_base::ids::{ShardId, TopicIdPartition};
@@ -275,7 +276,8 @@ impl<S: LogStore> Join<S> {
             let seen = self.parts.get(index).and_then(|part: &PartState<S>| part.seen.as_ref());
             matches!(seen, Some(Ok(readable)) if readable.bytes > self.readable(index))
         };
-        // Only the first batch of the whole answer may exceed its limits, so order matters where one might.
+        // Only the first batch of the whole answer may exceed its limits, so order matters where
+        // one might.
         if all > self.max_bytes || (0..self.parts.len()).any(oversized) {
             for shard in shards {
                 let event = ShardEvent::Data { token: env.token(request), request: DataRequest::Unwatch };
@@ -477,7 +479,8 @@ fn partition_data<S: LogStore>(
                 ..data
             }
         }
-        // Kafka lists no aborted transactions of a partition that it refuses, and an empty list of one that it does not know.
+        // Kafka lists no aborted transactions of a partition that it refuses, and an empty list of
+        // one that it does not know.
         Err(code) => PartitionData {
             error_code: code.code(),
             high_watermark: -1,
@@ -490,7 +493,8 @@ fn partition_data<S: LogStore>(
     }
 }
 
-/// A request that asks for what there is not, as Kafka answers where it falls over: up to version 12 in each partition.
+/// A request that asks for what there is not, as Kafka answers where it falls over: up to version
+/// 12 in each partition.
 fn fail(asked: &FetchRequest, version: i16) -> FetchResponse {
     let error_code = ErrorCode::UnknownServerError.code();
     let refused = |topic: &FetchTopic| FetchableTopicResponse {

@@ -109,7 +109,8 @@ pub fn resume<S: LogStore>(request: &Request, response: ControllerResponse) -> H
     Ok(Outcome::Throttled(frame, throttle_ms))
 }
 
-/// Nothing was done: the answer says so where it has a place for it, or the client is sent away to come back.
+/// Nothing was done: the answer says so where it has a place for it, or the client is sent away to
+/// come back.
 fn failed<S: LogStore>(request: &Request, error: ErrorCode) -> Handled<S> {
     let error_code = error.code();
     Ok(Outcome::Reply(match request.api {

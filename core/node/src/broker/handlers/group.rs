@@ -1,4 +1,5 @@
-//! The classic group APIs: each group's part to its coordinator, and the parts of the answer put together.
+//! The classic group APIs: each group's part to its coordinator, and the parts of the answer put
+//! together.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,5 @@
-//! OffsetCommit, OffsetFetch and OffsetDelete: which topics there are is the broker's part, the offsets are the coordinator's.
+//! OffsetCommit, OffsetFetch and OffsetDelete: which topics there are is the broker's part, the
+//! offsets are the coordinator's.
 
 use bytes::Bytes;
 use ottla_log::LogStore;
@@ -231,7 +232,8 @@ pub fn add_topic_ids<S: LogStore>(env: &Env<'_, '_, S>, group: &mut OffsetFetchR
 }
 
 impl Refused {
-    /// Adds the refusals behind what the coordinators found; a group that failed as a whole says so alone.
+    /// Adds the refusals behind what the coordinators found; a group that failed as a whole says so
+    /// alone.
     pub fn put_back(self, mut groups: Vec<OffsetFetchResponseGroup>) -> Vec<OffsetFetchResponseGroup> {
         for (place, topic) in self.0 {
             if let Some(group) = groups.get_mut(place).filter(|group| group.error_code == 0) {

@@ -1,4 +1,5 @@
-//! A request over many partitions: shards answer part by part, the response leaves when all have answered.
+//! A request over many partitions: shards answer part by part, the response leaves when all have
+//! answered.
 
 use ottla_log::LogStore;
 use ottla_protocol::Response;

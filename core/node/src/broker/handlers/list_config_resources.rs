@@ -1,4 +1,5 @@
-//! ListConfigResources: what there is to be configured (KIP-1142); at version 0 the client metrics subscriptions (KIP-714).
+//! ListConfigResources: what there is to be configured (KIP-1142); at version 0 the client metrics
+//! subscriptions (KIP-714).
 
 use bytes::Bytes;
 use ottla_log::LogStore;

@@ -21,7 +21,8 @@ const NAMED: [(i64, i16); 6] = [(-1, 0), (-2, 0), (-3, 7), (-4, 8), (-5, 9), (-6
 
 /// The replica id of those who are none.
 const CONSUMER: i32 = -1;
-/// From here on "not available yet" has a code of its own; before, clients are told that there is no leader (KIP-207).
+/// From here on "not available yet" has a code of its own; before, clients are told that there is
+/// no leader (KIP-207).
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 
 /// The answer so far.

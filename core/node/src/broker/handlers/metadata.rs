@@ -28,8 +28,9 @@ const NOBODY: u64 = u64::MAX;
 /// From here on a client is told that the leader does not listen where it asked.
 const LISTENER_VERSION: i16 = 6;
 
-/// A request that waits to hear who leads instead of a broker that this node has lost sight of. A client that is told that the broker leads
-/// tries it, and asks again up to a second later; the news takes a tenth of that.
+/// A request that waits to hear who leads instead of a broker that this node has lost sight of. A
+/// client that is told that the broker leads tries it, and asks again up to a second later; the
+/// news takes a tenth of that.
 #[derive(Clone, Debug)]
 pub struct Join {
     /// What was asked, undecoded: it is asked again.

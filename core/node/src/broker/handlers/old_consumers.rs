@@ -9,7 +9,8 @@ use ottla_protocol::{ErrorCode, Records};
 use super::Env;
 use crate::broker::fetch_sessions::Wanted;
 
-/// Bytes that are converted for one answer, about. They are in memory; other answers stay in their files.
+/// Bytes that are converted for one answer, about. They are in memory; other answers stay in their
+/// files.
 const CONVERTED_MAX: usize = 8 << 20;
 /// From here on messages have timestamps (KIP-32).
 const TIMESTAMPS_VERSION: i16 = 2;

@@ -52,7 +52,8 @@ pub struct Join {
 /// A partition of the request: where it is and what it gets, or why not.
 type Decided = Result<(TopicIdPartition, Bytes), ErrorCode>;
 
-/// Where the answer for a topic, and for each of its partitions, stands. What is named twice is answered once.
+/// Where the answer for a topic, and for each of its partitions, stands. What is named twice is
+/// answered once.
 #[derive(Debug, Default)]
 struct Slots {
     topics: BTreeMap<(Str, Uuid), usize>,
@@ -176,7 +177,8 @@ fn check_whole(asked: &ProduceRequest, version: i16) -> Result<Option<Producer>,
                 }
             }
         }
-        // A codec is looked at early where zstd may not be sent; a producer id, wherever there is room for one.
+        // A codec is looked at early where zstd may not be sent; a producer id, wherever there is
+        // room for one.
         is_fatal |= first.magic == MAGIC_V2
             && (first.size < PRODUCER_ID_END
                 || version < PRODUCE_VERSION_ZSTD && first.attributes.compression().is_none());
@@ -184,8 +186,9 @@ fn check_whole(asked: &ProduceRequest, version: i16) -> Result<Option<Producer>,
     if is_fatal { Err(ApiError::bare(ErrorCode::UnknownServerError)) } else { Ok(transactional) }
 }
 
-/// Whether this broker leaves, and may pass on what it has handed over: not what another broker has passed on to it, and not for a client that
-/// has asked here who leads. That one needs a refusal to ask again, where others ask elsewhere once they are parted from.
+/// Whether this broker leaves, and may pass on what it has handed over: not what another broker has
+/// passed on to it, and not for a client that has asked here who leads. That one needs a refusal to
+/// ask again, where others ask elsewhere once they are parted from.
 fn may_pass_on<S: LogStore>(env: &Env<'_, '_, S>, request: &Request) -> bool {
     let is_broker = || request.context.client_id.as_deref().is_some_and(fetcher::is_client_id);
     // With ACLs the next leader would judge this broker's principal, and not the client's.

@@ -1,4 +1,5 @@
-//! What the replicas of the metadata log ask each other, and what others ask about them (KIP-595, 630, 853): answered by the quorum.
+//! What the replicas of the metadata log ask each other, and what others ask about them (KIP-595,
+//! 630, 853): answered by the quorum.
 
 use bytes::Bytes;
 use ottla_log::LogStore;
@@ -40,7 +41,8 @@ pub fn resume<S: LogStore>(request: &Request, response: rpc::Response) -> Handle
     }))
 }
 
-/// Versions before 2 know neither the directories of replicas nor the nodes, and say so when they are given some (KIP-853).
+/// Versions before 2 know neither the directories of replicas nor the nodes, and say so when they
+/// are given some (KIP-853).
 fn quorum_at(mut answer: DescribeQuorumResponse, version: i16) -> DescribeQuorumResponse {
     if version < 2 {
         answer.nodes.clear();

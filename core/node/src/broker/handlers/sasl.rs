@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate (KIP-43, KIP-152) on a listener where nobody authenticates, or after somebody has.
+//! SaslHandshake and SaslAuthenticate (KIP-43, KIP-152) on a listener where nobody authenticates,
+//! or after somebody has.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

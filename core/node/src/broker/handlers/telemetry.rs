@@ -1,5 +1,6 @@
-//! GetTelemetrySubscriptions and PushTelemetry: the metrics of clients (KIP-714). They are answered everywhere, as by Apache Kafka, and offered where
-//! `ottla.client.telemetry.enable` has somebody read them.
+//! GetTelemetrySubscriptions and PushTelemetry: the metrics of clients (KIP-714). They are answered
+//! everywhere, as by Apache Kafka, and offered where `ottla.client.telemetry.enable` has somebody
+//! read them.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

@@ -1,4 +1,5 @@
-//! WriteTxnMarkers: a transaction coordinator ends transactions in the partitions that this broker leads (KIP-98, KIP-890).
+//! WriteTxnMarkers: a transaction coordinator ends transactions in the partitions that this broker
+//! leads (KIP-98, KIP-890).
 
 use bytes::Bytes;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -22,7 +23,8 @@ use crate::partition::api::{DataRequest, MarkerPart, TxnEnd};
 /// The answer so far.
 pub type Join = super::join::Join<WriteTxnMarkersResponse, (usize, usize, usize)>;
 
-/// Where the answers stand: one for each producer, with each topic and partition once. A producer that ends nothing has none.
+/// Where the answers stand: one for each producer, with each topic and partition once. A producer
+/// that ends nothing has none.
 #[derive(Debug, Default)]
 struct Slots {
     producers: BTreeMap<i64, usize>,
@@ -120,7 +122,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(join.ask(env, request, fan_out, ask, Pending::WriteTxnMarkers))
 }
 
-/// A marker of nobody, for a partition that is there: Kafka falls over it, with all that is asked beside it.
+/// A marker of nobody, for a partition that is there: Kafka falls over it, with all that is asked
+/// beside it.
 fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
     let is_there = |topic: &WritableTxnMarkerTopic| {
         image.topic(&topic.name).is_some_and(|known| {

@@ -355,7 +355,8 @@ fn the_controller_is_told_where_replicas_are() {
         request.directories.iter().map(|directory| (directory.id, indexes(directory))).collect()
     };
     assert_eq!(asked(&house), [(DIRECTORIES[0], vec![0])], "one request at a time");
-    // The controller has not noted it: it is said again, with what has come meanwhile, but for what the metadata knows.
+    // The controller has not noted it: it is said again, with what has come meanwhile, but for what
+    // the metadata knows.
     let said = |error_code| {
         let partitions = vec![PartitionData { partition_index: 0, error_code }];
         let topics = vec![TopicData { topic_id: TOPIC, partitions }];

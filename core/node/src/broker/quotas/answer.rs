@@ -8,7 +8,8 @@ use crate::machine::{Chunk, Frame};
 /// Of a frame, before its header.
 const LENGTH_BYTES: usize = 4;
 
-/// Says in the answer to a request how long the client has to wait, where the version has a place for it.
+/// Says in the answer to a request how long the client has to wait, where the version has a place
+/// for it.
 pub fn set_throttle_time<L>(request: &Request, mut frame: Frame<L>, throttle_ms: i32) -> Frame<L> {
     // Only answers to Fetch hold slices, and those are empty when they say this.
     let [Chunk::Bytes(bytes)] = frame.chunks.as_mut_slice() else { return frame };

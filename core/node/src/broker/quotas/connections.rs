@@ -1,4 +1,5 @@
-//! How many connections come in a second (KIP-402, KIP-612): to a broker, to one of its listeners, and from an address.
+//! How many connections come in a second (KIP-402, KIP-612): to a broker, to one of its listeners,
+//! and from an address.
 
 use core::net::IpAddr;
 
@@ -15,7 +16,8 @@ const RATE: &str = "max.connection.creation.rate";
 /// Connections a second; `None` is without limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// Of the broker, unless this is the listener of brokers and there are others: what clients do leaves that alone.
+    /// Of the broker, unless this is the listener of brokers and there are others: what clients do
+    /// leaves that alone.
     pub broker: Option<i32>,
     /// Of the listener.
     pub listener: Option<i32>,
@@ -67,7 +69,8 @@ impl ConnectionRates {
         }
     }
 
-    /// A listener has accepted a connection: how long it waits before it lets that in and accepts another, ms.
+    /// A listener has accepted a connection: how long it waits before it lets that in and accepts
+    /// another, ms.
     pub fn accept(&mut self, now: Instant, listener: &str, limits: ConnectionLimits) -> i64 {
         let windows = self.windows;
         let of_broker = limits.broker.map(|limit| count(&mut self.broker, windows, now, limit));
@@ -78,7 +81,8 @@ impl ConnectionRates {
         of_broker.max(of_listener).unwrap_or(0)
     }
 
-    /// Lets a connection of `host` in, or says how long it is held before it is closed, ms. Such a connection does not count.
+    /// Lets a connection of `host` in, or says how long it is held before it is closed, ms. Such a
+    /// connection does not count.
     pub fn admit(
         &mut self,
         now: Instant,

@@ -1,8 +1,10 @@
-//! Limits of clients (KIP-13, KIP-55, KIP-124): what each has used of this broker, and how long it has to wait.
+//! Limits of clients (KIP-13, KIP-55, KIP-124): what each has used of this broker, and how long it
+//! has to wait.
 //!
-//! A limit is of the whole broker, so one machine counts. Connections ask it before they answer, and only while somebody has a limit of that
-//! kind: without any, nobody does. The answer leaves at once and says how long the client is throttled; for so long the connection takes no
-//! other request.
+//! A limit is of the whole broker, so one machine counts. Connections ask it before they answer,
+//! and only while somebody has a limit of that kind: without any, nobody does. The answer leaves at
+//! once and says how long the client is throttled; for so long the connection takes no other
+//! request.
 
 mod answer;
 mod connections;

@@ -1,4 +1,5 @@
-//! How much was used a second, as Apache Kafka's metrics measure it: in windows, of which the older are forgotten one by one.
+//! How much was used a second, as Apache Kafka's metrics measure it: in windows, of which the older
+//! are forgotten one by one.
 
 use ottla_base::time::Instant;
 

@@ -12,10 +12,12 @@ use crate::metadata::topics::{DIRECTORY_LOST, NO_LEADER};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 
 impl<S: LogStore> Shard<S> {
-    /// Has the controller told where a replica is, if the metadata says otherwise. Of directories that are offline heartbeats tell.
+    /// Has the controller told where a replica is, if the metadata says otherwise. Of directories
+    /// that are offline heartbeats tell.
     ///
-    /// A replica that cannot take records for now, because its directory is full, or for good, because its log is broken, is said to be lost
-    /// while others are in sync: the controller has one of these lead and waits for this one no more. Once there is room it is where it was.
+    /// A replica that cannot take records for now, because its directory is full, or for good,
+    /// because its log is broken, is said to be lost while others are in sync: the controller has
+    /// one of these lead and waits for this one no more. Once there is room it is where it was.
     pub(super) fn report_directory(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -50,7 +52,8 @@ impl<S: LogStore> Shard<S> {
         let is_counted_on = registration.isr.contains(&me) || known == Some(DIRECTORY_LOST);
         let is_left = is_unable && others_have_it && is_counted_on;
         let directory = if is_left { DIRECTORY_LOST } else { actual };
-        // Nobody leads what was left while this one was the last: what is said once more has the controller look for a leader.
+        // Nobody leads what was left while this one was the last: what is said once more has the
+        // controller look for a leader.
         let is_stuck = !is_left
             && known == Some(actual)
             && !has_lead

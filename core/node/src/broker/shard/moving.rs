@@ -20,7 +20,8 @@ use crate::partition::{self, Moved, Moving};
 const STEP_BYTES: u64 = 1 << 20;
 /// Rest between two steps, for everybody else.
 const REST_US: u64 = 1_000;
-/// A log that ends in a gap, which compaction has left, has everything copied once something is appended to it.
+/// A log that ends in a gap, which compaction has left, has everything copied once something is
+/// appended to it.
 const LOOK_AGAIN_MS: i64 = 1_000;
 
 /// What moves in a shard.

@@ -1,5 +1,6 @@
-//! A broker that leaves has handed over: what producers have sent here meanwhile is passed on to the next leaders, and what was appended here is
-//! acknowledged once it is committed there. A restart need not cost a client a request that fails, and the pause before it tries again.
+//! A broker that leaves has handed over: what producers have sent here meanwhile is passed on to
+//! the next leaders, and what was appended here is acknowledged once it is committed there. A
+//! restart need not cost a client a request that fails, and the pause before it tries again.
 
 use std::collections::VecDeque;
 
@@ -76,7 +77,8 @@ impl<S: LogStore> Shard<S> {
     fn next_leader_in(&self, image: &MetadataImage, id: TopicIdPartition) -> Option<Target> {
         let config = &self.config;
         image.broker(config.node_id).filter(|broker| broker.in_controlled_shutdown)?;
-        // Clients that may write to internal topics are known by their names, and the next leader would see another.
+        // Clients that may write to internal topics are known by their names, and the next leader
+        // would see another.
         image.topic_by_id(id.topic_id).filter(|topic| !is_internal(&topic.name))?;
         let leader = image.partition(id.topic_id, id.partition)?.leader;
         address(image, leader, &config.inter_broker_listener_name).filter(|_| leader != config.node_id)
@@ -156,7 +158,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// This broker leads no more. Who waits for what it has appended is refused; if it leaves, only once that is lost.
+    /// This broker leads no more. Who waits for what it has appended is refused; if it leaves, only
+    /// once that is lost.
     pub(super) fn hand_over(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage, id: TopicIdPartition) {
         let error = ErrorCode::NotLeaderOrFollower;
         if self.next_leader_in(image, id).is_none() {

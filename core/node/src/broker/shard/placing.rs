@@ -71,7 +71,8 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
-    /// Creates a partition that is new here, or takes over its new leader epoch. One that was found on the disk is opened when its turn comes.
+    /// Creates a partition that is new here, or takes over its new leader epoch. One that was found
+    /// on the disk is opened when its turn comes.
     pub(super) fn place(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -123,7 +124,8 @@ impl<S: LogStore> Shard<S> {
         self.assign_as_of(cx, image, id, registration);
     }
 
-    /// Forgets a partition whose topic is gone, or that other brokers have now; its directory goes later. Those who wait for it are told `error`.
+    /// Forgets a partition whose topic is gone, or that other brokers have now; its directory goes
+    /// later. Those who wait for it are told `error`.
     pub(super) fn remove(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, error: ErrorCode) {
         self.abandon_move(cx, id);
         let known = match self.partitions.remove(&id) {
@@ -187,7 +189,8 @@ impl<S: LogStore> Shard<S> {
             self.replicas.changed(*id);
             concerned.push(*id);
         }
-        // What could not be made durable without room may be now; who waits for what has failed is told.
+        // What could not be made durable without room may be now; who waits for what has failed is
+        // told.
         for id in concerned {
             self.flush(cx, id);
         }

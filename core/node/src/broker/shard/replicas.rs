@@ -1,4 +1,5 @@
-//! A shard among other brokers: the replicas that follow its partitions, and those of its own that follow.
+//! A shard among other brokers: the replicas that follow its partitions, and those of its own that
+//! follow.
 
 use std::sync::Arc;
 
@@ -37,7 +38,8 @@ pub(super) struct Replicas {
     pub(super) network: Network,
     links: Vec<LinkEffect>,
     proposals: Vec<IsrProposal>,
-    /// Those of the replicas that are throttled which had all that was committed when they last fetched.
+    /// Those of the replicas that are throttled which had all that was committed when they last
+    /// fetched.
     caught_up: BTreeSet<TopicIdPartition>,
     /// When it is next looked who has fallen out of sync; `None` while nobody follows.
     shrink_at: Option<Instant>,
@@ -106,7 +108,8 @@ impl<S: LogStore> Shard<S> {
         self.published.image.broker(self.config.node_id).map_or(-1, |broker| broker.epoch)
     }
 
-    /// A follower on another broker asks for records: what that says of it. True if more is committed than before.
+    /// A follower on another broker asks for records: what that says of it. True if more is
+    /// committed than before.
     pub(super) fn follower_fetched(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -169,7 +172,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Proposes that those leave the in-sync replicas that have fallen behind, twice in each `replica.lag.time.max.ms`.
+    /// Proposes that those leave the in-sync replicas that have fallen behind, twice in each
+    /// `replica.lag.time.max.ms`.
     pub(super) fn shrink_isrs(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         if self.replicas.shrink_at.is_none_or(|at| at > now) {
@@ -232,7 +236,8 @@ impl<S: LogStore> Shard<S> {
         self.touched(id);
     }
 
-    /// Another broker leads, or nobody does: what waited for this one is told, and its records are copied.
+    /// Another broker leads, or nobody does: what waited for this one is told, and its records are
+    /// copied.
     fn step_down(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage, id: TopicIdPartition, leader: i32) {
         if let Some(partition) = self.partitions.get(&id)
             && let Some(coordinators) = self.coordinators.beside::<S>(&partition.name().topic)
@@ -388,7 +393,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// What the leader said of one partition. It counts if the replica still stands where the fetch began.
+    /// What the leader said of one partition. It counts if the replica still stands where the fetch
+    /// began.
     fn take_fetched(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -452,7 +458,8 @@ impl<S: LogStore> Shard<S> {
         self.touched(id);
     }
 
-    /// Where the leader's log ends: one that is longer than that is cut, one that ends before it begins starts anew.
+    /// Where the leader's log ends: one that is longer than that is cut, one that ends before it
+    /// begins starts anew.
     fn take_leader_end(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, end: Option<LeaderEnd>) {
         let (now, pause_ms) = (cx.now.monotonic, i64::from(self.config.replica_fetch_backoff_ms));
         let (Some(partition), Some(fetcher)) = (self.partitions.get_mut(&id), self.replicas.fetcher_of(id))

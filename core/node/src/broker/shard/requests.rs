@@ -226,7 +226,8 @@ impl<S: LogStore> Shard<S> {
         Ok(())
     }
 
-    /// Answers what was appended once that is as safe as was asked for, or `timeout_ms` have passed.
+    /// Answers what was appended once that is as safe as was asked for, or `timeout_ms` have
+    /// passed.
     pub(super) fn acknowledge(
         &mut self,
         cx: &mut Cx<'_, S>,

@@ -44,7 +44,8 @@ pub enum ShareRequest {
     /// To the first shard.
     Session(ShareMember, SessionStep),
     Acknowledge(ShareMember, TopicIdPartition, Acknowledgements),
-    /// Acquires in order. A partition without records sends [`Answer::ShareNews`] when it may have some.
+    /// Acquires in order. A partition without records sends [`Answer::ShareNews`] when it may have
+    /// some.
     Acquire {
         member: ShareMember,
         config: ShareGroupConfig,

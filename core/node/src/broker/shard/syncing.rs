@@ -22,7 +22,8 @@ impl<S: LogStore> Shard<S> {
             .push(Effect::Sync { targets, then: SyncCompletion { waiter: Waiter::Shard(self.id), token } });
     }
 
-    /// A clean stop: everything goes to the disk, then the keeper of the directories is told where each partition ended.
+    /// A clean stop: everything goes to the disk, then the keeper of the directories is told where
+    /// each partition ended.
     pub(super) fn stop(&mut self, cx: &mut Cx<'_, S>) {
         self.stopping = true;
         self.cleaner.stop(cx, &mut self.partitions);

@@ -7,7 +7,8 @@ use super::house::House;
 use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Append;
 
-/// `TOPIC name` may be read by `principal`: literally, or by prefix where the name ends with a star that is not all of it.
+/// `TOPIC name` may be read by `principal`: literally, or by prefix where the name ends with a star
+/// that is not all of it.
 fn acl(name: &str, principal: &str) -> AclCreation {
     let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
     AclCreation {

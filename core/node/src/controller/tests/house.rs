@@ -182,7 +182,8 @@ impl House {
         self.runtime.high_watermark_advanced(self.log.next_offset());
     }
 
-    /// Creates the topic `t`, with one partition for each list of replicas; all of them in sync, the first leads.
+    /// Creates the topic `t`, with one partition for each list of replicas; all of them in sync,
+    /// the first leads.
     pub fn topic(&mut self, partitions: &[&[i32]]) {
         let mut records = vec![TopicRecord { name: "t".into(), topic_id: TOPIC }.into()];
         for (index, replicas) in (0..).zip(partitions) {

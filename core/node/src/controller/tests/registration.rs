@@ -1,4 +1,5 @@
-//! BrokerRegistration, ControllerRegistration, UnregisterBroker, AllocateProducerIds, AssignReplicasToDirs.
+//! BrokerRegistration, ControllerRegistration, UnregisterBroker, AllocateProducerIds,
+//! AssignReplicasToDirs.
 
 use ottla_protocol::messages::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use ottla_protocol::messages::assign_replicas_to_dirs_request::{

@@ -259,7 +259,8 @@ impl ClassicGroup {
         removed
     }
 
-    /// Gives a static member's place to a new member id. Returns the old member, whose parked requests are to be refused.
+    /// Gives a static member's place to a new member id. Returns the old member, whose parked
+    /// requests are to be refused.
     pub fn replace_static_member(
         &mut self,
         group_instance_id: &Str,
@@ -362,7 +363,8 @@ impl ClassicGroup {
         if self.has_member(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Whether a member with these protocols fits: some protocol of its must be one that everybody supports.
+    /// Whether a member with these protocols fits: some protocol of its must be one that everybody
+    /// supports.
     pub fn supports_protocols(&self, protocol_type: &Str, protocols: &[JoinGroupRequestProtocol]) -> bool {
         if self.is(ClassicGroupState::Empty) {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -385,7 +387,8 @@ impl ClassicGroup {
         true
     }
 
-    /// The protocol that most members prefer among those that all support. A tie goes to the one that the leader prefers.
+    /// The protocol that most members prefer among those that all support. A tie goes to the one
+    /// that the leader prefers.
     pub fn select_protocol(&self) -> Option<Str> {
         let candidates: BTreeSet<&Str> = self
             .supported_protocols
@@ -449,7 +452,8 @@ impl ClassicGroup {
         self.subscribed_topics.as_ref()
     }
 
-    /// Whether offsets of `topic` must stay: unknown subscriptions of consumers count as all topics.
+    /// Whether offsets of `topic` must stay: unknown subscriptions of consumers count as all
+    /// topics.
     pub fn is_subscribed_to_topic(&self, topic: &Str) -> bool {
         self.subscribed_topics
             .as_ref()

@@ -16,7 +16,8 @@ pub struct GroupConfig {
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`: members beyond it are refused with GROUP_MAX_SIZE_REACHED.
     pub max_size: i32,
-    /// `message.max.bytes`: what members bring to a group is stored in one record, and one that could not be stored is not kept either.
+    /// `message.max.bytes`: what members bring to a group is stored in one record, and one that
+    /// could not be stored is not kept either.
     pub member_metadata_max_bytes: i32,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: i32,

@@ -1,5 +1,5 @@
-//! Expiry: offsets that nobody uses go after their retention, groups without offsets and members go with them (KIP-211);
-//! offsets of deleted topics go at once.
+//! Expiry: offsets that nobody uses go after their retention, groups without offsets and members go
+//! with them (KIP-211); offsets of deleted topics go at once.
 
 use ottla_base::time::{Instant, Timestamp};
 use ottla_base::tree::BTreeSet;
@@ -208,7 +208,8 @@ impl Base {
     }
 }
 
-/// Tombstones for a group's offsets of `topics`; false when the write is full before the group is finished.
+/// Tombstones for a group's offsets of `topics`; false when the write is full before the group is
+/// finished.
 fn delete_topics(
     state: &GroupState,
     group: &Str,

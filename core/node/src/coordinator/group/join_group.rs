@@ -207,7 +207,8 @@ impl Turn<'_> {
         }
         let member = client.member(member_id.clone(), request);
         self.group.insert(ClassicGroupMember { awaiting_join: Some(waiting), ..member });
-        // A new member does not know its id and cannot send heartbeats; if its client is gone, nothing else would end its join.
+        // A new member does not know its id and cannot send heartbeats; if its client is gone,
+        // nothing else would end its join.
         self.extend_session_by(&member_id, self.config.new_member_join_timeout_ms);
         self.rebalance_or_complete_join();
     }
@@ -222,8 +223,8 @@ impl Turn<'_> {
         );
     }
 
-    /// A static member is back under a new id (KIP-345). In a stable group whose protocol it does not change, it takes its place
-    /// without a rebalance.
+    /// A static member is back under a new id (KIP-345). In a stable group whose protocol it does
+    /// not change, it takes its place without a rebalance.
     fn replace_static_member(
         &mut self,
         waiting: Waiting,

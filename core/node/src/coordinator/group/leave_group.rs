@@ -1,4 +1,5 @@
-//! LeaveGroup: members go, alone or in a batch, by their id or (an administrator's) by their instance id.
+//! LeaveGroup: members go, alone or in a batch, by their id or (an administrator's) by their
+//! instance id.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::leave_group_request::{LeaveGroupRequest, MemberIdentity};

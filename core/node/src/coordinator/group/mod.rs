@@ -1,8 +1,9 @@
 //! The group coordinator: members share partitions among themselves, and commit how far they read.
 //!
-//! One [`GroupCoordinator`] lives beside each partition of `__consumer_offsets` that the node leads, driven by the
-//! decide/replay [`Runtime`](crate::coordinator::Runtime). [`GroupState`] is what the partition says: groups at the end of their last
-//! rebalance, and committed offsets. The coordinator itself is soft: members' sessions, parked joins and syncs, a rebalance on its way.
+//! One [`GroupCoordinator`] lives beside each partition of `__consumer_offsets` that the node
+//! leads, driven by the decide/replay [`Runtime`](crate::coordinator::Runtime). [`GroupState`] is
+//! what the partition says: groups at the end of their last rebalance, and committed offsets. The
+//! coordinator itself is soft: members' sessions, parked joins and syncs, a rebalance on its way.
 //! Consumer, share and streams groups are wholly in the log: see [`modern`].
 //!
 //! | file | what happens there |
@@ -74,7 +75,8 @@ use crate::config::BrokerConfig;
 use crate::coordinator::{Coordinator, DecideCx, Decision, ReplayAt, Token};
 use crate::metadata::{MetadataImage, Published};
 
-/// The partition of `__consumer_offsets` whose leader coordinates `group`, of `partitions` in all: Kafka's rule, Java's string hash.
+/// The partition of `__consumer_offsets` whose leader coordinates `group`, of `partitions` in all:
+/// Kafka's rule, Java's string hash.
 pub fn partition_for(group: &str, partitions: i32) -> i32 {
     let hash =
         group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
@@ -190,7 +192,8 @@ impl GroupCoordinator {
         self.groups.contains_key(id) || state.has_group(id)
     }
 
-    /// The group as it is now, to be looked at; `None` too when the name belongs to a group of another type.
+    /// The group as it is now, to be looked at; `None` too when the name belongs to a group of
+    /// another type.
     fn view(&self, state: &GroupState, id: &Str) -> Option<Cow<'_, ClassicGroup>> {
         if state.is_other_group(id) {
             return None;
@@ -352,7 +355,8 @@ impl Coordinator for GroupCoordinator {
             turn.trace();
             let max = usize::try_from(turn.config.max_size).unwrap_or(0);
             if turn.group.member_count() > max {
-                // `group.max.size` was lowered: the members get to commit, then the last to come back are refused.
+                // `group.max.size` was lowered: the members get to commit, then the last to come
+                // back are refused.
                 turn.prepare_rebalance();
             }
         }

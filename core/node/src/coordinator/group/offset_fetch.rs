@@ -38,8 +38,9 @@ pub fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRe
     vec![OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() }]
 }
 
-/// The answer to a request of any version, from the answers for its groups in their order. `asked` is what
-/// [`groups_of`] gave: before errors had a place of their own, every partition that was asked for carries them.
+/// The answer to a request of any version, from the answers for its groups in their order. `asked`
+/// is what [`groups_of`] gave: before errors had a place of their own, every partition that was
+/// asked for carries them.
 pub fn response_of(
     groups: Vec<OffsetFetchResponseGroup>,
     asked: &[OffsetFetchRequestGroup],
@@ -81,7 +82,8 @@ pub fn response_of(
     }
 }
 
-/// Looks the offsets up: in what is committed, or (`require_stable`, KIP-447) in everything that is appended, for which the answer then waits.
+/// Looks the offsets up: in what is committed, or (`require_stable`, KIP-447) in everything that is
+/// appended, for which the answer then waits.
 pub(super) fn offset_fetch(
     cx: &Cx<'_>,
     token: Token,

@@ -70,8 +70,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the join phase: who has not joined is out (static members stay), the next generation begins, and everybody
-    /// learns of it, the leader of all members.
+    /// Ends the join phase: who has not joined is out (static members stay), the next generation
+    /// begins, and everybody learns of it, the leader of all members.
     pub fn complete_join(&mut self) {
         self.timers.cancel(&Timer::Join { group: self.id.clone() });
         self.group.join_phase = JoinPhase::Complete;
@@ -114,7 +114,8 @@ impl Turn<'_> {
         self.timers.set(Timer::Sync { group: self.id.clone() }, deadline);
     }
 
-    /// The deadline of the sync phase passed: members that never asked for their assignment are out.
+    /// The deadline of the sync phase passed: members that never asked for their assignment are
+    /// out.
     pub fn sync_deadline_passed(&mut self) {
         let settling =
             matches!(self.group.state(), ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable);
@@ -148,7 +149,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Everybody who waits for an assignment gets it; their sessions, which nobody watched meanwhile, begin anew.
+    /// Everybody who waits for an assignment gets it; their sessions, which nobody watched
+    /// meanwhile, begin anew.
     pub fn propagate_assignment(&mut self) {
         for member_id in self.group.member_ids() {
             let Some(waiting) = self.group.take_awaiting_sync(&member_id) else { continue };

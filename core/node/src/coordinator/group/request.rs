@@ -31,7 +31,8 @@ use super::{GroupKind, ModernGroup, ShareGroupView, ShareInitialization, ShareSt
 use crate::request::ApiError;
 use crate::request::RequestContext;
 
-/// A request to the coordinator of its group. Topics are known, names are resolved and access is granted: that is the broker's part.
+/// A request to the coordinator of its group. Topics are known, names are resolved and access is
+/// granted: that is the broker's part.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRequest {
     /// Become a member, or join again in a rebalance. Parked until the join phase completes.
@@ -77,7 +78,8 @@ pub enum GroupRequest {
     },
     /// Committed offsets of one group; see [`super::offset_fetch::groups_of`].
     OffsetFetch {
-        /// The group and its partitions, names filled in; no topics: all of them, answered without topic ids.
+        /// The group and its partitions, names filled in; no topics: all of them, answered without
+        /// topic ids.
         group: OffsetFetchRequestGroup,
         /// Wait for what is not committed yet, refuse what an open transaction holds.
         require_stable: bool,
@@ -188,7 +190,8 @@ impl GroupRequest {
     }
 
     /// The answer of a broker that cannot decide: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS,
-    /// COORDINATOR_NOT_AVAILABLE. A heartbeat during loading is answered as if all were well, as Kafka does.
+    /// COORDINATOR_NOT_AVAILABLE. A heartbeat during loading is answered as if all were well, as
+    /// Kafka does.
     pub fn refusal(&self, error: ErrorCode) -> GroupResponse {
         let error_code = error.code();
         match self {

@@ -11,7 +11,8 @@ use super::offsets::{OffsetAndMetadata, Offsets};
 use super::record::GroupRecord;
 use crate::coordinator::ReplayAt;
 
-/// The replicated state of a group coordinator: the groups that exist and their offsets. Cloning is O(1).
+/// The replicated state of a group coordinator: the groups that exist and their offsets. Cloning is
+/// O(1).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
     /// `None`: a simple group, known by its offsets alone.
@@ -106,7 +107,8 @@ impl GroupState {
         }
     }
 
-    /// A transaction of `producer_id` ended: its offsets count if it committed, unless a later commit was there first.
+    /// A transaction of `producer_id` ended: its offsets count if it committed, unless a later
+    /// commit was there first.
     pub fn replay_end_marker(&mut self, producer_id: i64, committed: bool) {
         let Some(pending) = self.transactional.get(&producer_id).cloned() else { return };
         self.transactional.remove_mut(&producer_id);

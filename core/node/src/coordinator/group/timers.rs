@@ -31,7 +31,8 @@ pub(super) enum JoinPhase {
     /// Complete with whoever has joined.
     #[default]
     Complete,
-    /// The first rebalance of an empty group: extend while new members keep coming and time remains.
+    /// The first rebalance of an empty group: extend while new members keep coming and time
+    /// remains.
     Initial { delay_ms: i32, remaining_ms: i32 },
 }
 

@@ -172,7 +172,8 @@ fn one_whose_directory_is_offline_is_not_waited_for() {
     let mut it = Leadership::new(at_ms(0), &registration(&[1, 2, 3], lost), &both, 10, LAG_MAX_MS);
     it.fetched(at_ms(0), &fetch(2, 25, 25)).unwrap();
     it.fetched(at_ms(0), &fetch(3, 20, 20)).unwrap();
-    // The broker loses the directory; what the controller says of the partition comes before or after that.
+    // The broker loses the directory; what the controller says of the partition comes before or
+    // after that.
     it.brokers_changed(&one);
     assert_eq!(it.committed_offset(at_ms(1), 25, 25, 1), Some(20), "it is in sync");
     it.overrule(&[1, 2]);

@@ -51,7 +51,8 @@ impl<S: LogStore> Quorum<S> {
             Some(leader_id) if !endpoints.is_empty() => {
                 Role::Follower(self.new_follower(now, leader_id, endpoints))
             }
-            // Records of the epoch for which it stood: it was decided, though that did not come to be written down.
+            // Records of the epoch for which it stood: it was decided, though that did not come to
+            // be written down.
             None if has_own_vote && last_epoch < self.epoch => {
                 let election = Election::new(self.voters(), own.id);
                 Role::Candidate(Candidate { election, timeout_at: election_at })
@@ -269,7 +270,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// Appends control records of the leader's own: where they begin. What they say about voters holds at once.
+    /// Appends control records of the leader's own: where they begin. What they say about voters
+    /// holds at once.
     pub(super) fn append_control(
         &mut self,
         cx: &mut QuorumCx<'_, S>,

@@ -1,4 +1,5 @@
-//! Following: fetching what the leader has, dropping what it has not, and beginning with a snapshot where it must.
+//! Following: fetching what the leader has, dropping what it has not, and beginning with a snapshot
+//! where it must.
 
 use std::io::IoSlice;
 
@@ -20,8 +21,8 @@ use crate::quorum::join;
 
 /// Failed connections to the leader, one after the other, that a follower takes for an accident.
 const REFUSALS_BORNE: u8 = 1;
-/// Between the turns of voters that have seen the leader go, ms: those who stand at once split the votes, and wait for
-/// `controller.quorum.election.timeout.ms`.
+/// Between the turns of voters that have seen the leader go, ms: those who stand at once split the
+/// votes, and wait for `controller.quorum.election.timeout.ms`.
 const TURN_MS: i64 = 50;
 /// How long a leader without news may take to answer a fetch, ms.
 const FETCH_WAIT_MAX_MS: i32 = 500;
@@ -52,8 +53,9 @@ impl<S: LogStore> Quorum<S> {
         false
     }
 
-    /// The connection to the leader failed, or was refused. When that happens again at once its process is gone: the others are asked
-    /// whether they think so too, by one voter after the other.
+    /// The connection to the leader failed, or was refused. When that happens again at once its
+    /// process is gone: the others are asked whether they think so too, by one voter after the
+    /// other.
     pub(super) fn leader_refused(&mut self, now: Instant, peer: i32) {
         let (is_enabled, is_voter) = (self.config.fast_election, self.is_voter());
         let (own, voters) = (self.config.node_id, self.voters().ids());

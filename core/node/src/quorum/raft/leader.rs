@@ -1,4 +1,5 @@
-//! Leading: how far the other replicas are, what a majority of the voters has on its disks, and their fetches.
+//! Leading: how far the other replicas are, what a majority of the voters has on its disks, and
+//! their fetches.
 
 use ottla_base::planted::Mutation;
 use ottla_base::small_map::{SmallMap, SmallSet};
@@ -19,7 +20,8 @@ use super::{Quorum, QuorumConfig, QuorumCx, QuorumError, RequestId};
 use crate::quorum::checkpoint::SnapshotId;
 use crate::quorum::join;
 
-/// Without fetches of a majority for so many halves of `controller.quorum.fetch.timeout.ms` a leader gives up.
+/// Without fetches of a majority for so many halves of `controller.quorum.fetch.timeout.ms` a
+/// leader gives up.
 const CHECK_QUORUM_HALVES: i64 = 3;
 /// An observer that has not fetched for so long is forgotten, ms.
 const OBSERVER_SESSION_TIMEOUT_MS: i64 = 300_000;
@@ -66,7 +68,8 @@ pub(super) struct Leader {
     pub begin_at: Instant,
     /// The change of the voters that waits for something.
     pub change: Option<Change>,
-    /// What the voters have said about themselves, to be written with `kraft.version` 1: before that the log does not say who votes.
+    /// What the voters have said about themselves, to be written with `kraft.version` 1: before
+    /// that the log does not say who votes.
     pub said: VoterSet,
     voters: SmallMap<i32, Progress>,
     observers: SmallMap<ReplicaKey, Progress>,
@@ -255,7 +258,8 @@ impl Leader {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Something was appended: it is there for the others at once, and for the leader when it is on its disk.
+    /// Something was appended: it is there for the others at once, and for the leader when it is on
+    /// its disk.
     pub(super) fn appended(&mut self, cx: &mut QuorumCx<'_, S>) {
         let voters = self.log.voters().last().clone();
         if let Role::Leader(leader) = &mut self.role {
@@ -281,7 +285,8 @@ impl<S: LogStore> Quorum<S> {
         self.maybe_commit(cx);
     }
 
-    /// Commits what a majority has, if that includes something of this epoch: older records alone may yet be replaced.
+    /// Commits what a majority has, if that includes something of this epoch: older records alone
+    /// may yet be replaced.
     fn maybe_commit(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(offset) = leader.majority_offset() else { return };

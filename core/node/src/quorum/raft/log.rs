@@ -20,7 +20,8 @@ use crate::quorum::join;
 #[allow(clippy::expect_used)]
 mod tests;
 
-/// Snapshots that are kept: the log begins at the older one, so that a follower need not fetch the newest while it is the only one.
+/// Snapshots that are kept: the log begins at the older one, so that a follower need not fetch the
+/// newest while it is the only one.
 const SNAPSHOTS_KEPT: usize = 2;
 /// Bytes read at a time while a log is opened.
 const REPLAY_BYTES: u64 = 8 << 20;
@@ -161,7 +162,8 @@ impl<S: LogStore> QuorumLog<S> {
         }
     }
 
-    /// The first snapshot that the log follows on: one that was fetched leaves older ones behind, which the log no longer touches.
+    /// The first snapshot that the log follows on: one that was fetched leaves older ones behind,
+    /// which the log no longer touches.
     fn oldest_snapshot(&self) -> Option<&SnapshotId> {
         self.snapshots.iter().find(|id| id.end_offset >= self.start_offset())
     }
@@ -186,7 +188,8 @@ impl<S: LogStore> QuorumLog<S> {
         Validity::Valid
     }
 
-    /// Appends one batch as the leader of `epoch`: the offset of its first record. Its control records hold at once.
+    /// Appends one batch as the leader of `epoch`: the offset of its first record. Its control
+    /// records hold at once.
     pub fn append_as_leader(
         &mut self,
         store: &mut S,
@@ -248,7 +251,8 @@ impl<S: LogStore> QuorumLog<S> {
         }
     }
 
-    /// Drops what the leader does not have: of `epoch` it has records up to `end_offset`. Answers where the log ends now.
+    /// Drops what the leader does not have: of `epoch` it has records up to `end_offset`. Answers
+    /// where the log ends now.
     pub fn truncate_to_end_of(
         &mut self,
         store: &mut S,
@@ -304,7 +308,8 @@ impl<S: LogStore> QuorumLog<S> {
         self.log.set_high_watermark(high_watermark);
     }
 
-    /// A snapshot is durable under its own name: older ones and the segments that they stand for may go.
+    /// A snapshot is durable under its own name: older ones and the segments that they stand for
+    /// may go.
     pub fn add_snapshot(&mut self, store: &mut S, now: Now, id: SnapshotId) -> Result<(), LogError> {
         if self.snapshots.last() < Some(&id) {
             self.snapshots.push(id);
@@ -382,7 +387,8 @@ fn list_snapshots<S: LogStore>(store: &mut S, dir: &str) -> Result<Vec<SnapshotI
     Ok(ids)
 }
 
-/// Reads what a snapshot says about voters. The whole file is looked at: one that a power loss has torn is [`QuorumError::Broken`].
+/// Reads what a snapshot says about voters. The whole file is looked at: one that a power loss has
+/// torn is [`QuorumError::Broken`].
 fn read_control<S: LogStore>(
     store: &mut S,
     path: &str,

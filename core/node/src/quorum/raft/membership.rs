@@ -1,4 +1,5 @@
-//! Changing the voters, one at a time: the next change waits until the last one is committed (KIP-853).
+//! Changing the voters, one at a time: the next change waits until the last one is committed
+//! (KIP-853).
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
@@ -28,7 +29,8 @@ pub(super) struct Change {
     kind: Kind,
     /// Where the record is that makes it; `None` while the new voter is asked what it supports.
     offset: Option<i64>,
-    /// When whoever waits hears that it took too long. The change itself may come true all the same.
+    /// When whoever waits hears that it took too long. The change itself may come true all the
+    /// same.
     pub until: Instant,
 }
 
@@ -223,7 +225,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Why the quorum cannot go over to a `kraft.version`: a leader knows only of voters that have told it about themselves.
+    /// Why the quorum cannot go over to a `kraft.version`: a leader knows only of voters that have
+    /// told it about themselves.
     pub fn upgrade_refusal(&self, version: i16) -> Option<String> {
         let Role::Leader(leader) = &self.role else { return None };
         (!leader.said.support(version)).then(|| {
@@ -290,8 +293,9 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// A change begins only when none is under way, this epoch has committed something, and the last change is committed. Two changes
-    /// that are not committed could give two majorities that do not meet.
+    /// A change begins only when none is under way, this epoch has committed something, and the
+    /// last change is committed. Two changes that are not committed could give two majorities that
+    /// do not meet.
     fn check_no_change(&self, cx: &QuorumCx<'_, S>, doing: &str) -> Result<(), (ErrorCode, Option<String>)> {
         let Role::Leader(leader) = &self.role else { return Err((ErrorCode::NotLeaderOrFollower, None)) };
         let timed_out = |sentence: String| Err((ErrorCode::RequestTimedOut, Some(sentence)));
@@ -321,7 +325,8 @@ impl<S: LogStore> Quorum<S> {
         Ok(())
     }
 
-    /// More is committed: a change that is gets its answer, and a leader that is no voter any more has done its work.
+    /// More is committed: a change that is gets its answer, and a leader that is no voter any more
+    /// has done its work.
     pub(super) fn change_committed(&mut self, high_watermark: i64) {
         let is_voter = self.is_voter();
         let are_committed = self.log.voters().last_offset().is_none_or(|offset| offset < high_watermark);

@@ -1,8 +1,9 @@
 //! KRaft: a replica of a replicated log, as a machine without IO (KIP-595, 630, 853, 996, 1166).
 //!
-//! [`Quorum`] keeps one log with the other voters. It is told requests, answers, completed syncs and the time, and asks for messages to
-//! be sent and files to be synced. What the records mean is no business of its own but for control records: the same machine keeps the
-//! cluster's metadata and may keep any other log.
+//! [`Quorum`] keeps one log with the other voters. It is told requests, answers, completed syncs
+//! and the time, and asks for messages to be sent and files to be synced. What the records mean is
+//! no business of its own but for control records: the same machine keeps the cluster's metadata
+//! and may keep any other log.
 //!
 //! * `election` — who leads: pre-votes, votes, resigning.
 //! * `leader` — how far the others are, the high watermark, their fetches.
@@ -10,8 +11,9 @@
 //! * `membership` — adding, removing and updating voters.
 //! * `log`, `snapshots`, `state_file` — what is on the disk. `rpc` — what is on the wire.
 //!
-//! **Durable first.** `quorum-state` is synced before anything leaves that was said after it changed: messages wait in an outbox. Records
-//! count for the high watermark once their replica has synced them: a follower does not fetch on before, a leader does not count itself.
+//! **Durable first.** `quorum-state` is synced before anything leaves that was said after it
+//! changed: messages wait in an outbox. Records count for the high watermark once their replica has
+//! synced them: a follower does not fetch on before, a leader does not count itself.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 
@@ -89,7 +91,8 @@ pub enum QuorumEvent {
         /// How it ended.
         outcome: SyncOutcome,
     },
-    /// The state machine above has written down all that is committed below the end of this snapshot: the whole file.
+    /// The state machine above has written down all that is committed below the end of this
+    /// snapshot: the whole file.
     Snapshot {
         /// Up to where.
         id: SnapshotId,
@@ -147,7 +150,8 @@ pub enum QuorumEffect<S: LogStore> {
         /// To be handed back.
         token: u64,
     },
-    /// Somebody leads, or nobody as far as is known. That it is this replica is said once all that was committed before is.
+    /// Somebody leads, or nobody as far as is known. That it is this replica is said once all that
+    /// was committed before is.
     LeaderChanged {
         /// Who.
         leader_id: Option<i32>,
@@ -296,7 +300,8 @@ impl<S: LogStore> Quorum<S> {
             .min()
     }
 
-    /// Appends one batch of records as the leader of `epoch`: the offset of its first. It is committed once the high watermark says so.
+    /// Appends one batch of records as the leader of `epoch`: the offset of its first. It is
+    /// committed once the high watermark says so.
     pub fn append(
         &mut self,
         cx: &mut QuorumCx<'_, S>,
@@ -557,7 +562,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// What every answer is looked at for: `Some` if that was all there is to it, true if it was of use.
+    /// What every answer is looked at for: `Some` if that was all there is to it, true if it was of
+    /// use.
     fn handle_answer(&mut self, cx: &mut QuorumCx<'_, S>, answer: &Answer) -> Option<bool> {
         let Answer { error, leader } = answer;
         let mut leader = leader.clone();
@@ -587,7 +593,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Follows what a message says about who leads, if that is news. False if it contradicts what is known.
+    /// Follows what a message says about who leads, if that is news. False if it contradicts what
+    /// is known.
     fn maybe_transition(&mut self, cx: &mut QuorumCx<'_, S>, leader: &LeaderView) -> bool {
         let leader_id = Some(leader.leader_id).filter(|id| *id >= 0);
         let is_consistent = if leader_id == Some(self.config.node_id) {

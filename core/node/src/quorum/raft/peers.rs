@@ -86,7 +86,8 @@ impl Links {
         self.next_correlation
     }
 
-    /// Who is expected to answer the request with this number. After its time nobody is: another one may have been asked the same.
+    /// Who is expected to answer the request with this number. After its time nobody is: another
+    /// one may have been asked the same.
     pub fn expected_from(&self, correlation: u64, now: Instant) -> Option<i32> {
         let is_it = |link: &Link| matches!(link, Link::Waiting { correlation: sent, until } if *sent == correlation && *until > now);
         self.by_id.iter().find(|(_, link)| is_it(link)).map(|(id, _)| *id)

@@ -1,4 +1,5 @@
-//! What a replica is at the moment. Whether it votes is a question of the voters, not of the role: an observer is one that does not.
+//! What a replica is at the moment. Whether it votes is a question of the voters, not of the role:
+//! an observer is one that does not.
 
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::Instant;
@@ -68,7 +69,8 @@ pub(super) struct Follower {
     pub refusals: u8,
     /// Its process is gone: when it is this voter's turn to stand for election.
     pub stands_at: Option<Instant>,
-    /// It has told the leader about itself, which is asked for where the log does not say it (before `kraft.version` 1).
+    /// It has told the leader about itself, which is asked for where the log does not say it
+    /// (before `kraft.version` 1).
     pub has_told: bool,
     /// When to see whether what the voters know of it is still right.
     pub update_voter_at: Instant,

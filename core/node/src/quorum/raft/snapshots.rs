@@ -1,4 +1,5 @@
-//! Snapshots on their way to the disk: synced under another name, then named, then the directory synced. What they make superfluous goes after that.
+//! Snapshots on their way to the disk: synced under another name, then named, then the directory
+//! synced. What they make superfluous goes after that.
 
 use std::io::IoSlice;
 
@@ -54,7 +55,8 @@ impl<S: LogStore> Quorum<S> {
         self.writing.is_none() && self.download.is_none()
     }
 
-    /// Writes what the state machine above has made. Of something that is not committed, or older than what there is, nothing comes.
+    /// Writes what the state machine above has made. Of something that is not committed, or older
+    /// than what there is, nothing comes.
     pub(super) fn write_snapshot(
         &mut self,
         cx: &mut QuorumCx<'_, S>,

@@ -1,7 +1,7 @@
 //! `quorum-state` on the disk: what depends on it waits until it is durable.
 //!
-//! Written beside the file, synced, renamed over it, and the directory synced: a power loss leaves the old text or the new one,
-//! so that no vote is forgotten.
+//! Written beside the file, synced, renamed over it, and the directory synced: a power loss leaves
+//! the old text or the new one, so that no vote is forgotten.
 
 use std::io::IoSlice;
 
@@ -79,7 +79,8 @@ impl StateFile {
         self.wanted = Some((self.number, state));
     }
 
-    /// What was said last: something that depends on it goes out once [`StateFile::durable`] has come so far.
+    /// What was said last: something that depends on it goes out once [`StateFile::durable`] has
+    /// come so far.
     pub fn number(&self) -> u64 {
         self.number
     }

@@ -102,7 +102,8 @@ impl VoterSet {
         })
     }
 
-    /// With what a voter says about itself whose directory is not known; `None` if its id does not vote.
+    /// With what a voter says about itself whose directory is not known; `None` if its id does not
+    /// vote.
     pub fn updated_by_id(&self, voter: Voter) -> Option<Self> {
         let mut voters = self.0.clone();
         voters.insert(voter.id, voter).is_some().then_some(Self(voters))
@@ -141,7 +142,8 @@ pub fn majority(count: usize) -> usize {
     count.saturating_div(2).saturating_add(1)
 }
 
-/// What the log says about voters and `kraft.version`, and where: what is appended counts, committed or not.
+/// What the log says about voters and `kraft.version`, and where: what is appended counts,
+/// committed or not.
 #[derive(Clone, Debug, Default)]
 pub struct VoterHistory {
     /// `controller.quorum.voters`: they vote until the log says otherwise.

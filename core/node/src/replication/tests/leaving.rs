@@ -31,7 +31,8 @@ fn what_the_next_leader_commits_is_acknowledged() {
     let mut cluster = cluster();
     cluster.settle();
     let number = cluster.produce(1, -1, 10);
-    // The followers take it; that they have it is said with their next fetch, which is to the next leader.
+    // The followers take it; that they have it is said with their next fetch, which is to the next
+    // leader.
     cluster.rounds = Some(1);
     while cluster.ends(2) != (1, 0) || cluster.ends(3) != (1, 0) {
         cluster.settle();

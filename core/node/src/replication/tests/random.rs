@@ -19,7 +19,8 @@ struct Run {
     rng: Rng,
     /// Of each broker.
     epochs: BTreeMap<i32, i64>,
-    /// Appends under way, by the number of their question: the size of the record, which tells it from others.
+    /// Appends under way, by the number of their question: the size of the record, which tells it
+    /// from others.
     under_way: BTreeMap<u64, usize>,
     /// Offsets that were acknowledged by all, and the sizes of their records.
     acknowledged: BTreeMap<i64, usize>,

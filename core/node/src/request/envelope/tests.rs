@@ -1,4 +1,5 @@
-//! What is in an envelope, and what is answered to one that is wrong: as Apache Kafka's `EnvelopeUtils` does.
+//! What is in an envelope, and what is answered to one that is wrong: as Apache Kafka's
+//! `EnvelopeUtils` does.
 
 use std::sync::Arc;
 

@@ -53,8 +53,8 @@ pub fn credential_text(credential: &ScramCredential) -> String {
     format!("salt={salt},stored_key={stored},server_key={server},iterations={}", credential.iterations)
 }
 
-/// What the controller is asked with such a text: no salted password follows from the keys, and so they come in its place, which iterations below zero
-/// say.
+/// What the controller is asked with such a text: no salted password follows from the keys, and so
+/// they come in its place, which iterations below zero say.
 pub fn upsertion(user: &Str, mechanism: i8, text: &str) -> Option<ScramCredentialUpsertion> {
     let part = |name: &str| text.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
     let bytes = |name: &str| part(name).and_then(from_base64);

@@ -1,6 +1,8 @@
-//! The znodes in which Kafka 2.0 kept its metadata: what they say, and what a write to them asks of the controller.
+//! The znodes in which Kafka 2.0 kept its metadata: what they say, and what a write to them asks of
+//! the controller.
 //!
-//! Nothing here is kept: [`changes`] follows from the metadata, [`verdict`] from the metadata and the write.
+//! Nothing here is kept: [`changes`] follows from the metadata, [`verdict`] from the metadata and
+//! the write.
 
 mod configs;
 mod verdicts;
@@ -40,7 +42,8 @@ pub enum Write<'a> {
 pub enum Verdict {
     /// It is an ordinary one.
     Plain,
-    /// The controller decides, one after the other, if there is anything to decide; the znodes follow from that.
+    /// The controller decides, one after the other, if there is anything to decide; the znodes
+    /// follow from that.
     Ask(Vec<ControllerRequest>),
     /// The znode is written, and removed once the controller has answered.
     Leave(ControllerRequest),

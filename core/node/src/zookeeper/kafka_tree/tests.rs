@@ -1,4 +1,5 @@
-//! What Kafka 2.0.0 wrote for a history, and what follows here from the metadata of the same history.
+//! What Kafka 2.0.0 wrote for a history, and what follows here from the metadata of the same
+//! history.
 
 use std::collections::BTreeMap;
 

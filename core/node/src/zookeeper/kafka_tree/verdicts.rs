@@ -1,4 +1,5 @@
-//! From a client's write to what the controller is asked: what Kafka 2.0's tools did by writing, its brokers do by deciding.
+//! From a client's write to what the controller is asked: what Kafka 2.0's tools did by writing,
+//! its brokers do by deciding.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +37,8 @@ use crate::zookeeper::error::Code;
 /// How long the controller may take, in ms.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// What a write to one of Kafka's znodes asks for. `znode` reads the tree as it is: a topic's settings are written before the topic.
+/// What a write to one of Kafka's znodes asks for. `znode` reads the tree as it is: a topic's
+/// settings are written before the topic.
 pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) -> Option<Bytes>) -> Verdict {
     let (Write::Create { path, data } | Write::SetData { path, data }) = write else {
         // A client that gives up what it asked for finds it gone already.
@@ -203,7 +205,8 @@ fn client_settings<'a>(
     Some(Verdict::Ask(requests))
 }
 
-/// What changes of a user's credentials, which are taken out of what is wanted: one at a time, as the controller has it. Only users have any.
+/// What changes of a user's credentials, which are taken out of what is wanted: one at a time, as
+/// the controller has it. Only users have any.
 fn credentials(
     image: &MetadataImage,
     entity: &QuotaEntity,

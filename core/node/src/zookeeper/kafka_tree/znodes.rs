@@ -93,7 +93,8 @@ fn put(path: impl Into<String>, data: String) -> Change {
     Change::Put { path: path.into(), data: data.into() }
 }
 
-/// The broker that clients of old ask for what only the controller does: the active one if it is a broker, else any that passes it on.
+/// The broker that clients of old ask for what only the controller does: the active one if it is a
+/// broker, else any that passes it on.
 fn controller(after: &Published, changes: &mut Vec<Change>) {
     let image = &after.image;
     let is_broker = image.broker(after.leader_id).is_some_and(|broker| !broker.fenced);

@@ -3,7 +3,8 @@
 /// The most bits that one read takes.
 const READ_BITS_MAX: u32 = 56;
 
-/// Reads from the end to the beginning. The highest set bit of the last byte marks the end of the stream.
+/// Reads from the end to the beginning. The highest set bit of the last byte marks the end of the
+/// stream.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReverseBits<'a> {
     bytes: &'a [u8],

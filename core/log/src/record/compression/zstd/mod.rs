@@ -1,8 +1,8 @@
 //! zstd (RFC 8878) in pure Rust.
 //!
-//! The decompressor is our own, for what it must promise: no panic on any bytes, and no block or frame that becomes
-//! more than its bound, which is checked before each copy. Dictionaries are not supported; nothing in Kafka sends them.
-//! The compressor is ruzstd's, at its one level.
+//! The decompressor is our own, for what it must promise: no panic on any bytes, and no block or
+//! frame that becomes more than its bound, which is checked before each copy. Dictionaries are not
+//! supported; nothing in Kafka sends them. The compressor is ruzstd's, at its one level.
 
 mod bits;
 mod fse;

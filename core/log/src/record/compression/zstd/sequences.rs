@@ -42,7 +42,8 @@ const MATCH_LENGTHS: Coding = Coding {
     default_accuracy_log: 6,
 };
 
-/// Codes below 16 are the length itself; from here on: the first length, and how many bits are added to it.
+/// Codes below 16 are the length itself; from here on: the first length, and how many bits are
+/// added to it.
 const LITERAL_LENGTH_CODES: [(u32, u32); 20] = [
     (16, 1),
     (18, 1),
@@ -216,7 +217,8 @@ fn length(
     }
 }
 
-/// The values 1 to 3 stand for recent offsets; without literals they stand for one further, and 3 for the last less 1.
+/// The values 1 to 3 stand for recent offsets; without literals they stand for one further, and 3
+/// for the last less 1.
 #[inline]
 fn distance(recent: &mut [usize; 3], value: usize, is_without_literals: bool) -> Option<usize> {
     let [first, second, third] = *recent;

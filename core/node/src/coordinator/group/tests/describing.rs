@@ -36,7 +36,8 @@ fn groups_are_listed_by_state_and_type() {
     assert_eq!(list(&mut house, &[], &["consumer", "classic"]), all);
 }
 
-/// Members' metadata is shown once the protocol is settled; from version 6 on, a group that is not is an error.
+/// Members' metadata is shown once the protocol is settled; from version 6 on, a group that is not
+/// is an error.
 #[test]
 fn a_description_shows_what_is_settled() {
     let mut house = House::new();

@@ -1,4 +1,5 @@
-//! Retention (KIP-211): offsets of empty groups and of topics that nobody reads any more expire; groups follow.
+//! Retention (KIP-211): offsets of empty groups and of topics that nobody reads any more expire;
+//! groups follow.
 
 use ottla_protocol::{ErrorCode, Str};
 
@@ -8,7 +9,8 @@ use crate::coordinator::group::{GroupConfig, GroupState};
 const DAY_MS: i64 = 24 * 3_600_000;
 const CHECK_MS: i64 = 600_000;
 
-/// Seven days after a simple group's last commit of a partition, that offset goes; the last one takes the group with it.
+/// Seven days after a simple group's last commit of a partition, that offset goes; the last one
+/// takes the group with it.
 #[test]
 fn offsets_of_a_simple_group_expire_since_their_commit() {
     let mut house = House::new();
@@ -66,7 +68,8 @@ fn a_commit_may_name_its_own_retention() {
     assert_eq!((house.committed("group", "t"), house.committed("group", "u")), (-1, 1));
 }
 
-/// An empty group without offsets is gone at the next look; one that somebody is about to join is not.
+/// An empty group without offsets is gone at the next look; one that somebody is about to join is
+/// not.
 #[test]
 fn a_group_without_members_and_offsets_is_forgotten() {
     let mut house =
@@ -82,7 +85,8 @@ fn a_group_without_members_and_offsets_is_forgotten() {
     assert_eq!(house.described("group"), "Dead 0");
 }
 
-/// More than one write's worth of offsets goes in several writes, all due at once; a failed write is tried again later.
+/// More than one write's worth of offsets goes in several writes, all due at once; a failed write
+/// is tried again later.
 #[test]
 fn a_sweep_is_written_in_pieces() {
     let mut house = House::new();

@@ -1,4 +1,5 @@
-//! A coordinator over a log in memory, a clock that the test turns, and clients that ask and look for their answers.
+//! A coordinator over a log in memory, a clock that the test turns, and clients that ask and look
+//! for their answers.
 
 use std::collections::BTreeMap;
 

@@ -67,7 +67,8 @@ fn a_fenced_member_cannot_leave_for_its_successor() {
     assert_eq!(house.described("group"), "Stable 1");
 }
 
-/// Leaving in a batch from a group that does not exist is UNKNOWN_MEMBER_ID for each, not for the batch.
+/// Leaving in a batch from a group that does not exist is UNKNOWN_MEMBER_ID for each, not for the
+/// batch.
 #[test]
 fn nobody_leaves_a_group_that_is_not() {
     let mut house = House::new();

@@ -7,7 +7,8 @@ use super::harness::{House, Log, Member, error, now, replayed};
 use crate::coordinator::Append;
 use crate::coordinator::group::{GroupConfig, GroupRecord, GroupResponse};
 
-/// Members go on in their generation with a session that begins at the load; the silent ones are gone after it.
+/// Members go on in their generation with a session that begins at the load; the silent ones are
+/// gone after it.
 #[test]
 fn a_group_goes_on_after_a_load() {
     let mut house = House::new();
@@ -29,7 +30,8 @@ fn a_group_goes_on_after_a_load() {
     assert_eq!(house.joined(token).generation_id, 2);
 }
 
-/// A rebalance on its way is forgotten: the log knows the generation before, and members join again.
+/// A rebalance on its way is forgotten: the log knows the generation before, and members join
+/// again.
 #[test]
 fn a_rebalance_does_not_survive_a_load() {
     let mut house = House::new();
@@ -49,7 +51,8 @@ fn a_rebalance_does_not_survive_a_load() {
     assert_eq!(house.heartbeat(&follower), ErrorCode::None);
 }
 
-/// A group that is larger than a lowered `group.max.size` rebalances, and who comes back last is refused.
+/// A group that is larger than a lowered `group.max.size` rebalances, and who comes back last is
+/// refused.
 #[test]
 fn an_oversized_group_shrinks_after_a_load() {
     let mut house = House::new();
@@ -64,7 +67,8 @@ fn an_oversized_group_shrinks_after_a_load() {
     assert_eq!((joined.generation_id, joined.members.len()), (2, 1));
 }
 
-/// An assignment that cannot be written reaches nobody: who waits is told why, and the group rebalances.
+/// An assignment that cannot be written reaches nobody: who waits is told why, and the group
+/// rebalances.
 #[test]
 fn an_assignment_that_is_not_written_is_taken_back() {
     let mut house = House::new();

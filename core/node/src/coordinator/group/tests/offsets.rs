@@ -129,7 +129,8 @@ fn an_offset_belongs_to_its_topic_id() {
     assert_eq!((fetch(old), fetch(new), fetch(Uuid::ZERO)), (7, -1, 7));
 }
 
-/// Before the high watermark passes a commit, it is neither answered nor seen; who requires stable offsets waits for it.
+/// Before the high watermark passes a commit, it is neither answered nor seen; who requires stable
+/// offsets waits for it.
 #[test]
 fn a_commit_counts_when_it_is_committed() {
     let mut house = House::new();
@@ -254,7 +255,8 @@ fn delete_groups(house: &mut House, groups: &[&str]) -> Vec<ErrorCode> {
     results.iter().map(|result| error(result.error_code)).collect()
 }
 
-/// Only empty groups are deleted; with them go their offsets, and the log holds tombstones for all of it.
+/// Only empty groups are deleted; with them go their offsets, and the log holds tombstones for all
+/// of it.
 #[test]
 fn empty_groups_are_deleted_with_their_offsets() {
     let mut house = House::new();

@@ -4,7 +4,8 @@ use ottla_protocol::ErrorCode;
 
 use super::harness::{House, Member, commit_request, error, subscription};
 
-/// The leader that joins again asks for a new assignment; a follower that repeats itself is up to date.
+/// The leader that joins again asks for a new assignment; a follower that repeats itself is up to
+/// date.
 #[test]
 fn the_leader_may_ask_for_a_rebalance_and_a_follower_may_repeat_itself() {
     let mut house = House::new();
@@ -57,7 +58,8 @@ fn new_metadata_and_new_members_disturb_the_group() {
     assert_eq!(house.described("group"), "PreparingRebalance 2");
 }
 
-/// Between join and sync a member that repeats its join gets the same answer, the leader with all members.
+/// Between join and sync a member that repeats its join gets the same answer, the leader with all
+/// members.
 #[test]
 fn a_join_that_is_repeated_before_the_sync_gets_the_same_answer() {
     let mut house = House::new();
@@ -122,7 +124,8 @@ fn a_waiting_sync_is_refused_when_the_rebalance_begins_anew() {
     assert_eq!(house.heartbeat(&follower), ErrorCode::RebalanceInProgress, "still a member");
 }
 
-/// A member that neither beats nor joins is gone when its session ends, and the rest goes on without it.
+/// A member that neither beats nor joins is gone when its session ends, and the rest goes on
+/// without it.
 #[test]
 fn a_silent_member_is_removed() {
     let mut house = House::new();
@@ -157,7 +160,8 @@ fn a_commit_extends_the_session() {
     assert_eq!(house.heartbeat(&member), ErrorCode::None);
 }
 
-/// When the leader is late, whoever joined leads; the late one is out when the rebalance timeout has passed.
+/// When the leader is late, whoever joined leads; the late one is out when the rebalance timeout
+/// has passed.
 #[test]
 fn a_late_leader_loses_the_lead_and_its_place() {
     let mut house = House::new();
@@ -176,7 +180,8 @@ fn a_late_leader_loses_the_lead_and_its_place() {
     assert_eq!(house.heartbeat(&leader), ErrorCode::UnknownMemberId);
 }
 
-/// Members that joined and never sync are out when the rebalance timeout has passed, though they beat.
+/// Members that joined and never sync are out when the rebalance timeout has passed, though they
+/// beat.
 #[test]
 fn who_never_syncs_is_removed() {
     let mut house = House::new();
@@ -218,7 +223,8 @@ fn a_parked_join_outlives_the_session_but_a_first_one_not_for_ever() {
     assert_eq!(house.take(token), None);
 }
 
-/// Two members whose sessions end at one instant: each is removed once, the group is empty, and the record says so.
+/// Two members whose sessions end at one instant: each is removed once, the group is empty, and the
+/// record says so.
 #[test]
 fn the_last_members_leave_an_empty_generation() {
     let mut house = House::new();

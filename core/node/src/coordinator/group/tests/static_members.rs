@@ -1,4 +1,5 @@
-//! Static membership (KIP-345): a member with a `group.instance.id` may restart without a rebalance.
+//! Static membership (KIP-345): a member with a `group.instance.id` may restart without a
+//! rebalance.
 
 use ottla_protocol::ErrorCode;
 
@@ -30,7 +31,8 @@ fn a_restart_takes_the_place_without_a_rebalance() {
     assert_eq!(house.heartbeat(&stranger), ErrorCode::UnknownMemberId);
 }
 
-/// A leader that restarts learns the members and that it need not assign (version 9); before, it must not learn that it leads.
+/// A leader that restarts learns the members and that it need not assign (version 9); before, it
+/// must not learn that it leads.
 #[test]
 fn a_restarted_leader_does_not_assign_anew() {
     let mut house = House::new();
@@ -64,7 +66,8 @@ fn a_restart_with_another_protocol_rebalances() {
     assert_eq!(house.described("group"), "CompletingRebalance 1");
 }
 
-/// While the leader assigns, a restart begins the rebalance anew: the assignment would go to the old id.
+/// While the leader assigns, a restart begins the rebalance anew: the assignment would go to the
+/// old id.
 #[test]
 fn a_restart_during_the_sync_phase_rebalances() {
     let mut house = House::new();
@@ -110,7 +113,8 @@ fn an_absent_static_member_keeps_its_place() {
     assert_eq!((joined.generation_id, joined.members.len()), (2, 2));
 }
 
-/// When only static members are left and none of them joins, the join phase waits for their sessions.
+/// When only static members are left and none of them joins, the join phase waits for their
+/// sessions.
 #[test]
 fn absent_static_members_alone_keep_the_join_phase_open() {
     let mut house = House::new();

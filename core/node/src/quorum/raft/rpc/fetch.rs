@@ -1,4 +1,5 @@
-//! Fetch of the replicated log (KIP-595), by a replica's key (KIP-853), with the high watermark it knows (KIP-1166).
+//! Fetch of the replicated log (KIP-595), by a replica's key (KIP-853), with the high watermark it
+//! knows (KIP-1166).
 
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ReplicaState};
 use ottla_protocol::messages::fetch_response::{

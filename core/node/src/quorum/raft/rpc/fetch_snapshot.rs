@@ -60,7 +60,8 @@ pub fn request(config: &QuorumConfig, fetch: &FetchSnapshot) -> FetchSnapshotReq
     }
 }
 
-/// The error is one of the whole request; [`ErrorCode::UnknownTopicOrPartition`] is said of the partition asked for.
+/// The error is one of the whole request; [`ErrorCode::UnknownTopicOrPartition`] is said of the
+/// partition asked for.
 pub fn read(config: &QuorumConfig, request: &FetchSnapshotRequest) -> Result<FetchSnapshot, ErrorCode> {
     if !config.is_cluster(request.cluster_id.as_ref()) {
         return Err(ErrorCode::InconsistentClusterId);

@@ -1,4 +1,5 @@
-//! What replicas say to each other: messages to and from what the machine thinks in. One file per API.
+//! What replicas say to each other: messages to and from what the machine thinks in. One file per
+//! API.
 
 pub(super) mod begin_quorum_epoch;
 pub(super) mod describe_quorum;
@@ -39,7 +40,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// What a client is told of whose request no leader was found; `None` of what replicas ask each other.
+    /// What a client is told of whose request no leader was found; `None` of what replicas ask each
+    /// other.
     pub fn refusal(&self) -> Option<Response> {
         let refused = || Err((ErrorCode::NotController, None));
         match self {

@@ -5,7 +5,8 @@ use ottla_protocol::{ApiKey, Bytes, DecodeError, Decoder, EncodeError, Encoder, 
 
 use super::{Request, Response, fetch};
 
-/// The APIs by which replicas talk, and the versions at which they do. A Fetch of before 12 could not say how the log ends.
+/// The APIs by which replicas talk, and the versions at which they do. A Fetch of before 12 could
+/// not say how the log ends.
 pub const VERSIONS: [(ApiKey, i16, i16); 10] = [
     (ApiKey::Fetch, 12, 18),
     (ApiKey::ApiVersions, 0, 4),
