@@ -39,6 +39,7 @@ const CLASSES: &[(&str, &str)] = &[
     ("ProducerPerformance", "kafka-producer-perf-test"),
     ("QuorumPeerMain", ZOOKEEPER_START),
     ("ReassignPartitionsCommand", "kafka-reassign-partitions"),
+    ("ShareGroupCommand", "kafka-share-groups"),
     ("StorageTool", STORAGE),
     ("StreamsGroupCommand", "kafka-streams-groups"),
     ("TopicCommand", "kafka-topics"),

@@ -7,6 +7,7 @@
 pub mod certs;
 pub mod classes;
 pub mod cli;
+pub mod client;
 pub mod compressors;
 pub mod container;
 pub mod dispatcher;

@@ -113,6 +113,12 @@ impl<E: From<LinkEvent> + Send + 'static> Links<E> {
     }
 }
 
+impl<E> Drop for Links<E> {
+    fn drop(&mut self) {
+        self.open.values().for_each(|(_, reading)| reading.abort());
+    }
+}
+
 impl<E: From<LinkEvent>> Told<E> {
     fn closed(&self, link: LinkId, error: &io::Error) {
         if let Some(refusal) = link::refusal(error) {

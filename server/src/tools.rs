@@ -262,7 +262,7 @@ fn next(inbox: &Receiver<Event>, deadline: Option<Instant>, now: Instant) -> Too
     }
 }
 
-fn now(started: std::time::Instant) -> Now {
+pub(crate) fn now(started: std::time::Instant) -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
     Now {
         monotonic: Instant(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX)),

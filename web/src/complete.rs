@@ -171,6 +171,11 @@ const TOOLS: &[(&str, &[&str])] = &[
             "--topic",
         ],
     ),
+    ("kafka-console-share-consumer.sh", &["--group", "--max-messages", "--reject", "--release", "--topic"]),
+    ("kafka-delegation-tokens.sh", &["--create", "--describe", "--expire", "--renew"]),
+    ("kafka-share-groups.sh", &["--delete", "--describe", "--group", "--list", "--members", "--state"]),
+    ("kafka-streams-groups.sh", &["--delete", "--describe", "--group", "--list", "--members", "--state"]),
+    ("kafka-transactions.sh", &["--transactional-id", "describe", "describe-producers", "list"]),
 ];
 
 const PLAIN: &[&str] = &[
@@ -312,8 +317,9 @@ mod tests {
 
     #[test]
     fn every_tool_is_known() {
-        let known: Vec<&str> = TOOLS.iter().map(|(name, _)| name.trim_end_matches(".sh")).collect();
-        assert_eq!(known, ottla_core::tools::TOOLS);
+        let known: std::collections::BTreeSet<_> =
+            TOOLS.iter().map(|(name, _)| name.trim_end_matches(".sh")).collect();
+        assert_eq!(known, ottla_core::tools::TOOLS.into());
     }
 
     #[test]

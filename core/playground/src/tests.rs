@@ -591,7 +591,7 @@ fn a_broker_is_started_by_its_file_as_that_is_then() {
     playground.advance(playground.now_us() + 10_000_000);
     say(&mut playground, "docker start kafka-2", 1);
     let refused =
-        "server-2.properties:12: Invalid value soon for configuration log.roll.ms: Not a number of type LONG";
+        "server-2.properties:18: Invalid value soon for configuration log.roll.ms: Not a number of type LONG";
     assert!(screen(&playground).contains(refused), "{}", screen(&playground));
     say(&mut playground, "nano ../config/server-2.properties", 0);
     let text = text.replace("log.roll.ms=soon", "log.roll.ms=7000\nmessage.max.bytes=2000");

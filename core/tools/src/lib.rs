@@ -19,7 +19,7 @@ mod decode_json;
 mod delegation_tokens;
 mod delete_records;
 pub mod dump_log;
-mod failure;
+pub mod failure;
 mod features;
 mod get_offsets;
 mod group_protocol;
@@ -35,6 +35,7 @@ mod pattern;
 mod reader;
 mod reassign_partitions;
 mod runner;
+mod share_groups;
 pub mod storage;
 mod streams_groups;
 mod subcommands;
@@ -62,7 +63,7 @@ use self::options::OptionSpec;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin`
 /// directory (without `.sh`).
-pub const TOOLS: [&str; 27] = [
+pub const TOOLS: [&str; 28] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -88,6 +89,7 @@ pub const TOOLS: [&str; 27] = [
     "kafka-e2e-latency",
     "kafka-verifiable-consumer",
     "kafka-acls",
+    "kafka-share-groups",
     "kafka-streams-groups",
     "kafka-delegation-tokens",
 ];
@@ -253,6 +255,7 @@ pub fn start(
         "kafka-acls" => acls::start(arguments, environment),
         "kafka-delegation-tokens" => delegation_tokens::start(arguments, environment),
         "kafka-consumer-groups" => consumer_groups::start(arguments, environment),
+        "kafka-share-groups" => share_groups::start(arguments, environment),
         "kafka-streams-groups" => streams_groups::start(arguments, environment),
         "kafka-leader-election" => leader_election::start(arguments, environment),
         _ => return None,
@@ -341,7 +344,7 @@ fn behind_zookeeper(connect: &str) -> Vec<Target> {
 }
 
 /// `host:port,host:port` as addresses.
-fn addresses(list: &str) -> Result<Vec<Target>, Exit> {
+pub fn addresses(list: &str) -> Result<Vec<Target>, Exit> {
     let mut targets = Vec::new();
     for address in list.split(',').map(str::trim).filter(|address| !address.is_empty()) {
         let address = address.rsplit_once("://").map_or(address, |(_, rest)| rest);

@@ -32,6 +32,24 @@ pub fn columns(layout: &[Column], rows: &[Vec<String>]) -> String {
     text
 }
 
+/// A table that begins with a group's id. A head has its width, and whether only `verbose` shows
+/// it.
+pub fn of_group<const N: usize>(
+    group: &str,
+    heads: [(&str, Column, bool); N],
+    rows: impl IntoIterator<Item = [String; N]>,
+    verbose: bool,
+) -> String {
+    let shown = || heads.iter().enumerate().filter(|(_, (.., is_extra))| verbose || !is_extra);
+    let line = |first: &str, cells: [String; N]| -> Vec<String> {
+        [first.to_owned()].into_iter().chain(shown().map(|(at, _)| cells[at].clone())).collect()
+    };
+    let layout: Vec<_> = [Column::AtLeast(15)].into_iter().chain(shown().map(|(_, head)| head.1)).collect();
+    let mut lines = vec![line("GROUP", heads.map(|head| head.0.to_owned()))];
+    lines.extend(rows.into_iter().map(|row| line(group, row)));
+    columns(&layout, &lines)
+}
+
 /// A cell for a value that may be missing.
 pub fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())

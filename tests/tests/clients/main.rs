@@ -3,6 +3,7 @@
 //! Every suite takes a broker's address only, so that it runs on Apache Kafka too:
 //! `OTTLA_TEST_PEERS=kafka,ottla`.
 
+mod examples;
 mod groups;
 mod java;
 mod kcat;

@@ -91,6 +91,7 @@ const GATE: &[Phase] = &[
             suites(&["clients"], given, |test| {
                 test.args([
                     "--",
+                    "examples::",
                     "kcat::",
                     "kafka_python::",
                     "java::idempotent_producer",
@@ -346,7 +347,7 @@ pub const WHOLE: &str = "--workspace --features ottla-tests/mutations";
 /// Builds the server beside suites.
 fn build(suites: &[&str], given: &Given) -> Outcome {
     let suites: String = suites.iter().map(|name| format!(" --test {name}")).collect();
-    cargo(&format!("build {WHOLE} --bin ottla{suites}"), given)
+    cargo(&format!("build {WHOLE} --bin ottla --examples{suites}"), given)
 }
 
 /// Runs end-to-end suites against a server built before them.

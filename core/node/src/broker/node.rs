@@ -153,30 +153,35 @@ impl<S: LogStore> Node<S> {
         let mut outside = Vec::new();
         self.take_effects(cx, &mut queue, &mut outside);
         while let Some(message) = queue.pop_front() {
-            match message {
-                Message::Connection(id, event) => {
-                    if let Some(connection) = self.connections.get_mut(&id) {
-                        connection.handle(cx, event);
-                    }
-                }
-                Message::Shard(id, event) => {
-                    if let Some(shard) = self.shards.get_mut(usize::from(id.0)) {
-                        shard.handle(cx, event);
-                    }
-                }
-                Message::Controller(event) => self.controller.handle(cx, event),
-                Message::LogDirs(event) => self.log_dirs.handle(cx, event),
-                Message::Lifecycle(event) => self.lifecycle.handle(cx, event),
-                Message::Quotas(event) => self.quotas.handle(cx, event),
-                Message::ZooKeeper(event) => {
-                    if let Some(zookeeper) = &mut self.zookeeper {
-                        zookeeper.handle(cx, event);
-                    }
-                }
-            }
+            self.handle(cx, message);
             self.take_effects(cx, &mut queue, &mut outside);
         }
         outside
+    }
+
+    /// Hands a message to its machine, and no further.
+    pub(super) fn handle(&mut self, cx: &mut Cx<'_, S>, message: Message<S>) {
+        match message {
+            Message::Connection(id, event) => {
+                if let Some(connection) = self.connections.get_mut(&id) {
+                    connection.handle(cx, event);
+                }
+            }
+            Message::Shard(id, event) => {
+                if let Some(shard) = self.shards.get_mut(usize::from(id.0)) {
+                    shard.handle(cx, event);
+                }
+            }
+            Message::Controller(event) => self.controller.handle(cx, event),
+            Message::LogDirs(event) => self.log_dirs.handle(cx, event),
+            Message::Lifecycle(event) => self.lifecycle.handle(cx, event),
+            Message::Quotas(event) => self.quotas.handle(cx, event),
+            Message::ZooKeeper(event) => {
+                if let Some(zookeeper) = &mut self.zookeeper {
+                    zookeeper.handle(cx, event);
+                }
+            }
+        }
     }
 
     fn take_effects(

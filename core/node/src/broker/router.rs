@@ -65,3 +65,6 @@ pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> 
 fn shard_ids(shards: usize) -> impl Iterator<Item = ShardId> {
     (0..u16::MAX).take(shards).map(ShardId)
 }
+
+#[cfg(test)]
+mod tests;

@@ -471,9 +471,14 @@ mod tests {
         ];
         for key in table::keys(Scope::Broker).filter(|k| k.status == Status::Honoured) {
             let of_topic = super::super::synonym::is_topic_synonym(key.name);
+            // `GroupSettings` puts these names together.
+            let of_group = ["group.consumer.", "group.share.", "group.streams."]
+                .iter()
+                .any(|it| key.name.starts_with(it));
             let known = BY_HAND.contains(&key.name)
                 || BrokerConfig::FIELD_KEYS.contains(&key.name)
                 || of_topic
+                || of_group
                 || super::super::settings::is_of_secure_listeners(key);
             assert!(known, "{} is honoured by nobody", key.name);
         }

@@ -79,7 +79,7 @@ fn formatting() {
     assert_eq!((formatted.cluster_id.as_str(), formatted.directories.len()), ("abc", 1));
     assert_eq!(formatted.sync.files.len(), 3);
     let bootstrap = store.read(&join("./data", "bootstrap.checkpoint")).expect("it is there");
-    assert_eq!(without_times(&bootstrap).records.len(), 2, "metadata.version and eligible leader replicas");
+    assert_eq!(without_times(&bootstrap).records.len(), 6, "metadata.version and five features");
     let again = format(&mut store, Now::default(), &mut rng, &config, &options).map(drop);
     assert!(again.is_err_and(|error| error.to_string().contains("formatted already")));
     let ignoring = FormatOptions { ignore_formatted: true, ..options };
@@ -101,8 +101,7 @@ fn features_to_format_with() {
     };
     assert!(format_with(&[("transaction.version", 0), ("group.version", 0), ("share.version", 0)]).is_ok());
     assert!(
-        format_with(&[("transaction.version", 2)])
-            .is_err_and(|error| error.contains("transaction.version=2"))
+        format_with(&[("transaction.version", 3)]).is_err_and(|error| error.contains("transaction.version"))
     );
     assert!(format_with(&[("nobody.knows", 1)]).is_err_and(|error| error.contains("nobody.knows")));
     let mut without_voters = format_with(&[("kraft.version", 0)]).expect("a static quorum");

@@ -284,7 +284,7 @@ impl Description {
 }
 
 /// `topic:0,1;other:2`.
-fn assignment(partitions: &[TopicPartition]) -> String {
+pub fn assignment(partitions: &[TopicPartition]) -> String {
     let mut topics: BTreeMap<&Str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partition) in partitions {
         topics.entry(topic).or_default().insert(*partition);

@@ -2,11 +2,13 @@
 //! have committed.
 
 mod deletion;
-mod describe;
+pub(super) mod describe;
 mod group;
 pub(super) mod plan;
 mod reset;
+pub(super) mod rules;
 pub(super) mod scope;
+pub(super) mod summary;
 mod time;
 
 use ottla_base::time::Instant;
@@ -245,24 +247,7 @@ impl ConsumerGroups {
             out.push_str(&self.reset());
         }
         if self.command.action == Action::Delete {
-            let names = |groups: &[Str]| {
-                groups.iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
-            };
-            if self.refused.is_empty() {
-                out.push_str(&format!(
-                    "Deletion of requested consumer groups ({}) was successful.\n",
-                    names(&self.deleted)
-                ));
-            } else {
-                out.push_str("\nError: Deletion of some consumer groups failed:\n");
-                for (group, refusal) in &self.refused {
-                    out.push_str(&format!("* Group '{group}' could not be deleted due to: {refusal}\n"));
-                }
-                if !self.deleted.is_empty() {
-                    let names = names(&self.deleted);
-                    out.push_str(&format!("\nThese consumer groups were deleted successfully: {names}\n"));
-                }
-            }
+            out.push_str(&summary::deleted("consumer", &self.deleted, &self.refused));
         }
     }
 
@@ -271,11 +256,6 @@ impl ConsumerGroups {
         if self.command.export {
             return format!("{}\n", plan::written(&self.planned, self.command.groups.len() != 1));
         }
-        if self.planned.is_empty() {
-            return "\n".to_owned();
-        }
-        let rows = plan::rows(&self.planned);
-        let layout = [Column::AtLeast(15), Column::AtLeast(15), Column::Fixed(10), Column::Last];
-        format!("\n{}", columns(&layout, &rows))
+        summary::reset(&self.planned)
     }
 }

@@ -65,6 +65,11 @@ impl Reset {
         }
     }
 
+    /// Plans for these partitions and the command's whole topics, without a look at the group.
+    pub fn of(self, partitions: BTreeSet<TopicPartition>) -> Self {
+        Self { partitions, stage: Stage::Topics, ..self }
+    }
+
     /// Sends the requests of the stage.
     pub fn ask(&self, now: Instant, admin: &mut Admin, command: &Command) {
         let coordinator = Destination::Coordinator(self.coordinator.clone());

@@ -7,8 +7,8 @@ use ottla_protocol::messages::streams_group_describe_response::{Assignment, Desc
 
 use crate::consumer_groups::plan::Offsets;
 use crate::partitions::TopicPartition;
-use crate::table::Column::{self, AtLeast, Fixed, Last};
-use crate::table::{columns, or_dash};
+use crate::table::Column::{AtLeast, Fixed, Last};
+use crate::table::{of_group, or_dash};
 
 /// Kafka Streams ends the names of the topics that it makes up with these.
 const INTERNAL_ENDINGS: [&str; 4] =
@@ -20,9 +20,6 @@ pub struct Group {
     /// Offset and leader epoch.
     pub committed: BTreeMap<TopicPartition, (i64, i32)>,
 }
-
-/// A column's head and width, and whether only `--verbose` shows it.
-type Head = (&'static str, Column, bool);
 
 impl Group {
     fn subtopologies(&self) -> impl Iterator<Item = &Subtopology> {
@@ -91,7 +88,7 @@ impl Group {
             group.assignment_epoch.to_string(),
             group.members.len().to_string(),
         ];
-        let table = self.table(heads, [row], verbose);
+        let table = of_group(&self.described.group_id, heads, [row], verbose);
         match group.members.is_empty() {
             true => format!("\nError: Streams group '{}' has no active members.\n{table}", group.group_id),
             false => table,
@@ -123,7 +120,7 @@ impl Group {
                 tasks("", &member.assignment) + &target,
             ]
         });
-        self.table(heads, rows, verbose)
+        of_group(&self.described.group_id, heads, rows, verbose)
     }
 
     pub fn lag(&self, starts: &Offsets, ends: &Offsets, verbose: bool) -> String {
@@ -147,24 +144,7 @@ impl Group {
                 or_dash(lag),
             ]
         });
-        self.table(heads, rows, verbose)
-    }
-
-    /// Every table begins with the group's id.
-    fn table<const N: usize>(
-        &self,
-        heads: [Head; N],
-        rows: impl IntoIterator<Item = [String; N]>,
-        verbose: bool,
-    ) -> String {
-        let shown = || heads.iter().enumerate().filter(|(_, (.., is_extra))| verbose || !is_extra);
-        let line = |first: &str, cells: [String; N]| -> Vec<String> {
-            [first.to_owned()].into_iter().chain(shown().map(|(at, _)| cells[at].clone())).collect()
-        };
-        let layout: Vec<Column> = [AtLeast(15)].into_iter().chain(shown().map(|(_, head)| head.1)).collect();
-        let mut lines = vec![line("GROUP", heads.map(|head| head.0.to_owned()))];
-        lines.extend(rows.into_iter().map(|row| line(&self.described.group_id, row)));
-        columns(&layout, &lines)
+        of_group(&self.described.group_id, heads, rows, verbose)
     }
 }
 

@@ -23,6 +23,7 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::consumer_groups::plan::Offsets;
 use super::consumer_groups::scope::{Action, Command, Scope, View};
+use super::consumer_groups::summary::listing;
 use super::consumer_groups::{After, Deletion, Reset};
 use super::failure::{Refusal, refusal};
 use super::groups::{ask_groups, coordinator, listed};
@@ -30,7 +31,6 @@ use super::partitions::{
     ByLeader, EARLIEST, LATEST, ask_metadata, ask_offsets, by_leader, error_of, offsets,
 };
 use super::runner::{Next, Runner, Steps};
-use super::table::{Column, columns};
 use super::{Environment, Exit, Output, ToolCx};
 
 #[derive(Clone, Debug)]
@@ -197,14 +197,8 @@ impl StreamsGroups {
     fn listed(&mut self, out: &mut String, mut groups: Vec<[Str; 4]>) -> After {
         groups.retain(|[_, kind, ..]| kind == "streams");
         groups.sort_unstable();
-        match (self.command.action, &self.command.states) {
-            (Action::List, None) => out.extend(groups.iter().map(|[id, ..]| format!("{id}\n"))),
-            (Action::List, Some(states)) => {
-                groups.retain(|[.., state]| states.is_empty() || states.iter().any(|wanted| state == wanted));
-                let mut rows = vec![vec!["GROUP".to_owned(), "STATE".to_owned()]];
-                rows.extend(groups.into_iter().map(|[id, .., state]| vec![id.into(), state.into()]));
-                out.push_str(&columns(&[Column::AtLeast(15), Column::Last], &rows));
-            }
+        match self.command.action {
+            Action::List => out.push_str(&listing(groups, self.command.states.as_deref())),
             _ => self.waiting = groups.into_iter().map(|[id, ..]| id).collect(),
         }
         After::Group

@@ -1,6 +1,7 @@
 //! The command line of `kafka-streams-groups`.
 
-use crate::consumer_groups::scope::{ACTIONS, Command, SCENARIOS, Scenario, Scope};
+use crate::consumer_groups::rules;
+use crate::consumer_groups::scope::{Command, Scenario, Scope};
 use crate::failure::Refusal;
 use crate::options::{BOOTSTRAP, Manual, OptionSpec, Options, Takes, flag, value};
 use crate::{Environment, Exit};
@@ -52,13 +53,12 @@ pub fn parse(arguments: &[String], environment: &Environment) -> Result<(Command
     let usage = |sentence: String| MANUAL.usage(&sentence);
     let options = MANUAL.read(arguments, usage)?;
     check(&options).map_err(usage)?;
-    let name = options.only(&ACTIONS.map(|(name, _)| name));
-    let Some((_, action)) = ACTIONS.into_iter().find(|(its, _)| Some(*its) == name) else {
+    let Some(action) = rules::action(&options) else {
         let actions = "--list, --describe, --delete, --reset-offsets, or --delete-offsets";
         return Err(usage(format!("Command must include exactly one action: {actions}.")));
     };
     let mut command = Command::plain(action, &options);
-    command.states = options.value("state").map(states).transpose().map_err(usage)?;
+    command.states = rules::states(&options, &STATES).map_err(usage)?;
     command.scope = Scope::of(&options, "all-input-topics", "input-topic").map_err(usage)?;
     command.scenario = Scenario::of(&options, environment, &command.groups).map_err(|it| failed(&it))?;
     Ok((command, options))
@@ -73,43 +73,15 @@ pub fn failed(refusal: &Refusal) -> Exit {
     Exit { stdout, stderr: format!("{refusal}\n"), code: 1 }
 }
 
-fn states(list: &str) -> Result<Vec<String>, String> {
-    let known = |word: &str| STATES.into_iter().find(|state| state.eq_ignore_ascii_case(word.trim()));
-    let states: Option<_> = list.split_terminator(',').map(|word| known(word).map(str::to_owned)).collect();
-    states.ok_or_else(|| format!("Invalid state list '{list}'. Valid states are: {}", STATES.join(", ")))
-}
-
 /// The options that go together.
 fn check(options: &Options) -> Result<(), String> {
     let has = |name: &str| options.has(name);
-    let refuse = |name: &str, is_wrong: bool, rest: &str| match has(name) && is_wrong {
-        true => Err(format!("Option [{name}] {rest}")),
-        false => Ok(()),
-    };
-    let is_available = |name| has("describe") || name == "state" && has("list");
-    if let Some(name) =
-        ["state", "members", "offsets", "verbose"].into_iter().find(|it| has(it) && !is_available(*it))
-    {
-        return Err(format!("Option(s) [{name}] are unavailable given other options on the command line"));
-    }
-    options.require(&["bootstrap-server"])?;
+    let refuse = |name: &str, is_wrong, rest: &str| rules::refuse(options, name, is_wrong, rest);
+    rules::check(options)?;
     let (resets, executes) = (has("reset-offsets"), has("execute"));
-    refuse("reset-offsets", executes && has("dry-run"), "only accepts one of [execute] and [dry-run]")?;
-    refuse("reset-offsets", !executes && !has("dry-run"), "takes the option: [execute] or [dry-run]")?;
-    for name in ["describe", "delete", "reset-offsets"] {
-        refuse(
-            name,
-            !has("group") && !has("all-groups"),
-            "takes one of these options: [all-groups], [group]",
-        )?;
+    for name in ["delete", "reset-offsets"] {
+        refuse(name, !has("group") && !has("all-groups"), rules::NEEDS_GROUP)?;
     }
-    let views = ["members", "offsets", "state"].into_iter().filter(|name| has(name)).count();
-    refuse("describe", views > 1, "takes at most one of these options: [members], [offsets], [state]")?;
-    refuse(
-        "describe",
-        options.values("state").any(|it| !it.is_empty()),
-        "does not take a value for [state]",
-    )?;
     let has_topics = has("input-topic") || has("all-input-topics");
     if has("delete") && has_topics {
         return Err(
@@ -121,9 +93,6 @@ fn check(options: &Options) -> Result<(), String> {
     refuse("delete-offsets", !has_topics || groups.is_empty(), needs)?;
     let found = format!("supports only one [group] at a time, but found: [{}]", groups.join(", "));
     refuse("delete-offsets", groups.len() > 1, &found)?;
-    for (at, name) in SCENARIOS.iter().enumerate() {
-        options.exclude(name, &SCENARIOS[at + 1..])?;
-    }
     let all = "delete-all-internal-topics";
     refuse(all, !resets && !has("delete"), "takes one of these options: [delete], [reset-offsets]")?;
     refuse(all, resets && !executes, "takes [execute] when [reset-offsets] is used.")?;

@@ -1,5 +1,6 @@
-//! The tools of groups on consumer and streams groups with members. Halfway each broker takes over
-//! the other's directory, so the rest shows that the groups' records go both ways.
+//! The tools of groups and transactions, on living members and on open, committed and aborted
+//! transactions. Halfway each broker takes over the other's directory, so the rest shows that the
+//! coordinators' records go both ways.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,10 +9,13 @@ use ottla_protocol::Request;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 use ottla_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, OffsetCommitRequest, StreamsGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    OffsetCommitRequest, ProduceRequest, ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
 };
+use ottla_tests::batch::Batch;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::wire::Wire;
 
@@ -23,6 +27,9 @@ const PATIENT: &[(&str, &str)] = &[
     ("group.consumer.session.timeout.ms", "3600000"),
     ("group.consumer.max.session.timeout.ms", "3600000"),
     ("group.consumer.assignment.interval.ms", "0"),
+    ("group.share.session.timeout.ms", "3600000"),
+    ("group.share.max.session.timeout.ms", "3600000"),
+    ("group.share.assignment.interval.ms", "0"),
     ("group.streams.session.timeout.ms", "3600000"),
     ("group.streams.max.session.timeout.ms", "3600000"),
     ("group.streams.assignment.interval.ms", "0"),
@@ -83,6 +90,52 @@ const STREAMS: Family = Family {
     ..ALL
 };
 
+const SHARES: Family = Family {
+    tool: "kafka-share-groups",
+    class: "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
+    steps: &[
+        "--reset-offsets --group queue --topic t --topic one:0 --to-earliest --execute",
+        "--reset-offsets --group spare --topic t:1 --to-latest --execute",
+        "--list",
+        "--list --state empty",
+        "--describe --all-groups --verbose",
+        "--describe --all-groups --state",
+        "--describe --all-groups --members",
+        "--describe --group readers",
+        "--describe",
+        "--reset-offsets --group queue --all-topics --to-latest --dry-run",
+        "--reset-offsets --group queue --topic t --to-datetime 2001-01-01T00:00:00.000 --dry-run",
+        "--reset-offsets --group queue --topic t:9 --to-latest --dry-run",
+        "--reset-offsets --group queue --topic t --execute",
+        "--reset-offsets --group readers --topic t --to-latest --execute",
+        "--delete-offsets --group queue --topic one --topic none",
+        "--delete-offsets --group workers --topic t",
+        "--delete --group spare --group workers --group readers",
+        "--describe --group queue",
+    ],
+    ..ALL
+};
+
+const TRANSACTIONS: Family = Family {
+    tool: "kafka-transactions",
+    class: "org.apache.kafka.tools.TransactionsCommand",
+    steps: &[
+        "list",
+        "list --transactional-id-pattern op.*",
+        "describe --transactional-id none",
+        "describe-producers --topic t --partition 0",
+        "find-hanging --topic paid",
+    ],
+    ..ALL
+};
+
+const READERS: Family = Family {
+    tool: "kafka-console-consumer",
+    steps: &["--topic paid --partition 0 --offset 0 --isolation-level read_committed --max-messages 2 \
+              --formatter-property print.offset=true --formatter-property print.value=false"],
+    ..ALL
+};
+
 const DELETIONS: Family = Family {
     steps: &[
         "--reset-offsets --group idle --input-topic t --to-offset 1 --execute --delete-internal-topic none",
@@ -99,7 +152,7 @@ fn groups_look_the_same_and_their_directories_go_both_ways() {
     assert!(second.stop());
     second.hand_over(Kind::Ottla, PATIENT);
     [&first, &second].into_iter().for_each(populate);
-    let mut differences = compare(&first, &second, &[ALL, CONSUMERS, STREAMS]);
+    let mut differences = compare(&first, &second, &[ALL, CONSUMERS, STREAMS, SHARES, TRANSACTIONS]);
     assert!(first.stop() && second.stop());
     first.hand_over(Kind::Ottla, PATIENT);
     second.hand_over(Kind::Kafka, PATIENT);
@@ -112,7 +165,16 @@ fn groups_look_the_same_and_their_directories_go_both_ways() {
             until(peer, &stranger, 0, |answer| answer.error_message.is_some());
         });
     }
-    differences.extend(compare(&second, &first, &[ALL, CONSUMERS, STREAMS, DELETIONS, ALL]));
+    differences.extend(compare(
+        &second,
+        &first,
+        &[ALL, CONSUMERS, STREAMS, SHARES, TRANSACTIONS, DELETIONS, ALL],
+    ));
+    for peer in [&first, &second] {
+        // The transaction that one broker began is committed at the other.
+        end_transaction(peer, "open", 2, true);
+        assert_eq!(all_own(peer, &READERS)[0].out, "Offset:2\nOffset:4", "{:?}", peer.kind());
+    }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
@@ -157,6 +219,45 @@ fn populate(peer: &Peer) {
         until(peer, &application(group), 0, |answer| answer.active_tasks.iter().flatten().count() == 1);
     }
     until(peer, &leaving("idle"), 0, |answer| answer.error_code == 0);
+    let worker = ShareGroupHeartbeatRequest {
+        group_id: "workers".into(),
+        member_id: "a".into(),
+        subscribed_topic_names: Some(vec!["t".into()]),
+        ..Default::default()
+    };
+    until(peer, &worker, 1, |answer| answer.assignment.iter().any(|it| !it.topic_partitions.is_empty()));
+    transact(peer);
+}
+
+/// One record each of an aborted, a committed and an open transaction, by the producers 0, 1 and 2.
+fn transact(peer: &Peer) {
+    all_own(peer, &Family { tool: "kafka-topics", steps: &["--create --topic paid --partitions 1"], ..ALL });
+    until(peer, &FindCoordinatorRequest { key_type: 1, ..Default::default() }, 3, |it| it.error_code == 0);
+    for (producer, id) in (0..).zip(["aborted", "committed", "open"]) {
+        let transactional_id = Some(id.into());
+        let init =
+            InitProducerIdRequest { transactional_id, transaction_timeout_ms: 900_000, ..Default::default() };
+        until(peer, &init, 4, |answer| answer.error_code == 0);
+        let records = Batch { attributes: 1 << 4, ..Batch::of(1) }.sequenced(producer, 0, 0).encode().into();
+        let partition_data = vec![PartitionProduceData { index: 0, records }];
+        let topic_data = vec![TopicProduceData { name: "paid".into(), partition_data, ..Default::default() }];
+        let produce = ProduceRequest {
+            transactional_id: init.transactional_id,
+            acks: -1,
+            timeout_ms: 10_000,
+            topic_data,
+        };
+        until(peer, &produce, 12, |answer| answer.responses[0].partition_responses[0].error_code == 0);
+        if id != "open" {
+            end_transaction(peer, id, producer, id == "committed");
+        }
+    }
+}
+
+fn end_transaction(peer: &Peer, id: &str, producer_id: i64, committed: bool) {
+    let end = EndTxnRequest { transactional_id: id.into(), producer_id, producer_epoch: 0, committed };
+    // The repetition succeeds once the marker is written.
+    (0..2).for_each(|_| until(peer, &end, 5, |answer| answer.error_code == 0));
 }
 
 fn reader(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {

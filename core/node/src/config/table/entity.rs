@@ -51,8 +51,8 @@ keys! { GROUP_KEYS: Group, internal = false;
 keys! { TOPIC_KEYS: Topic, internal = false;
     /// What becomes of old records: deleted, compacted by key, both, or neither.
     "cleanup.policy" List = "delete", SetOf(&["compact", "delete"]), Medium, Entity, Honoured;
-    /// Effort of gzip when the broker compresses this topic: 1 is fastest, 9 smallest, -1 the codec's own
-    /// choice.
+    /// Effort of gzip when the broker compresses this topic: 1 is fastest, 9 smallest, -1 the
+    /// codec's own choice.
     "compression.gzip.level" Int = "-1", LevelOrMinusOne(1, 9), Medium, Entity, Honoured;
     /// Effort of lz4 when the broker compresses this topic: 1 is fastest, 17 smallest.
     "compression.lz4.level" Int = "9", Between(1, 17), Medium, Entity, Honoured;
@@ -68,13 +68,15 @@ keys! { TOPIC_KEYS: Topic, internal = false;
     "flush.messages" Long = "9223372036854775807", AtLeast(1), Medium, Entity, Honoured;
     /// Age of an unforced record at which its partition is forced to disk.
     "flush.ms" Long = "9223372036854775807", AtLeast(0), Medium, Entity, Honoured;
-    /// Replicas whose copying is throttled on the follower's side: `partition:broker` pairs, or `*`.
+    /// Replicas whose copying is throttled on the follower's side: `partition:broker` pairs, or
+    /// `*`.
     "follower.replication.throttled.replicas" List = "", ThrottledReplicas, Medium, Entity, Honoured;
     /// Bytes of log between two entries of the offset index.
     "index.interval.bytes" Int = "4096", AtLeast(0), Medium, Entity, Honoured;
     /// Replicas whose copying is throttled on the leader's side: `partition:broker` pairs, or `*`.
     "leader.replication.throttled.replicas" List = "", ThrottledReplicas, Medium, Entity, Honoured;
-    /// Size of the part of this tiered log that stays on the broker's disk; -2 follows `retention.bytes`.
+    /// Size of the part of this tiered log that stays on the broker's disk; -2 follows
+    /// `retention.bytes`.
     "local.retention.bytes" Long = "-2", AtLeast(-2), Medium, Entity, Ignored(REMOTE);
     /// Age up to which this tiered log stays on the broker's disk; -2 follows `retention.ms`.
     "local.retention.ms" Long = "-2", AtLeast(-2), Medium, Entity, Ignored(REMOTE);
@@ -114,7 +116,8 @@ keys! { TOPIC_KEYS: Topic, internal = false;
     "segment.jitter.ms" Long = "0", AtLeast(0), Medium, Entity, Honoured;
     /// Age at which a segment is closed although it is not full.
     "segment.ms" Long = "604800000", AtLeast(1), Medium, Entity, Honoured;
-    /// Whether a replica that is not in sync may lead when no other is left, at the price of records.
+    /// Whether a replica that is not in sync may lead when no other is left, at the price of
+    /// records.
     "unclean.leader.election.enable" Boolean = "false", Any, Medium, Entity, Honoured;
 }
 

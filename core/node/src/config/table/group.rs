@@ -17,8 +17,8 @@ keys! { KEYS: Broker, internal = false;
     "group.consumer.max.session.timeout.ms" Int = "60000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Most members of one consumer group.
     "group.consumer.max.size" Int = "2147483647", AtLeast(1), Medium, ReadOnly, Honoured;
-    /// In which directions a group may change between the classic and the consumer protocol while it is in
-    /// use.
+    /// In which directions a group may change between the classic and the consumer protocol while
+    /// it is in use.
     "group.consumer.migration.policy" String = "bidirectional", OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]), Medium, ReadOnly, Honoured;
     /// Least assignment interval that a consumer group may choose.
     "group.consumer.min.assignment.interval.ms" Int = "0", AtLeast(0), Medium, ReadOnly, Honoured;

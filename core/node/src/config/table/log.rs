@@ -3,7 +3,8 @@
 use super::rows::*;
 
 keys! { KEYS: Broker, internal = false;
-    /// Effort of gzip when the broker compresses: 1 is fastest, 9 smallest, -1 the codec's own choice.
+    /// Effort of gzip when the broker compresses: 1 is fastest, 9 smallest, -1 the codec's own
+    /// choice.
     "compression.gzip.level" Int = "-1", LevelOrMinusOne(1, 9), Medium, ClusterWide, Honoured;
     /// Effort of lz4 when the broker compresses: 1 is fastest, 17 smallest.
     "compression.lz4.level" Int = "9", Between(1, 17), Medium, ClusterWide, Honoured;

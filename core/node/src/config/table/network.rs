@@ -3,7 +3,8 @@
 use super::rows::*;
 
 keys! { KEYS: Broker, internal = false;
-    /// Addresses that clients and brokers are told to connect to; the listeners themselves when absent.
+    /// Addresses that clients and brokers are told to connect to; the listeners themselves when
+    /// absent.
     "advertised.listeners" List = null, DistinctNonEmpty, High, ReadOnly, Honoured;
     /// Threads for chores in the background.
     "background.threads" Int = "10", AtLeast(1), High, ClusterWide, Ignored(SHARDS);

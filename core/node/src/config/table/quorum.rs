@@ -27,7 +27,8 @@ keys! { KEYS: Broker, internal = false;
     "controller.quorum.fetch.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly, Honoured;
     /// Most of a metadata snapshot that one request returns.
     "controller.quorum.fetch.snapshot.max.bytes" Int = "1048576", AtLeast(1), Low, ReadOnly, Honoured;
-    /// Time without a successful fetch after which a voter becomes a candidate, or a leader steps down.
+    /// Time without a successful fetch after which a voter becomes a candidate, or a leader steps
+    /// down.
     "controller.quorum.fetch.timeout.ms" Int = "2000", AtLeast(0), High, ReadOnly, Honoured;
     /// How long a request within the quorum may stay unanswered.
     "controller.quorum.request.timeout.ms" Int = "2000", AtLeast(0), Medium, ReadOnly, Honoured;

@@ -23,7 +23,8 @@ keys! { KEYS: Broker, internal = false;
     "num.replica.fetchers" Int = "1", AtLeast(1), High, ClusterWide, Ignored(SHARDS);
     /// Pause of a follower after a failed fetch.
     "replica.fetch.backoff.ms" Int = "1000", AtLeast(0), Medium, ReadOnly, Honoured;
-    /// Most that a follower takes of one partition in one fetch; the first batch is whole all the same.
+    /// Most that a follower takes of one partition in one fetch; the first batch is whole all the
+    /// same.
     "replica.fetch.max.bytes" Int = "1048576", AtLeast(0), Medium, ReadOnly, Honoured;
     /// Least that a follower's fetch waits for.
     "replica.fetch.min.bytes" Int = "1", Any, High, ReadOnly, Honoured;
@@ -45,7 +46,8 @@ keys! { KEYS: Broker, internal = false;
     "replication.quota.window.num" Int = "11", AtLeast(1), Low, ReadOnly, Honoured;
     /// How long one sample of a replication quota lasts.
     "replication.quota.window.size.seconds" Int = "1", AtLeast(1), Low, ReadOnly, Honoured;
-    /// Whether a replica that is not in sync may lead when no other is left, at the price of records.
+    /// Whether a replica that is not in sync may lead when no other is left, at the price of
+    /// records.
     "unclean.leader.election.enable" Boolean = "false", Any, High, ClusterWide, Honoured;
 }
 

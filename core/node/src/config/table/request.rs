@@ -11,8 +11,8 @@ keys! { KEYS: Broker, internal = false;
     "controller.quota.window.size.seconds" Int = "1", AtLeast(1), Low, ReadOnly, Honoured;
     /// Finished requests that the DeleteRecords purgatory keeps before it is purged.
     "delete.records.purgatory.purge.interval.requests" Int = "1", Any, Medium, ReadOnly, Ignored(PURGATORY);
-    /// Most that one fetch request may return, whatever the client asks; the first batch is whole all the
-    /// same.
+    /// Most that one fetch request may return, whatever the client asks; the first batch is whole
+    /// all the same.
     "fetch.max.bytes" Int = "57671680", AtLeast(1024), Medium, ReadOnly, Honoured;
     /// Finished requests that the fetch purgatory keeps before it is purged.
     "fetch.purgatory.purge.interval.requests" Int = "1000", Any, Medium, ReadOnly, Ignored(PURGATORY);

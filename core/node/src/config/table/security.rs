@@ -19,7 +19,8 @@ keys! { KEYS: Broker, internal = false;
     "delegation.token.expiry.time.ms" Long = "86400000", AtLeast(1), Medium, ReadOnly, Honoured;
     /// Age beyond which a delegation token cannot be renewed.
     "delegation.token.max.lifetime.ms" Long = "604800000", AtLeast(1), Medium, ReadOnly, Honoured;
-    /// Secret that signs delegation tokens, the same on every node; without one, or with an empty one, there are none.
+    /// Secret that signs delegation tokens, the same on every node; without one, or with an empty
+    /// one, there are none.
     "delegation.token.secret.key" Password = null, Any, Medium, ReadOnly, Honoured;
     /// Plugin that makes a principal of an authenticated connection.
     "principal.builder.class" Class = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Any, Medium, PerBroker, NotBuilt;

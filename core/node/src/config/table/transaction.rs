@@ -3,8 +3,8 @@
 use super::rows::*;
 
 keys! { KEYS: Broker, internal = false;
-    /// Longest time that the broker itself retries adding partitions to a transaction before the client has
-    /// to.
+    /// Longest time that the broker itself retries adding partitions to a transaction before the
+    /// client has to.
     "add.partitions.to.txn.retry.backoff.max.ms" Int = "100", AtLeast(0), High, ReadOnly, Honoured;
     /// Pause between the broker's own retries of adding partitions to a transaction.
     "add.partitions.to.txn.retry.backoff.ms" Int = "20", AtLeast(1), High, ReadOnly, Ignored(TRANSACTIONS);

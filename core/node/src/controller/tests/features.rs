@@ -74,9 +74,9 @@ fn what_is_refused() {
         ),
         (
             "transaction.version",
-            2,
+            3,
             1,
-            "Invalid update version 2 for feature transaction.version. Local controller 1 does not support this feature.",
+            "Invalid update version 3 for feature transaction.version. Local controller 1 only supports versions 0-2",
         ),
     ] {
         let sentence =

@@ -21,7 +21,7 @@ fn a_new_node_is_formatted_and_registered() {
     assert_eq!(first.image.controllers().count(), 1);
     assert_eq!(first.image.features().level("metadata.version"), 30);
     assert_eq!(first.image.features().level("eligible.leader.replicas.version"), 1);
-    assert_eq!(first.image.features().level("transaction.version"), 0);
+    assert_eq!(first.image.features().level("transaction.version"), 2);
     assert!(first.delta.brokers_changed.contains(&1));
     assert!(world.high_watermark() < world.end_offset());
     world.sync();
@@ -228,9 +228,9 @@ fn unknown_records_and_features_stop_the_node() {
         append_to_log(&mut store, records);
         World::open(store, world.config.clone()).err().map(|error| error.to_string())
     };
-    let group: MetadataRecord = FeatureLevelRecord { name: "group.version".into(), feature_level: 1 }.into();
+    let group: MetadataRecord = FeatureLevelRecord { name: "group.version".into(), feature_level: 2 }.into();
     assert!(
-        write(&[group]).is_some_and(|reason| reason.contains("group.version") && reason.contains("level 1"))
+        write(&[group]).is_some_and(|reason| reason.contains("group.version") && reason.contains("level 2"))
     );
     let future: MetadataRecord =
         FeatureLevelRecord { name: "metadata.version".into(), feature_level: 31 }.into();

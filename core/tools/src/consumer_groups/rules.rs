@@ -1,0 +1,50 @@
+//! Rules that the command lines of `kafka-share-groups` and `kafka-streams-groups` have in common.
+
+use super::scope::{ACTIONS, Action, SCENARIOS};
+use crate::options::Options;
+
+pub const NEEDS_GROUP: &str = "takes one of these options: [all-groups], [group]";
+
+/// Complains of an option, if it is given and `is_wrong`.
+pub fn refuse(options: &Options, name: &str, is_wrong: bool, rest: &str) -> Result<(), String> {
+    if options.has(name) && is_wrong { Err(format!("Option [{name}] {rest}")) } else { Ok(()) }
+}
+
+/// The options that go with `--describe` and `--reset-offsets`.
+pub fn check(options: &Options) -> Result<(), String> {
+    let has = |name: &str| options.has(name);
+    let refuse = |name, is_wrong, rest| refuse(options, name, is_wrong, rest);
+    let is_available = |name| has("describe") || name == "state" && has("list");
+    if let Some(name) =
+        ["state", "members", "offsets", "verbose"].into_iter().find(|it| has(it) && !is_available(*it))
+    {
+        return Err(format!("Option(s) [{name}] are unavailable given other options on the command line"));
+    }
+    options.require(&["bootstrap-server"])?;
+    let (executes, is_dry) = (has("execute"), has("dry-run"));
+    refuse("reset-offsets", executes && is_dry, "only accepts one of [execute] and [dry-run]")?;
+    refuse("reset-offsets", !executes && !is_dry, "takes the option: [execute] or [dry-run]")?;
+    refuse("describe", !has("group") && !has("all-groups"), NEEDS_GROUP)?;
+    let views = ["members", "offsets", "state"].into_iter().filter(|name| has(name)).count();
+    refuse("describe", views > 1, "takes at most one of these options: [members], [offsets], [state]")?;
+    let names_states = options.values("state").any(|it| !it.is_empty());
+    refuse("describe", names_states, "does not take a value for [state]")?;
+    SCENARIOS.iter().enumerate().try_for_each(|(at, name)| options.exclude(name, &SCENARIOS[at + 1..]))
+}
+
+/// The action, if exactly one is given.
+pub fn action(options: &Options) -> Option<Action> {
+    let name = options.only(&ACTIONS.map(|(name, _)| name))?;
+    ACTIONS.into_iter().find_map(|(its, action)| (its == name).then_some(action))
+}
+
+/// The list of `--state`, spelled as in `valid`.
+pub fn states(options: &Options, valid: &[&str]) -> Result<Option<Vec<String>>, String> {
+    let Some(list) = options.value("state") else { return Ok(None) };
+    let known = |word: &str| valid.iter().find(|state| state.eq_ignore_ascii_case(word.trim()));
+    let states: Option<_> =
+        list.split_terminator(',').map(|word| known(word).map(ToString::to_string)).collect();
+    states
+        .map(Some)
+        .ok_or_else(|| format!("Invalid state list '{list}'. Valid states are: {}", valid.join(", ")))
+}

@@ -1,0 +1,42 @@
+//! Lines that the tools of consumer, share and streams groups print alike.
+
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::Str;
+
+use super::plan::{self, Offsets};
+use crate::failure::Refusal;
+use crate::table::{Column, columns};
+
+/// The outcome of `--delete`.
+pub fn deleted(kind: &str, deleted: &[Str], refused: &[(Str, Refusal)]) -> String {
+    let names = deleted.iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ");
+    if refused.is_empty() {
+        return format!("Deletion of requested {kind} groups ({names}) was successful.\n");
+    }
+    let mut text = format!("\nError: Deletion of some {kind} groups failed:\n");
+    for (group, refusal) in refused {
+        text.push_str(&format!("* Group '{group}' could not be deleted due to: {refusal}\n"));
+    }
+    if !deleted.is_empty() {
+        text.push_str(&format!("\nThese {kind} groups were deleted successfully: {names}\n"));
+    }
+    text
+}
+
+/// The new offsets of `--reset-offsets`.
+pub fn reset(planned: &BTreeMap<Str, Offsets>) -> String {
+    if planned.is_empty() {
+        return "\n".to_owned();
+    }
+    let layout = [Column::AtLeast(15), Column::AtLeast(15), Column::Fixed(10), Column::Last];
+    format!("\n{}", columns(&layout, &plan::rows(planned)))
+}
+
+/// The table of `--list`. `states` adds their column; if it names any, only those are listed.
+pub fn listing(mut groups: Vec<[Str; 4]>, states: Option<&[String]>) -> String {
+    let Some(states) = states else { return groups.iter().map(|[id, ..]| format!("{id}\n")).collect() };
+    groups.retain(|[.., state]| states.is_empty() || states.iter().any(|wanted| state == wanted));
+    let mut rows = vec![vec!["GROUP".to_owned(), "STATE".to_owned()]];
+    rows.extend(groups.into_iter().map(|[id, .., state]| vec![id.into(), state.into()]));
+    columns(&[Column::AtLeast(15), Column::Last], &rows)
+}

@@ -1,0 +1,301 @@
+//! `kafka-share-groups`: lists, describes and deletes share groups, and resets their start offsets.
+
+mod options;
+mod tables;
+
+use ottla_base::time::Instant;
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _};
+use ottla_client::{Destination, Reply, Target};
+use ottla_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition as NewStart, AlterShareGroupOffsetsRequestTopic as NewStarts,
+};
+use ottla_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse, FindCoordinatorRequest, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use self::tables::Starts;
+use super::admin::Admin;
+use super::client_config::admin_session;
+use super::consumer_groups::plan::Offsets;
+use super::consumer_groups::scope::{Action, Command, Scope, View};
+use super::consumer_groups::{After, Reset, summary};
+use super::failure::{Refusal, refusal};
+use super::groups::{ask_groups, coordinator, listed};
+use super::partitions::error_of;
+use super::runner::{Next, Runner, Steps};
+use super::{Environment, Exit, Output, ToolCx};
+
+#[derive(Clone, Debug)]
+struct ShareGroups {
+    /// Its `execute` is off, so that [`Reset`] only plans.
+    command: Command,
+    executes: bool,
+    topics: Vec<Str>,
+    step: Step,
+    /// The group whose turn it is, and those that follow.
+    id: Str,
+    waiting: BTreeSet<Str>,
+    coordinator: (Target, i32),
+    deleted: Vec<Str>,
+    refused: Vec<(Str, Refusal)>,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    List,
+    Coordinator,
+    Describe,
+    Starts,
+    Plan(Reset),
+    Alter(Offsets),
+    DeleteOffsets,
+    Delete,
+}
+
+/// The reason why an answer cannot be used.
+enum Setback {
+    CoordinatorMoved,
+    Refused(Refusal),
+}
+
+impl<T: Into<Refusal>> From<T> for Setback {
+    fn from(refusal: T) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+/// Reads the arguments.
+pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
+    let (command, options) = options::parse(arguments, environment)?;
+    let mut waiting = command.groups.iter().cloned().into_set();
+    let steps = ShareGroups {
+        executes: command.execute,
+        command: Command { execute: false, ..command },
+        topics: options.values("topic").map(Str::from).into_set().into_iter().collect(),
+        step: if waiting.is_empty() { Step::List } else { Step::Coordinator },
+        id: waiting.pop_first().unwrap_or_default(),
+        waiting,
+        coordinator: (Target { host: Str::default(), port: 0 }, -1),
+        deleted: Vec::new(),
+        refused: Vec::new(),
+    };
+    Ok(Runner::new(admin_session(&options, environment)?, steps))
+}
+
+impl Steps for ShareGroups {
+    fn ask(&mut self, now: Instant, admin: &mut Admin) {
+        let (group_id, to) = (self.id.clone(), &Destination::Coordinator(self.coordinator.0.clone()));
+        match &self.step {
+            Step::List => ask_groups(now, admin),
+            Step::Coordinator => {
+                let request = FindCoordinatorRequest { key: group_id, ..Default::default() };
+                admin.ask(now, &Destination::Any, (0, 3), request);
+            }
+            Step::Describe => {
+                let request = ShareGroupDescribeRequest { group_ids: vec![group_id], ..Default::default() };
+                admin.ask(now, to, (1, 1), request);
+            }
+            Step::Starts => {
+                let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }];
+                admin.ask(now, to, (0, 1), DescribeShareGroupOffsetsRequest { groups });
+            }
+            Step::Plan(reset) => reset.ask(now, admin, &self.command),
+            Step::Alter(planned) => {
+                let mut topics = BTreeMap::<_, Vec<_>>::new();
+                for ((topic, partition_index), start_offset) in planned.clone() {
+                    topics.entry(topic).or_default().push(NewStart { partition_index, start_offset });
+                }
+                let topics =
+                    topics.into_iter().map(|(topic_name, partitions)| NewStarts { topic_name, partitions });
+                admin.ask(
+                    now,
+                    to,
+                    (0, 0),
+                    AlterShareGroupOffsetsRequest { group_id, topics: topics.collect() },
+                );
+            }
+            Step::DeleteOffsets => {
+                let named = |topic_name| DeleteShareGroupOffsetsRequestTopic { topic_name };
+                let topics = self.topics.iter().cloned().map(named).collect();
+                admin.ask(now, to, (0, 0), DeleteShareGroupOffsetsRequest { group_id, topics });
+            }
+            Step::Delete => admin.ask(now, to, (0, 2), DeleteGroupsRequest { groups_names: vec![group_id] }),
+        }
+    }
+
+    fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
+        let deletes = self.command.action == Action::Delete;
+        match self.take(cx, replies) {
+            Ok(After::Proceed) => return Ok(Next::Proceed),
+            Ok(After::Again) => return Ok(Next::Again),
+            Ok(After::Exit) => return Ok(Next::Exit(1)),
+            Ok(After::Group) => {}
+            Err(Setback::CoordinatorMoved) => {
+                self.step = Step::Coordinator;
+                return Ok(Next::Again);
+            }
+            Err(Setback::Refused(why)) if deletes => self.refused.push((self.id.clone(), why)),
+            Err(Setback::Refused(why)) if matches!(self.step, Step::Describe) => return Err(why.executed()),
+            Err(Setback::Refused(why)) => return Err(why),
+        }
+        if let Some(id) = self.waiting.pop_first() {
+            (self.id, self.step) = (id, Step::Coordinator);
+            return Ok(Next::Proceed);
+        }
+        if deletes {
+            cx.output.stdout.push_str(&summary::deleted("share", &self.deleted, &self.refused));
+        }
+        Ok(Next::Exit(0))
+    }
+
+    /// Kafka's tool ends well all the same.
+    fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {
+        let why = &refusal.message;
+        output.stdout.push_str(&format!("\nError: Executing share group command failed due to {why}\n"));
+        output.stderr.push_str(&format!("{refusal}\n"));
+        0
+    }
+}
+
+impl ShareGroups {
+    fn take(&mut self, cx: &mut ToolCx<'_>, replies: &[Reply]) -> Result<After, Setback> {
+        let text = match (&mut self.step, replies) {
+            (Step::List, _) => {
+                let Some(mut groups) = listed(replies)? else { return Ok(After::Again) };
+                groups.retain(|[_, kind, ..]| kind == "share");
+                if self.command.action != Action::List {
+                    self.waiting = groups.into_iter().map(|[id, ..]| id).collect();
+                    return Ok(After::Group);
+                }
+                groups.sort_unstable();
+                summary::listing(groups, self.command.states.as_deref())
+            }
+            (Step::Coordinator, [reply]) => {
+                self.coordinator = coordinator(&reply.decode()?)?.ok_or(Setback::CoordinatorMoved)?;
+                let is_direct = self.command.action == Action::DeleteOffsets;
+                return Ok(self.go(if is_direct { Step::DeleteOffsets } else { Step::Describe }));
+            }
+            (Step::Describe, [reply]) => {
+                let group = reply.decode::<ShareGroupDescribeResponse>()?.groups.pop();
+                return self.described(cx.output, &group.ok_or(Setback::CoordinatorMoved)?);
+            }
+            (Step::Starts, [reply]) => match (starts(reply.decode()?)?, self.command.action) {
+                (starts, Action::Describe) => {
+                    format!("\n{}", tables::offsets(&self.id, &starts, self.command.verbose))
+                }
+                (starts, _) => return Ok(self.plan(starts.into_keys().collect())),
+            },
+            (Step::Plan(reset), _) => {
+                match (reset.answered(cx, &self.command, replies)?, reset.planned.clone()) {
+                    (After::Group, planned) if self.executes => return Ok(self.go(Step::Alter(planned))),
+                    (After::Group, planned) => summary::reset(&[(self.id.clone(), planned)].into()),
+                    (other, _) => return Ok(other),
+                }
+            }
+            (Step::Alter(planned), [reply]) => {
+                let answer: AlterShareGroupOffsetsResponse = reply.decode()?;
+                check(answer.error_code, answer.error_message.as_deref())?;
+                let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+                partitions.try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
+                summary::reset(&[(self.id.clone(), planned.clone())].into())
+            }
+            (Step::DeleteOffsets, [reply]) => {
+                let answer: DeleteShareGroupOffsetsResponse = reply.decode()?;
+                if let Err(moved @ Setback::CoordinatorMoved) = check(answer.error_code, None) {
+                    return Err(moved);
+                }
+                tables::deleted_offsets(&self.topics, &answer)
+            }
+            (Step::Delete, [reply]) => {
+                reply
+                    .decode::<DeleteGroupsResponse>()?
+                    .results
+                    .iter()
+                    .try_for_each(|it| check(it.error_code, None))?;
+                self.deleted.push(self.id.clone());
+                return Ok(After::Group);
+            }
+            _ => return Ok(After::Again),
+        };
+        cx.output.stdout.push_str(&text);
+        Ok(After::Group)
+    }
+
+    fn described(&mut self, output: &mut Output, group: &DescribedGroup) -> Result<After, Setback> {
+        let (id, Command { action, view, verbose, .. }) = (&self.id, &self.command);
+        let is_missing = error_of(group.error_code) == ErrorCode::GroupIdNotFound;
+        if !is_missing || *action == Action::Describe {
+            check(group.error_code, group.error_message.as_deref())?;
+        }
+        let is_empty = group.members.is_empty();
+        match (action, &self.command.scope) {
+            // DeleteGroups would delete a group of any kind.
+            (Action::Delete, _) if is_missing => {
+                Err(Refusal::new("IllegalArgumentException", format!("Group '{id}' is not a share group."))
+                    .into())
+            }
+            (Action::Delete, _) if !is_empty => {
+                Err(Refusal::new("GroupNotEmptyException", format!("Share group '{id}' is not EMPTY."))
+                    .into())
+            }
+            (Action::Delete, _) => Ok(self.go(Step::Delete)),
+            (Action::ResetOffsets, _) if !is_empty => {
+                output.stderr.push_str(&format!("Share group '{id}' is not empty.\n"));
+                Ok(After::Exit)
+            }
+            (Action::ResetOffsets, Scope::Topics { parts, .. }) => {
+                Ok(self.plan(parts.iter().cloned().collect()))
+            }
+            _ if *view == View::Offsets => Ok(self.go(Step::Starts)),
+            _ => {
+                if is_empty {
+                    output.stderr.push_str(&format!("\nShare group '{id}' has no active members.\n"));
+                }
+                if *view == View::State {
+                    output
+                        .stdout
+                        .push_str(&format!("\n{}", tables::state(group, &self.coordinator, *verbose)));
+                } else if !is_empty {
+                    output.stdout.push_str(&format!("\n{}", tables::members(group, *verbose)));
+                }
+                Ok(After::Group)
+            }
+        }
+    }
+
+    fn plan(&mut self, partitions: BTreeSet<(Str, i32)>) -> After {
+        self.go(Step::Plan(Reset::new(self.id.clone(), self.coordinator.0.clone()).of(partitions)))
+    }
+
+    fn go(&mut self, step: Step) -> After {
+        self.step = step;
+        After::Proceed
+    }
+}
+
+fn check(code: i16, message: Option<&str>) -> Result<(), Setback> {
+    match error_of(code) {
+        ErrorCode::None => Ok(()),
+        ErrorCode::NotCoordinator
+        | ErrorCode::CoordinatorLoadInProgress
+        | ErrorCode::CoordinatorNotAvailable => Err(Setback::CoordinatorMoved),
+        error => Err(refusal(error, message).into()),
+    }
+}
+
+fn starts(mut answer: DescribeShareGroupOffsetsResponse) -> Result<Starts, Setback> {
+    let group = answer.groups.pop().ok_or(Setback::CoordinatorMoved)?;
+    check(group.error_code, group.error_message.as_deref())?;
+    let starts = group.topics.into_iter().flat_map(|topic| {
+        let known = topic.partitions.into_iter().filter(|it| it.error_code == 0);
+        known.map(move |it| ((topic.topic_name.clone(), it.partition_index), it))
+    });
+    Ok(starts.collect())
+}

@@ -1,0 +1,106 @@
+//! The tables of `kafka-share-groups`.
+
+use ottla_base::tree::BTreeMap;
+use ottla_client::Target;
+use ottla_protocol::Str;
+use ottla_protocol::messages::DeleteShareGroupOffsetsResponse;
+use ottla_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
+use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
+
+use crate::consumer_groups::describe::assignment;
+use crate::failure::refusal;
+use crate::partitions::{TopicPartition, error_of};
+use crate::table::Column::{AtLeast, Fixed, Last};
+use crate::table::{columns, of_group, or_dash};
+
+pub type Starts = BTreeMap<TopicPartition, DescribeShareGroupOffsetsResponsePartition>;
+
+pub fn offsets(id: &str, starts: &Starts, verbose: bool) -> String {
+    if starts.is_empty() {
+        return format!("Share group '{id}' has no offset information.\n");
+    }
+    let heads = [
+        ("TOPIC", AtLeast(15), false),
+        ("PARTITION", Fixed(10), false),
+        ("LEADER-EPOCH", Fixed(13), true),
+        ("START-OFFSET", Fixed(13), false),
+        ("LAG", Last, false),
+    ];
+    let rows = starts.iter().map(|((topic, index), it)| {
+        let known = |number: i64| or_dash((it.start_offset >= 0 && number >= 0).then_some(number));
+        [
+            topic.to_string(),
+            index.to_string(),
+            known(it.leader_epoch.into()),
+            known(it.start_offset),
+            known(it.lag),
+        ]
+    });
+    of_group(id, heads, rows, verbose)
+}
+
+pub fn state(
+    group: &DescribedGroup,
+    (Target { host, port }, node_id): &(Target, i32),
+    verbose: bool,
+) -> String {
+    let heads = [
+        ("COORDINATOR (ID)", AtLeast(25), false),
+        ("STATE", Fixed(15), false),
+        ("GROUP-EPOCH", Fixed(12), true),
+        ("ASSIGNMENT-EPOCH", Fixed(17), true),
+        ("#MEMBERS", Last, false),
+    ];
+    let row = [
+        format!("{host}:{port}  ({node_id})"),
+        group.group_state.to_string(),
+        group.group_epoch.to_string(),
+        group.assignment_epoch.to_string(),
+        group.members.len().to_string(),
+    ];
+    of_group(&group.group_id, heads, [row], verbose)
+}
+
+pub fn members(group: &DescribedGroup, verbose: bool) -> String {
+    let heads = [
+        ("CONSUMER-ID", AtLeast(15), false),
+        ("HOST", AtLeast(15), false),
+        ("CLIENT-ID", AtLeast(15), false),
+        ("#PARTITIONS", Fixed(12), false),
+        ("MEMBER-EPOCH", Fixed(13), true),
+        ("ASSIGNMENT", Last, false),
+    ];
+    let rows = group.members.iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let own: Vec<_> =
+            topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_name.clone(), *index))).collect();
+        [
+            member.member_id.to_string(),
+            member.client_host.to_string(),
+            member.client_id.to_string(),
+            own.len().to_string(),
+            member.member_epoch.to_string(),
+            if own.is_empty() { String::new() } else { assignment(&own) },
+        ]
+    });
+    let mut rows: Vec<_> = rows.collect();
+    rows.sort_unstable();
+    of_group(&group.group_id, heads, rows, verbose)
+}
+
+/// The outcome of `--delete-offsets`. A refusal of the group stands above, and beside every topic.
+pub fn deleted_offsets(topics: &[Str], answer: &DeleteShareGroupOffsetsResponse) -> String {
+    let complaint = |code, message: &Option<Str>| {
+        (code != 0).then(|| format!("Error: {}", refusal(error_of(code), message.as_deref()).message))
+    };
+    let of_all = complaint(answer.error_code, &answer.error_message);
+    let mut rows = vec![vec!["TOPIC".to_owned(), "STATUS".to_owned()]];
+    for topic in topics {
+        let own = answer.responses.iter().find(|it| it.topic_name == *topic);
+        let status =
+            own.and_then(|it| complaint(it.error_code, &it.error_message)).or_else(|| of_all.clone());
+        rows.push(vec![topic.to_string(), status.unwrap_or_else(|| "Successful".to_owned())]);
+    }
+    let above = of_all.map(|line| format!("\n{line}\n")).unwrap_or_default();
+    format!("{above}\n{}", columns(&[AtLeast(15), Last], &rows))
+}
