@@ -20,7 +20,7 @@ from fontTools.varLib.instancer import instantiateVariableFont
 HERE = Path(__file__).parent / "fonts"
 SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
-SHELL = HERE.parent.parent / "core" / "src" / "sim" / "playground" / "shell"
+SHELL = HERE.parent.parent / "core" / "playground" / "src" / "shell"
 # The sentences of the first screen, by their keys.
 FIRST = re.compile(
     r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|Groups"

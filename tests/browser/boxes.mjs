@@ -143,6 +143,13 @@ const SCENES = {
     await page.locator(".ghost").filter({ hasText: "paid" }).waitFor();
     await look(page, "done");
   }],
+  transactions: [{ query: "&lesson=14" }, async (page) => {
+    for (const line of ["sim transaction --topic payments", "M-50", "J+50", "abort", "M-30", "commit", "M-20", "J+20"]) await type(page, line);
+    await page.locator(".cell").filter({ hasText: "J+20" }).waitFor();
+    await page.locator(".transaction.open").waitFor();
+    await page.locator(".aborted").first().waitFor();
+    await look(page, "transactions");
+  }],
   present: [{ start: "group", query: "&present" }, async (page) => {
     await look(page, "present-first");
     await page.locator(".choose").selectOption("8");

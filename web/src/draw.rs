@@ -363,6 +363,7 @@ mod tests {
             value: String::new(),
             timestamp: offset,
             bytes: 1,
+            transactional: None,
         };
         let replica = ReplicaView {
             broker: 1,

@@ -19,6 +19,7 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (11, Text::ChapterReplicas, "leader 선출", "Electing a leader"),
     (12, Text::ChapterReplicas, "unclean 선출", "Unclean election"),
     (13, Text::ChapterReplicas, "멱등 producer", "Idempotence"),
+    (14, Text::ChapterReplicas, "transaction", "Transactions"),
     (15, Text::ChapterOperating, "compaction", "Compaction"),
     (16, Text::ChapterOperating, "retention", "Retention"),
     (21, Text::ChapterOperating, "advertised.listeners", "advertised.listeners"),

@@ -56,6 +56,7 @@ fn view() -> View {
         value: "커피 주문".into(),
         timestamp: offset,
         bytes: 70,
+        transactional: None,
     };
     let replica = |broker: i32, end: i64| ReplicaView {
         broker,

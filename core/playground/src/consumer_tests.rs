@@ -72,3 +72,21 @@ fn partitions_and_topics_that_are_new_are_read_by_consumers_that_run() {
     let read = (count(&playground, 1, "second "), count(&playground, 1, "third"));
     assert_eq!(read, (30, 1), "{:?}", printed(&playground, 1));
 }
+
+#[test]
+fn consumer_and_share_groups_are_in_the_picture() {
+    let mut playground = with_producer(3);
+    let modern = "--group new --command-property group.protocol=consumer";
+    say(&mut playground, 1, &format!("kafka-console-consumer.sh --topic exam {modern} {AT}"), 1_000);
+    say(
+        &mut playground,
+        2,
+        &format!("kafka-console-share-consumer.sh --topic exam --group queue {AT}"),
+        15_000,
+    );
+    say(&mut playground, 0, "a:job", 3_000);
+    assert_eq!([1, 2].map(|terminal| count(&playground, terminal, "job")), [1, 1]);
+    let groups = playground.view().groups;
+    let seen = groups.iter().map(|it| (&*it.id, &*it.state, &*it.protocol, it.members[0].partitions.len()));
+    assert_eq!(seen.collect::<Vec<_>>(), [("new", "Stable", "uniform", 2), ("queue", "Stable", "share", 2)]);
+}

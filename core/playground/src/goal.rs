@@ -1,5 +1,6 @@
 //! [`Goal`]: what a lesson wants to come true, as a few words: `log-end exam-topic 5`.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::{FromStr, SplitWhitespace};
 
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::receipts::{Reading, Receipts};
 use super::shell::Terminal;
-use super::view::{CellView, GroupView, LineKind, OffsetView, TopicView};
+use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, TopicView};
 
 /// Something that is true of a cluster, or is not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +79,14 @@ pub enum Goal {
     Warned { word: String },
     /// `host-read TOPIC`: a console consumer outside of the containers has printed a record.
     HostRead { topic: String },
+    /// `open TOPIC RECORDS`: at least so many of its records are in open transactions.
+    Open { topic: String, records: usize },
+    /// `transacted TOPIC RECORDS`: at least so many are in committed ones.
+    Transacted { topic: String, records: usize },
+    /// `read-aborted TOPIC`: a console consumer has printed a record of an aborted transaction.
+    ReadAborted { topic: String },
+    /// `passed-aborted TOPIC`: one has printed records before and after such a record, and not it.
+    PassedAborted { topic: String },
 }
 
 /// What a goal looks at.
@@ -205,6 +214,21 @@ impl Goal {
                 let on_host = sight.readings.iter().filter(|reading| reading.is_on_host);
                 on_host.flat_map(|reading| &reading.records).any(|(of, ..)| of == topic)
             }
+            Self::Open { topic: name, records } => fated(topic(name), Fate::Open).count() >= *records,
+            Self::Transacted { topic: name, records } => {
+                fated(topic(name), Fate::Committed).count() >= *records
+            }
+            Self::ReadAborted { topic: name } | Self::PassedAborted { topic: name } => read.any(|read| {
+                fated(topic(name), Fate::Aborted).any(|(index, offset)| {
+                    let has = |side| {
+                        read.iter().any(|it| it.0 == *name && it.1 == index && it.2.cmp(&offset) == side)
+                    };
+                    match self {
+                        Self::ReadAborted { .. } => has(Ordering::Equal),
+                        _ => has(Ordering::Less) && !has(Ordering::Equal) && has(Ordering::Greater),
+                    }
+                })
+            }),
             Self::Accepted { topic, isr } => sight.receipts.is_accepted_by(topic, *isr),
             Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
             Self::Preferred { topic: name } => topic(name).is_some_and(|topic| {
@@ -257,6 +281,16 @@ fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))
 }
 
+/// Partitions and offsets of the records whose transactions have this fate.
+fn fated(topic: Option<&TopicView>, fate: Fate) -> impl Iterator<Item = (i32, i64)> {
+    let led = topic.into_iter().flat_map(|it| &it.partitions).filter_map(|it| Some((it.index, it.led()?)));
+    led.flat_map(move |(index, replica)| {
+        let meant =
+            replica.cells.iter().filter(move |cell| !cell.is_marker() && replica.fate(cell) == Some(fate));
+        meant.map(move |cell| (index, cell.offset))
+    })
+}
+
 fn written_at(topic: &TopicView, index: i32, offset: i64) -> Option<i64> {
     let cell = cells(topic).find(|(of, cell)| *of == index && cell.offset == offset);
     cell.map(|(_, cell)| cell.timestamp)
@@ -297,6 +331,10 @@ impl fmt::Display for Goal {
             Self::Empty { group } => ("empty", group, String::new()),
             Self::Committed { group, offset } => ("committed", group, offset.to_string()),
             Self::Twice { group, records } => ("twice", group, records.to_string()),
+            Self::Open { topic, records } => ("open", topic, records.to_string()),
+            Self::Transacted { topic, records } => ("transacted", topic, records.to_string()),
+            Self::ReadAborted { topic } => ("read-aborted", topic, String::new()),
+            Self::PassedAborted { topic } => ("passed-aborted", topic, String::new()),
             Self::Skipped { group } => ("skipped", group, String::new()),
             Self::Offline { topic } => ("offline", topic, String::new()),
             Self::Lost { topic, records } => ("lost", topic, records.to_string()),
@@ -356,6 +394,10 @@ impl FromStr for Goal {
                 Self::KeyCount { topic: name, key, records: number(text, &mut words)? }
             }
             "log-start" => Self::LogStart { topic: name, offset: number(text, &mut words)? },
+            "open" => Self::Open { topic: name, records: number(text, &mut words)? },
+            "transacted" => Self::Transacted { topic: name, records: number(text, &mut words)? },
+            "read-aborted" => Self::ReadAborted { topic: name },
+            "passed-aborted" => Self::PassedAborted { topic: name },
             "warned" => Self::Warned { word: name },
             "host-read" => Self::HostRead { topic: name },
             _ => return Err(format!("{text}: there is no goal `{verb}`")),

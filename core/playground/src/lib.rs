@@ -24,6 +24,7 @@ mod recording;
 mod session;
 mod shell;
 mod sim_command;
+mod transactor;
 mod view;
 pub mod visitor;
 
@@ -48,8 +49,8 @@ pub use recording::{Recorded, Recording, from_base64url, to_base64url};
 use serde::{Deserialize, Serialize};
 pub use session::{Session, TimelineView};
 pub use view::{
-    BrokerView, CellView, EdgeView, EditorView, FlightView, GroupView, LineKind, LineView, MemberView,
-    MessageKind, OffsetView, PartitionView, Place, ReplicaView, TerminalView, TopicView, View,
+    BrokerView, CellView, EdgeView, EditorView, Fate, FlightView, GroupView, LineKind, LineView, MemberView,
+    MessageKind, OffsetView, PartitionView, Place, ReplicaView, TerminalView, TopicView, Transactional, View,
 };
 
 use self::files::Files;

@@ -316,6 +316,9 @@ impl Terminal {
             "sim" if arguments.first().is_some_and(|word| word == "producer") => {
                 self.producer(world, files, &arguments[1..]);
             }
+            "sim" if arguments.first().is_some_and(|word| word == "transaction") => {
+                self.transaction(world, &arguments[1..]);
+            }
             "sim" => {
                 if let Err(reason) = sim_command::run(world, files, arguments) {
                     self.fail(2, &reason);
@@ -347,20 +350,22 @@ impl Terminal {
         }
         match ottla_tools::start(tool, arguments, &environment, world.rng()) {
             None => self.end(Exit::not_found(tool)),
-            Some(Ok(tool_machine)) => {
-                // A real cluster has no hosts in this world, and its own names.
-                let is_on_host = !self.inside && world.hosts().next().is_some();
-                let id = world.spawn(ToolProgram::new(tool_machine, is_on_host));
-                self.arguments = arguments.to_vec();
-                if self.ran.len() == PROGRAMS_MAX {
-                    self.ran.remove(0);
-                }
-                self.ran.push(id);
-                self.exit_code = None;
-                self.running = Some((id, tool.to_owned()));
-            }
+            Some(Ok(machine)) => self.spawn(world, tool, machine, arguments),
             Some(Err(exit)) => self.end(exit),
         }
+    }
+
+    fn spawn(&mut self, world: &mut Machines, tool: &str, machine: Tool, arguments: &[String]) {
+        // A real cluster has no hosts in this world, and its own names.
+        let is_on_host = !self.inside && world.hosts().next().is_some();
+        let id = world.spawn(ToolProgram::new(machine, is_on_host));
+        self.arguments = arguments.to_vec();
+        if self.ran.len() == PROGRAMS_MAX {
+            self.ran.remove(0);
+        }
+        self.ran.push(id);
+        self.exit_code = None;
+        self.running = Some((id, tool.to_owned()));
     }
 
     /// A tool that has said everything at once.

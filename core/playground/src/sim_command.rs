@@ -19,6 +19,7 @@ sim drop message N              a frame on its way is lost, and its connection w
 sim delay message N --ms MS     it takes longer, and all behind it
 sim clock broker N --seconds S  its wall clock jumps, back with -S
 sim producer --topic T --rate N   writes N records with keys a second
+sim transaction --topic T [--id ID]   writes typed lines in transactions, which `commit` or `abort` ends
 sim consumer --topic T --group G --work-ms MS --commit before|after   reads records that take their time";
 
 /// Slower links than that are no links.

@@ -6,11 +6,14 @@ use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::small_map::SmallMap;
 use ottla_client::assigned_partitions;
-use ottla_log::record::{Compressors, batches};
+use ottla_log::record::{Compressors, ControlRecordType, batches};
 use ottla_log::{FetchIsolation, LogStore as _, MemoryStore};
 use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
+use ottla_node::config::BrokerConfig;
 use ottla_node::coordinator::Runtime;
 use ottla_node::coordinator::group::GroupCoordinator;
+use ottla_node::coordinator::group::modern::{GroupKind, ModernGroup, Source, Unit};
+use ottla_node::coordinator::group::offsets;
 use ottla_node::metadata::{MetadataImage, Published, TopicImage};
 use ottla_node::partition::Partition;
 use ottla_protocol::{ApiKey, Uuid};
@@ -154,6 +157,40 @@ pub struct CellView {
     pub timestamp: i64,
     /// Bytes of key and value.
     pub bytes: u32,
+    /// `None` outside of transactions.
+    pub transactional: Option<Transactional>,
+}
+
+/// A record or a marker of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transactional {
+    pub producer_id: i64,
+    /// The end that a marker stands for.
+    pub marks: Option<Fate>,
+}
+
+/// The state of a transaction in one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fate {
+    Open,
+    Committed,
+    Aborted,
+}
+
+impl CellView {
+    /// Whether it ends a transaction. Consumers never get it.
+    pub fn is_marker(&self) -> bool {
+        self.transactional.is_some_and(|it| it.marks.is_some())
+    }
+}
+
+impl ReplicaView {
+    /// The state of a cell's transaction, which the next marker of its producer decides.
+    pub fn fate(&self, cell: &CellView) -> Option<Fate> {
+        let producer_id = cell.transactional?.producer_id;
+        let later = self.cells.iter().filter(|it| it.offset >= cell.offset).filter_map(|it| it.transactional);
+        Some(later.filter(|it| it.producer_id == producer_id).find_map(|it| it.marks).unwrap_or(Fate::Open))
+    }
 }
 
 /// A group.
@@ -493,7 +530,13 @@ pub fn groups(world: &Machines) -> Vec<GroupView> {
         let shards = host.node().into_iter().flat_map(|node| &node.shards);
         for (partition, runtime) in shards.flat_map(|shard| shard.coordinators().active()) {
             if leader_of(partition) == Some(id) {
-                groups_of(&mut groups, runtime, |topic, index| high_watermark(world, image, topic, index));
+                let end_of = |topic: &str, index| high_watermark(world, image, topic, index);
+                let modern = runtime.committed().modern_groups();
+                let modern = modern.map(|(id, group)| view_modern(id, group, &host.config, image));
+                let all = classic_groups(runtime).chain(modern);
+                groups.extend(
+                    all.map(|group| GroupView { offsets: view_offsets(runtime, &group.id, end_of), ..group }),
+                );
             }
         }
     }
@@ -501,12 +544,8 @@ pub fn groups(world: &Machines) -> Vec<GroupView> {
     groups
 }
 
-fn groups_of(
-    groups: &mut Vec<GroupView>,
-    runtime: &Runtime<GroupCoordinator>,
-    end_of: impl Fn(&str, i32) -> i64,
-) {
-    for (id, value) in runtime.committed().groups() {
+fn classic_groups(runtime: &Runtime<GroupCoordinator>) -> impl Iterator<Item = GroupView> {
+    runtime.committed().groups().map(|(id, value)| {
         let mut group = GroupView { id: id.to_string(), ..GroupView::default() };
         group.state = runtime.coordinator().state_of(id).unwrap_or("Empty").to_owned();
         if let Some(value) = value {
@@ -514,21 +553,46 @@ fn groups_of(
             group.protocol = value.protocol.as_deref().unwrap_or_default().to_owned();
             group.members = value.members.iter().map(view_member).collect();
         }
-        if let Some(topics) = runtime.committed().offsets().of_group(id) {
-            for (topic, partition, offset) in ottla_node::coordinator::group::offsets::partitions(topics) {
-                let log_end = end_of(topic, partition);
-                group.offsets.push(OffsetView {
-                    topic: topic.to_string(),
-                    partition,
-                    committed: offset.committed_offset,
-                    position: None,
-                    log_end,
-                    lag: (log_end - offset.committed_offset).max(0),
-                });
-            }
-        }
-        groups.push(group);
+        group
+    })
+}
+
+/// A consumer, share or streams group. Its epoch stands for the generation.
+fn view_modern(id: &str, group: &ModernGroup, broker: &BrokerConfig, image: &MetadataImage) -> GroupView {
+    let named = |unit: &Unit| match unit.source {
+        Source::Topic(id) => Some((image.topic_by_id(id)?.name.to_string(), unit.partition)),
+        Source::Subtopology(..) => None,
+    };
+    let members = group.members.iter().map(|(id, member)| MemberView {
+        id: id.to_string(),
+        client_id: member.metadata.client_id.to_string(),
+        host: member.metadata.client_host.to_string(),
+        partitions: member.current.held().filter_map(named).collect(),
+    });
+    let protocol =
+        if group.kind == GroupKind::Consumer { group.consumer_assignor(broker) } else { group.kind.name() };
+    GroupView {
+        id: id.to_owned(),
+        state: group.state().to_owned(),
+        generation: group.epoch.number,
+        protocol: protocol.to_owned(),
+        members: members.collect(),
+        offsets: Vec::new(),
     }
+}
+
+fn view_offsets(
+    runtime: &Runtime<GroupCoordinator>,
+    id: &str,
+    end_of: impl Fn(&str, i32) -> i64,
+) -> Vec<OffsetView> {
+    let committed = runtime.committed().offsets().of_group(id).into_iter().flat_map(offsets::partitions);
+    let views = committed.map(|(topic, partition, offset)| {
+        let (committed, log_end) = (offset.committed_offset, end_of(topic, partition));
+        let lag = (log_end - committed).max(0);
+        OffsetView { topic: topic.to_string(), partition, committed, position: None, log_end, lag }
+    });
+    views.collect()
 }
 
 fn view_member(member: &ottla_protocol::records::group::group_metadata_value::MemberMetadata) -> MemberView {
@@ -592,10 +656,18 @@ pub fn read_cells(batches_of: &Bytes, from: i64, cells: &mut Vec<CellView>) -> O
         for record in records.flatten().filter(|record| record.offset >= from) {
             let size =
                 record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
+            let header = batch.header();
+            let is_commit = record.key.as_deref() == Some(&ControlRecordType::Commit.key());
+            let marks =
+                header.is_control().then_some(if is_commit { Fate::Committed } else { Fate::Aborted });
+            let shown = |bytes: Option<Bytes>| bytes.as_deref().filter(|_| marks.is_none()).map(text);
             cells.push(CellView {
                 offset: record.offset,
-                key: record.key.as_deref().map(text),
-                value: record.value.as_deref().map(text).unwrap_or_default(),
+                key: shown(record.key),
+                value: shown(record.value).unwrap_or_default(),
+                transactional: header
+                    .is_transactional()
+                    .then_some(Transactional { producer_id: header.producer_id, marks }),
                 timestamp: record.timestamp,
                 bytes: u32::try_from(size).unwrap_or(u32::MAX),
             });

@@ -27,7 +27,7 @@ mod groups;
 mod leader_election;
 mod load;
 mod log_dirs;
-mod machine;
+pub mod machine;
 mod metadata_quorum;
 pub mod options;
 pub mod partitions;

@@ -111,6 +111,7 @@ pub fn tokens(session: &mut Session) {
         };
         session.ask(&format!("create for {kind:?} {name:?}"), &request);
     }
+    session.ask("create", &CreateDelegationTokenRequest::default());
     session.ask("renew", &RenewDelegationTokenRequest { hmac: hmac.clone(), renew_period_ms: -1 });
     session.ask("expire", &ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: -1 });
     let owner = DescribeDelegationTokenOwner { principal_type: "User".into(), principal_name: "a".into() };

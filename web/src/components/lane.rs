@@ -6,7 +6,7 @@ use super::cluster::Row;
 use super::parts::{drawing, element, emits, group, label, path, rect, target};
 use crate::draw::{Labels, Lane, Missing, Scale, Strip, fit, letters, mono_width, text_width};
 use crate::i18n::Text;
-use crate::playground::{CellView, ReplicaView, Subject};
+use crate::playground::{CellView, Fate, ReplicaView, Subject};
 
 /// Room for the broker's name left of a lane, where replicas are stacked.
 pub const GUTTER: f64 = 66.0;
@@ -146,7 +146,7 @@ impl Replica<'_> {
     fn whole(&self) -> Vec<Html> {
         let (lane, cell) = (&self.lane, self.scale.cell);
         let cells = lane.cells.iter().map(|(x, record)| self.cell(*x, record)).collect();
-        let mut shapes = vec![self.frame(LANE), element("g", "", cells), self.lines()];
+        let mut shapes = vec![self.frame(LANE), element("g", "", cells), self.transactions(), self.lines()];
         let mut labels = Labels::new(self.row.width - 3.0);
         labels.block(lane.high_watermark_x - 2.0, lane.high_watermark_x + 2.0);
 
@@ -174,6 +174,12 @@ impl Replica<'_> {
                 rect("outline", [lane.log_end_x + 4.0 + at * (cell + 2.5), CELL_TOP + 1.0, cell, 30.0], 3.0)
             };
             shapes.extend([0.0, 1.0, 2.0].map(outline));
+        }
+        if let Some(x) = lane.last_stable_x {
+            let text = format!("LSO {}", self.log.last_stable_offset);
+            let width = mono_width(text.len());
+            let at = labels.place(width, &[x + 13.0, x - 13.0 - width, lane.high_watermark_x + 13.0]);
+            shapes.extend(at.map(|x| label("number dim", x, FOOT, &text)));
         }
         if self.leads {
             shapes.push(self.flags(&mut labels));
@@ -206,16 +212,35 @@ impl Replica<'_> {
                 &text,
             ),
         ];
-        let cell = element("g", if is_committed { "cell" } else { "cell uncommitted" }, shapes);
+        let is_aborted = self.log.fate(record) == Some(Fate::Aborted);
+        let cell = match (record.is_marker(), is_aborted) {
+            (true, _) => {
+                let letter = label("letter", width / 2.0, 20.0, if is_aborted { "A" } else { "C" });
+                element(
+                    "g",
+                    "cell marker",
+                    vec![path("", "M# 2.5l13 13-13 13-13-13z", &[width / 2.0]), letter],
+                )
+            }
+            (false, true) => {
+                element("g", "cell aborted", [shapes, vec![path("strike", "M0 31L# 0", &[width])]].concat())
+            }
+            (false, false) => element("g", if is_committed { "cell" } else { "cell uncommitted" }, shapes),
+        };
         target(offset as u64, classes!("place"), (x, CELL_TOP), vec![cell], emits(&row.on_select, subject))
+    }
+
+    /// The high watermark's tag: its left edge from the line, its width and its text.
+    fn tag(&self) -> (f64, f64, String) {
+        let number = self.log.high_watermark;
+        let text = if self.leads { format!("HW {number}") } else { number.to_string() };
+        let width = 9.0 + mono_width(text.len());
+        (if self.lane.high_watermark_x + width > self.row.width { 1.0 - width } else { -1.0 }, width, text)
     }
 
     /// High watermark, log end, last stable offset. Followers show the watermark that they know.
     fn lines(&self) -> Html {
-        let (number, x) = (self.log.high_watermark, self.lane.high_watermark_x);
-        let text = if self.leads { format!("HW {number}") } else { number.to_string() };
-        let width = 9.0 + mono_width(text.len());
-        let left = if x + width > self.row.width { 1.0 - width } else { -1.0 };
+        let (x, (left, width, text)) = (self.lane.high_watermark_x, self.tag());
         let tag = group(
             "hw-tag",
             left,
@@ -226,13 +251,35 @@ impl Replica<'_> {
             group("place", x, 0.0, vec![path("hw", "M0 0V#", &[LANE]), tag]),
             group("place", self.lane.log_end_x, 0.0, vec![path("caret", "M0 48l5 6h-10z", &[])]),
         ];
-        if let Some(stable) = self.lane.last_stable_x {
-            let text = format!("LSO {}", self.log.last_stable_offset);
-            let at = (stable.min(x + left) - 4.0 - mono_width(text.len())).max(0.0);
-            let at = if at > 0.0 { at } else { x + width + 4.0 };
-            shapes.extend([path("lso", "M# 0V#", &[stable, LANE]), label("number dim", at, 12.5, &text)]);
-        }
+        shapes.extend(self.lane.last_stable_x.map(|x| path("lso", "M# 0V#", &[x, LANE])));
         element("g", "", shapes)
+    }
+
+    /// A bracket over each transaction's cells, with its state where there is room.
+    fn transactions(&self) -> Html {
+        let producer = |cell: &CellView| cell.transactional.map(|it| it.producer_id);
+        let runs = self
+            .lane
+            .cells
+            .chunk_by(|(_, one), (_, next)| !one.is_marker() && producer(one) == producer(next));
+        let (tag_left, tag_width, _) = self.tag();
+        let tag_x = self.lane.high_watermark_x + tag_left;
+        let bracket = |run: &[(f64, CellView)]| {
+            let ((from, first), to) = (run.first()?, run.last()?.0 + self.scale.cell);
+            let (class, text) = match self.log.fate(first)? {
+                Fate::Open => ("transaction open", Text::StillOpen),
+                Fate::Committed => ("transaction", Text::WasCommitted),
+                Fate::Aborted => ("transaction", Text::WasAborted),
+            };
+            let text = self.row.lang.text(text);
+            let end = from + 5.0 + text_width(text);
+            let has_room = end <= to && (end <= tag_x || *from >= tag_x + tag_width);
+            let gap = if has_room { end - from - 3.0 } else { 0.0 };
+            let mut shapes = vec![path("", "M# 15V9h2m# 0H#v6", &[from + 1.0, gap, to - 1.0])];
+            shapes.extend(has_room.then(|| label("", from + 5.0, 13.5, text)));
+            Some(element("g", class, shapes))
+        };
+        element("g", "", runs.filter_map(bracket).collect())
     }
 
     /// Committed offsets are filled and point left, positions are hollow and point right.

@@ -11,6 +11,7 @@ mod alter_client_quotas;
 pub mod alter_configs;
 mod alter_partition;
 mod alter_user_scram_credentials;
+mod apis;
 mod assign_replicas_to_dirs;
 mod broker_heartbeat;
 mod broker_registration;
@@ -49,6 +50,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub(crate) use acls::describe_acls;
+pub use apis::{ControllerRequest, ControllerResponse};
 pub use decisions::Decisions;
 pub use delegation_tokens::{split_principal, token_owner};
 use ottla_base::ids::ConnectionId;
@@ -62,7 +64,7 @@ use ottla_log::LogStore;
 use ottla_protocol::records::metadata::RemoveTopicRecord;
 use ottla_protocol::{ErrorCode, Uuid};
 pub use registration::registration_request;
-pub use request::{ControllerEvent, ControllerRequest, ControllerResponse};
+pub use request::ControllerEvent;
 pub use update_features::QuorumFacts;
 
 use self::held::Held;

@@ -8,11 +8,12 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, Bytes, Decoder, ErrorCode, Message as _, ResponseHeader};
 
+use super::apis::{Forward, ReadAnswer};
 use super::{ControllerRequest, ControllerResponse};
-use crate::broker::{RequestContext, envelope};
 use crate::coordinator::Token;
 use crate::quorum::raft::rpc::{Request, Response, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
+use crate::request::{RequestContext, envelope};
 
 /// How long a look at a broker may take, ms: one that does not even refuse may be slow.
 const LOOK_TIMEOUT_MS: i64 = 1_000;
@@ -22,7 +23,7 @@ const LOOK_TIMEOUT_MS: i64 = 1_000;
 pub struct Peers {
     network: Network,
     asked: SmallMap<network::RequestId, Asked>,
-    /// What cannot be passed on, with what is said to it.
+    /// Refusals of requests that cannot be forwarded.
     unsent: Vec<(Token, ControllerResponse)>,
 }
 
@@ -32,9 +33,9 @@ enum Asked {
     ByQuorum(u64, ApiKey),
     /// That this controller is there.
     Registration,
-    /// What somebody asked this node for, perhaps in an envelope.
-    Forwarded(Token, Option<Wrapped>, Box<ControllerResponse>),
-    /// What somebody asked this node about the quorum.
+    /// A request to this node, perhaps in an envelope, and its refusal if no answer comes.
+    Forwarded(Token, Option<Wrapped>, ReadAnswer, Box<ControllerResponse>),
+    /// A client's request about the quorum.
     ForwardedToQuorum(Token, ApiKey, Box<Response>),
     /// Whether a broker is there.
     Look(i32),
@@ -54,9 +55,9 @@ pub enum Answered {
     Quorum(QuorumEvent),
     /// Whether this controller is registered.
     Registration(bool),
-    /// What the active controller says to who asked.
+    /// The active controller's answer.
     Forwarded(Token, ControllerResponse),
-    /// Nobody decides, or nobody knows what became of it: a refusal.
+    /// No controller is active, or the outcome is unknown.
     Refused(Token, ControllerResponse),
     /// What a broker that was looked for did.
     Look { broker: i32, look: Look },
@@ -70,79 +71,46 @@ pub enum Look {
     Refused,
     /// It took the connection, and said nothing for a second.
     Silent,
-    /// Nobody knows: there was no connection, or it broke.
+    /// There was no connection, or it broke.
     Unclear,
 }
 
-/// The requests that go to the active controller as they are, and the versions at which they do.
-macro_rules! forwarded {
-    ($($name:ident $(($principal:tt))? $min:literal..=$max:literal,)*) => {
-        impl Peers {
-            /// Passes a request on to the active controller: a client's at the version that it came
-            /// at, for another may mean something else by the same fields, and with a word on who
-            /// asked (KIP-590).
-            pub fn forward(
-                &mut self,
-                now: Instant,
-                to: &Peer,
-                token: Token,
-                (request, asked): (ControllerRequest, Option<(i16, RequestContext)>),
-                timeout_ms: i64,
-            ) {
-                let target = Target { host: to.host.clone(), port: to.port };
-                let refusal = request.refusal(ErrorCode::NotController);
-                let (id, wrapped) = match request {
-                    $(ControllerRequest::$name($($principal,)? request) => {
-                        self.pass_on(now, &target, ($min, $max), (request, asked), timeout_ms)
-                    })*
-                    // A broker has ids of its own to give.
-                    ControllerRequest::NextProducerId => return self.refuse(token, refusal),
-                };
-                self.asked.insert(id, Asked::Forwarded(token, wrapped, Box::new(refusal)));
-            }
-        }
-
-        fn read_forwarded(token: Token, refusal: ControllerResponse, reply: &Reply) -> Answered {
-            match refusal {
-                $(ControllerResponse::$name(_) => match reply.decode() {
-                    Ok(response) => Answered::Forwarded(token, ControllerResponse::$name(response)),
-                    Err(_) => Answered::Refused(token, refusal),
-                },)*
-                _ => Answered::Refused(token, refusal),
-            }
-        }
-    };
+/// One request on its way to the active controller.
+struct Forwarding<'a> {
+    peers: &'a mut Peers,
+    now: Instant,
+    target: Target,
+    token: Token,
+    /// The client's version and identity; `None` for a request of this node.
+    client: Option<(i16, RequestContext)>,
+    timeout_ms: i64,
+    refusal: &'a ControllerResponse,
 }
 
-forwarded! {
-    CreateTopics 2..=7,
-    DeleteTopics 1..=6,
-    CreatePartitions 0..=3,
-    IncrementalAlterConfigs 0..=1,
-    AlterConfigs 0..=2,
-    UpdateFeatures 0..=2,
-    ElectLeaders 0..=2,
-    AlterPartitionReassignments 0..=1,
-    ListPartitionReassignments 0..=0,
-    BrokerRegistration 0..=4,
-    BrokerHeartbeat 0..=2,
-    ControllerRegistration 0..=0,
-    AlterPartition 2..=3,
-    AllocateProducerIds 0..=0,
-    UnregisterBroker 0..=0,
-    AssignReplicasToDirs 0..=0,
-    AlterClientQuotas 0..=1,
-    CreateAcls 1..=3,
-    DeleteAcls 1..=3,
-    AlterUserScramCredentials 0..=0,
-    // The envelope names the principal.
-    CreateDelegationToken(_) 1..=3,
-    RenewDelegationToken(_) 1..=2,
-    ExpireDelegationToken(_) 1..=2,
+impl Forward for Forwarding<'_> {
+    fn send<R>(self, request: R, mut versions: (i16, i16), read: ReadAnswer)
+    where
+        R: ottla_protocol::Request + Send + Sync + 'static,
+    {
+        let Self { peers, now, target, token, client, timeout_ms, refusal } = self;
+        let mut sealed = None;
+        if let Some((version, context)) = client {
+            // Controllers lack the versions that Kafka 4 has removed; the next one means the same.
+            let version = version.max(versions.0);
+            (versions, sealed) = ((version, version), envelope::seal(&request, version, &context));
+        }
+        let wrapped = sealed.is_some().then_some(Wrapped { api: R::API_KEY, version: versions.0 });
+        // Beside the fetches, which wait for records.
+        let link = (&target, Lane::Coordination);
+        let id = match sealed {
+            Some(envelope) => peers.network.send_on(now, link, (0, 0), envelope, timeout_ms, true),
+            None => peers.network.send_on(now, link, versions, request, timeout_ms, true),
+        };
+        peers.asked.insert(id, Asked::Forwarded(token, wrapped, read, Box::new(refusal.clone())));
+    }
 }
 
 impl Peers {
-    /// Nobody is spoken to yet.
     pub fn new(node_id: i32) -> Self {
         Self {
             network: Network::new(format!("raft-client-{node_id}")),
@@ -151,28 +119,28 @@ impl Peers {
         }
     }
 
-    fn pass_on<R: ottla_protocol::Request + Send + Sync + 'static>(
+    /// Passes a request on to the active controller. A client's keeps its version, as another may
+    /// mean something else by the same fields, and goes in an envelope (KIP-590).
+    pub fn forward(
         &mut self,
         now: Instant,
-        target: &Target,
-        versions: (i16, i16),
-        (request, asked): (R, Option<(i16, RequestContext)>),
+        to: &Peer,
+        token: Token,
+        (request, client): (ControllerRequest, Option<(i16, RequestContext)>),
         timeout_ms: i64,
-    ) -> (network::RequestId, Option<Wrapped>) {
-        // Beside the fetches, which wait for records.
-        let link = (target, Lane::Coordination);
-        let Some((version, context)) = asked else {
-            return (self.network.send_on(now, link, versions, request, timeout_ms, true), None);
-        };
-        // Controllers do not have the versions that Kafka 4 has removed; the next one means the
-        // same.
-        let version = version.max(versions.0);
-        match envelope::seal(&request, version, &context) {
-            Some(envelope) => {
-                let id = self.network.send_on(now, link, (0, 0), envelope, timeout_ms, true);
-                (id, Some(Wrapped { api: R::API_KEY, version }))
-            }
-            None => (self.network.send_on(now, link, (version, version), request, timeout_ms, true), None),
+    ) {
+        let target = Target { host: to.host.clone(), port: to.port };
+        let refusal = request.refusal(ErrorCode::NotController);
+        if !request.forward(Forwarding {
+            peers: self,
+            now,
+            target,
+            token,
+            client,
+            timeout_ms,
+            refusal: &refusal,
+        }) {
+            self.refuse(token, refusal);
         }
     }
 
@@ -183,7 +151,7 @@ impl Peers {
         self.asked.insert(id, Asked::ByQuorum(correlation, api));
     }
 
-    /// Passes on to the active controller what somebody asked this node about the quorum. Not
+    /// Passes on to the active controller a client's request about the quorum. Not
     /// behind the fetches, nor they behind it: a change of the voters is answered when it is
     /// committed, for which the leader may need the next fetch of this replica.
     pub fn forward_to_quorum(
@@ -234,19 +202,18 @@ impl Peers {
         self.asked.insert(id, Asked::Look(broker));
     }
 
-    /// Nobody can be asked: this comes out of [`Peers::take_answers`].
+    /// No controller can be asked: the refusal comes out of [`Peers::take_answers`].
     pub fn refuse(&mut self, token: Token, refusal: ControllerResponse) {
         self.unsent.push((token, refusal));
     }
 
-    /// Whoever something was passed on for is told that there is no answer: the controller that was
-    /// asked is not the active one any more.
+    /// Refuses the forwarded requests, since their controller is no longer the active one.
     pub fn refuse_forwarded(&mut self) {
         let is_forwarded =
             |asked: &Asked| matches!(asked, Asked::Forwarded(..) | Asked::ForwardedToQuorum(..));
         for (_, asked) in self.asked.take_if(|_, asked| is_forwarded(asked)) {
             match asked {
-                Asked::Forwarded(token, _, refusal) => self.unsent.push((token, *refusal)),
+                Asked::Forwarded(token, .., refusal) => self.unsent.push((token, *refusal)),
                 Asked::ForwardedToQuorum(token, _, refusal) => {
                     self.unsent.push((token, ControllerResponse::Quorum(*refusal)));
                 }
@@ -305,13 +272,13 @@ impl Peers {
                     };
                     Answered::Look { broker, look }
                 }
-                Asked::Forwarded(token, wrapped, refusal) => {
+                Asked::Forwarded(token, wrapped, read, refusal) => {
                     let opened = match wrapped {
                         Some(wrapped) => wrapped.open(&reply),
                         None => Some(reply),
                     };
-                    match opened {
-                        Some(reply) => read_forwarded(token, *refusal, &reply),
+                    match opened.as_ref().and_then(read) {
+                        Some(response) => Answered::Forwarded(token, response),
                         None => Answered::Refused(token, *refusal),
                     }
                 }

@@ -1,4 +1,4 @@
-//! What the controller is asked, and what it answers.
+//! The controller's events, and the refusal of each request.
 
 use ottla_base::ids::ConnectionId;
 use ottla_base::tree::BTreeSet;
@@ -19,19 +19,12 @@ use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
 use ottla_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use ottla_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest,
-    AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, AlterPartitionRequest, AlterPartitionResponse,
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AssignReplicasToDirsRequest,
-    AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
-    BrokerRegistrationResponse, ControllerRegistrationRequest, ControllerRegistrationResponse,
-    CreateAclsRequest, CreateAclsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest,
-    ElectLeadersResponse, ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, RenewDelegationTokenRequest, RenewDelegationTokenResponse,
-    UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    AllocateProducerIdsResponse, AlterClientQuotasResponse, AlterConfigsResponse,
+    AlterPartitionReassignmentsResponse, AlterPartitionResponse, AlterUserScramCredentialsResponse,
+    AssignReplicasToDirsResponse, BrokerHeartbeatResponse, BrokerRegistrationResponse,
+    ControllerRegistrationResponse, CreateAclsResponse, CreatePartitionsResponse, CreateTopicsResponse,
+    DeleteAclsResponse, DeleteTopicsResponse, ElectLeadersResponse, IncrementalAlterConfigsResponse,
+    ListPartitionReassignmentsResponse, UnregisterBrokerResponse, UpdateFeaturesResponse,
 };
 use ottla_protocol::messages::{
     alter_client_quotas_request, alter_client_quotas_response, alter_configs_request, alter_configs_response,
@@ -39,6 +32,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
+use super::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
 use crate::machine::SyncOutcome;
 use crate::quorum::raft::rpc;
@@ -47,24 +41,21 @@ use crate::request::RequestContext;
 /// What can happen to the controller.
 #[derive(Clone, Debug)]
 pub enum ControllerEvent {
-    /// Somebody asks.
+    /// A request of a client or a broker.
     Request {
         /// To be answered under.
         token: Token,
-        /// Who asks.
         context: RequestContext,
-        /// What.
         request: ControllerRequest,
-        /// In which version a client asked it: whoever it is passed on to is to answer that.
+        /// The client's version, at which the request is forwarded too.
         version: Option<i16>,
     },
-    /// Another replica, or somebody who asks about the quorum.
+    /// A request of another replica, or a client's about the quorum.
     Quorum {
         /// To be answered under.
         token: Token,
         /// Of the API.
         version: i16,
-        /// What.
         request: rpc::Request,
         /// It was asked of the broker, which passes it on to the active controller.
         is_of_broker: bool,
@@ -78,7 +69,6 @@ pub enum ControllerEvent {
     Synced {
         /// The one it was asked for under.
         token: u64,
-        /// How.
         outcome: SyncOutcome,
     },
     /// A connection to this node is gone.
@@ -89,59 +79,6 @@ pub enum ControllerEvent {
     Stop,
     /// A deadline passed.
     Tick,
-}
-
-/// A request.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ControllerRequest {
-    /// Also from brokers on behalf of clients, where topics are created on demand.
-    CreateTopics(CreateTopicsRequest),
-    /// By name or id.
-    DeleteTopics(DeleteTopicsRequest),
-    /// More partitions for a topic.
-    CreatePartitions(CreatePartitionsRequest),
-    /// Single keys (KIP-339).
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
-    /// All keys of a resource.
-    AlterConfigs(AlterConfigsRequest),
-    /// Finalized features (KIP-584).
-    UpdateFeatures(UpdateFeaturesRequest),
-    /// Preferred or unclean elections (KIP-460).
-    ElectLeaders(ElectLeadersRequest),
-    /// Other replicas for a partition (KIP-455).
-    AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
-    /// Reassignments under way.
-    ListPartitionReassignments(ListPartitionReassignmentsRequest),
-    /// A producer id that nobody has: what InitProducerId answers.
-    NextProducerId,
-    /// A broker wants to take part (KIP-631).
-    BrokerRegistration(BrokerRegistrationRequest),
-    /// A broker is alive.
-    BrokerHeartbeat(BrokerHeartbeatRequest),
-    /// Another controller is there (KIP-919).
-    ControllerRegistration(ControllerRegistrationRequest),
-    /// A leader changes its ISR (KIP-497).
-    AlterPartition(AlterPartitionRequest),
-    /// A block of producer ids for a broker (KIP-730).
-    AllocateProducerIds(AllocateProducerIdsRequest),
-    /// A broker is gone for good.
-    UnregisterBroker(UnregisterBrokerRequest),
-    /// Where a broker's replicas are (KIP-858).
-    AssignReplicasToDirs(AssignReplicasToDirsRequest),
-    /// Limits of clients (KIP-546).
-    AlterClientQuotas(AlterClientQuotasRequest),
-    /// Access control entries.
-    CreateAcls(CreateAclsRequest),
-    /// By filter.
-    DeleteAcls(DeleteAclsRequest),
-    /// What servers need to know of passwords (KIP-554).
-    AlterUserScramCredentials(AlterUserScramCredentialsRequest),
-    /// A token, by the principal that asks (KIP-48).
-    CreateDelegationToken(Str, CreateDelegationTokenRequest),
-    /// Another end for it.
-    RenewDelegationToken(Str, RenewDelegationTokenRequest),
-    /// The same, or its end at once.
-    ExpireDelegationToken(Str, ExpireDelegationTokenRequest),
 }
 
 impl ControllerRequest {
@@ -164,7 +101,7 @@ impl ControllerRequest {
         timeout_ms <= 0 && asks
     }
 
-    /// Whether what is too much for a client is refused (KIP-599); earlier versions have it wait.
+    /// Whether a request over the client's quota is refused (KIP-599); earlier versions wait.
     pub fn is_strict(&self, version: Option<i16>) -> bool {
         let version = version.unwrap_or(i16::MAX);
         match self {
@@ -389,61 +326,4 @@ impl ControllerRequest {
             }
         }
     }
-}
-
-/// An answer.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ControllerResponse {
-    /// To [`ControllerRequest::CreateTopics`].
-    CreateTopics(CreateTopicsResponse),
-    /// To [`ControllerRequest::DeleteTopics`].
-    DeleteTopics(DeleteTopicsResponse),
-    /// To [`ControllerRequest::CreatePartitions`].
-    CreatePartitions(CreatePartitionsResponse),
-    /// To [`ControllerRequest::IncrementalAlterConfigs`].
-    IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
-    /// To [`ControllerRequest::AlterConfigs`].
-    AlterConfigs(AlterConfigsResponse),
-    /// To [`ControllerRequest::UpdateFeatures`].
-    UpdateFeatures(UpdateFeaturesResponse),
-    /// To [`ControllerRequest::ElectLeaders`].
-    ElectLeaders(ElectLeadersResponse),
-    /// To [`ControllerRequest::AlterPartitionReassignments`].
-    AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
-    /// To [`ControllerRequest::ListPartitionReassignments`].
-    ListPartitionReassignments(ListPartitionReassignmentsResponse),
-    /// To [`ControllerEvent::Quorum`].
-    Quorum(rpc::Response),
-    /// To [`ControllerRequest::NextProducerId`].
-    NextProducerId(i64),
-    /// To [`ControllerRequest::BrokerRegistration`].
-    BrokerRegistration(BrokerRegistrationResponse),
-    /// To [`ControllerRequest::BrokerHeartbeat`].
-    BrokerHeartbeat(BrokerHeartbeatResponse),
-    /// To [`ControllerRequest::ControllerRegistration`].
-    ControllerRegistration(ControllerRegistrationResponse),
-    /// To [`ControllerRequest::AlterPartition`].
-    AlterPartition(AlterPartitionResponse),
-    /// To [`ControllerRequest::AllocateProducerIds`].
-    AllocateProducerIds(AllocateProducerIdsResponse),
-    /// To [`ControllerRequest::UnregisterBroker`].
-    UnregisterBroker(UnregisterBrokerResponse),
-    /// To [`ControllerRequest::AssignReplicasToDirs`].
-    AssignReplicasToDirs(AssignReplicasToDirsResponse),
-    /// To [`ControllerRequest::AlterClientQuotas`].
-    AlterClientQuotas(AlterClientQuotasResponse),
-    /// To [`ControllerRequest::CreateAcls`].
-    CreateAcls(CreateAclsResponse),
-    /// To [`ControllerRequest::DeleteAcls`].
-    DeleteAcls(DeleteAclsResponse),
-    /// To [`ControllerRequest::AlterUserScramCredentials`].
-    AlterUserScramCredentials(AlterUserScramCredentialsResponse),
-    /// To [`ControllerRequest::CreateDelegationToken`].
-    CreateDelegationToken(CreateDelegationTokenResponse),
-    /// To [`ControllerRequest::RenewDelegationToken`].
-    RenewDelegationToken(RenewDelegationTokenResponse),
-    /// To [`ControllerRequest::ExpireDelegationToken`].
-    ExpireDelegationToken(ExpireDelegationTokenResponse),
-    /// To any: nothing was done, because the metadata log failed.
-    Failed(ErrorCode),
 }

@@ -25,6 +25,10 @@ impl<T: Clone + Ord> Timers<T> {
         }
     }
 
+    pub fn is_set(&self, timer: &T) -> bool {
+        self.deadlines.contains_key(timer)
+    }
+
     /// The earliest deadline.
     pub fn next(&self) -> Option<Instant> {
         self.queue.first().map(|(deadline, _)| *deadline)

@@ -7,6 +7,7 @@ use super::Terminal;
 use crate::Machines;
 use crate::files::Files;
 use crate::program::Script;
+use crate::transactor::Transactor;
 
 /// The default of `sim consumer --work-ms`.
 const WORK_MS: u32 = 1_000;
@@ -74,6 +75,21 @@ impl Terminal {
             consumer.takes_time(work_ms, commits_first);
             program.script = overruns.then_some(Script::Overruns { poll_interval_ms, work_ms });
         }
+    }
+
+    /// `sim transaction`: a transactional producer of typed lines.
+    pub(super) fn transaction(&mut self, world: &mut Machines, options: &[String]) {
+        let (topic, id) = match options.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            ["--topic", topic] => (topic, format!("{topic}-tx")),
+            ["--topic", topic, "--id", id] | ["--id", id, "--topic", topic] => (topic, id.to_owned()),
+            _ => return self.fail(2, "usage: sim transaction --topic T [--id TRANSACTIONAL_ID]"),
+        };
+        self.explain(
+            "한 줄이 레코드 하나입니다. commit 또는 abort를 입력하면 transaction이 끝납니다.",
+            "Each line is a record. Type commit or abort to end the transaction.",
+        );
+        let transactor = Box::new(Transactor::new(topic, &id, world.rng().fork()));
+        self.spawn(world, "transactional-producer", Tool::Machine(transactor), options);
     }
 
     /// `python SCRIPT` and `pip`: a console tool does the work of the two scripts of the notes.

@@ -54,9 +54,12 @@ fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, 
         SHARE if request.version >= 4 => return refuse(ErrorCode::InvalidRequest, Some(Str::default())),
         _ => return refuse(ErrorCode::InvalidRequest, None),
     };
+    // Kafka has a sentence for it in old versions alone.
+    let not_available =
+        || refuse(ErrorCode::CoordinatorNotAvailable, (request.version >= 4).then(Str::default));
     let Some((_, leader)) = internal_topics::coordinator(env.image(), topic, key) else {
         metadata::create_internal(env, request, topic);
-        return refuse(ErrorCode::CoordinatorNotAvailable, None);
+        return not_available();
     };
     match cluster_view::endpoint(env.image(), leader, &request.context.listener) {
         Some((host, port)) => Coordinator {
@@ -67,7 +70,6 @@ fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, 
             error_code: 0,
             error_message: Some(Str::default()),
         },
-        // Kafka has a sentence for it in old versions alone.
-        _ => refuse(ErrorCode::CoordinatorNotAvailable, (request.version >= 4).then(Str::default)),
+        None => not_available(),
     }
 }

@@ -1,0 +1,120 @@
+//! The table of the controller's APIs. A row makes a request, its response, and their way over the
+//! wire; `decisions.rs` and [`ControllerRequest::refusal`] do not compile until they know it.
+
+use ottla_client::network::Reply;
+use ottla_protocol::{ApiKey, Bytes, ErrorCode, Request, Str, messages};
+
+use crate::broker::request::Request as Received;
+use crate::machine::Frame;
+use crate::quorum::raft::rpc;
+
+/// Reads the active controller's answer to a forwarded request.
+pub(super) type ReadAnswer = fn(&Reply) -> Option<ControllerResponse>;
+
+/// Takes the message within a [`ControllerRequest`], of any type.
+pub(super) trait Forward {
+    fn send<R: Request + Send + Sync + 'static>(self, request: R, versions: (i16, i16), read: ReadAnswer);
+}
+
+/// A row has the versions at which a node forwards its own requests.
+macro_rules! apis {
+    ($($(#[$doc:meta])* $name:ident($request:ident) $min:literal..=$max:literal $(by $by:ident: $kind:ty)?,)*) => {
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum ControllerRequest {
+            $($(#[$doc])* $name($($kind,)? messages::$request),)*
+            /// An unused producer id, for InitProducerId.
+            NextProducerId,
+        }
+
+        /// The answer to the [`ControllerRequest`] of the same name.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum ControllerResponse {
+            $($name(<messages::$request as Request>::Response),)*
+            NextProducerId(i64),
+            /// To [`super::ControllerEvent::Quorum`].
+            Quorum(rpc::Response),
+            /// To any: nothing was done, because the metadata log failed.
+            Failed(ErrorCode),
+        }
+
+        impl ControllerRequest {
+            pub(crate) fn decode(request: &Received, body: Bytes) -> Result<Self, String> {
+                match request.api {
+                    $(ApiKey::$name => Ok(Self::$name($(request.context.$by.clone(),)? request.decode(body)?)),)*
+                    ApiKey::InitProducerId => Ok(Self::NextProducerId),
+                    other => Err(format!("{} is advertised and has no handler", other.name())),
+                }
+            }
+
+            /// False for a request that has no message. A principal travels in the envelope.
+            pub(super) fn forward(self, to: impl Forward) -> bool {
+                match self {
+                    $(Self::$name(.., request) => {
+                        to.send(request, ($min, $max), |reply| reply.decode().ok().map(ControllerResponse::$name));
+                    })*
+                    Self::NextProducerId => return false,
+                }
+                true
+            }
+        }
+
+        impl ControllerResponse {
+            /// `None` for an answer that is not in the table.
+            pub(crate) fn frame<L>(&self, request: &Received) -> Option<Frame<L>> {
+                match self {
+                    $(Self::$name(answer) => Some(request.respond(answer, [])),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+apis! {
+    /// Also from brokers on behalf of clients, where topics are created on demand.
+    CreateTopics(CreateTopicsRequest) 2..=7,
+    /// By name or id.
+    DeleteTopics(DeleteTopicsRequest) 1..=6,
+    /// More partitions for a topic.
+    CreatePartitions(CreatePartitionsRequest) 0..=3,
+    /// Single keys (KIP-339).
+    IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1,
+    /// All keys of a resource.
+    AlterConfigs(AlterConfigsRequest) 0..=2,
+    /// Finalized features (KIP-584).
+    UpdateFeatures(UpdateFeaturesRequest) 0..=2,
+    /// Preferred or unclean elections (KIP-460).
+    ElectLeaders(ElectLeadersRequest) 0..=2,
+    /// Other replicas for a partition (KIP-455).
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1,
+    /// Reassignments under way.
+    ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0,
+    /// A broker wants to take part (KIP-631).
+    BrokerRegistration(BrokerRegistrationRequest) 0..=4,
+    /// A broker is alive.
+    BrokerHeartbeat(BrokerHeartbeatRequest) 0..=2,
+    /// Another controller is there (KIP-919).
+    ControllerRegistration(ControllerRegistrationRequest) 0..=0,
+    /// A leader changes its ISR (KIP-497).
+    AlterPartition(AlterPartitionRequest) 2..=3,
+    /// A block of producer ids for a broker (KIP-730).
+    AllocateProducerIds(AllocateProducerIdsRequest) 0..=0,
+    /// A broker is gone for good.
+    UnregisterBroker(UnregisterBrokerRequest) 0..=0,
+    /// Where a broker's replicas are (KIP-858).
+    AssignReplicasToDirs(AssignReplicasToDirsRequest) 0..=0,
+    /// Limits of clients (KIP-546).
+    AlterClientQuotas(AlterClientQuotasRequest) 0..=1,
+    /// Access control entries.
+    CreateAcls(CreateAclsRequest) 1..=3,
+    /// By filter.
+    DeleteAcls(DeleteAclsRequest) 1..=3,
+    /// What servers need to know of passwords (KIP-554).
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest) 0..=0,
+    /// A token, by the principal that asks (KIP-48).
+    CreateDelegationToken(CreateDelegationTokenRequest) 1..=3 by principal: Str,
+    /// Another end for it.
+    RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 by principal: Str,
+    /// The same, or its end at once.
+    ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 by principal: Str,
+}

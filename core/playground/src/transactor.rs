@@ -1,0 +1,119 @@
+//! `sim transaction`: a producer whose transactions are typed. Kafka has no tool for that.
+
+use std::collections::VecDeque;
+
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+use ottla_client::producer::{TransactionConfig, TransactionOutcome, TransactionStatus};
+use ottla_client::{LinkEffect, Producer, ProducerConfig, ProducerRecord, Target};
+use ottla_protocol::Str;
+use ottla_tools::failure::{refusal, undelivered};
+use ottla_tools::machine::Machine;
+use ottla_tools::{ToolCx, ToolEvent};
+
+/// The most that a broker allows by default: learners take their time.
+const TIMEOUT_MS: i32 = 900_000;
+
+/// The lines `commit` and `abort` end a transaction. Any other is a record, and begins one.
+#[derive(Clone, Debug)]
+pub struct Transactor {
+    producer: Producer,
+    topic: Str,
+    /// Lines wait here while a transaction ends.
+    lines: VecDeque<String>,
+    is_ending: bool,
+    has_all_lines: bool,
+    exit_code: Option<i32>,
+}
+
+impl Transactor {
+    pub fn new(topic: &str, id: &str, rng: Rng) -> Self {
+        let mut config = ProducerConfig { linger_ms: 0, ..ProducerConfig::default() };
+        config.session.bootstrap =
+            (9092..=9094).map(|port| Target { host: "localhost".into(), port }).collect();
+        let transactions =
+            TransactionConfig { transactional_id: id.into(), timeout_ms: TIMEOUT_MS, uses_kip_890: true };
+        Self {
+            producer: Producer::transactional(config, transactions, rng),
+            topic: topic.into(),
+            lines: VecDeque::new(),
+            is_ending: false,
+            has_all_lines: false,
+            exit_code: None,
+        }
+    }
+
+    /// Takes one step; `None` when it has to wait.
+    fn step(&mut self, cx: &mut ToolCx<'_>) -> Option<()> {
+        self.producer.tick(cx.now, cx.compressors);
+        match self.producer.transaction_status()? {
+            TransactionStatus::Busy => return None,
+            TransactionStatus::Failed(error) => {
+                cx.output.stderr.push_str(&format!("ERROR {}\n", refusal(error, None)));
+                self.exit_code = Some(1);
+                return None;
+            }
+            TransactionStatus::Ready(outcome) if std::mem::take(&mut self.is_ending) => {
+                let is_committed = outcome == Some(TransactionOutcome::Committed);
+                cx.output.stdout.push_str(if is_committed { "committed\n" } else { "aborted\n" });
+            }
+            TransactionStatus::Ready(_) | TransactionStatus::Open => {}
+        }
+        let line = self.lines.pop_front()?;
+        self.producer.begin_transaction();
+        match line.trim() {
+            "commit" => self.is_ending = self.producer.commit_transaction(),
+            // Records that were typed reach the log first, where they are to be seen as aborted.
+            "abort" if !self.producer.is_idle() => {
+                self.lines.push_front(line);
+                return None;
+            }
+            "abort" => self.is_ending = self.producer.abort_transaction(),
+            _ => {
+                let (topic, value) = (self.topic.clone(), Some(line.into()));
+                self.producer.send(cx.now, ProducerRecord { topic, value, ..ProducerRecord::default() });
+            }
+        }
+        Some(())
+    }
+}
+
+impl Machine for Transactor {
+    fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        match event {
+            ToolEvent::Link(event) => self.producer.handle(cx.now, cx.compressors, event),
+            ToolEvent::Line(line) => self.lines.push_back(line),
+            // As in a crash, the transaction stays open.
+            ToolEvent::Interrupt => self.exit_code = Some(130),
+            ToolEvent::EndOfInput => self.has_all_lines = true,
+            ToolEvent::Tick => {}
+        }
+        while self.exit_code.is_none() && self.step(cx).is_some() {}
+        for error in self.producer.take_deliveries().into_iter().filter_map(|it| it.outcome.err()) {
+            cx.output.stderr.push_str(&format!("ERROR {}\n", undelivered(&error)));
+        }
+        if self.has_all_lines && self.lines.is_empty() && !self.is_ending && self.producer.is_idle() {
+            self.exit_code.get_or_insert(0);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.producer.deadline()
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.producer.session().take_effects()
+    }
+
+    fn exit_code(&self) -> Option<i32> {
+        self.exit_code
+    }
+
+    fn reads_input(&self) -> bool {
+        true
+    }
+
+    fn ends_by_interrupt(&self) -> bool {
+        true
+    }
+}
