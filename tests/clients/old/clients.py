@@ -26,7 +26,8 @@ def kafka_python():
 def pykafka():
     from pykafka import KafkaClient
 
-    topic = KafkaClient(hosts=BOOTSTRAP).topics[NAME]
+    client = KafkaClient(hosts=BOOTSTRAP)
+    topic = client.topics[NAME]
     for value in [b"first", b"second"]:
         with topic.get_sync_producer(max_retries=20) as producer:
             producer.produce(value, partition_key=b"key")
