@@ -63,7 +63,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     refuse(&command.unwrap_or_else(|sentence| sentence))
 }
 
-/// The script that runs what is called so, and its arguments.
+/// The script that corresponds to the named class, and its arguments.
 fn script(mut arguments: &[String]) -> Result<(&'static str, Vec<&str>), String> {
     let mut called_with = Vec::new();
     loop {

@@ -206,7 +206,7 @@ pub(crate) fn say(text: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Prints why not.
+/// Prints the reason for a refusal, and returns a failing exit code.
 pub(crate) fn refuse(sentence: &str) -> ExitCode {
     eprintln!("{sentence}");
     ExitCode::FAILURE

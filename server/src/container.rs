@@ -1,6 +1,5 @@
-//! `ottla entrypoint`: what a container runs. It hears the environment variables by which people
-//! configure the images of apache, confluentinc, bitnami and wurstmeister, and runs any other
-//! command as it is.
+//! `ottla entrypoint`: a container's entry point. It reads the environment variables of the apache,
+//! confluentinc, bitnami and wurstmeister images, and runs any other command unchanged.
 
 mod security;
 mod variables;
@@ -30,9 +29,9 @@ const OWN_FILES: [&str; 4] = [
     include_str!("../deploy/config/server.properties"),
     include_str!("../deploy/config/zookeeper.properties"),
 ];
-/// What is written of the variables.
+/// The properties file generated from the environment variables.
 const FILE: &str = "from-environment.properties";
-/// Where the images of others keep their data; what is mounted there is meant.
+/// The data directories of other images. A volume mounted at one is taken as the data directory.
 const DATA: [&str; 5] =
     ["/var/lib/kafka/data", "/bitnami/kafka", "/bitnami/zookeeper", "/var/lib/zookeeper/data", "/kafka"];
 
@@ -63,7 +62,7 @@ pub fn run(command: &[String]) -> ExitCode {
             execute(command)
         };
     };
-    // A file that somebody has mounted holds, but for what the variables say.
+    // A mounted file applies, but the variables override it.
     let properties = own.map_or_else(String::new, |own| own + "\n") + &properties;
     let written = write(file.map(Path::new), &properties);
     let path = match written {

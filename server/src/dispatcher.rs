@@ -116,7 +116,7 @@ impl Shared {
         }
     }
 
-    /// Waits for jobs or the next timer, once, and starts what is due. `false` at the end.
+    /// Waits once for jobs or the next timer, and starts the due work. `false` after shutdown.
     fn turn(&self, runtime: &Handle) -> bool {
         let mut jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
         if jobs.wakes.is_empty() && jobs.work.is_empty() && !jobs.ended {

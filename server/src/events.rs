@@ -1,4 +1,4 @@
-//! `/events`: what happens on this node, for those who watch. See [`ottla_base::feed`].
+//! `/events`: streams this node's events to watchers. See [`ottla_base::feed`].
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub trait Watched: Debug + Send + Sync + 'static {
     fn survey(&self);
 }
 
-/// Hands events to whoever watches; while nobody does, machines do not even build them.
+/// Broadcasts events to watchers. Without a watcher, machines do not even build the events.
 #[derive(Debug)]
 pub struct Events {
     sender: Sender<Arc<Feed>>,
@@ -52,7 +52,7 @@ impl Events {
 
     /// Hands out what happened.
     pub fn happened(&self, at_ms: Timestamp, event: TraceEvent) {
-        // Nobody may be there any more.
+        // The last watcher may have left.
         let _ = self.sender.send(Arc::new(Feed::Happened { at_ms, event }));
     }
 }

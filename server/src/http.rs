@@ -39,9 +39,9 @@ const WATCHER_BYTES_MAX: usize = 1024;
 pub struct Web {
     /// The node that WebSockets lead to.
     pub service: Arc<dyn Service>,
-    /// The same node, for those who watch.
+    /// The same node, for `/events`.
     pub watched: Arc<dyn Watched>,
-    /// The same node, for those who measure.
+    /// The same node, for `/metrics`.
     pub metered: Arc<dyn Metered>,
     /// Its number: `/kafka/{node}`.
     pub node_id: i32,
@@ -105,7 +105,8 @@ async fn kafka(
     }
     let upgrade = upgrade.max_message_size(web.request_bytes_max).max_frame_size(web.request_bytes_max);
     if node == web.node_id {
-        // Its port takes both protocols, and so does a WebSocket of those who could use that.
+        // ZooKeeper's port takes both protocols. So does the WebSocket of a client that could reach
+        // that port.
         let listener = match reaches(host, &headers, &web.zookeeper) {
             true => zookeeper::LISTENER.into(),
             false => Arc::clone(&web.listener),
@@ -187,8 +188,8 @@ impl Web {
     }
 }
 
-/// Whether somebody at `host` could connect to one of the addresses that are `bound`. Who comes by
-/// a proxy is not on this machine: that says so, or the page was asked for by another name.
+/// Whether a client at `host` could connect to one of the `bound` addresses. A proxied client
+/// counts as remote; a forwarding header or a non-loopback `Host` reveals it.
 fn reaches(host: IpAddr, headers: &HeaderMap, bound: &[IpAddr]) -> bool {
     let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
     let name = headers.get(header::HOST).and_then(|name| name.to_str().ok()).unwrap_or_default();

@@ -30,8 +30,8 @@ pub fn run(directory: &Path) -> ExitCode {
     }
 }
 
-/// The path of this program. While an image is built nobody has mounted `/proc`, which knows it:
-/// then it is the one by which it was called.
+/// The path of this program. Falls back to `argv[0]`, because `/proc` is not mounted during an
+/// image build.
 fn this_binary() -> io::Result<PathBuf> {
     std::env::current_exe().or_else(|error| {
         let called = std::env::args_os().next().map(PathBuf::from);

@@ -23,7 +23,7 @@ use crate::text;
 use crate::znodes::Session as Znodes;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-/// How often it is said that nobody answers.
+/// The interval between warnings that no server answers.
 const COMPLAINT: Duration = Duration::from_secs(5);
 
 /// How long a broker that was here before may still be known after its end: a session, and a little
@@ -37,9 +37,8 @@ const RESERVED_MAX: i32 = 1_000;
 /// Kafka's counter of the numbers that were given.
 const SEQUENCE: &str = "/brokers/seqid";
 
-/// What a broker settles with its cluster before it starts: it has the cluster's chroot, and a
-/// number that nobody else has. Answers the number that it was given if its file names none; the
-/// error is a sentence.
+/// Before a broker starts, ensures that it has the cluster's chroot and a unique id. Returns the
+/// assigned id if its file names none; the error is a message for the user.
 pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i32>, String> {
     let directories = config.log_dirs.iter().chain([&config.metadata_log_dir]);
     let mut known = directories.filter_map(|directory| formatted_for(directory));
@@ -47,8 +46,8 @@ pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i3
     let given = if connection.is_numbered { None } else { known };
     let number = given.or(connection.is_numbered.then_some(config.node_id));
     if known.is_none() {
-        // Whoever answers is a cluster of Ottla's, and no ZooKeeper, in which there would be
-        // nothing to look for.
+        // Make sure that the server is an Ottla cluster: a real ZooKeeper would not have the znodes
+        // needed here.
         cluster_id(config)?;
     }
     let dialer = doors::to_controllers(config, &Keys::of_node(&config.settings))?;
@@ -83,7 +82,7 @@ pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i3
     }
 }
 
-/// Whether nobody is there, rather than not ready.
+/// Whether the server is absent, rather than not ready.
 fn is_absent(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::ConnectionRefused | std::io::ErrorKind::NotFound)
 }

@@ -214,7 +214,7 @@ async fn serve_connection(
             }
         },
     }
-    // Whoever still holds the outbox holds the socket: the client is not to wait for that.
+    // Other references to the outbox keep the socket open, and the client must not wait for them.
     outbox.shut_down();
 }
 
@@ -357,7 +357,7 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Sends what is left, to a client that takes it.
+/// Sends the remaining output, if the client reads it in time.
 async fn part(outbox: &TcpOutbox) {
     let _ = tokio::time::timeout(PARTING, outbox.drain()).await;
 }
@@ -462,7 +462,7 @@ impl Limits {
     pub async fn permit(&self) -> OwnedSemaphorePermit {
         match Arc::clone(&self.connections).acquire_owned().await {
             Ok(permit) => permit,
-            // Only one that was closed says so, and nobody closes it.
+            // Only a closed semaphore fails, and this one is never closed.
             Err(_) => std::future::pending().await,
         }
     }

@@ -45,7 +45,7 @@ impl DirectoryLocks {
     }
 }
 
-/// The outer error: somebody else has it. The inner one: it cannot be used.
+/// Outer error: another process holds the lock. Inner error: the directory is unusable.
 fn lock(directory: &str) -> Result<Result<File, String>, String> {
     let opened = create(Path::new(directory)).and_then(|()| {
         let path = Path::new(directory).join(".lock");
@@ -63,7 +63,7 @@ fn lock(directory: &str) -> Result<Result<File, String>, String> {
     }
 }
 
-/// Makes a directory and what is missing above it, so that a power loss does not take it again.
+/// Creates a directory and its missing parents, synced so that they survive a power loss.
 fn create(directory: &Path) -> std::io::Result<()> {
     if directory.is_dir() {
         return Ok(());

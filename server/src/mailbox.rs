@@ -1,9 +1,9 @@
 //! Mailboxes: how threads drive machines without waiting for one another.
 //!
-//! Every event enters its machine's FIFO mailbox. A thread that posts and finds the machine free
-//! drives it itself. While it does, others post and go on: whoever holds the machine sees their
-//! events when it gives it back. So an uncontended request costs no thread hop, a machine never has
-//! two drivers, and no event is left behind.
+//! Every event enters its machine's FIFO mailbox. The posting thread drives the machine if it is
+//! free; otherwise it moves on, and the driving thread finds the event when it releases the
+//! machine. So an uncontended request costs no thread hop, a machine never has two drivers, and no
+//! event is left behind.
 //!
 //! The primitives come from the parent module: `std`'s here, `loom`'s in `tests/mailbox_model.rs`,
 //! which tries every interleaving.
@@ -54,7 +54,7 @@ impl<M, E> Mailbox<M, E> {
         self.lock().events.len()
     }
 
-    /// What a machine says that nobody drives and nothing waits for.
+    /// Calls `look` on the machine, unless it is being driven or has events waiting.
     pub fn at_rest<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
         let inbox = self.lock();
         inbox.machine.as_deref().filter(|_| inbox.events.is_empty()).map(look)

@@ -1,9 +1,8 @@
-//! What long requests and unsent answers hold in memory, of all clients together
+//! The memory budget for all clients' large requests and unsent responses
 //! (`queued.max.request.bytes`).
 //!
-//! Whoever wants to read on waits while it is used up, as in Apache Kafka (KIP-72): what was
-//! granted last may exceed the bound. Meanwhile clients that hold some of it and get nowhere have
-//! to give it back: their connections are closed.
+//! While the budget is used up, connections wait to read, as in Apache Kafka (KIP-72); the last
+//! grant may exceed it. Meanwhile connections that hold memory and make no progress are closed.
 
 use std::fs;
 use std::sync::Arc;
@@ -22,8 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 #[cfg(target_env = "gnu")]
 const LARGE_BYTES: i32 = 1 << 20;
 
-/// Has glibc give back what is free: left alone it keeps a heap for each thread, and in them what
-/// large requests once took.
+/// Makes glibc return freed memory. By default it keeps a heap per thread, each retaining the
+/// memory of past large requests.
 #[cfg(target_env = "gnu")]
 #[allow(unsafe_code)]
 pub fn keep_few_heaps() {
@@ -90,7 +89,7 @@ impl Memory {
         }
     }
 
-    /// Returns once others have to wait for what is held since then.
+    /// Returns once memory held from `since` is overdue and other connections are waiting.
     pub async fn wanted_back(&self, since: Instant) {
         tokio::time::sleep_until((since + PATIENCE).into()).await;
         while self.waiting.load(Ordering::Relaxed) == 0 {

@@ -1,5 +1,4 @@
-//! What leaves for one client: a queue that machines fill and that the socket empties at its own
-//! pace.
+//! One client's outgoing queue: machines fill it, and the socket drains it at its own pace.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -49,8 +48,8 @@ pub struct TcpOutbox {
     bytes: AtomicUsize,
     /// Bytes that have left since the beginning.
     sent: AtomicU64,
-    /// What a flush has taken from the queue and not sent yet. Whoever holds it writes; nobody
-    /// waits for it.
+    /// Chunks that a flush has dequeued but not yet sent. The thread that holds this lock writes;
+    /// others do not wait for it.
     sending: Mutex<VecDeque<Chunk<Slice>>>,
     closing: AtomicBool,
     /// The socket is full, or a slice is cold, or it is to be closed: the connection's own task
@@ -185,7 +184,7 @@ impl TcpOutbox {
             let mut sending = match self.sending.try_lock() {
                 Ok(sending) => sending,
                 Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-                // Whoever has it looks at the queue again after letting go.
+                // The lock's holder checks the queue again after releasing it.
                 Err(TryLockError::WouldBlock) => return Flushed::All,
             };
             let flushed = self.send_all(&mut sending, false);
@@ -300,7 +299,7 @@ impl TcpOutbox {
             false => socket.try_io(Interest::WRITABLE, sendfile)?,
         };
         if sent == 0 && !slice.is_empty() {
-            // The file is shorter than the slice: somebody else cut it. The frame cannot be
+            // The file was truncated externally and is shorter than the slice. The frame cannot be
             // completed.
             return Err(Errno::IO.into());
         }

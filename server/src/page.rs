@@ -25,7 +25,7 @@ static FOLDER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
 /// In the page's folder while it is being built: how far that is.
 const BUILDING: &str = "building.txt";
 
-/// How somebody gets the page whose binary has none.
+/// Tells the user of a binary without the page how to get it.
 pub const MISSING: &str =
     "this binary has no page: `cargo xtask dist` in Ottla's repository builds one that has it";
 

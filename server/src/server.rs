@@ -250,8 +250,7 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
     }
 }
 
-/// Binds `ottla.http.listeners`. The default port may be somebody else's: that costs the page, not
-/// the broker.
+/// Binds `ottla.http.listeners`. If the default port is taken, the broker runs without the page.
 async fn bind_http(config: &BrokerConfig) -> Result<Vec<(TcpListener, bool)>, String> {
     let is_default = config.settings.text("ottla.http.listeners").is_none();
     let mut bound = Vec::new();
@@ -317,7 +316,7 @@ fn web(
     }
 }
 
-/// One readable block for whoever started it.
+/// Prints the startup summary for the operator.
 fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], started: Instant) {
     let mut block = format!("Ottla {}, node {}\n", crate::VERSION, config.node_id);
     let mut line = |name: &str, values: &[String]| {

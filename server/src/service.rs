@@ -1,5 +1,4 @@
-//! What a listener needs of the node behind it, so that frames and sockets can be tested without
-//! one.
+//! A listener's interface to its node, so that frames and sockets can be tested without a node.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -16,7 +15,7 @@ use crate::security::Security;
 
 /// Answers frames.
 pub trait Service: Send + Sync + 'static {
-    /// A client connected; what is sent to it goes into `outbox`.
+    /// A client has connected. Frames for it go into `outbox`.
     fn connected(self: Arc<Self>, peer: Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session>;
     /// How many connections may come from `host` to a listener in a second.
     fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits;
@@ -34,7 +33,7 @@ pub trait Service: Send + Sync + 'static {
         self.connected(peer, outbox)
     }
 
-    /// Its TLS and SASL. Without any, a listener with TLS lets nobody in.
+    /// Its TLS and SASL. Without them, a TLS listener refuses every client.
     fn security(&self) -> Option<&Arc<Security>> {
         None
     }

@@ -154,7 +154,7 @@ impl Writer {
         tls.writer().write_vectored(pieces)
     }
 
-    /// Sends what is encrypted and has not left, or fails with `WouldBlock`.
+    /// Sends the pending encrypted bytes, or fails with `WouldBlock`.
     pub fn try_flush(&self) -> io::Result<()> {
         self.tls.as_ref().map_or(Ok(()), |tls| send_sealed(&mut lock(tls), self.socket()))
     }

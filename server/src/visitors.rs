@@ -1,4 +1,4 @@
-//! Connections over HTTP: counted and ended as Kafka's are, so that nobody takes them all.
+//! HTTP connections, limited and closed like Kafka connections so that no client takes them all.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -42,7 +42,7 @@ pub struct Visitor {
     _place: Place,
 }
 
-/// Who asks.
+/// The address of the client behind an HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller(pub IpAddr);
 

@@ -95,7 +95,7 @@ pub async fn serve_with(
 /// `false` at the end of the connection.
 async fn send_all(socket: &mut WebSocket, outbox: &SocketOutbox) -> bool {
     loop {
-        // One at a time: of the others, what is in files stays there.
+        // One frame at a time, so that the file slices of the others stay out of memory.
         let frame = outbox.frames.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let Some(frame) = frame else { break };
         // Slices may be cold.

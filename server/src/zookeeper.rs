@@ -14,11 +14,11 @@ use crate::kafka_listener::KafkaListener;
 pub const LISTENER: &str = "ZOOKEEPER";
 /// How long a client may take for its first four bytes.
 const FIRST_BYTES: Duration = Duration::from_secs(10);
-/// How often it is looked for the rest of them: nobody sends them one by one.
+/// How often to poll for the rest of those bytes. Real clients send all four at once.
 const FIRST_BYTES_CHECK: Duration = Duration::from_millis(5);
 
-/// Binds `ottla.zookeeper.listeners`, and leaves out what is not bound: the default port may be
-/// that of a ZooKeeper, which costs this one, not the broker.
+/// Binds `ottla.zookeeper.listeners`, and removes unbound addresses from `config`. If a real
+/// ZooKeeper has the default port, the broker runs without this listener.
 pub async fn bind(config: &mut BrokerConfig) -> Result<Vec<KafkaListener>, String> {
     let (plain, secure) =
         (config.ottla_zookeeper_listeners.clone(), config.ottla_zookeeper_secure_listeners.clone());

@@ -113,7 +113,7 @@ fn a_life_with_a_clean_end_and_one_without() {
     assert!(!clean.exists());
 
     let (child, address) = start(directory.path());
-    // What is acknowledged has a recovered log: a stop before that would not be a clean one.
+    // An acknowledged record proves that the log is recovered. An earlier stop would not be clean.
     let mut producer = Command::new(OTTLA)
         .args(["kafka-console-producer", "--topic", "t", "--bootstrap-server", &address])
         .stdin(Stdio::piped())

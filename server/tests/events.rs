@@ -1,4 +1,4 @@
-//! `/events`: who watches learns how everything stands, then what happens.
+//! `/events`: a watcher receives the current state, then each event.
 
 #[allow(dead_code)]
 mod kafka;
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// Somebody who watches, and what they have not looked at yet.
+/// A client of `/events`, with its unread events.
 struct Watcher {
     socket: WebSocketStream<TcpStream>,
     news: VecDeque<Feed>,

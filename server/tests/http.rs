@@ -1,4 +1,4 @@
-//! The page's server and its WebSockets: who may talk to them, and what they carry.
+//! The page's server and its WebSockets: access rules and traffic.
 
 #[allow(dead_code)]
 mod echo;

@@ -223,8 +223,8 @@ async fn stopping_answers_what_was_asked_first() {
     assert!(is_closed(&mut stream).await);
 }
 
-/// `queued.max.request.bytes`: who sends or asks for much waits for those who have, others do not,
-/// and who has it gives it back.
+/// `queued.max.request.bytes`: large requests and responses wait for memory, small ones do not. A
+/// stalled client has to give its memory back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_requests_share_their_memory() {
     let settings = [("socket.request.max.bytes", "1000000"), ("queued.max.request.bytes", "1000000")];
@@ -237,7 +237,7 @@ async fn long_requests_share_their_memory() {
         tokio::time::timeout(Duration::from_millis(300), stream.peek(&mut [0])).await.is_err()
     };
 
-    // The first has begun, and all is taken. What is short is read all the same.
+    // The first request takes all the memory. A tiny request is still read.
     first.write_all(&long[..900_000]).await.expect("written");
     assert!(waits(&mut first).await);
     second.write_all(&short).await.expect("written");
@@ -248,7 +248,7 @@ async fn long_requests_share_their_memory() {
     assert_eq!(read_frame(&mut first).await, &long[4..]);
     assert_eq!(read_frame(&mut second).await, &short[4..]);
 
-    // The second does not end: somebody needs what it holds.
+    // The second client stalls, and is closed because the third needs its memory.
     second.write_all(&long[..900_000]).await.expect("written");
     assert!(waits(&mut second).await);
     third.write_all(&short).await.expect("written");

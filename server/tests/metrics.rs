@@ -1,4 +1,4 @@
-//! `/metrics`: what was done with a node can be counted.
+//! `/metrics`: the counters reflect a node's activity.
 
 #[allow(dead_code)]
 mod kafka;

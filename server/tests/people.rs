@@ -1,4 +1,4 @@
-//! What people bring and do: files, bytes, environments, and brokers of ZooKeeper's time.
+//! Tests with users' real inputs: files, bytes, environments, and ZooKeeper-era brokers.
 
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};

@@ -27,7 +27,7 @@ const ROUNDS: usize = 30;
 /// Only what waits for the stalled shard takes so long.
 const HANGS: Duration = Duration::from_secs(60);
 
-/// Files, one of which takes no append while `is_stalling`.
+/// A file store that blocks appends to one file while `is_stalling`.
 #[derive(Clone, Debug)]
 struct StallingStore {
     files: FileStore,

@@ -1,5 +1,4 @@
-//! What every [`LogStore`] promises, whoever implements it: one test body, run on files and in
-//! memory.
+//! The contract of every [`LogStore`]: one test body, run on files and in memory.
 
 use std::io::IoSlice;
 

@@ -1,12 +1,11 @@
 //! `cargo xtask bench --failover`: how long producers wait when a broker dies, hangs or is
 //! restarted.
 //!
-//! Three nodes, each a broker and a controller, with the configuration that they come with; a topic
-//! of one partition with three replicas; Apache Kafka's Java producer and librdkafka (kcat) at
-//! acks=all, both with the settings that they come with, in the same run, each new whenever
-//! something is done: clients try nodes that they have lost once less and less often. What counts
-//! is the longest time between two acknowledgements, from what is done to a node until all replicas
-//! are in sync again.
+//! Three combined nodes with default settings hold one partition with three replicas. Apache
+//! Kafka's Java producer and librdkafka (kcat) write in the same run, at acks=all and otherwise
+//! with defaults. Both are restarted for each fault, because clients back off from nodes they have
+//! lost before. The result is the longest gap between two acknowledgements, from the fault until
+//! all replicas are in sync again.
 
 mod topology;
 
@@ -26,14 +25,14 @@ const SPREAD: &str = "spread";
 const CALM: Duration = Duration::from_secs(1);
 /// How long a process is stopped.
 const HANG: Duration = Duration::from_secs(15);
-/// Replicas as they are wanted by whoever has three nodes.
+/// The usual replication settings for three nodes.
 const REPLICATION: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.replication.factor", "3"),
 ];
 
-/// What is done to a node.
+/// The fault applied to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Case {
     KilledLeader,

@@ -1,4 +1,4 @@
-//! Producers that run beside what is done to a cluster, and when their records were acknowledged.
+//! Producers that run during faults, and the times of their acknowledgements.
 
 use std::io::{BufRead, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};

@@ -2,11 +2,11 @@
 //! ConsumerPerformance against each broker in turn, what the broker spent from `/proc`, and a table
 //! for `docs/measured.md`. `--coordinators` measures only its rows of transactions and groups.
 //!
-//! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` looks at a node
-//! with many partitions instead, and `--failover [--rounds N] [--only kills|restarts|hangs]
-//! [--ottla-only | --kafka-only]` at three nodes of which one dies, hangs or is restarted, and
-//! `--replicated [--rounds N] [--records N]` at what three replicas cost.
-//! `--tls [--rounds N] [--records N]` measures both brokers with TLS.
+//! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` measures a node
+//! with many partitions instead. `--failover [--rounds N] [--only kills|restarts|hangs]
+//! [--ottla-only | --kafka-only]` kills, hangs or restarts one of three nodes. `--replicated
+//! [--rounds N] [--records N]` measures the cost of three replicas, and `--tls [--rounds N]
+//! [--records N]` both brokers with TLS.
 
 mod coordinators;
 mod failover;
@@ -24,7 +24,7 @@ use ottla_tests::program::{java, run};
 use ottla_tests::wire::create_topic;
 
 const RECORD_BYTES: u64 = 1000;
-/// Of the records that are sent compressed, of which there are twice as many.
+/// The record size in compressed runs, which send twice as many records.
 const SMALL_BYTES: u64 = 100;
 const PARTITIONS: i32 = 4;
 /// Records in a second, and how many, where a producer does not linger.
@@ -244,7 +244,7 @@ fn cpu(pid: u32) -> Duration {
     Duration::from_millis((ticks(11) + ticks(12)) * 10)
 }
 
-/// A line of `/proc/<pid>/status`: the most that was resident (`VmHWM:`), or what is (`VmRSS:`).
+/// A line of `/proc/<pid>/status`: peak (`VmHWM:`) or current (`VmRSS:`) resident memory.
 fn memory_kb(pid: u32, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the broker runs");
     let line = status.lines().find(|line| line.starts_with(name)).expect("a line of memory");

@@ -1,5 +1,4 @@
-//! What the machine itself takes: a process that receives bytes and writes them to a file, and does
-//! nothing else.
+//! The machine's baseline cost: a process that only receives bytes and writes them to a file.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};

@@ -1,4 +1,4 @@
-//! What TLS costs each broker: CPU for a gigabyte, and new connections.
+//! The cost of TLS for each broker: CPU per gigabyte, and new connections.
 
 use ottla_tests::peer::configured::{Folder, Node, own};
 use ottla_tests::peer::{Kind, free_ports};

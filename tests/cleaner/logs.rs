@@ -16,7 +16,7 @@ use ottla_tests::program::{class_path, command};
 
 pub const DIR: &str = "topic-0";
 const ROUNDS: usize = 5;
-/// The peer's `MODIFIED_MS`: what is opened was last written then.
+/// The peer's `MODIFIED_MS`: the modification time of every opened file.
 const MODIFIED_MS: i64 = 1_000;
 /// When the first record was written.
 const BEGIN_MS: i64 = 1_000_000;
@@ -215,7 +215,7 @@ pub fn peer(what: &str, places: &[PathBuf]) -> Command {
     java
 }
 
-/// A directory that is nobody else's.
+/// A temporary directory unique to this process.
 pub fn place(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("ottla-{name}-{}", std::process::id()))
 }

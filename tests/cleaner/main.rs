@@ -1,5 +1,5 @@
-//! Apache Kafka's cleaner and ours: what they leave of the same segments, and how they end what was
-//! interrupted, must be the same, offset by offset and byte by byte.
+//! Apache Kafka's cleaner and ours must give the same offsets and bytes, both when cleaning the
+//! same segments and when finishing an interrupted cleaning.
 
 mod left;
 mod logs;

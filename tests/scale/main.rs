@@ -20,7 +20,7 @@ pub const BROKERS: i32 = 100;
 pub const PER_TOPIC: i32 = 1_000;
 /// Changes of ISRs that are averaged over.
 pub const CHANGES: i32 = 1_000;
-/// Who dies.
+/// The id of the broker that dies.
 pub const DEAD: i32 = 7;
 
 fn main() {

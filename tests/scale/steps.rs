@@ -1,4 +1,4 @@
-//! What is measured, each step a function of its own for whoever counts.
+//! The measured steps. Each is its own function, so that a profiler can count it separately.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;

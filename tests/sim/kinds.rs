@@ -42,7 +42,7 @@ pub fn broker() -> Kind {
 
 /// Several brokers and their clients.
 pub fn cluster() -> Kind {
-    /// What is asked of the logs of brokers that are alone, and of what leaders have committed.
+    /// The checks that apply both to a lone broker's logs and to leaders' committed logs.
     const OF_LOGS: [checkers::Checker; 14] = [
         checkers::Checker::LogsAreSound,
         checkers::Checker::HighWatermarkInLog,
@@ -253,7 +253,7 @@ pub fn playground() -> Kind {
     Kind { option: "--playground ", run: |seed, _, _| visit(seed, Acks::All), ..careless() }
 }
 
-/// Playgrounds whose visitors write with `acks=1`: seeds that fail show what is lost then.
+/// Playgrounds whose visitors write with `acks=1`. Failing seeds show the resulting data loss.
 pub fn careless() -> Kind {
     Kind {
         name: "playgrounds",

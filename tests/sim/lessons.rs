@@ -1,11 +1,11 @@
-//! What becomes of every lesson, as links: the page is to come to the same.
+//! The outcome of every lesson, as links. The page must reproduce them.
 
 use std::path::Path;
 
 use ottla_core::sim::playground::{Lesson, Session, type_lines};
 
-/// How long somebody thinks about a question whose clock goes on, virtual µs: long enough for the
-/// page to come by.
+/// A visitor's thinking time for a question that does not stop the clock, virtual µs. Long enough
+/// for the page to notice the question.
 const THINKS_US: u64 = 300_000_000;
 
 /// Prints `NUMBER solution|wrong|question END RECORDING`, the end in virtual ms, for what can be

@@ -27,7 +27,7 @@ struct Options {
     seeds: u64,
     /// The first.
     from: u64,
-    /// In which worlds.
+    /// The kind of world to run.
     kind: Kind,
     /// Look for planted bugs instead, in all kinds of worlds.
     mutations: bool,

@@ -27,7 +27,7 @@ pub struct Kind {
     pub option: &'static str,
     /// What may be done to them.
     pub faults: Vec<String>,
-    /// What is promised of them.
+    /// The names of the guarantees checked in them.
     pub checkers: Vec<String>,
     /// The bugs that show in them.
     pub mutations: &'static [Mutation],

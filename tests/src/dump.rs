@@ -40,7 +40,7 @@ pub fn dumped_alike(options: &[&str], files: &[impl AsRef<Path>]) -> (String, St
     (ottla.out, ottla.err)
 }
 
-/// What a tool said without what is of Java alone, and without the differences that are known.
+/// A tool's output without Java-specific lines and known differences.
 fn said(mut ended: Ended) -> Ended {
     let lines = ended.err.lines().filter(|line| !is_javas_own(line));
     let lines = lines.map(|line| line.replace("Exception in thread \"main\" ", "ERROR "));

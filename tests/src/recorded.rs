@@ -1,5 +1,5 @@
-//! What Apache Kafka answered, kept in files: a test that asks its classes, or a running broker,
-//! reads the answers from `tests/recorded` and needs no Java.
+//! Apache Kafka's recorded answers. A test that asks its classes or a running broker reads them
+//! from `tests/recorded`, and needs no Java.
 //!
 //! `OTTLA_TEST_KAFKA=live` asks Apache Kafka itself, and `record` keeps what it says as well. A
 //! recording holds for what was asked when it was made: where a test asks something else, it says

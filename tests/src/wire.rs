@@ -23,7 +23,7 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Connects, or fails at once when nobody listens.
+    /// Connects, or fails at once if the port is closed.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
         Self::connect_within(address, ANSWER_MAX)
     }

@@ -253,7 +253,7 @@ impl World {
         Now { monotonic: Instant::default().plus_ms(self.now_ms), wall: self.now_ms }
     }
 
-    /// Records that nobody decided about.
+    /// Writes records directly, without a controller decision.
     fn write(&mut self, records: &[MetadataRecord]) {
         let offset = self.log.next_offset();
         let mut state = self.runtime.tip().clone();

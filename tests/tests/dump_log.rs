@@ -305,7 +305,7 @@ fn keys_and_values_that_no_decoder_knows() {
     dumped_alike(&decoders, &[numbers]);
 }
 
-/// Java and Rust do not agree on how many characters cannot be read in what is no UTF-8.
+/// Java and Rust disagree on the number of replacement characters for invalid UTF-8.
 #[test]
 fn bytes_that_are_no_text() {
     let directory = Directory::new("bytes");

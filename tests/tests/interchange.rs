@@ -1,5 +1,4 @@
-//! One data directory, two brokers: what Apache Kafka wrote Ottla opens, goes on with and hands
-//! back.
+//! One data directory, two brokers: Ottla opens Apache Kafka's data, adds to it and hands it back.
 //!
 //! `tests/interchange/Interchange.java` writes and tells; a telling has one line for each record,
 //! offset, setting and credential.

@@ -128,8 +128,8 @@ fn check(partition: i32, sent: &Sent, found: &[Record]) {
     }
 }
 
-/// The newest acknowledged record of each key is there, or a newer one; what is there is where it
-/// was acknowledged.
+/// Each key still has its newest acknowledged record, or a newer one. Surviving records are at
+/// their acknowledged offsets.
 fn check_compacted(partition: i32, sent: &Sent, found: &[Record]) {
     assert!(found.is_sorted_by(|one, next| one.offset < next.offset), "partition {partition}: out of order");
     assert!(found.iter().map(number).is_sorted_by(|one, next| one < next), "partition {partition}: twice");
@@ -185,7 +185,7 @@ fn produce(address: SocketAddr, topic: &str, partition: i32, stop: &AtomicBool, 
 /// asked for.
 fn commit(address: SocketAddr, stop: &AtomicBool, load: &AtomicU64) -> (i64, i64) {
     let mut client = Client::new(address);
-    // Whoever looks for the coordinator has the offsets topic made.
+    // FindCoordinator triggers the creation of the offsets topic.
     let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
     client.until("a coordinator", |client| client.ask(&find, 3).ok().filter(|answer| answer.error_code == 0));
     let (mut acknowledged, mut asked) = (-1, 0);

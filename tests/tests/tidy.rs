@@ -1,4 +1,4 @@
-//! What a reader may rely on in every file of the repository.
+//! Checks the conventions that every file of the repository follows.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -115,7 +115,7 @@ impl Driver {
         self.work();
     }
 
-    /// Lets happen what is due, and does what is asked of links.
+    /// Advances to the current time, and performs the link effects.
     fn work(&mut self) {
         let now_us = ((wall_ms(&self.scope) - self.began_ms).max(0.0) * 1_000.0) as u64;
         let Some(attached) = &mut self.attached else { return };

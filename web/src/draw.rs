@@ -1,5 +1,4 @@
-//! What a lane of the drawing shows, computed apart from how it is drawn. Lengths are in drawing
-//! units.
+//! The contents of a lane, computed separately from its rendering. Lengths are in drawing units.
 
 use std::fmt;
 
@@ -187,7 +186,7 @@ pub fn readers(view: &View, topic: &str, index: i32) -> Vec<Flag> {
     flags.into_iter().map(|(_, flag)| flag).collect()
 }
 
-/// What is older than the window: a bar for each of its last twelve offsets.
+/// The records before the window: a bar for each of their last twelve offsets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Strip {
     pub first: i64,

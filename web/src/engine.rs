@@ -19,12 +19,12 @@ const WORK_MS_MAX: f64 = 10.0;
 const LOOK_TICKS: u32 = 12;
 /// The world runs in this many slices per tick, between which the clock on the wall is looked at.
 const SLICES: u64 = 16;
-/// How much of a tick an errand may use, which moves no clock that somebody reads.
+/// How much of a tick an errand may use. The visitor is not watching the clock during one.
 const ERRAND_MS_MAX: f64 = 100.0;
 /// Virtual time of an errand between two looks at the clock on the wall.
 const ERRAND_SLICE_US: u64 = 200_000;
-/// Virtual time after which whoever waits for the next moment is told that there was none: further
-/// on nobody finds the way back.
+/// Virtual time after which the search for the next moment gives up. A longer jump would disorient
+/// the visitor.
 const MOMENT_US_MAX: u64 = 10_000_000;
 
 /// In slow motion the fault is seen for so long, and then the new leader, real µs.
@@ -41,7 +41,7 @@ pub fn run() {
 /// What the engine is on its way to, as fast as it can.
 #[derive(Clone, Copy)]
 enum Errand {
-    /// Where a link leads, virtual µs. What is typed meanwhile is for there.
+    /// A link's target time, virtual µs. Input typed meanwhile is applied on arrival.
     Link(u64),
     /// The next moment worth stopping at, until then at the latest.
     Moment(u64),
@@ -268,7 +268,7 @@ impl Work for Engine {
     }
 
     fn tick(&mut self) {
-        // What is still too early stays so.
+        // Inputs that are still too early are queued again.
         take(&mut self.early).into_iter().for_each(|input| self.input(input));
         let Some(session) = &mut self.session else { return };
         let now_ms = wall_ms(&self.scope);

@@ -1,4 +1,4 @@
-//! What the page and the engine say to each other: bincode behind a hash of the schema.
+//! Messages between the page and the engine: bincode behind a hash of the schema.
 //!
 //! Both programs are loaded separately, and a cache may hold an old one of them. A frame therefore
 //! starts with [`SCHEMA`], eight bytes, little endian; a peer that was built from other types is
@@ -113,7 +113,7 @@ pub enum Report {
     Next(u32, Recorded),
 }
 
-/// A hash of the sources that define what is sent.
+/// A hash of the sources that define the messages.
 pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/playground/src/view.rs"),
     include_bytes!("../../core/playground/src/lib.rs"),

@@ -1,5 +1,5 @@
-//! What is seen before the engine is there: brokers that are about to run, and a terminal that
-//! takes what is typed.
+//! The placeholder shown while the engine loads: starting brokers, and a terminal that accepts
+//! input.
 
 use crate::playground::{BrokerView, Input, LineKind, LineView, TerminalView, View};
 

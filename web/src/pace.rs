@@ -66,8 +66,8 @@ const REST: f64 = 4.0;
 /// What takes less fits into a frame or two, ms.
 const QUICK_MS: f64 = 35.0;
 
-/// How long pictures follow each other without rest after somebody did something, ms: some that
-/// were on their way come before the one with what came of it.
+/// How long pictures are drawn without rest after a visitor's action, ms. Older pictures may arrive
+/// before the one that shows its result.
 const ATTENTIVE_MS: f64 = 1_000.0;
 
 /// When the next picture may be drawn.
@@ -78,7 +78,7 @@ pub struct Rest {
 }
 
 impl Rest {
-    /// Whoever does something wants to see what comes of it.
+    /// Ends the rest, so that the visitor sees an action's result at once.
     pub fn disturb(&mut self, now_ms: f64) {
         *self = Self { until_ms: 0.0, attentive_until_ms: now_ms + ATTENTIVE_MS };
     }

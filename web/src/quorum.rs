@@ -1,4 +1,4 @@
-//! Whether controllers can decide anything.
+//! Whether the controllers have a working quorum.
 
 use crate::playground::View;
 

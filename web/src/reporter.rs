@@ -1,4 +1,4 @@
-//! [`Reporter`]: tells the page what is new to it.
+//! [`Reporter`]: sends the page the changes since the last report.
 
 use std::mem::take;
 
@@ -10,7 +10,7 @@ use crate::infra::scope::wall_ms;
 use crate::link::{Look, Looked, Report, encode};
 use crate::playground::{TimelineView, View};
 
-/// How long a picture is enough, for each record in it, ms: what is on its way moves meanwhile.
+/// How long a picture is reused, in ms per record in it. Frames in flight still move meanwhile.
 const ENOUGH_MS: f64 = 0.15;
 
 /// Remembers what the page knows.
@@ -56,7 +56,8 @@ impl Reporter {
         }
     }
 
-    /// What there is to be seen; all of it where somebody has just done something.
+    /// Reports the view, or only its traffic if the last view will do. A change is never held back
+    /// right after a visitor's action.
     pub fn show(&mut self, mut view: View, is_awaited: bool) {
         let (now_us, flights, edges) = (view.now_us, take(&mut view.flights), take(&mut view.edges));
         let now_ms = wall_ms(&self.scope);

@@ -1,4 +1,4 @@
-//! Who said what to whom, laid out with time going down (after Lamport). Lengths are pixels.
+//! Lays out messages in a Lamport diagram, with time going down. Lengths are pixels.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,4 @@
-//! How a group fares with a partition: what its lag says, and why.
+//! Interprets a group's lag on a partition, with the reason.
 
 use crate::i18n::Text;
 use crate::playground::{GroupPast, OffsetView};

@@ -8,8 +8,8 @@ use crate::playground::{ClientView, FlightView, MessageKind, Place, View};
 
 /// Of a client's pill.
 pub const CHIP_HEIGHT: f64 = 26.0;
-/// A frame is shown for so long while the clock runs, virtual µs at speed 1, if its way takes less:
-/// else nobody would see it.
+/// The minimum time a frame is shown while the clock runs, in virtual µs at speed 1. A faster frame
+/// would be invisible.
 const SHOWN_US: f64 = 400_000.0;
 /// From this speed on lines thicken and nothing moves on them.
 pub const SPEED_MAX: f64 = 1.2;
@@ -35,7 +35,7 @@ pub struct Pill {
     shift: f64,
 }
 
-/// Where wires end.
+/// The end points of the wires.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ends<'a> {
     pub layout: &'a Layout,
@@ -200,18 +200,18 @@ pub struct Mark {
     pub is_response: bool,
     pub fate: Fate,
     pub count: u32,
-    /// Kafka's name of what is asked.
+    /// Kafka's name of the frame's API.
     pub api: String,
 }
 
-/// How time stands.
+/// The state of the virtual clock.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Clock {
     pub now_us: u64,
     pub is_playing: bool,
     /// Virtual seconds per second.
     pub speed: f64,
-    /// Nothing may move: what is on its way is shown in the middle of it.
+    /// Animation is off: frames in flight are drawn halfway along their wires.
     pub is_still: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Who gets which partition: the leader of a classic group runs one of these.
+//! Partition assignors, run by the leader of a classic group.
 
 use ottla_base::tree::IntoTree as _;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -125,8 +125,8 @@ fn round_robin(
     }
 }
 
-/// Members keep what they hold up to their share; the rest goes to whoever has least; at last
-/// single partitions move until no member has two more than another that wants the same topic.
+/// Members keep their partitions up to their share, and the rest go to the least loaded. Then
+/// partitions move one by one until no member has two more than another subscriber of the topic.
 fn sticky(
     partitions: &BTreeMap<Str, i32>,
     members: &BTreeMap<Str, Subscription>,
@@ -183,8 +183,8 @@ fn imbalance(members: &BTreeMap<Str, Subscription>, assignment: &Assignment) -> 
     None
 }
 
-/// What another member still holds is given to nobody this time: its owner lets go and the group
-/// rebalances once more.
+/// A partition that another member still owns stays unassigned in this round. Its owner revokes it,
+/// and the group rebalances again.
 fn hold_back_what_moves(members: &BTreeMap<Str, Subscription>, assignment: &mut Assignment) {
     let owner: BTreeMap<&TopicPartition, &Str> =
         members.iter().flat_map(|(id, member)| member.owned.iter().map(move |owned| (owned, id))).into_map();

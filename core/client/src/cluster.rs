@@ -1,4 +1,4 @@
-//! What a client knows of the cluster: brokers, topics, leaders.
+//! A client's cached metadata: brokers, topics, leaders.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;

@@ -1,9 +1,9 @@
 //! Kafka's clients without IO: producer, consumer and admin client as machines over links that a
 //! shell opens for them.
 //!
-//! [`Network`] owns the links: it opens one for each broker when there is something to say, asks it
-//! for its API versions first, and matches responses to requests. [`Session`] adds what is known of
-//! the cluster. Everything above it is told of answers and asks for more.
+//! [`Network`] owns the links: it opens one per broker on demand, asks for the API versions first,
+//! and matches responses to requests. [`Session`] adds the cluster's metadata; the clients above it
+//! take its responses and send further requests.
 
 pub mod assignor;
 pub mod cluster;

@@ -79,7 +79,7 @@ pub enum MembershipEvent {
 
 #[derive(Clone, Debug)]
 enum State {
-    /// Nobody is asked before this time.
+    /// No request is sent before this time.
     Idle {
         not_before: Instant,
     },
@@ -189,7 +189,7 @@ impl Membership {
         matches!(self.state, State::Stable { .. })
     }
 
-    /// What happened.
+    /// Takes the events since the last call.
     pub fn take_events(&mut self) -> Vec<MembershipEvent> {
         std::mem::take(&mut self.events)
     }
@@ -225,8 +225,8 @@ impl Membership {
         self.is_held = true;
     }
 
-    /// The generation of which it was a member goes on without it. Only a coordinator that does not
-    /// know the member takes its id away.
+    /// The group has moved on without this member. The member id is kept unless the coordinator no
+    /// longer knows it.
     fn lose_membership(&mut self, now: Instant, error: ErrorCode) {
         if error == ErrorCode::UnknownMemberId {
             self.member_id = Str::default();
@@ -266,7 +266,7 @@ impl Membership {
         shared.counts.iter().any(|(topic, count)| cluster.partition_count(topic) != *count)
     }
 
-    /// Does what is due.
+    /// Runs the work that is due by `now`.
     pub fn tick(&mut self, now: Instant, session: &mut Session) {
         self.reconcile(now, session);
         if self.is_classic() && self.is_stable() && !self.is_held && self.is_outdated(session) {

@@ -1,5 +1,5 @@
-//! Which partition a record goes to: by its key as every Kafka client agrees, or to one that sticks
-//! for a while (KIP-480, KIP-794).
+//! Chooses a record's partition: by its key, like other Kafka clients, or else a sticky one
+//! (KIP-480, KIP-794).
 
 use ottla_base::rng::Rng;
 

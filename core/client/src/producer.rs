@@ -81,7 +81,6 @@ impl Default for ProducerConfig {
 /// A record to be sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
-    /// To which topic.
     pub topic: Str,
     /// To which partition; by key or sticky when none is named.
     pub partition: Option<i32>,
@@ -102,9 +101,7 @@ pub struct RecordId(pub u64);
 /// What became of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// Which.
     pub id: RecordId,
-    /// To which topic.
     pub topic: Str,
     /// The outcome.
     pub outcome: Result<RecordMetadata, DeliveryError>,
@@ -115,7 +112,7 @@ pub struct Delivery {
 pub struct RecordMetadata {
     /// Its partition.
     pub partition: i32,
-    /// Its offset; −1 when nobody said (acks=0, or a duplicate that is no longer remembered).
+    /// Its offset; −1 if the broker gave none (acks=0, or a duplicate it no longer remembers).
     pub offset: i64,
 }
 
@@ -188,7 +185,7 @@ enum Identity {
 }
 
 impl Producer {
-    /// A producer that knows nobody yet.
+    /// A producer with no connections or metadata yet.
     pub fn new(config: ProducerConfig, rng: Rng) -> Self {
         let identity = if config.enable_idempotence && config.acks == -1 {
             Identity::Unknown { not_before: Instant(0) }
@@ -213,7 +210,7 @@ impl Producer {
         }
     }
 
-    /// What is known of the cluster, and the links.
+    /// The session, which holds the cluster's metadata and the links.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
@@ -279,7 +276,7 @@ impl Producer {
         self.tick(now, compressors);
     }
 
-    /// Does what is due; call it after [`Producer::send`] too.
+    /// Runs the work that is due by `now`. Call it after [`Producer::send`] too.
     pub fn tick(&mut self, now: Now, compressors: &Compressors) {
         self.session.tick(now.monotonic);
         let mut replies = self.session.take_replies(now.monotonic);
@@ -293,8 +290,7 @@ impl Producer {
             if self.config.acks != 0 {
                 break;
             }
-            // What nobody answers is settled once it is sent, and the next batch of its partition
-            // may go.
+            // With acks=0 a batch is settled once sent, so the partition's next batch may follow.
             replies = self.session.take_replies(now.monotonic);
             if replies.is_empty() {
                 break;

@@ -1,5 +1,4 @@
-//! A client's session with a cluster: bootstrap, metadata, and requests to whoever should have
-//! them.
+//! A client's session with a cluster: bootstrap, metadata, and routing of requests to brokers.
 
 use ottla_base::time::Instant;
 use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -123,7 +122,7 @@ impl Session {
         &self.topics
     }
 
-    /// What is known of the cluster.
+    /// The cached metadata of the cluster.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
@@ -169,7 +168,7 @@ impl Session {
         }
     }
 
-    /// Asks for metadata after the back-off: what is known did not work.
+    /// Refreshes the metadata after the back-off, because the cached metadata led to a failure.
     pub fn refresh_after_backoff(&mut self, now: Instant) {
         self.refresh_by(now.plus_ms(self.config.retry_backoff_ms));
     }
@@ -231,7 +230,7 @@ impl Session {
         self.tick(now);
     }
 
-    /// Does what is due.
+    /// Runs the work that is due by `now`.
     pub fn tick(&mut self, now: Instant) {
         self.network.tick(now);
         if let Refresh::Due(at) = self.refresh
@@ -316,7 +315,7 @@ impl Session {
         self.trouble = Some(failure);
         self.turn = self.turn.wrapping_add(1);
         if self.turn.is_multiple_of(self.cluster.brokers.len().max(1)) {
-            // Nobody of those who are known answers: back to the bootstrap addresses.
+            // No known broker answers: fall back to the bootstrap addresses.
             self.cluster.brokers.clear();
         }
         self.refresh = Refresh::Due(now.plus_ms(self.config.retry_backoff_ms));

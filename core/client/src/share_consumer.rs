@@ -115,7 +115,7 @@ impl ShareConsumer {
         self.heartbeat.topics = topics;
     }
 
-    /// What is known of the cluster, and the links.
+    /// The session, which holds the cluster's metadata and the links.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
@@ -152,7 +152,7 @@ impl ShareConsumer {
         self.tick(now, compressors);
     }
 
-    /// Does what is due; call it after [`ShareConsumer::acknowledge`] too.
+    /// Runs the work that is due by `now`. Call it after [`ShareConsumer::acknowledge`] too.
     pub fn tick(&mut self, now: Now, compressors: &Compressors) {
         let now = now.monotonic;
         self.session.tick(now);

@@ -1,4 +1,4 @@
-//! What clients do when brokers answer as no broker of Ottla's own would, or at the worst moment.
+//! Tests of clients against badly timed answers, and answers that Ottla's brokers never give.
 
 mod brokers;
 mod consuming;

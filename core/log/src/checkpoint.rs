@@ -25,7 +25,6 @@ pub type OffsetCheckpoint = BTreeMap<(String, i32), i64>;
 pub struct CheckpointError {
     /// The line, from 1.
     pub line: usize,
-    /// What is wrong with it.
     pub reason: String,
 }
 

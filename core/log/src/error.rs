@@ -1,4 +1,4 @@
-//! Why a log refused.
+//! The errors of a log.
 
 use std::fmt;
 
@@ -16,11 +16,9 @@ pub enum LogError {
     /// A file does not hold what its format promises, below the recovery point
     /// (KAFKA_STORAGE_ERROR).
     Corrupt {
-        /// Which file.
         path: String,
-        /// Where in it, in bytes.
+        /// The position in the file, in bytes.
         position: u64,
-        /// What is wrong.
         reason: String,
     },
     /// OFFSET_OUT_OF_RANGE.
@@ -51,7 +49,6 @@ pub enum LogError {
     },
     /// OUT_OF_ORDER_SEQUENCE_NUMBER.
     OutOfOrderSequence {
-        /// Whose.
         producer_id: i64,
         /// The batch's first sequence.
         first_sequence: i32,
@@ -60,7 +57,6 @@ pub enum LogError {
     },
     /// INVALID_PRODUCER_EPOCH.
     InvalidProducerEpoch {
-        /// Whose.
         producer_id: i64,
         /// The batch's epoch.
         epoch: i16,
@@ -69,7 +65,6 @@ pub enum LogError {
     },
     /// A marker of a coordinator that has been replaced (TRANSACTION_COORDINATOR_FENCED).
     TransactionCoordinatorFenced {
-        /// Whose transaction.
         producer_id: i64,
         /// The marker's coordinator epoch.
         coordinator_epoch: i32,
@@ -78,7 +73,7 @@ pub enum LogError {
     },
     /// A plain batch while the producer has a transaction open (INVALID_TXN_STATE).
     InvalidTxnState {
-        /// Whose.
+        /// The owner of the open transaction.
         producer_id: i64,
     },
 }

@@ -1,4 +1,4 @@
-//! What the files and directories of a log are called.
+//! The names of a log's files and directories.
 
 use ottla_protocol::Uuid;
 

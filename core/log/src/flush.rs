@@ -1,5 +1,4 @@
-//! What has to be synced. The log does not sync: its owner asks the driver, and says when that is
-//! done.
+//! Flush plans. The log never syncs: its owner asks the driver, and reports the completion.
 
 use ottla_base::time::{Instant, Now};
 
@@ -9,7 +8,7 @@ use super::log::Log;
 use super::segment::Segment;
 use super::store::{LogStore, StoreError};
 
-/// Files and directories to be made durable, and what is then known to be.
+/// Files and directories to sync, and the recovery point that the sync establishes.
 #[derive(Clone, Debug)]
 pub struct FlushPlan<F> {
     /// Everything below is durable afterwards: the new recovery point.
@@ -36,8 +35,8 @@ impl<S: LogStore> Log<S> {
         self.log_end_offset.saturating_sub(self.recovery_point)
     }
 
-    /// What is due by now: what recovery has found, and a completed segment, at once; everything
-    /// after `flush.messages` records or `flush.ms`.
+    /// The flush that is due, if any. Recovered data and completed segments are due at once, the
+    /// whole log after `flush.messages` records or `flush.ms`.
     pub fn flush_due(&self, now: Instant) -> Option<FlushScope> {
         let unflushed = self.log_end_offset.saturating_sub(self.flushing_up_to.max(self.recovery_point));
         let overdue = self.unflushed_messages() > 0 && now.ms_since(self.last_flush) >= self.config.flush_ms;
@@ -148,7 +147,8 @@ impl<S: LogStore> Log<S> {
             Ok(()) | Err(LogError::Store(StoreError::NoSpace)) => {}
             Err(error) => return Err(error),
         }
-        // Where it rested before nobody begins to read; the beginnings of segments are Kafka's.
+        // Recovery never starts from the snapshot of an earlier idle point. Snapshots at segment
+        // bases stay, as in Kafka.
         let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset).collect();
         self.remove_snapshots(store, |offset| offset != end && bases.binary_search(&offset).is_err())?;
         self.plan(store, now, FlushScope::All, false)

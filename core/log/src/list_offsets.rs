@@ -1,4 +1,4 @@
-//! Offsets by time: what ListOffsets asks a log.
+//! Offset lookups by time, for ListOffsets.
 
 use bytes::Bytes;
 use ottla_base::time::Timestamp;

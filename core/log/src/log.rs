@@ -1,4 +1,4 @@
-//! [`Log`]: one partition's replica on disk, and what is known about it in memory.
+//! [`Log`]: one partition's replica on disk, and its in-memory state.
 //!
 //! A log is a value without a store: every operation that touches files is lent one. It holds no
 //! record bytes and no index pages, so that an idle partition is a few hundred bytes. An operation
@@ -36,7 +36,7 @@ pub struct Log<S: LogStore> {
     pub(super) log_start_offset: i64,
     pub(super) log_end_offset: i64,
     pub(super) high_watermark: i64,
-    /// Where the high watermark is, once somebody had to know.
+    /// The position of the high watermark, looked up on first use.
     pub(super) high_watermark_position: Option<SegmentPosition>,
     /// Everything below is on the disk.
     pub(super) recovery_point: i64,
@@ -78,7 +78,6 @@ pub struct Log<S: LogStore> {
 /// A position within the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentPosition {
-    /// Which segment.
     pub segment_base_offset: i64,
     /// Bytes from its start.
     pub position: u64,
@@ -146,12 +145,12 @@ impl<S: LogStore> Log<S> {
         LogOffsetMetadata { offset: self.log_end_offset, at }
     }
 
-    /// The offset up to which records are replicated: consumers see what is below.
+    /// The offset up to which records are replicated. Consumers see only records below it.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// The offset below which no transaction is open: `read_committed` consumers see what is below.
+    /// The offset below which no transaction is open. `read_committed` consumers read up to it.
     pub fn last_stable_offset(&self) -> i64 {
         let unstable = self.producers.first_unstable_offset();
         unstable

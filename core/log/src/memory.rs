@@ -1,10 +1,9 @@
 //! [`MemoryStore`]: a file system that is a value.
 //!
-//! Cloning it is O(1) and the clones share everything that neither has changed: directories and
-//! files are persistent maps, a file is a persistent list of pages. A slice is a clone of its
-//! file's pages, so truncating, overwriting or removing the file never changes what a slice shows.
-//! The page size is that of a disk's page cache, which lets the simulator keep a second
-//! `MemoryStore` for what is durable and copy single pages into it.
+//! Cloning is O(1) and clones share unchanged data: directories and files are persistent maps, a
+//! file is a persistent list of pages. A slice clones its file's pages, so it survives truncation,
+//! overwriting and removal. Pages have the page cache's size, so the simulator can keep the durable
+//! state in a second `MemoryStore` and copy single pages into it.
 
 use std::fmt;
 use std::io::IoSlice;

@@ -1,4 +1,4 @@
-//! `meta.properties`: whose log directory this is (KIP-631, KIP-858).
+//! `meta.properties`: the cluster and node that own a log directory (KIP-631, KIP-858).
 
 use std::fmt::Write as _;
 

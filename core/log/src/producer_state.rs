@@ -1,4 +1,4 @@
-//! What a log knows of its producers: idempotence (KIP-98, KIP-360) and open transactions.
+//! A log's producer state: idempotence (KIP-98, KIP-360) and open transactions.
 //!
 //! For each producer id the last five batches are remembered, so that a repeated one is recognised
 //! and answered with its first offset. The checks and the effects are apart:
@@ -18,7 +18,7 @@ use crate::record::{BatchHeader, EndTxnMarker, NO_PRODUCER_EPOCH, NO_SEQUENCE, r
 /// flight.
 pub const BATCHES_MAX: usize = 5;
 
-/// Who appends.
+/// The source of an append, which decides the checks that apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client's Produce request: sequences are checked.
@@ -228,7 +228,6 @@ pub enum Checked {
 /// [`ProducerState::complete`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTxn {
-    /// Whose.
     pub producer_id: i64,
     /// Its first record.
     pub first_offset: i64,

@@ -31,8 +31,8 @@ pub struct ReadHint {
 /// Readers that a log remembers.
 const READERS_MAX: usize = 8;
 
-/// Where the last readers of a log stand, so that those who follow the log find their place without
-/// a search even if they bring no hint. Empty until somebody reads.
+/// The positions of a log's latest readers, so that a sequential read needs no search even without
+/// a hint. Empty until the first read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Readers {
     hints: Vec<ReadHint>,

@@ -1,4 +1,4 @@
-//! [`ReadOnly`]: a store lent to those who only look.
+//! [`ReadOnly`]: a view of a store that refuses writes.
 
 use std::io::IoSlice;
 use std::ops::Range;

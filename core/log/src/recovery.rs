@@ -1,5 +1,4 @@
-//! Opening a log: what is past the recovery point is read and checked, in steps; a torn tail is
-//! cut.
+//! Opening a log: batches past the recovery point are checked in steps, and a torn tail is cut.
 //!
 //! After a clean shutdown only the last few batches are looked at, and so they are without one
 //! where the log ends at its recovery point: it was synced as it is. Otherwise every segment from
@@ -44,9 +43,8 @@ pub struct OpenLog {
     /// `.kafka_cleanshutdown` was in the log directory. It is believed of a log that ends at its
     /// recovery point: a power loss can bring the file back.
     pub clean_shutdown: bool,
-    /// Other brokers have replicas of it. What is broken is cut off then with all that follows, as
-    /// Apache Kafka does: the leader has it. Below the recovery point of the only replica it is not
-    /// for us to drop.
+    /// Other brokers have replicas, so the log is truncated at any damage, as in Apache Kafka: the
+    /// leader has the records. A sole replica must not drop records below its recovery point.
     pub has_others: bool,
 }
 
@@ -61,8 +59,8 @@ pub struct RecoveryReport {
     pub truncation: Option<Truncation>,
     /// Segments whose indexes were rebuilt though the log is believed there.
     pub rebuilt_indexes: Vec<i64>,
-    /// Where records may be missing, if compaction has not taken them: nobody can tell, but a
-    /// leader has them.
+    /// The start of a gap that may be either loss or compaction. Recovery cannot tell which, but
+    /// the leader has any lost records.
     pub doubtful_from: Option<i64>,
 }
 
@@ -71,9 +69,8 @@ pub struct RecoveryReport {
 pub struct Truncation {
     /// The file that was cut.
     pub path: String,
-    /// To how many bytes.
+    /// The file's new length in bytes.
     pub position: u64,
-    /// Why.
     pub reason: String,
     /// Bytes cut off, later segments included.
     pub bytes: u64,
@@ -212,8 +209,7 @@ impl<S: LogStore> Recovery<S> {
     /// Walks over about `budget` bytes. True when there is nothing left to do but
     /// [`Recovery::finish`].
     ///
-    /// Errors: [`LogError::Corrupt`] for what is wrong below the recovery point,
-    /// [`LogError::Store`].
+    /// Errors: [`LogError::Corrupt`] for damage below the recovery point, [`LogError::Store`].
     pub fn step(&mut self, store: &mut S, budget: u64) -> Result<bool, LogError> {
         let mut walked = 0_u64;
         while walked < budget {
@@ -237,7 +233,7 @@ impl<S: LogStore> Recovery<S> {
         };
         log.producers = self.producers;
         if log.log_end_offset < self.options.log_start_offset {
-            // The files are older than what is known of the log: they hold nothing that may be
+            // The files end before the known log start offset, so none of their records may be
             // read.
             log.unsettle(store, self.options.recovery_point)?;
             log.truncate_fully_and_start_at(store, now, self.options.log_start_offset)?;
@@ -283,9 +279,8 @@ impl<S: LogStore> Recovery<S> {
         sizes.fold(0_u64, u64::saturating_add).saturating_sub(walked)
     }
 
-    /// Where the segment before the one that comes ended, if records are missing between the two:
-    /// above the recovery point that is what a power loss leaves of a segment of which only the
-    /// beginning was written, or compaction took them.
+    /// The end of the previous segment, if offsets are missing between it and the next. Above the
+    /// recovery point, the cause is compaction or a power loss that took the segment's tail.
     fn gap(&self) -> Option<i64> {
         let before = self.current.checked_sub(1)?;
         let next = self.log.segments.get(self.current)?;
@@ -397,8 +392,8 @@ impl<S: LogStore> Recovery<S> {
         }
     }
 
-    /// Whether what is broken at `position` lies in the middle of the log: then it is not for us to
-    /// drop what follows.
+    /// Whether the damage at `position` is in the middle of the log. If so, recovery must not drop
+    /// the later records as a torn tail.
     fn continues_after(&self, store: &mut S, position: u64) -> Result<bool, LogError> {
         let mut from_here = self.log.segments.iter().skip(self.current);
         let Some(segment) = from_here.next() else { return Ok(false) };
@@ -469,7 +464,7 @@ impl<S: LogStore> Recovery<S> {
             store.truncate(&segment.log, position)?;
         }
         segment.size = position;
-        // Until this file is synced, a power loss can bring back what is cut off.
+        // Until this file is synced, a power loss can bring the truncated bytes back.
         self.log.recovery_point = self.log.recovery_point.min(segment.base_offset);
         let path = format!("{}/{}", self.log.dir, file_names::with_offset(segment.base_offset, LOG_SUFFIX));
         let keep = self.current.saturating_add(1);

@@ -39,7 +39,7 @@ pub struct Scanned {
 pub enum ScanError {
     /// Storage failed.
     Store(StoreError),
-    /// What is at the position is no whole, valid batch.
+    /// The bytes at the position are not a complete, valid batch.
     Torn(String),
     /// A message of format v0 or v1, for a caller that cannot use one. [`Scan`] itself walks over
     /// them.
@@ -171,9 +171,8 @@ impl Scan {
     }
 }
 
-/// Whether a valid batch follows what is broken at `position`: then that is not the end of the log.
-/// Such a batch would have an offset from `next_offset` on. Looks at every byte, and is only for
-/// logs that are known to be damaged.
+/// Whether a valid batch with an offset from `next_offset` on follows the damage at `position`, so
+/// that the log does not end there. Scans every byte: use it only on damaged logs.
 pub fn continues_after<S: LogStore>(
     store: &mut S,
     segment: &Segment<S::File>,

@@ -57,7 +57,7 @@ impl BatchAt {
     }
 }
 
-/// What is known about an append before it happens.
+/// The facts about a pending append that decide whether the segment rolls.
 #[derive(Clone, Copy, Debug)]
 pub struct RollParams {
     /// Bytes to append.

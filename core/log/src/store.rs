@@ -70,7 +70,7 @@ pub trait LogStore: Debug {
     fn read_at(&mut self, file: &Self::File, at: u64, into: &mut [u8]) -> Result<usize, StoreError>;
     /// A slice of the file; `range` lies within its present length.
     fn slice(&mut self, file: &Self::File, range: Range<u64>) -> Result<Self::Slice, StoreError>;
-    /// The bytes of a slice, for those who cannot send it from the file (WebSocket, TLS, the
+    /// The bytes of a slice, for transports that cannot send from a file (WebSocket, TLS, the
     /// simulated network).
     fn read_slice(&mut self, slice: &Self::Slice) -> Result<Bytes, StoreError>;
     /// Cuts the file to `len`. Slices that are out keep their bytes.
@@ -80,13 +80,12 @@ pub trait LogStore: Debug {
     /// Removes a file, or a directory with all it holds. Slices that are out keep their bytes.
     fn remove(&mut self, path: &str) -> Result<(), StoreError>;
 
-    /// How large the volume is that a directory is on, and how much of it is left; `None` where
-    /// nobody knows.
+    /// The size and free space of a directory's volume; `None` if unknown.
     fn volume(&self, _path: &str) -> Option<Volume> {
         None
     }
 
-    /// When a file was last written, in ms since 1970; `None` where nobody knows.
+    /// When a file was last written, in ms since 1970; `None` if unknown.
     fn modified_ms(&self, _path: &str) -> Option<i64> {
         None
     }

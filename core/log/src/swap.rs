@@ -1,4 +1,4 @@
-//! How a cleaned segment takes the place of those that it was made of, through every crash.
+//! Crash-safe replacement of segments by their cleaned version.
 //!
 //! Its files are written as `.cleaned` and synced, renamed to `.swap` when they are whole, and to
 //! their plain names when what they replace is renamed to `.deleted`. The renames reach the disk in
@@ -15,9 +15,9 @@ use super::store::{LogStore, StoreError};
 use crate::record::{BATCH_HEADER_SIZE, BatchHeader};
 
 impl<S: LogStore> Log<S> {
-    /// Puts `cleaned`, whose files end with `.cleaned` and are synced, in the place of the segments
-    /// with these base offsets (rising), of which the first is its own. Reads go on: slices of the
-    /// old files stay. The directory is to be synced before anything relies on it.
+    /// Replaces the segments at `replaced` (rising base offsets, starting with its own) by
+    /// `cleaned`, whose `.cleaned` files must be synced. Slices of the old files stay readable;
+    /// sync the directory before relying on the swap.
     pub(super) fn replace_segments(
         &mut self,
         store: &mut S,

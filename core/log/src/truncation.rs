@@ -1,4 +1,4 @@
-//! Making a log shorter at its end: a follower that has what its leader has not.
+//! Truncates a log's end, for a follower with records that its leader lacks.
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;

@@ -14,7 +14,6 @@ pub const TXN_INDEX_ENTRY_SIZE: usize = 34;
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTxn {
-    /// Whose.
     pub producer_id: i64,
     /// Its first record.
     pub first_offset: i64,

@@ -1,4 +1,4 @@
-//! [`Files`]: what terminals have written.
+//! [`Files`]: the files written from terminals.
 
 use ottla_base::small_map::SmallMap;
 

@@ -1,4 +1,4 @@
-//! What frames say: their messages read again, in a few words for a picture and field by field.
+//! Decodes frames for display: as a short summary, and field by field.
 
 use bytes::Bytes;
 use ottla_log::record::{batch_tree, batch_views};
@@ -59,7 +59,7 @@ pub fn news(flight: &Flight, names: Names<'_>) -> Option<String> {
         (ApiKey::ApiVersions | ApiKey::Heartbeat | ApiKey::BrokerHeartbeat, _) => return None,
         _ => None,
     };
-    // What is too long to be read again, or says all by its name.
+    // No summary if the frame is too long to decode again, or its API name says enough.
     let Some(said) = said else { return Some(String::new()) };
     let (first, others) = said.split_first()?;
     Some(if others.is_empty() { first.clone() } else { format!("{first} +{}", others.len()) })

@@ -1,4 +1,4 @@
-//! [`Goal`]: what a lesson wants to come true, as a few words: `log-end exam-topic 5`.
+//! [`Goal`]: a lesson's condition, written in a few words: `log-end exam-topic 5`.
 
 use std::fmt;
 use std::str::{FromStr, SplitWhitespace};

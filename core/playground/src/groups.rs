@@ -14,7 +14,7 @@ const LOOKS_MAX: usize = 60;
 /// Ways in which partitions were shared out that are remembered.
 const SHARES_MAX: usize = 30;
 
-/// What is remembered of a group.
+/// A group's recent lag and assignments.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPast {
     /// For each of the last seconds when it was, and the lag of each partition that had one.
@@ -34,7 +34,7 @@ pub struct ShareView {
     pub owners: Vec<(String, i32, String)>,
 }
 
-/// What is remembered of all groups.
+/// The recent history of all groups.
 #[derive(Clone, Debug, Default)]
 pub struct GroupPasts {
     by_id: SmallMap<String, GroupPast>,

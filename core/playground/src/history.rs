@@ -1,4 +1,4 @@
-//! [`HistoryView`]: what was said and done lately, for the pictures of space and time and of bytes.
+//! [`HistoryView`]: recent frames and broker actions, for the space-time and byte views.
 
 use ottla_base::small_map::SmallMap;
 use serde::{Deserialize, Serialize};

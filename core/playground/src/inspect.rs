@@ -19,7 +19,7 @@ const FILES_MAX: usize = 120;
 const TEXT_MAX: usize = 2_000;
 const AT: &str = "--bootstrap-server localhost:9092";
 
-/// What somebody wants to know more of.
+/// An object that the visitor can inspect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
     /// By id.
@@ -43,7 +43,7 @@ pub struct Detail {
     pub facts: Vec<(String, String)>,
     /// A table, its head first.
     pub rows: Vec<Vec<String>>,
-    /// Files that belong to it, directories before what is in them.
+    /// Its files, each directory before its contents.
     pub files: Vec<FileView>,
     /// What may be done about it.
     pub commands: Vec<String>,
@@ -69,7 +69,7 @@ pub struct FrameView {
     pub said: SaidView,
     /// Of a long one the beginning.
     pub bytes: Vec<u8>,
-    /// What they are.
+    /// The fields that the bytes decode to.
     pub fields: Vec<FieldView>,
 }
 

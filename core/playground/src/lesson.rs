@@ -28,15 +28,15 @@ const WAIT_MAX: u64 = 600;
 pub struct Lesson {
     /// Of its world.
     pub seed: u64,
-    /// What is typed before it begins.
+    /// Lines typed before the lesson begins.
     pub setup: Vec<String>,
-    /// What is to come true, one after another.
+    /// Conditions to reach, in order.
     pub goals: Vec<Goal>,
-    /// What must not.
+    /// Conditions that must never hold.
     pub forbid: Vec<Goal>,
-    /// What reaches the goals ...
+    /// Lines that reach the goals.
     pub solution: Vec<String>,
-    /// ... and what somebody may try who has not understood.
+    /// Lines that a visitor might try after misunderstanding the lesson.
     pub wrong: Vec<String>,
     /// For each goal, how many lines of the solution lead to it. Empty if the file does not say.
     pub parts: Vec<usize>,
@@ -54,13 +54,13 @@ pub struct LessonText {
     pub title: String,
     /// Paragraphs. What stands between backquotes is code.
     pub intro: Vec<String>,
-    /// For each goal one sentence ...
+    /// One sentence for each goal.
     pub goals: Vec<String>,
-    /// ... for what is forbidden, too ...
+    /// One sentence for each forbidden condition.
     pub forbid: Vec<String>,
-    /// ... and for each goal a hint.
+    /// A hint for each goal.
     pub hints: Vec<String>,
-    /// What is asked on the way.
+    /// Questions asked during the lesson.
     pub predictions: Vec<Prediction>,
 }
 
@@ -69,7 +69,6 @@ pub struct LessonText {
 pub struct Prediction {
     /// It comes once so many goals are reached.
     pub after: usize,
-    /// What is asked.
     pub question: String,
     /// What may be answered ...
     pub choices: Vec<String>,
@@ -259,7 +258,7 @@ fn texts(list: &Json, name: &str) -> Result<Vec<String>, String> {
     items.iter().map(text).collect()
 }
 
-/// Types lines as somebody would who reads what comes.
+/// Types lines like a visitor who waits for the output of each.
 pub fn type_lines(session: &mut Session, lines: &[String]) {
     type_slowly(session, lines, 0);
 }
@@ -287,7 +286,7 @@ pub fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
     }
 }
 
-/// How far somebody has come.
+/// A visitor's progress through a lesson.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
     /// What producers were told since it began.
@@ -298,12 +297,12 @@ pub struct Progress {
     look_at_us: u64,
 }
 
-/// How far somebody has come, to be shown.
+/// A lesson's progress, for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressView {
     /// When each goal was reached that was, virtual µs; they are reached one after another.
     pub done_us: Vec<u64>,
-    /// Which of what is forbidden has come true, and when.
+    /// The index of the forbidden condition that came true, and when.
     pub broken: Option<(usize, u64)>,
     /// Lines that were typed until the last goal was reached.
     pub lines: usize,
@@ -315,7 +314,6 @@ impl Progress {
         Self { goals, forbid, ..Self::default() }
     }
 
-    /// How far.
     pub fn view(&self) -> &ProgressView {
         &self.reached
     }
@@ -335,7 +333,7 @@ impl Progress {
         is_due
     }
 
-    /// Looks at the cluster. What is forbidden and has come true is returned.
+    /// Checks the goals against the cluster. Returns a forbidden condition if one has come true.
     pub fn look(&mut self, now_us: u64, view: &View, terminals: &[Terminal]) -> Option<&Goal> {
         let readings = terminals.iter().flat_map(Terminal::readings).collect();
         let sight = &Sight {

@@ -62,14 +62,14 @@ use self::shell::Terminal;
 
 /// Terminals that a playground opens at most.
 const TERMINALS_MAX: usize = 8;
-/// How a program ends that somebody has interrupted.
+/// The exit code of an interrupted program.
 const INTERRUPTED: i32 = 130;
 /// Letters of a command that a timeline remembers.
 const COMMAND_MAX: usize = 100;
 
-/// Slow enough for what is on its way to be met there when the clock is stopped.
+/// Slow enough that stopping the clock catches frames in flight.
 const NETWORK: Network = Network { delay_min_us: 1_500, delay_max_us: 6_000, loss_percent: 0 };
-/// Brokers of a playground that nobody has asked for another number of.
+/// The default number of brokers.
 const BROKERS: u8 = 3;
 
 /// What a user does.
@@ -215,8 +215,8 @@ impl Playground {
         }
     }
 
-    /// Terminals print what their programs said, and what is worth it is remembered. After every
-    /// event: so nothing depends on how often somebody looks.
+    /// Prints programs' output in their terminals and records notable moments. Runs after every
+    /// event, so the result does not depend on how often a view is taken.
     fn notice(&mut self) {
         for terminal in &mut self.terminals {
             if let Some((tool, code)) = terminal

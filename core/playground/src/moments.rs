@@ -1,4 +1,4 @@
-//! [`Moment`]: what is worth stopping at, as the brokers' traces and the metadata tell.
+//! [`Moment`]: an event worth stopping at, found in the brokers' traces and the metadata.
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -12,16 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{LossView, Machines, View};
 
-/// What happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MomentKind {
-    /// Somebody typed a command.
+    /// The visitor typed a command.
     Command,
     /// A broker's process ended or stands still, or nothing reaches it.
     Fault,
     /// It is well again.
     Healed,
-    /// Somebody else leads a partition, or the quorum.
+    /// A partition or the quorum has a new leader.
     Election,
     /// Another set of replicas is in sync.
     Isr,
@@ -38,7 +37,6 @@ pub enum MomentKind {
 pub struct Moment {
     /// When, virtual µs.
     pub at_us: u64,
-    /// What.
     pub kind: MomentKind,
     /// To whom, in Kafka's words: `exam-topic-0 → 2`.
     pub what: String,
@@ -73,15 +71,12 @@ const DEEDS_MAX: usize = 300;
 pub struct DeedView {
     /// When, virtual µs.
     pub at_us: u64,
-    /// Which broker.
     pub broker: i32,
-    /// What.
     pub kind: DeedKind,
     /// The partition that it did it to.
     pub partition: String,
 }
 
-/// What it was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeedKind {
     /// Records entered its log, which ends there now.
@@ -198,7 +193,7 @@ impl Watcher {
         }
     }
 
-    /// Somebody may have done something to a broker.
+    /// Notes which brokers are down, paused or cut off. Call it after a possible change to one.
     pub fn look_at_brokers(&mut self, world: &Machines) {
         let at = world.now().monotonic.0;
         let is_unwell = |id: i32| world.is_paused(id) || world.is_cut_off(id);

@@ -18,7 +18,7 @@ const PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 19_092;
 /// Where the files of brokers are.
 pub const CONFIG: &str = "/opt/kafka/config";
-/// Where the first one speaks ZooKeeper's protocol, once somebody wants that.
+/// The first node's ZooKeeper port, opened on demand.
 const ZOOKEEPER_PORT: u16 = 2_181;
 /// More machines than that fit no picture.
 const MACHINES_MAX: usize = 9;
@@ -27,10 +27,9 @@ const START_MAX_US: u64 = 60_000_000;
 /// How often that is looked at, µs.
 const START_LOOK_US: u64 = 20_000;
 
-/// What differs from a broker's defaults: partitions of the offsets topic are few, so that they fit
-/// a picture, and groups do not wait three seconds for members that nobody has started. Nobody
-/// watches for a week: segments close after seconds, and what retention and compaction do is seen
-/// soon after.
+/// Overrides of broker defaults: internal topics are small enough to draw, and groups do not wait
+/// three seconds for more members. Segments roll within seconds, so a visitor soon sees retention
+/// and compaction.
 const SETTINGS: [(&str, &str); 11] = [
     ("ottla.shards", "1"),
     ("offsets.topic.num.partitions", "1"),

@@ -1,11 +1,11 @@
-//! [`Operation`]: what an operator, or bad luck, does to a broker.
+//! [`Operation`]: an operator's action on a broker, or a fault.
 
 use serde::{Deserialize, Serialize};
 
 use super::files::Files;
 use super::{Machines, nodes};
 
-/// What is done to a broker. Its disk keeps everything.
+/// An operation on a broker. Its disk keeps everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// The process is gone at once: SIGKILL.
@@ -24,8 +24,8 @@ pub enum Operation {
     Reconnect,
 }
 
-/// Does it; the error is what is wrong about the broker, as a shell would say. It is started by its
-/// file, as that is now.
+/// Applies the operation, or returns a shell-style error about the broker's state. A start reads
+/// the broker's current configuration file.
 pub fn carry_out(
     world: &mut Machines,
     files: &Files,

@@ -18,7 +18,6 @@ const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFaile
 pub struct ToolProgram {
     /// The tool.
     pub tool: Tool,
-    /// What it said.
     pub output: Output,
     /// It runs on Docker's host, where the names of containers do not resolve.
     pub is_on_host: bool,

@@ -1,4 +1,4 @@
-//! [`Receipts`]: what producers were told of their records, by the answers that reached them.
+//! [`Receipts`]: the results of records, taken from the responses that reached their producers.
 
 use bytes::Bytes;
 use ottla_base::small_map::SmallSet;
@@ -194,7 +194,6 @@ fn values(records: &Bytes) -> Vec<String> {
 /// What a console consumer has printed first.
 #[derive(Clone, Debug)]
 pub struct Reading {
-    /// Whose.
     pub process: ProcessId,
     /// It ran on Docker's host, outside of the containers.
     pub is_on_host: bool,

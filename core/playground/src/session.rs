@@ -85,8 +85,7 @@ impl Session {
         session
     }
 
-    /// A session that somebody else had, at its beginning: [`Session::ends_us`] says how far it
-    /// went.
+    /// A recorded session, positioned at its start. [`Session::ends_us`] gives its end.
     pub fn replay(recording: Recording) -> Self {
         let mut session = Self::new(recording.seed);
         session.branch.ends_us = recording.at_us.max(session.now_us());
@@ -136,7 +135,7 @@ impl Session {
         None
     }
 
-    /// All that was done in this branch, after a rewind also what is ahead.
+    /// All inputs of this branch, including those still ahead after a rewind.
     pub fn inputs(&self) -> Recording {
         Recording { seed: self.seed, inputs: self.branch.inputs.clone(), at_us: self.ends_us(), hash: None }
     }
@@ -148,7 +147,7 @@ impl Session {
 
     /// All that happened up to now.
     pub fn record(&mut self) -> Recording {
-        // What is due is part of it, as it is for whoever comes here by replaying.
+        // Run the events that are due now, because a replay up to this instant runs them too.
         self.run(self.now_us());
         let inputs = self.branch.inputs.iter().take(self.position).cloned().collect();
         Recording { seed: self.seed, inputs, at_us: self.now_us(), hash: Some(self.playground.trace_hash()) }

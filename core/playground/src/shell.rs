@@ -24,7 +24,7 @@ use super::{Machines, sim_command};
 
 /// Lines that a terminal keeps.
 const LINES_MAX: usize = 500;
-/// Lines that wait for a program to end, of which more are typed into nothing.
+/// Lines that can be typed ahead while a program runs. Further lines are dropped.
 const AHEAD_MAX: usize = 100;
 /// Programs of a terminal that are remembered.
 const PROGRAMS_MAX: usize = 12;
@@ -57,7 +57,7 @@ pub struct Terminal {
     readings: Vec<Reading>,
     /// Processes that it has run, the last of them.
     ran: Vec<ProcessId>,
-    /// The file that standard output goes to, and what is to be in it.
+    /// The file that standard output is redirected to, and its pending content.
     redirected: Option<(String, String)>,
     /// The arguments of its last tool.
     arguments: Vec<String>,
@@ -202,13 +202,13 @@ impl Terminal {
         }
     }
 
-    /// Whether its shell or its program reads what is typed now.
+    /// Whether the shell or its program is reading input now.
     fn listens(&self, world: &Machines) -> bool {
         let reads = |id| world.program(id).is_some_and(|program| program.tool.reads_input());
         self.editor.is_none() && self.process().is_none_or(reads)
     }
 
-    /// The next line that was typed too early, once somebody reads it.
+    /// The next line typed ahead, once the shell or its program reads input.
     pub fn take_ahead(&mut self, world: &Machines) -> Option<String> {
         let is_read = !self.ahead.is_empty() && self.listens(world);
         is_read.then(|| self.ahead.pop_front())?
@@ -339,7 +339,7 @@ impl Terminal {
                 environment.files.extend(names.map(|path| (path, content.clone())));
             }
         }
-        // It is part of the brokers, and begins when somebody looks.
+        // ZooKeeper is part of the brokers, and starts on first use.
         if tool == ZOOKEEPER_SHELL
             && let Err(reason) = world.open_zookeeper()
         {
@@ -386,7 +386,7 @@ impl Terminal {
         }
     }
 
-    /// Somebody has killed the program.
+    /// Reports that the running program was killed.
     fn killed(&mut self, files: &mut Files) -> Option<(String, i32)> {
         let (_, name) = self.running.take()?;
         self.partial.clear();

@@ -1,4 +1,4 @@
-//! `sim`: what no shell has, done to the machines and to what lies between them.
+//! `sim`: the playground's own command for controlling machines and the network.
 
 use ottla_sim::Network;
 use ottla_sim::world::CLIENTS;
@@ -24,7 +24,7 @@ sim consumer --topic T --group G --work-ms MS --commit before|after   reads reco
 /// Slower links than that are no links.
 const DELAY_MS_MAX: u64 = 600_000;
 
-/// Does it; the error says what is wrong with the words.
+/// Runs a `sim` command. The error explains why its arguments were refused.
 pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<(), String> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {

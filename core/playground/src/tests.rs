@@ -1,4 +1,4 @@
-//! What a visitor does, and what is to be seen then.
+//! Tests of a visitor's actions and the views that result.
 
 use super::*;
 
@@ -192,7 +192,7 @@ fn another_replica_leads_when_the_leader_is_killed_and_nothing_acknowledged_is_l
 fn a_follower_that_stands_still_leaves_the_isr_and_comes_back() {
     let mut playground = produced(8);
     let before = partition(&playground);
-    // Whoever is cut off from the controller has other worries.
+    // Pick a follower that is not the controller, so that the others keep their controller.
     let view = playground.view();
     let is_follower = |id: &i32| {
         *id != before.leader && view.brokers.iter().any(|broker| broker.id == *id && !broker.controller)

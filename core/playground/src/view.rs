@@ -1,4 +1,4 @@
-//! What a page draws: one bounded snapshot of a playground.
+//! The view that a page draws: one bounded snapshot of a playground.
 
 use std::sync::Arc;
 
@@ -80,7 +80,6 @@ pub struct BrokerView {
     pub controller: bool,
     /// Whether it has a vote in the quorum of controllers.
     pub is_voter: bool,
-    /// Where clients connect.
     pub port: u16,
     /// The number of its process, or of the last one.
     pub process_id: u32,
@@ -124,7 +123,6 @@ impl PartitionView {
 /// A replica: a log of its own. That of a broker whose process is gone is as it was left.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaView {
-    /// Whose it is.
     pub broker: i32,
     /// First offset kept.
     pub log_start_offset: i64,
@@ -169,7 +167,7 @@ pub struct GroupView {
     pub protocol: String,
     /// In order of member id.
     pub members: Vec<MemberView>,
-    /// What is committed, in order.
+    /// Committed offsets, in order.
     pub offsets: Vec<OffsetView>,
 }
 
@@ -180,7 +178,6 @@ pub struct MemberView {
     pub id: String,
     /// Its `client.id`.
     pub client_id: String,
-    /// Where it runs.
     pub host: String,
     /// What it was given.
     pub partitions: Vec<(String, i32)>,
@@ -189,9 +186,7 @@ pub struct MemberView {
 /// A committed offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetView {
-    /// Of which topic.
     pub topic: String,
-    /// Of which partition.
     pub partition: i32,
     /// The next offset to read.
     pub committed: i64,
@@ -199,7 +194,7 @@ pub struct OffsetView {
     pub position: Option<i64>,
     /// The high watermark.
     pub log_end: i64,
-    /// What lies between.
+    /// The distance from the committed offset to the high watermark.
     pub lag: i64,
 }
 
@@ -212,7 +207,6 @@ pub struct TerminalView {
     pub prompt: String,
     /// The program in it.
     pub running: Option<String>,
-    /// What it shows.
     pub lines: Vec<LineView>,
     /// How the last program ended.
     pub exit_code: Option<i32>,
@@ -223,16 +217,13 @@ pub struct TerminalView {
 /// A file that is edited, as it was when that began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditorView {
-    /// Where it is.
     pub path: String,
-    /// What it held.
     pub text: String,
 }
 
 /// A line of a terminal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineView {
-    /// Whose it is.
     pub kind: LineKind,
     /// Without its end.
     pub text: String,
@@ -280,13 +271,11 @@ pub enum MessageKind {
 pub struct FlightView {
     /// Grows with every frame that is sent.
     pub number: u64,
-    /// Who sent it.
     pub from: Place,
-    /// Who is to get it.
     pub to: Place,
-    /// Kafka's name of what is asked, or was.
+    /// Kafka's name of the frame's API.
     pub api: String,
-    /// Of that.
+    /// The category of that API.
     pub kind: MessageKind,
     /// An answer.
     pub is_response: bool,
@@ -305,11 +294,8 @@ pub struct FlightView {
 /// Frames that are not named.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeView {
-    /// Who sent them.
     pub from: Place,
-    /// Who is to get them.
     pub to: Place,
-    /// How many.
     pub count: u32,
 }
 
@@ -462,7 +448,7 @@ fn view_replica(world: &Machines, topic: &TopicImage, index: i32, broker: i32) -
             cells: cells(partition, store).unwrap_or_default(),
         }
     });
-    // Nothing is known of a log that nobody has opened.
+    // A log that is not open gets an empty view.
     found.unwrap_or(ReplicaView { broker, cells_from: i64::MAX, ..ReplicaView::default() })
 }
 

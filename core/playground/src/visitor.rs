@@ -1,5 +1,5 @@
-//! Visitors from a seed: records are written while brokers fall and rise again. What goes wrong is
-//! a [`Recording`], which the page opens.
+//! Seeded visitors that write records while brokers fail and recover. A failure yields a
+//! [`Recording`], which the page can open.
 
 use std::fmt;
 
@@ -47,7 +47,7 @@ impl Harm {
     }
 }
 
-/// What is promised to visitors.
+/// A guarantee checked during a visit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
     /// What was acknowledged is there after an election.
@@ -91,7 +91,8 @@ pub struct Visit {
     pub recording: Recording,
 }
 
-/// Somebody writes with these acks, and harms one broker after another, until something is broken.
+/// Simulates a visitor who produces with these acks and harms one broker after another. Stops early
+/// if a guarantee is broken.
 pub fn visit(seed: u64, acks: Acks) -> Visit {
     let mut rng = Rng::from_seed(seed);
     let mut session = Session::new(seed);
@@ -106,7 +107,7 @@ pub fn visit(seed: u64, acks: Acks) -> Visit {
         format!("kafka-topics.sh --create --bootstrap-server {EVERYBODY} --topic {TOPIC} {create}"),
     );
     pass(&mut session, 3 * SECOND_US);
-    // Nobody gets there: the rule is looked at until the end.
+    // An unreachable goal keeps the forbidden condition checked until the end.
     let never = Goal::Partitions { topic: TOPIC.into(), count: 0 };
     let lost = Goal::Lost { topic: TOPIC.into(), records: 1 };
     session.input(Input::Learn { goals: vec![never], forbid: vec![lost.clone()] });
@@ -128,7 +129,7 @@ pub fn visit(seed: u64, acks: Acks) -> Visit {
         line(&mut session, 1, format!("sim {befalls} broker {broker}"));
         pass(&mut session, SECOND_US + rng.below(20 * SECOND_US));
         line(&mut session, 1, format!("sim {cures} broker {broker}"));
-        // Kafka promises nothing to whoever is harmed again before that.
+        // Wait for recovery: Kafka guarantees nothing if the next fault comes sooner.
         let is_whole = (0..RECOVERY_S).any(|_| {
             pass(&mut session, SECOND_US);
             is_whole(&session)

@@ -44,7 +44,7 @@ pub enum Subject {
     Offset(Str, i32),
 }
 
-/// What is known of a subject.
+/// The values that a subject may have, judging by the admin client's requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known {
     /// What was acknowledged last; `None` when a power loss may have undone it.
@@ -55,7 +55,7 @@ pub struct Known {
 }
 
 impl Known {
-    /// Whether a subject of which something was acknowledged may be so.
+    /// Whether `is` is a permitted value for a subject with an acknowledged change.
     pub fn allows(&self, is: i64) -> bool {
         self.acknowledged == Some(is) || self.or.contains(&is)
     }
@@ -127,7 +127,7 @@ pub struct AdminClient {
 }
 
 impl Chore {
-    /// What is so once it is done.
+    /// The values of the affected subjects once the chore is done.
     fn results(&self) -> Vec<(Subject, i64)> {
         match self {
             Self::CreateTopic(topic, count) | Self::GrowTopic(topic, count) => {
@@ -377,7 +377,7 @@ impl AdminClient {
         self.tick(now);
     }
 
-    /// Does what is due.
+    /// Runs the work that is due by `now`.
     pub fn tick(&mut self, now: Instant) {
         self.session.tick(now);
         for reply in self.session.take_replies(now) {

@@ -1,5 +1,4 @@
-//! What is promised of one node, and whether it was kept. Every checker counts how often there was
-//! something to check.
+//! Checks the guarantees of a single node. Every checker counts how often it was exercised.
 
 use std::ops::Range;
 
@@ -19,7 +18,7 @@ use super::workload::{
 };
 use super::{Host, SimDisk};
 
-/// What is read of a log at once: little, so that reads begin in the middle of segments.
+/// Bytes per log read. Small, so that reads begin in the middle of segments.
 const READ_BYTES: u64 = 2_000;
 
 /// Records of a log whose time is looked up, about.
@@ -47,7 +46,7 @@ pub enum Checker {
     CompactionKeepsNewest,
     /// A key whose deletion was forgotten has no records.
     DeletedStaysDeleted,
-    /// Retention deletes what is old or too much, and nothing else.
+    /// Retention deletes only records beyond the time or size limit.
     RetentionKeepsRecent,
     /// What a reader was led past is not there.
     NothingSkipped,
@@ -61,7 +60,7 @@ pub enum Checker {
     SequencesAccepted,
     /// The leader epochs of a log are those of its batches, and every start raises them.
     LeaderEpochsRise,
-    /// A consumer reads what is in the log, offset by offset.
+    /// A consumer reads the log's records, offset by offset.
     ReadInOrder,
     /// A group reads every record.
     EverythingIsRead,
@@ -87,7 +86,7 @@ pub enum Checker {
     NothingLeftOver,
     /// A log directory that fails goes offline alone.
     DirectoryGoesAlone,
-    /// A record of which a bit has turned over is cut or refused, and never served.
+    /// A record with a flipped bit is cut or refused, and never served.
     CorruptionRefused,
     /// After the faults everybody makes progress.
     Recovers,
@@ -160,7 +159,7 @@ pub struct Snapshot {
     next_producer_id: i64,
 }
 
-/// A log of which a bit has turned over.
+/// A log with a flipped bit.
 #[derive(Clone, Debug)]
 struct Damage {
     partition: TopicPartition,
@@ -213,13 +212,13 @@ pub struct Checkers {
     damage: Option<Damage>,
     /// The highest epoch of the quorum in which clients were let in.
     epoch_seen: i32,
-    /// What is looked at is what the leaders of a cluster have committed.
+    /// The checked logs are the committed parts of a cluster's leader logs.
     is_cluster: bool,
 }
 
 impl Checkers {
-    /// Of a cluster: an append need not be in order there unless its producer is idempotent; what
-    /// is not committed may go, and each replica is shortened and compacted by itself.
+    /// Checkers for a cluster, where only idempotent producers are guaranteed order. Uncommitted
+    /// records may vanish, and each replica runs retention and compaction by itself.
     pub fn of_cluster() -> Self {
         Self { is_cluster: true, ..Self::default() }
     }
@@ -229,7 +228,6 @@ impl Checkers {
         &self.exercised
     }
 
-    /// What was broken.
     pub fn violations(&self) -> &[(Checker, String)] {
         &self.violations
     }
@@ -240,7 +238,7 @@ impl Checkers {
         self.damage = Some(Damage { partition, offset, fresh_from, is_cold, is_told: false });
     }
 
-    /// Whether there is a log of which a bit has turned over.
+    /// Whether any log has a flipped bit.
     pub fn has_damage(&self) -> bool {
         self.damage.is_some()
     }
@@ -252,7 +250,7 @@ impl Checkers {
         self.damage.as_ref().is_some_and(is_it)
     }
 
-    /// The broker has cut or refused a log; whether that is one of which a bit has turned over.
+    /// Notes that the broker cut or refused a log. Returns whether that log has the flipped bit.
     pub fn refused(&mut self, name: &str) -> bool {
         let Some(damage) = &mut self.damage else { return false };
         let is_it = damage.partition.to_string() == name;
@@ -269,7 +267,7 @@ impl Checkers {
             .count()
     }
 
-    /// Counts, and notes what is broken.
+    /// Counts the check, and records a violation if it fails.
     pub fn check(&mut self, checker: Checker, holds: bool, say: impl FnOnce() -> String) {
         *self.exercised.entry(checker).or_default() += 1;
         if !holds {
@@ -282,8 +280,8 @@ impl Checkers {
         self.acknowledged.extend(records);
     }
 
-    /// A record is to be sent. If it deletes its key: until that is acknowledged nobody can say
-    /// what the key's newest record is.
+    /// Notes a record about to be sent. A tombstone makes its key's newest record uncertain until
+    /// it is acknowledged.
     pub fn ordered(&mut self, order: &Order) {
         let Some(key) = order.key_bytes().filter(|_| order.padding.is_none()) else { return };
         let partition = TopicPartition { topic: order.topic.into(), partition: order.partition };
@@ -374,9 +372,9 @@ impl Checkers {
         }
     }
 
-    /// Whether a power loss explains that a member begins again further down: each does so once.
-    /// Where records are deleted, so may a leader that is cut off: it alone begins where it was
-    /// told to, and sends those who read below away to one that still begins further down.
+    /// Whether a member may restart at a lower offset: once per power loss. On topics with deletion
+    /// a cut-off leader can cause it too: only its log start has moved, so it turns readers away to
+    /// a leader whose log still starts lower.
     fn may_go_back(&mut self, member: usize, partition: &TopicPartition, offset: i64, next: i64) -> bool {
         let times = self.went_back.entry((member, partition.clone())).or_default();
         *times += 1;
@@ -605,7 +603,7 @@ impl Checkers {
             let start = self.histories.get(partition).map_or(0, |history| history.log_start_offset);
             let read = read.max(start);
             let log = snapshot.logs.get(partition);
-            // Without a leader nobody can say what there was to read.
+            // Without a leader there is no log to compare the commit with.
             if self.is_cluster && log.is_none() {
                 continue;
             }
@@ -879,7 +877,7 @@ impl Snapshot {
         Some((log.device, log.recovery_point))
     }
 
-    /// What is so of a subject of the ledger, and who checks it; nothing where nobody can say.
+    /// The checker and the actual value of a ledger subject; `None` if the value is unavailable.
     fn at(&self, subject: &Subject) -> Option<(Checker, i64)> {
         match subject {
             Subject::Topic(name) => {

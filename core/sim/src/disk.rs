@@ -16,7 +16,7 @@ pub trait Disk: LogStore + Clone {
     /// What a sync under way will make durable.
     type Pending: Clone + std::fmt::Debug;
 
-    /// A sync begins: it covers what is there now.
+    /// Begins a sync, which covers only the writes made so far.
     fn begin_sync(&mut self, targets: &[SyncTarget<Self>]) -> Self::Pending;
 
     /// It has ended: what it covered is durable, or it failed.

@@ -1,5 +1,5 @@
-//! What a log has held, and what of it must be there still: everything that was not lost to a
-//! fault, but for what retention and compaction may take.
+//! The history of a log's records. Each must still be there unless a fault, retention or compaction
+//! explains its absence.
 
 use ottla_base::time::Timestamp;
 use ottla_base::tree::BTreeMap;
@@ -9,9 +9,7 @@ use super::workload::{Acknowledged, Tag};
 /// A record as a log holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// Where.
     pub offset: i64,
-    /// Who wrote it.
     pub producer_id: i64,
     /// Which of the workload's it is.
     pub tag: Option<Tag>,
@@ -28,17 +26,13 @@ pub struct Stored {
 /// A log at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct StoredLog {
-    /// On which device.
     pub device: usize,
     /// Everything below is on the disk.
     pub recovery_point: i64,
-    /// Where it begins.
     pub start: i64,
-    /// Where it ends.
     pub end: i64,
     /// Everything below is committed.
     pub high_watermark: i64,
-    /// Who leads.
     pub leader_epoch: i32,
     /// Bytes.
     pub size: u64,
@@ -100,7 +94,7 @@ pub struct Findings {
     pub kept: u64,
     /// Records that are not there, with good reason.
     pub compacted: u64,
-    /// Deleted keys of which nothing is there any more.
+    /// Deleted keys with no record left in the log.
     pub forgotten: u64,
     /// What should be there and is not.
     pub missing: Vec<String>,
@@ -157,11 +151,11 @@ impl History {
         });
     }
 
-    /// Holds a log against what it has held, and learns what is new.
+    /// Compares a log with its history, and adds its new records to the history.
     pub fn look(&mut self, log: &StoredLog, now: Timestamp) -> Findings {
         let mut findings = Findings::default();
         self.shorten(log, now, &mut findings);
-        // What comes back after a power loss though it was deleted is nobody's to expect.
+        // Deleted records that a power loss brings back are not required to stay.
         for record in log.between(self.log_start_offset, i64::MAX) {
             let seen = Known {
                 tag: record.tag,

@@ -41,7 +41,7 @@ pub struct Host<S: LogStore> {
     incarnation: u64,
     /// When it was last driven.
     now: Now,
-    /// Syncs that its start asked for and that have not ended: nobody is let in before.
+    /// Startup syncs still pending. No client is admitted until they finish.
     opening: usize,
     /// Clients have been let in.
     is_let_in: bool,
@@ -56,7 +56,8 @@ pub struct Host<S: LogStore> {
 impl<S: LogStore + Clone> Host<S> {
     /// A machine that is switched on, and no broker on it.
     pub fn new(config: Arc<BrokerConfig>, store: S, planted: Planted) -> Self {
-        // What a lone node has by default is for its own clients, of which there are none.
+        // A lone node's default listener is for clients on its own machine, and there are none
+        // here.
         let serves_zookeeper = zookeeper(&config).is_some_and(|(host, _)| host != "127.0.0.1");
         Self {
             config,
@@ -81,7 +82,7 @@ impl<S: LogStore + Clone> Host<S> {
         self.node.as_ref()
     }
 
-    /// The broker, or as it was when its process ended: for whoever shows what is left of it.
+    /// The running broker, or its state when its process ended, for display.
     pub fn last_node(&self) -> Option<&Node<S>> {
         self.node.as_ref().or(self.remains.as_ref())
     }
@@ -161,7 +162,7 @@ impl<S: LogStore + Clone> Host<S> {
         if *peer.listener == *ZOOKEEPER_LISTENER {
             let (connection, host) = (peer.id, peer.host.trim_start_matches('/').to_owned());
             self.guests.insert(connection);
-            // Nobody is answered before it says something.
+            // The effects can be dropped: a client gets no reply before its first request.
             self.tell_zookeeper(self.now, ZooKeeperEvent::Connected { connection, host });
             return;
         }
@@ -236,7 +237,7 @@ impl<S: LogStore + Clone> Host<S> {
         self.with_node(now, |node, cx| node.deliver(cx, message))
     }
 
-    /// Wakes what is due.
+    /// Ticks the machines whose deadline has passed.
     pub fn tick(&mut self, now: Now) -> Vec<Effect<S>> {
         self.with_node(now, |node, cx| node.tick(cx))
     }

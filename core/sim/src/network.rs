@@ -4,8 +4,7 @@
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 
-/// After so long TCP sends again what nobody has acknowledged, µs; twice as long after each further
-/// loss ...
+/// TCP's retransmission timeout, µs. It doubles after each further loss ...
 const AGAIN_US: u64 = 200_000;
 /// ... up to this.
 const AGAIN_US_MAX: u64 = 120_000_000;

@@ -16,7 +16,7 @@ use ottla_node::machine::{SyncOutcome, SyncTarget};
 use super::trouble::find_batch;
 use super::{DiskOp, SimDisk};
 
-/// What is done in a run.
+/// Steps in a run.
 const STEPS: u64 = 160;
 /// Operations of the disk until the process dies in the middle of one, at most.
 const DYING_OPS: u64 = 6;
@@ -26,7 +26,7 @@ const DYING_STEPS: u64 = 12;
 const PRODUCERS: u64 = 6;
 /// Where the log is.
 const DIR: &str = "./data/exam-topic-0";
-/// On which disk.
+/// The log directory, which identifies the disk.
 const DATA: &str = "./data";
 
 type Plan = FlushPlan<<SimDisk as LogStore>::File>;
@@ -77,7 +77,7 @@ impl LogFault {
 pub enum LogChecker {
     /// It opens.
     Opens,
-    /// A crash takes nothing, a power loss nothing that was synced, and what is left is a prefix.
+    /// A crash loses nothing, and a power loss nothing synced. The surviving records are a prefix.
     KeepsRecords,
     /// What a flipped bit has broken is cut, with a reason.
     CutsWhatIsBroken,
@@ -416,7 +416,7 @@ impl Run {
     fn lose_power(&mut self) {
         let mut rng = self.rng.fork();
         self.disk.power_loss(&mut rng);
-        // What is newer than the file that says so has not been stopped cleanly.
+        // A stale clean-shutdown marker does not cover records written after it.
         if !self.checkpoint.is_clean && self.rng.chance(1, 6) {
             self.checkpoint.is_clean = true;
             self.count(LogFault::CleanStopIsStale);

@@ -1,5 +1,5 @@
-//! Clients of one broker on a virtual clock, of which some have a limit: they are answered at once,
-//! and wait before they are read again.
+//! Client quotas on one broker, on a virtual clock. A throttled client is answered at once, but its
+//! next request is read only after the delay.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ struct World {
 
 #[derive(Default)]
 struct Client {
-    /// Correlation ids of what is not answered yet.
+    /// Correlation ids of unanswered requests.
     asked: VecDeque<i32>,
     muted_until: Instant,
 }
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// Lets time pass, and wakes what is due on the way.
+    /// Advances the clock, ticking the host at each deadline on the way.
     fn wait(&mut self, ms: u64) {
         let until = self.now.plus_ms(i64::try_from(ms).expect("small"));
         while let Some(due) = self.host.deadline().filter(|due| *due <= until) {
@@ -140,7 +140,7 @@ impl World {
         self.now = until;
     }
 
-    /// Whoever need not wait has been answered, and nobody else is read from.
+    /// Checks that unmuted clients have all their answers, and that muted clients are not read.
     fn check(&self) {
         let node = self.host.node().expect("it runs");
         for (id, client) in &self.clients {

@@ -45,7 +45,7 @@ const SCRATCH_PARTITIONS_MAX: i32 = 4;
 /// Groups without members that the administrator commits for.
 const SCRATCH_GROUPS: u64 = 2;
 
-/// What is done to the world.
+/// A fault injected into the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// A connection is cut.
@@ -169,7 +169,7 @@ pub struct Scenario {
     /// Partitions of the administrator's topics, once it has done what it was told.
     scratch: [i32; SCRATCH_TOPICS],
     faults: BTreeMap<Fault, u64>,
-    /// What is the matter with a device.
+    /// The fault injected into a device.
     pub(super) trouble: Option<Injected>,
     phase: Phase,
 }

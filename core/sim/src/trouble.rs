@@ -1,5 +1,4 @@
-//! What befalls the devices of a scenario's broker while it runs, and bits that turn over while it
-//! does not.
+//! Device faults while a scenario's broker runs, and bit flips while it is down.
 
 use bytes::Bytes;
 use ottla_log::record::batches;
@@ -17,12 +16,10 @@ const SOUND_MAX: u64 = 20;
 /// Bytes of a batch that its checksum does not cover.
 const UNCHECKED_BYTES: usize = 21;
 
-/// What is the matter with a device.
+/// The fault injected into a device.
 #[derive(Clone, Copy, Debug)]
 pub struct Injected {
-    /// Which.
     pub device: usize,
-    /// What.
     pub fault: Fault,
     /// It has been noticed.
     pub has_struck: bool,

@@ -1,4 +1,4 @@
-//! `kafka-acls`: who may do what (KIP-140, KIP-290).
+//! `kafka-acls`: lists, adds and removes ACLs (KIP-140, KIP-290).
 
 mod wanted;
 
@@ -73,10 +73,9 @@ enum Action {
 #[derive(Clone, Debug)]
 struct Change {
     action: Action,
-    /// What is to be done yet.
+    /// The changes still to apply.
     left: VecDeque<(Pattern, Vec<Entry>)>,
-    /// That the first of them may be done: what is there already was looked up, or the user has
-    /// agreed.
+    /// The first change may proceed: the existing ACLs were looked up, or the user confirmed it.
     is_cleared: bool,
 }
 

@@ -1,5 +1,5 @@
-//! What all administrative tools share: a session, steps of requests that are repeated until they
-//! are answered, and the end.
+//! The base of all administrative tools: a session, request steps retried until answered, and the
+//! exit.
 
 use ottla_base::time::Instant;
 use ottla_client::cluster::Cluster;
@@ -20,7 +20,7 @@ pub struct Admin {
     session: Session,
     state: State,
     asked: Vec<(RequestId, Option<Reply>)>,
-    /// A request of the step had nobody to go to.
+    /// A request of the step had no broker to go to.
     unaddressed: bool,
     give_up: Option<Instant>,
     exit_code: Option<i32>,
@@ -140,7 +140,7 @@ impl Admin {
         }
     }
 
-    /// What is known of the cluster.
+    /// The cached metadata of the cluster.
     pub fn cluster(&self) -> &Cluster {
         self.session.cluster()
     }

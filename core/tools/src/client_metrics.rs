@@ -45,7 +45,7 @@ enum ClientMetrics {
     /// Of the name, or of all; those that remain, once they are known.
     Describe(Option<Str>, Option<VecDeque<Str>>),
     Alter(Str, Vec<(Str, Option<Str>)>),
-    /// What is set, once that is known.
+    /// Holds the subscription's settings, once they are fetched.
     Delete(Str, Option<Vec<(Str, Option<Str>)>>),
 }
 
@@ -92,7 +92,7 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
     Ok(Runner::new(admin_session(&options, environment)?, steps))
 }
 
-/// What to set; what is empty is unset.
+/// The settings to alter. An empty value unsets its key.
 fn settings(options: &Options) -> Result<Vec<(Str, Option<Str>)>, &'static str> {
     if options.value("interval").is_some_and(|text| !text.is_empty() && text.parse::<i32>().is_err()) {
         return Err("Invalid interval value. Enter an integer, or leave empty to reset.");

@@ -164,7 +164,7 @@ impl Steps for Action {
 }
 
 impl Action {
-    /// The answer's error code, and what is printed without one.
+    /// The response's error code, and the text to print on success.
     fn read(&self, reply: &Reply) -> Result<(i16, String), Refusal> {
         let completed = |name, end| format!("Completed {name} operation. New expiry date : {}", date(end));
         Ok(match self {

@@ -1,4 +1,4 @@
-//! `kafka-dump-log`: what is in the files of a log, in the lines of Apache Kafka's tool.
+//! `kafka-dump-log`: prints a log's files in the format of Apache Kafka's tool.
 //!
 //! It needs no cluster and no clock: a shell lends it a store and prints what it says. Nothing is
 //! ever written.
@@ -57,7 +57,7 @@ pub struct DumpLent<'a> {
     pub current_directory: &'a str,
 }
 
-/// What is done with an index.
+/// Whether an index is printed or only checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IndexView {
     Entries,

@@ -191,7 +191,7 @@ fn name_and_level(text: &str) -> Result<(String, i16), String> {
     Ok((name.trim().to_owned(), parsed))
 }
 
-/// What is said; in the error, what was said before it.
+/// The output. An error also carries the output that preceded it.
 type Table = Result<String, (String, String)>;
 
 fn version_mapping(options: &Options) -> Table {

@@ -1,4 +1,4 @@
-//! `kafka-log-dirs`: what is in the log directories of brokers, as JSON.
+//! `kafka-log-dirs`: prints the contents of brokers' log directories as JSON.
 
 use ottla_base::json::quoted;
 use ottla_base::time::Instant;

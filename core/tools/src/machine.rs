@@ -7,7 +7,7 @@ use ottla_client::LinkEffect;
 
 use super::{ToolCx, ToolEvent};
 
-/// What a tool is to whoever runs it.
+/// The interface through which a shell drives a tool.
 pub trait Machine: Debug + Send + Sync + Duplicate {
     /// Handles one event; the first is a `Tick`.
     fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent);

@@ -1,4 +1,4 @@
-//! `kafka-metadata-quorum`: who votes on metadata, and how far they are.
+//! `kafka-metadata-quorum`: the metadata quorum's voters and their replication progress.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;

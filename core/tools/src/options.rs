@@ -25,9 +25,8 @@ pub enum Takes {
 pub struct OptionSpec {
     /// Without the dashes.
     pub name: &'static str,
-    /// What follows it.
+    /// The kind of value that follows the option.
     pub takes: Takes,
-    /// What it does.
     pub help: &'static str,
 }
 
@@ -41,7 +40,7 @@ pub const fn value(name: &'static str, what: &'static str, help: &'static str) -
     OptionSpec { name, takes: Takes::Value(what), help }
 }
 
-/// What was given.
+/// The options given on a command line.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     given: SmallMap<&'static str, Vec<String>>,
@@ -114,7 +113,7 @@ impl Options {
         self.values(name).flat_map(|value| value.split(','))
     }
 
-    /// What is said of the first of these that was not given.
+    /// Fails with a message that names the first missing option.
     pub fn require(&self, names: &[&str]) -> Result<(), String> {
         match names.iter().find(|name| !self.has(name)) {
             Some(missing) => Err(format!("Missing required argument \"[{missing}]\"")),
@@ -122,7 +121,7 @@ impl Options {
         }
     }
 
-    /// What is said of the first of `others` that was given beside `used`.
+    /// Fails with a message that names the first of `others` given together with `used`.
     pub fn exclude(&self, used: &str, others: &[&str]) -> Result<(), String> {
         match others.iter().find(|other| self.has(used) && self.has(other)) {
             Some(other) => Err(format!("Option \"[{used}]\" can't be used with option \"[{other}]\"")),
@@ -163,8 +162,8 @@ pub struct Manual {
 }
 
 impl Manual {
-    /// Reads arguments. `--help`, `--version` and nothing at all end the tool; what is not
-    /// understood does as `unread` says.
+    /// Parses the arguments. `--help`, `--version` or no arguments end the tool, and `unread` turns
+    /// a parse error into an exit.
     pub fn read(&self, arguments: &[String], unread: impl Fn(String) -> Exit) -> Result<Options, Exit> {
         let mut options = Options::parse(&[self.specs, &COMMON], arguments).map_err(unread)?;
         if let Some(connect) = options.value(ZOOKEEPER.name).filter(|_| !options.has(BOOTSTRAP.name)) {

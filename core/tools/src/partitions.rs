@@ -1,4 +1,4 @@
-//! Where partitions are, and their offsets.
+//! Looks up partitions' locations and offsets.
 
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -31,7 +31,7 @@ pub fn ask_metadata(now: Instant, admin: &mut Admin, topics: Option<&mut dyn Ite
     admin.ask(now, &Destination::Any, (4, 13), request);
 }
 
-/// What is wrong with a topic or a partition, if anything is.
+/// Decodes a topic's or partition's error code. An unknown code becomes `UnknownServerError`.
 pub fn error_of(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }

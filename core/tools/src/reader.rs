@@ -1,4 +1,4 @@
-//! What tools read with: a consumer, once it is known which topics there are for it.
+//! The tools' reader: finds the topics to read, then runs a consumer.
 
 use ottla_base::time::{Instant, Now};
 use ottla_client::{Consumer, ConsumerConfig, GroupProtocol, LinkEffect, LinkEvent, Session, Topics};
@@ -10,7 +10,7 @@ use super::pattern::Pattern;
 /// How long to wait for a topic whose name matches before asking again, in ms.
 const LOOK_AGAIN_MS: i64 = 1_000;
 
-/// What is read.
+/// The topics or partitions to read.
 #[derive(Clone, Debug)]
 pub enum Source {
     Topic(Str),
@@ -58,7 +58,7 @@ impl Reader {
         Self { config, protocol, phase, following }
     }
 
-    /// Takes what a link says, if it is one that spoke, and does what is due.
+    /// Handles a link event, if any, and runs the work that is due.
     pub fn handle(&mut self, cx: &ToolCx<'_>, event: Option<LinkEvent>) {
         match (event, &mut self.phase) {
             (Some(event), Phase::Looking(session)) => session.handle(cx.now.monotonic, event),

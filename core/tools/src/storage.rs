@@ -126,7 +126,7 @@ pub trait Disks {
     /// A node as a file has it, with settings over that. The error is for the user.
     fn configured(&mut self, file: Option<&str>, overrides: &[String]) -> Result<BrokerConfig, String>;
 
-    /// What is at the place of one of its log directories.
+    /// Inspects the path of a configured log directory.
     fn look(&mut self, config: &BrokerConfig, directory: &str) -> Found;
 
     /// Formats all of them: the id of the cluster, and the directories with theirs. What was
@@ -137,7 +137,7 @@ pub trait Disks {
 /// The id of a cluster, and the directories that were formatted for it.
 pub type Written = (String, Vec<(String, Uuid)>);
 
-/// What is formatted, and how.
+/// The options of `format`.
 #[derive(Clone, Debug)]
 struct FormatCommand {
     config: Option<String>,
@@ -340,7 +340,7 @@ fn dependencies_of(feature: &str) -> Result<String, String> {
     })
 }
 
-/// What is at the place of a log directory.
+/// The result of inspecting a log directory's path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     Nothing,

@@ -27,7 +27,7 @@ pub struct Command {
     pub required: &'static [&'static str],
     /// Options whose value is not just text.
     pub typed: &'static [(&'static str, Typed)],
-    /// Options of which one at most is taken, and whether one has to be.
+    /// Groups of mutually exclusive options, and whether each group is required.
     pub exclusive: &'static [(&'static [&'static str], bool)],
 }
 
@@ -42,7 +42,7 @@ pub enum Typed {
 }
 
 impl Typed {
-    /// What is wrong with a value.
+    /// The error message for an invalid value.
     fn fault(self, given: &str) -> Option<String> {
         let (name, is_read) = match self {
             Self::Integer | Self::Choice(_) => ("Integer", given.parse::<i32>().is_ok()),
@@ -74,7 +74,7 @@ pub const CLUSTER: [OptionSpec; 2] = [
 /// What was not understood, and in which command.
 #[derive(Debug)]
 pub struct Misread {
-    /// What is said before the error, or as the help.
+    /// Printed before the error, or as the help.
     pub usage: String,
     /// The error; `None` where help was asked for.
     pub error: Option<String>,

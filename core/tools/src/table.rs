@@ -5,7 +5,7 @@
 pub enum Column {
     /// As wide as its widest cell, and at least so wide.
     AtLeast(usize),
-    /// Always so wide; what is longer sticks out.
+    /// Always this wide; a longer cell overflows.
     Fixed(usize),
     /// As it is.
     Last,

@@ -1,5 +1,4 @@
-//! `zookeeper-shell`: what ZooKeeper's own command line shows of znodes and does with them, in its
-//! words.
+//! `zookeeper-shell`: shows and changes znodes, with the output of ZooKeeper's own command line.
 
 mod command;
 
@@ -47,7 +46,7 @@ pub struct ZooKeeperShell {
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Nobody has answered yet.
+    /// No server has answered yet.
     Connecting,
     /// It wants a command.
     Open,
@@ -156,7 +155,7 @@ impl ZooKeeperShell {
         }
     }
 
-    /// Takes commands as long as nobody has to be asked for them.
+    /// Runs commands until one needs an answer from the server.
     fn proceed(&mut self, cx: &mut ToolCx<'_>) {
         while matches!(self.phase, Phase::Open) && self.exit_code.is_none() {
             let typed = match &self.only {

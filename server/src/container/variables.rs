@@ -9,8 +9,7 @@ use ottla_node::config::{Scope, key};
 use super::security;
 use crate::providers::property_line;
 
-/// The cluster of those who name none, as that of Apache Kafka's image: all of its nodes have the
-/// same.
+/// The default cluster id, as in Apache Kafka's image. It is fixed so that all nodes agree.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Where the image keeps its data.
 const DATA: &str = "/var/lib/ottla";

@@ -1,5 +1,5 @@
-//! What the driver does at a time: ticks for machines whose deadline has passed, and a look at what
-//! was left behind.
+//! The driver's timers: ticks for machines past their deadline, and checks for machines left
+//! waiting.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -18,8 +18,8 @@ use super::slot::Timer;
 use crate::dispatcher::Work;
 use crate::store::Durable;
 
-/// How long a machine may wait behind another on the same thread; it may be twice that before
-/// somebody looks.
+/// How long a machine may wait behind another on the same thread. Noticing it can take twice as
+/// long.
 const PATIENCE: Duration = Duration::from_millis(10);
 
 /// What an alarm is for.
@@ -59,7 +59,7 @@ impl<S: Durable> Work for Alarm<S> {
 }
 
 impl<S: Durable> Driver<S> {
-    /// Has somebody look at `target` at `at`.
+    /// Schedules a check of `target` at `at`.
     pub(super) fn set_alarm(&self, at: ottla_base::time::Instant, target: Target<S>) {
         self.set_alarm_at(self.clock.instant(at), target);
     }
@@ -125,7 +125,7 @@ impl<S: Durable> Driver<S> {
         }
     }
 
-    /// Sees to it that somebody looks after the leftovers if this thread gets stuck.
+    /// Sets an alarm so that another thread takes the leftovers if this one gets stuck.
     pub(super) fn watch_leftovers(&self) {
         if !self.leftovers.is_empty() && !self.leftovers.are_watched.swap(true, Ordering::SeqCst) {
             self.set_alarm_at(Instant::now() + PATIENCE, Target::Leftovers);
@@ -140,7 +140,7 @@ impl<S: Durable> Driver<S> {
             self.set_alarm_at(Instant::now() + PATIENCE, Target::Leftovers);
         } else {
             self.leftovers.are_watched.store(false, Ordering::SeqCst);
-            // Somebody may have left something since, and found the watch still on.
+            // Another thread may have added leftovers meanwhile, while the flag was still set.
             self.watch_leftovers();
         }
         oldest.is_some_and(|since| since.elapsed() >= PATIENCE)

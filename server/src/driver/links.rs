@@ -20,7 +20,7 @@ use crate::store::Durable;
 
 type Key = (LinkOwner, LinkId);
 
-/// What is sent on each. The machines bound what is on its way themselves.
+/// The send queue of each link. Unbounded, because machines limit their own frames in flight.
 #[derive(Debug)]
 pub(super) struct Links {
     runtime: Handle,

@@ -1,4 +1,4 @@
-//! What machines have measured, on its way to those who ask.
+//! Collects the machines' measurements for metrics requests.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -43,7 +43,7 @@ impl Meters {
         counter.lock().unwrap_or_else(PoisonError::into_inner).answered(answered);
     }
 
-    /// What clients push.
+    /// The metrics that clients push.
     pub(super) fn clients(&self) -> MutexGuard<'_, ClientMeters> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }

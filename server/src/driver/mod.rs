@@ -1,9 +1,8 @@
 //! The driver: the machines of one node, the routes between them, and how threads take their turns.
 //!
-//! Whoever brings an event drives the machine it is for, and then the machines that were told
-//! something meanwhile. Machines that may touch a disk (shards, controller, log directories) come
-//! last, one at a time, and what waits behind them is left where any thread can take it: a stalled
-//! disk delays nobody else.
+//! The thread that brings an event drives its machine, then the machines that received messages
+//! meanwhile. Machines that may touch a disk (shards, controller, log directories) come last, one
+//! at a time; any thread can take those still waiting, so a stalled disk delays no other machine.
 
 mod alarms;
 mod connections;
@@ -95,7 +94,7 @@ pub struct Surroundings<S> {
     pub clock: Clock,
     /// The thread for timers and wakes.
     pub dispatcher: Dispatcher,
-    /// Where syncs run.
+    /// The runtime on which syncs run.
     pub runtime: Handle,
     /// Called with the reason when the node cannot go on.
     pub halt: Box<dyn Fn(&str) + Send + Sync>,
@@ -153,8 +152,8 @@ impl<S: Durable> Driver<S> {
             published: Notify::new(),
         });
         let mut ready = Ready::default();
-        // Nobody is let in before what the start has written is durable: a leader epoch that a
-        // client has seen is never begun again.
+        // No client is admitted until the startup writes are durable, so a leader epoch that a
+        // client has seen is never reused.
         let mut syncs = Vec::new();
         for effect in asked.drain() {
             match effect {

@@ -1,4 +1,4 @@
-//! What a thread has yet to drive, and what it leaves to others.
+//! The machines that a thread has yet to drive, and those it leaves to other threads.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
@@ -57,7 +57,7 @@ impl<S: Durable> Ready<S> {
         self.clients.pop_front()
     }
 
-    /// One machine to be driven now; what is ready besides is left to whoever is first.
+    /// The next machine to drive. Other ready machines are left for the first free thread.
     pub(super) fn next_storage(&mut self, leftovers: &Leftovers) -> Option<Storage> {
         match self.storage.len() {
             0 => leftovers.take(),

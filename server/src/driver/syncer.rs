@@ -1,4 +1,4 @@
-//! Making files durable, off everybody's path.
+//! Syncs files in the background.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

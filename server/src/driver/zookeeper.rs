@@ -1,5 +1,4 @@
-//! The clients that come by ZooKeeper's port: where their answers go, and which of them are
-//! Kafka's.
+//! Clients of ZooKeeper's port: routes their answers, and tells Kafka clients apart.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -52,7 +51,7 @@ impl Guest {
 #[derive(Debug, Default)]
 pub(super) struct Guests {
     here: Mutex<HashMap<ConnectionId, Arc<Guest>>>,
-    /// Those who were sent something, or whose request is over, since the last flush.
+    /// Clients with new output or a finished request since the last flush.
     touched: Mutex<Vec<Arc<Guest>>>,
 }
 

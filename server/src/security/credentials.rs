@@ -1,4 +1,4 @@
-//! Where a client, or a node as one, gets what it logs in with.
+//! The sources of login credentials for a client, or for a node acting as one.
 
 use std::sync::Arc;
 

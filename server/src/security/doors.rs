@@ -1,4 +1,4 @@
-//! What a node's settings make of each listener, and of its links to other nodes.
+//! The security of each listener and of links to other nodes, derived from a node's settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What the operating system says, as the core understands it.
+//! Maps operating system errors to the core's store errors.
 
 use std::io::{Error, ErrorKind};
 

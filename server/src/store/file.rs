@@ -80,8 +80,7 @@ impl Inner {
         self.state().path = Some(path);
     }
 
-    /// Lets go of the descriptor, unless somebody is at the file just now. `true` when none is
-    /// left.
+    /// Releases the descriptor, unless the file is in use. `true` if the file now holds none.
     pub(super) fn try_close(&self) -> bool {
         match self.state.try_lock() {
             Ok(mut state) => {
@@ -143,7 +142,7 @@ impl Open {
         Ok(())
     }
 
-    /// One write of what is left after `written` bytes of `parts`, which begin at `begin`.
+    /// One write of the rest of `parts` after `written` bytes. The parts start at position `begin`.
     fn write_from(&self, parts: &[IoSlice<'_>], written: usize, begin: u64) -> io::Result<usize> {
         if written == 0 {
             let parts = parts.get(..PARTS_MAX).unwrap_or(parts);

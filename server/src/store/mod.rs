@@ -41,7 +41,7 @@ pub struct FileStore {
 
 #[derive(Debug)]
 struct Shared {
-    /// Every logical file somebody still holds, by its present path.
+    /// Every logical file that is still referenced, by its current path.
     files: Mutex<BTreeMap<String, Weak<Inner>>>,
     open: OpenFiles,
 }
@@ -83,7 +83,7 @@ impl FileStore {
         if let Some(file) = files.get(&path).and_then(Weak::upgrade) {
             return File(file);
         }
-        // The table is swept when it has grown, so that it stays in proportion to what is held.
+        // Sweep the table as it grows, to keep it proportional to the number of live files.
         if files.len() >= 1_024 && files.len().is_power_of_two() {
             files.retain(|_, file| file.strong_count() > 0);
         }
@@ -111,7 +111,7 @@ impl FileStore {
 }
 
 impl Default for FileStore {
-    /// A cache sized to the process's limit of descriptors, half of which stay for sockets.
+    /// A cache sized to half the process's descriptor limit. The other half is for sockets.
     fn default() -> Self {
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         let half = limit.map_or(OPEN_FILES_MAX, |limit| usize::try_from(limit / 2).unwrap_or(OPEN_FILES_MAX));
@@ -214,8 +214,8 @@ impl LogStore for FileStore {
         if from == to {
             return Ok(());
         }
-        // What stood at the target is gone; whoever still holds it must not find the new file by
-        // its path.
+        // The files at the target were replaced. Their handles must not reopen the new files by
+        // path.
         for (_, replaced) in Self::take_under(&mut files, &to) {
             replaced.removed();
         }

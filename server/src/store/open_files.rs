@@ -105,8 +105,7 @@ impl OpenFiles {
         }
     }
 
-    /// Closes the files that were not used lately until `target` are left. A file that somebody
-    /// holds locked is passed by.
+    /// Closes files not used recently until `target` remain. Locked files are skipped.
     fn shrink_to(&self, target: usize) {
         let mut clock = self.clock.lock().unwrap_or_else(PoisonError::into_inner);
         // Twice round: the first pass takes every second chance away.

@@ -1,4 +1,4 @@
-//! What the file store promises beyond the conformance test that every store passes
+//! Tests of the file store beyond the conformance test that every store passes
 //! (`tests/store_conformance.rs`).
 
 use std::fs;

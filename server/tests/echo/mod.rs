@@ -144,7 +144,7 @@ impl Echo {
         state.outbox.flush();
     }
 
-    /// Answers what waits.
+    /// Answers the held requests.
     pub fn release(&self) {
         self.held.store(false, Ordering::SeqCst);
         for state in self.sessions.lock().expect("lock").iter() {

@@ -1,4 +1,4 @@
-//! Who leads what in a cluster, and having it otherwise.
+//! Finds and moves the leaders of a cluster.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -21,7 +21,7 @@ use ottla_tests::load::Client;
 const PATIENCE: Duration = Duration::from_secs(90);
 const NODES: [i32; 3] = [1, 2, 3];
 
-/// Asks whoever answers.
+/// Queries the cluster through any node that answers.
 #[derive(Debug)]
 pub struct Topology {
     clients: Vec<Client>,

@@ -1,4 +1,4 @@
-//! What the suites over the codec share.
+//! Helpers shared by the codec suites.
 
 pub mod random;
 

@@ -90,7 +90,7 @@ fn value(kind: &Kind, slot: Mut<'_>, version: i16, random: &mut Random) {
         Mut::Struct(slot) => fill(slot, version, random),
         Mut::List(list) => {
             let Kind::Array(element) = kind else { unreachable!("a list is an array") };
-            // Long lists of what is short: structures multiply on their way down.
+            // Only lists of plain values get long, because nested structures multiply.
             let is_struct = matches!(element, Kind::Struct(_));
             let count = match (random.one_in(10), is_struct) {
                 (true, false) => random.below(200),

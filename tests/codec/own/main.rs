@@ -1,4 +1,4 @@
-//! What holds of the codec without asking anyone else.
+//! Codec tests that need no other implementation.
 
 #[path = "../common/mod.rs"]
 mod common;

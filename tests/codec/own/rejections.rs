@@ -1,4 +1,4 @@
-//! What must not be read, or written.
+//! Input that the codec must refuse to read or write.
 
 use ottla_protocol::{
     DecodeErrorKind, Decoder, EncodeErrorKind, Encoder, Message,

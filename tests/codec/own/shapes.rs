@@ -1,4 +1,4 @@
-//! What holds of every message without asking anyone: round trips, lengths, trees.
+//! Properties of every message that need no other implementation: round trips, lengths, trees.
 
 use ottla_protocol::{
     ApiKey, Decoder, Encoder, ErrorCode, Message, Piece, Records, Struct, encode_response,

@@ -1,5 +1,5 @@
-//! Any bytes as produced records, as a fetched buffer and as compressed data. Nothing panics,
-//! nothing outgrows its bound, and what is validated is a batch that reads.
+//! Any bytes as produced records, as a fetched buffer and as compressed data. Nothing panics or
+//! outgrows its bound, and every validated batch is readable.
 
 use bytes::Bytes;
 use ottla_core::record::compression::{Compressors, DecompressError};

@@ -134,7 +134,7 @@ impl Broker {
         self.carry_out(effects);
     }
 
-    /// Lets time pass, and wakes what is due on the way.
+    /// Advances the clock, ticking the host at each deadline on the way.
     pub fn wait(&mut self, ms: u64) {
         let until = self.now.plus_ms(i64::try_from(ms).expect("not for ever"));
         while let Some(due) = self.host.deadline().filter(|due| *due <= until) {
@@ -179,7 +179,7 @@ impl Broker {
         }
     }
 
-    /// What is answered reads, and comes in order.
+    /// Checks that a response decodes and arrives in order.
     fn answered(&mut self, connection: ConnectionId, answer: Bytes) {
         let Some(asked) = self.clients.get_mut(&connection) else { return };
         if self.confused.contains(&connection) {

@@ -1,5 +1,4 @@
-//! Requests made of choices: names, numbers and ids that there are, next to those that there are
-//! not.
+//! Builds requests from fuzzer choices, mixing existing and unknown names, numbers and ids.
 
 use std::sync::OnceLock;
 

@@ -1,5 +1,5 @@
-//! Any bytes as the files that a broker finds: a partition's segment and what lies beside it. The
-//! log opens or says why not; what it opens with holds what it says, and opens again to the same.
+//! Any bytes as a partition's segment and its companion files. The log opens or gives an error; an
+//! opened log is consistent, and reopens to the same state.
 
 use std::io::IoSlice;
 
@@ -39,7 +39,7 @@ pub fn run(input: &[u8]) {
     assert_eq!(open(&mut store, false), Some(first), "a log that was recovered is whole");
 }
 
-/// Where it ends.
+/// Opens the log and returns its end offset.
 fn open(store: &mut MemoryStore, clean_shutdown: bool) -> Option<i64> {
     let options = OpenLog {
         dir: DIR.to_owned(),

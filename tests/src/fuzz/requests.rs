@@ -1,5 +1,5 @@
-//! Clients of a broker that may ask anything of it: any API at any version, with what there is and
-//! what there is not, and frames that are none. Nothing panics, and every answer reads.
+//! Fuzzes a broker with any API at any version, existing and unknown names, and malformed frames.
+//! Nothing panics, and every response decodes.
 
 use std::sync::OnceLock;
 

@@ -24,7 +24,7 @@ const NODES_MAX: usize = 5;
 pub struct Cluster {
     directory: PathBuf,
     members: Vec<Member>,
-    /// Nothing is changed that would cost time or change what is measured.
+    /// Keeps the defaults: no override may cost time or distort a measurement.
     is_as_it_comes: bool,
     /// Ports of nodes to come: of their controllers and brokers.
     spare: Vec<(u16, u16)>,
@@ -372,7 +372,7 @@ impl Cluster {
         })
     }
 
-    /// Asks until what is said is so.
+    /// Polls the status until `is_so` accepts it.
     #[track_caller]
     pub fn until(&self, what: &str, is_so: impl Fn(&Status) -> bool) -> Status {
         let started = Instant::now();

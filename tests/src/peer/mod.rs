@@ -23,7 +23,7 @@ use crate::program::{Ended, command, run};
 /// How long a broker may take from exec to its first Metadata answer, on a busy machine.
 const START_MAX: Duration = Duration::from_secs(90);
 
-/// Which broker.
+/// A broker implementation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Kafka,
@@ -234,8 +234,8 @@ impl Drop for Peer {
     }
 }
 
-/// The brokers that a suite runs against: Ottla, unless `OTTLA_TEST_PEERS` names others
-/// (`kafka`, or `kafka,ottla`: a suite that passes on Apache Kafka tests what is true).
+/// The brokers that a suite runs against: Ottla, unless `OTTLA_TEST_PEERS` names others (`kafka` or
+/// `kafka,ottla`). A pass on Apache Kafka validates the suite itself.
 pub fn chosen() -> Vec<Kind> {
     let names = env::var("OTTLA_TEST_PEERS").unwrap_or_else(|_| "ottla".to_owned());
     let kind = |name| match name {
@@ -255,8 +255,8 @@ pub fn ottla_binary() -> PathBuf {
     ottla::binary()
 }
 
-/// Ports that nobody listens on. They are below those that a system gives to whoever connects, so
-/// that they stay free until somebody binds them.
+/// Unused ports. They lie below the ephemeral range, so outgoing connections cannot take them
+/// before they are bound.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     const FIRST: u16 = 10_000;
     const COUNT: u32 = 22_000;

@@ -1,16 +1,16 @@
 //! A network of its own for each node, so that links between nodes can be cut: namespaces that meet
 //! at a bridge. Needs root on Linux.
 //!
-//! A cut link loses packets silently and in one direction: the sender believes its neighbour to be
-//! where nobody is.
+//! A cut link drops packets silently and in one direction: the sender's neighbour entry points to
+//! an unused MAC address.
 
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
-/// Belongs to nobody.
+/// A MAC address that no interface has.
 const NOWHERE: &str = "02:00:00:00:00:01";
 
-/// Namespaces with one address each, and a bridge with an address for whoever is outside.
+/// Namespaces with one address each, and a bridge with an address for clients outside them.
 #[derive(Debug)]
 pub struct Network {
     nodes: usize,

@@ -34,7 +34,7 @@ fn play(arguments: &[&str]) {
     run(java_with(&class_path, "Clients", arguments)).ok();
 }
 
-/// Clients push what they measure where somebody reads it; Apache Kafka has no such plugin.
+/// Clients push metrics only to a broker with a receiver. Apache Kafka ships no such plugin.
 #[test]
 fn pushed_metrics() {
     let peer = Peer::start(Kind::Ottla, &[("ottla.client.telemetry.enable", "true")]);

@@ -1,5 +1,5 @@
-//! What Apache Kafka and Ottla let clients have that have quotas: its own ProducerPerformance and
-//! ConsumerPerformance with 1 MB/s, and connections.
+//! Quota enforcement in Apache Kafka and Ottla: Kafka's ProducerPerformance and ConsumerPerformance
+//! at 1 MB/s, and connections.
 
 use std::thread;
 use std::time::{Duration, Instant};

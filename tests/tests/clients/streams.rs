@@ -1,5 +1,4 @@
-//! Kafka Streams and Kafka Connect, unmodified: what they ask of a broker that plain clients do
-//! not.
+//! Kafka Streams and Kafka Connect, unmodified. They use broker features that plain clients do not.
 
 use std::fs;
 

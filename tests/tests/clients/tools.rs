@@ -13,7 +13,7 @@ use ottla_tests::peer::{Kind, Peer, chosen, ottla_binary};
 use ottla_tests::program::{Dialogue, Ended, command, from_base64, java, run_with};
 use ottla_tests::wire::until_published;
 
-/// What is particular to one run is masked: addresses, topic ids, member ids, stack traces, and the
+/// Masks the parts that vary between runs: addresses, topic ids, member ids, stack traces, and the
 /// table of options after a wrong command line.
 fn masked(peer: &Peer, text: &str) -> String {
     let text = text.replace(&peer.bootstrap(), "<bootstrap>");
@@ -63,7 +63,7 @@ fn in_order(line: &str) -> String {
     line.to_owned()
 }
 
-/// One step: a tool's class, its arguments, and what is typed into it.
+/// One step: a tool's class, its arguments, and its standard input.
 type Step<'a> = (&'a str, &'a [&'a str], &'a str);
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
@@ -190,7 +190,7 @@ fn compare(steps: &[Step<'_>]) {
 
 /// Apache Kafka's tools log their errors in their logger's form.
 fn first_complaint(said: &Said) -> Said {
-    // What is logged as a warning besides.
+    // Skip the warning that is logged in addition.
     let err =
         said.err.lines().find(|line| !line.starts_with("WARN New offset")).unwrap_or_default().to_owned();
     Said { err, ..said.clone() }

@@ -1,5 +1,5 @@
-//! Where Ottla is known to answer differently, and why. What is not listed here fails the test, and
-//! so does an entry that nothing meets any more.
+//! Known differences in Ottla's answers, with reasons. An unlisted difference fails the test, and
+//! so does an unused entry.
 
 /// A difference that is known.
 pub struct Known {

@@ -1,4 +1,4 @@
-//! What differs between any two clusters, and the words for it.
+//! Masks the values that differ between any two clusters.
 
 use ottla_tests::peer::cluster::Cluster;
 use ottla_tests::program::Ended;
@@ -60,7 +60,7 @@ pub fn token(text: &str) -> Option<(String, String)> {
     Some((words[at.checked_sub(1)?].to_owned(), words[at].to_owned()))
 }
 
-/// What is said of tokens without what differs: what was drawn, and dates.
+/// Masks the random token id, the HMAC and the dates in a tool's output.
 pub fn mask_token(token: Option<&(String, String)>, text: &str) -> String {
     let text = match token {
         Some((id, hmac)) => text.replace(hmac, "<hmac>").replace(id, "<token>"),

@@ -10,7 +10,7 @@ use ottla_tests::program::{Dialogue, Ended, java};
 
 use crate::{known, masks};
 
-/// How long what is told to a cluster may take to be true everywhere.
+/// How long a change may take to reach every node.
 const SOON: Duration = Duration::from_secs(20);
 
 /// What all nodes are told.

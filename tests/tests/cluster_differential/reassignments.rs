@@ -51,7 +51,7 @@ fn at_once(pair: &mut Pair) {
     for file in ["wrong", "nowhere", "nobody", "twice"] {
         let file = format!("{{file:{file}.json}}");
         reassign(pair, &["--execute", "--reassignment-json-file", &file]);
-        // What is said of a broker that is not there the tool waits for.
+        // The tool would wait for an answer from the nonexistent broker.
         if !file.contains("nobody") {
             reassign(pair, &["--verify", "--reassignment-json-file", &file]);
             reassign(pair, &["--cancel", "--reassignment-json-file", &file]);

@@ -25,8 +25,8 @@ impl Differences {
         self.found.is_empty()
     }
 
-    /// Takes out what is known of this family, and says why it differs. What is known and was not
-    /// met is an error.
+    /// Removes this family's known differences, and notes their reasons. A known difference that
+    /// did not occur is an error.
     pub fn without_known(mut self, family: &str) -> Result<Self, String> {
         let known: Vec<&Known> = KNOWN.iter().filter(|known| known.family == family).collect();
         let mut unmet: BTreeSet<(usize, &str)> = BTreeSet::new();

@@ -1,5 +1,5 @@
-//! What was compared, API by API and version by version, over all families: the last one to end
-//! prints the table, and looks for gaps.
+//! Coverage of the comparison by API and version. The last family to finish prints the table and
+//! looks for gaps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -41,7 +41,7 @@ pub fn ended(subject: &Peer, differences: &Differences) {
 }
 
 fn print(subject: &Peer, all: &Coverage) {
-    // Of tests that pass, what is printed in the usual way is not shown.
+    // The test harness hides the ordinary output of passing tests.
     let mut table = "| API | versions: answers compared | differs |\n|---|---|---|\n".to_owned();
     let mut gaps = Vec::new();
     for (key, range) in advertised(subject.address()) {

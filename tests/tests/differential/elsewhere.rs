@@ -1,5 +1,5 @@
-//! What a broker says of partitions and groups that are another's, and of those that nobody leads
-//! any more: three brokers of each kind, of which one is the controller.
+//! A broker's answers about partitions and groups that have another leader or none. Each cluster
+//! has three brokers, and one of them is the controller.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::LazyLock;
@@ -265,7 +265,7 @@ fn leave(session: &mut Session, topics: &[Topic]) {
     }
 }
 
-/// Whoever leads next knows the producers, and where the epochs ended.
+/// The next leader knows the producers and the end offsets of the epochs.
 fn inherit(session: &mut Session, topics: &[Topic]) {
     for (label, sequence, count) in
         [("the last again", 3, 2), ("the first again", 0, 3), ("a gap", 9, 1), ("next", 5, 1)]

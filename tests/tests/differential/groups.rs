@@ -225,7 +225,7 @@ fn joins_refused(session: &mut Session) {
         ("bad instance", JoinGroupRequest { group_instance_id: Some("no spaces".into()), ..good }),
     ];
     for (label, request) in cases {
-        // A group for each: what is not refused is a member there.
+        // One group per case, because an accepted join leaves a member behind.
         let own = session.name(&format!("refused-{}", label.replace(' ', "-")));
         let group_id = if request.group_id.is_empty() { request.group_id } else { own };
         let request = fitted(session, JoinGroupRequest { group_id, ..request });

@@ -1,5 +1,5 @@
-//! Bodies that are none, of every API that both advertise, at every version: whether the connection
-//! is closed, and what is answered where it is not, must agree.
+//! Malformed bodies for every API and version that both brokers advertise. Both must close the
+//! connection, or give the same answer.
 
 #[path = "../../codec/common/mod.rs"]
 #[allow(dead_code)]

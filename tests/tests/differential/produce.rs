@@ -109,7 +109,7 @@ fn batches(session: &mut Session) {
     for (label, records) in cases {
         session.ask(label, &request(-1, &topic, 0, records));
     }
-    // What is wrong in one partition is the whole request's where Kafka looks at it first.
+    // An error in one partition fails the whole request if Kafka checks for it up front.
     let other = session.topic("other", 2, KEPT);
     let wrong = [
         ("noise", records(Bytes::from_static(&[7; 100]))),

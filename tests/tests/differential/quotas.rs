@@ -1,4 +1,4 @@
-//! Quotas of clients and what becomes of those who use too much; credentials for SCRAM.
+//! Client quotas, throttling, and SCRAM credentials.
 
 use std::time::{Duration, Instant};
 
@@ -97,7 +97,7 @@ fn describing(components: &[(&str, i8, Option<&str>)], strict: bool) -> Describe
     DescribeClientQuotasRequest { components: components.iter().map(component).collect(), strict }
 }
 
-/// So much that nobody is throttled.
+/// A quota too high to throttle any client.
 const PLENTY: f64 = 1e12;
 const PRODUCER: &str = "producer_byte_rate";
 const CONSUMER: &str = "consumer_byte_rate";
@@ -442,7 +442,7 @@ fn about(label: &str, throttle_ms: i32, expected_ms: i32) {
 
 fn mutations(session: &mut Session) {
     let names = ["first", "second", "third"].map(|stem| session.name(stem));
-    // A tenth a second: 1.1 at once, of which one can be taken more than there are.
+    // A rate of 0.1 per second allows a burst of 1.1, and one request may overdraw it.
     limit(session, "admin", MUTATIONS, 0.1);
     session.ask_at("a first topic", &creating(&names[0], 3), 7);
     let second = session.quietly_at(&creating(&names[1], 1), 7);

@@ -1,5 +1,5 @@
-//! SASL, ACLs and delegation tokens where there is no authorizer and nobody authenticates: what a
-//! broker refuses, and how.
+//! A broker's refusals of SASL, ACL and delegation token requests when it has no authorizer and no
+//! authentication.
 
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_delegation_token_request::CreatableRenewers;

@@ -1,5 +1,5 @@
-//! Client telemetry (KIP-714): without a receiver, which neither broker has by itself, clients are
-//! not told of it; who asks all the same is answered.
+//! Client telemetry (KIP-714). Neither broker has a receiver by default, so its APIs are not
+//! advertised, but requests are still answered.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn set(session: &Session, values: &[(&str, &str)]) -> IncrementalAlterConfigsReq
     incremental(CLIENT_METRICS, &session.name("subscription"), &operations)
 }
 
-/// Asks what is wanted, and notes what does not differ by chance; the number of the subscription.
+/// Fetches the subscription, records its deterministic fields, and returns its id.
 fn ask(session: &mut Session, label: &str, client_instance_id: Uuid) -> i32 {
     let request = GetTelemetrySubscriptionsRequest { client_instance_id };
     let answer = session.ask_at(label, &request, 0).expect("an answer");

@@ -1,4 +1,4 @@
-//! What a broker answered, as lines `path = value` with all that may differ masked.
+//! A broker's answers as `path = value` lines, with variable values masked.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

@@ -1,5 +1,5 @@
-//! Three nodes with two log directories each, one of which fails (KIP-858): the others go on with
-//! what it led.
+//! Three nodes with two log directories each (KIP-858). When a directory fails, the other nodes
+//! take over the partitions led from it.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Disks that are full, and directories that fail: nothing acknowledged is lost, what can be served
-//! is, and what was refused is served again when its reason has gone.
+//! Full disks and failing directories: nothing acknowledged is lost, and unaffected requests are
+//! served. Refused requests succeed again once the cause is gone.
 
 mod cluster;
 mod moves;
@@ -156,7 +156,7 @@ fn a_directory_that_fails_goes_alone() {
     fs::remove_dir_all(&place).expect("removed");
 }
 
-/// What is answered to who asks where a partition ends.
+/// The error code of a ListOffsets request for the partition's end.
 fn end(writer: &mut Writer, partition: i32) -> ErrorCode {
     let asked = ListOffsetsPartition {
         partition_index: partition,
@@ -199,8 +199,8 @@ fn told(writer: &mut Writer, partition: i32) -> Told {
     }
 }
 
-/// A start without one of two directories; what is told of a partition in it, and of one in the
-/// other.
+/// Starts a broker with one of its two directories missing. Returns its answers for a partition in
+/// that directory and for one in the other.
 fn told_without_a_directory(kind: Kind) -> [Told; 2] {
     let place = std::env::temp_dir().join(format!("ottla-without-{kind:?}-{}", std::process::id()));
     let [kept, lost] = ["kept", "lost"].map(|name| place.join(name));

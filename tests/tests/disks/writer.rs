@@ -66,7 +66,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Until it is taken, by whoever leads.
+    /// Retries the write until the current leader accepts it.
     pub fn write_at_last(&mut self, partition: i32) {
         let began = Instant::now();
         while let Err(error) = self.write(partition) {

@@ -27,7 +27,7 @@ use ottla_tests::recorded::{self, Source};
 use ottla_tests::wire::create_topic;
 use sides::{Asked, Core, Kafka};
 
-/// How both are configured: rebalances complete at once unless somebody is missing, and no session
+/// Settings for both sides: rebalances complete at once unless a member is missing, and no session
 /// ends during a seed.
 const OVERRIDES: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "1"),
@@ -278,7 +278,7 @@ impl Run {
     }
 }
 
-/// A text with names for the member ids in it; ids that nobody was told are all alike.
+/// Replaces member ids with names. Ids that no client received share one placeholder.
 fn named(names: &BTreeMap<String, String>, mut text: String) -> String {
     for (id, name) in names {
         text = text.replace(id.as_str(), name);

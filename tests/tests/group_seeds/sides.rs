@@ -127,8 +127,8 @@ impl Kafka {
         asked.stream = self.send(request).stream;
     }
 
-    /// Who asks what there is is told what is committed, and who joins may be answered before his
-    /// group is: what is written after it is committed later.
+    /// Waits for earlier writes by committing an offset after them. Queries see only committed
+    /// state, and a join may be answered before its group is committed.
     fn until_committed(&self) {
         let partition = OffsetCommitRequestPartition { committed_offset: 1, ..Default::default() };
         let topic = OffsetCommitRequestTopic {

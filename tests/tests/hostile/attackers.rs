@@ -1,4 +1,4 @@
-//! Who means no good: each kind in a thread of its own.
+//! The hostile clients, each kind in its own thread.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -60,7 +60,7 @@ impl Attackers {
         self.missing.load(Ordering::Relaxed) == 0
     }
 
-    /// What they did.
+    /// Waits for the clients' threads, and returns each kind's count.
     pub fn end(self) -> String {
         let kinds = self.kinds.into_iter();
         kinds.map(|(name, thread)| format!("{} {name}\n", thread.join().expect(name))).collect()
@@ -126,7 +126,7 @@ fn slow_readers(attack: &Attack) -> usize {
     bytes
 }
 
-/// Each asks for what is made in memory, again and again.
+/// Each client keeps requesting responses that are built in memory, and never reads them.
 fn never_readers(attack: &Attack) -> usize {
     let topic = |number: usize| MetadataRequestTopic {
         name: Some(format!("there-is-no-such-topic-{number}").into()),
@@ -251,7 +251,7 @@ fn hostile_lengths(attack: &Attack) -> usize {
     count
 }
 
-/// What is well-formed and large: a batch that unpacks to a hundred times its size, very many
+/// Large but well-formed requests: a batch that unpacks to a hundred times its size, very many
 /// partitions, sessions, long metadata.
 fn crowded(attack: &Attack) -> usize {
     let partition = |partition| FetchPartition { partition, ..FetchPartition::default() };

@@ -1,5 +1,5 @@
-//! Thousands of clients that mean no good, while others are served: nobody's bytes take the
-//! server's memory, and nothing is lost.
+//! Thousands of hostile clients beside ordinary ones. No client exhausts the server's memory, and
+//! nothing is lost.
 //!
 //! Of time nothing is asserted but that there is an end: how long the others wait is printed.
 

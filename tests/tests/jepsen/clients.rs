@@ -76,7 +76,7 @@ impl Partition {
         Self { index, clients: clients.collect(), leader: None, epoch: 0 }
     }
 
-    /// The leader's client, once somebody knows it.
+    /// The client for the leader, if any node can name the leader.
     fn leader(&mut self) -> Option<&mut Client> {
         if self.leader.is_none() {
             self.look();
@@ -84,13 +84,13 @@ impl Partition {
         self.clients.get_mut(self.leader?)
     }
 
-    /// Asks somebody else the next time.
+    /// Forgets the leader, so that the next request looks it up again.
     fn lost(&mut self) {
         self.leader = None;
         thread::sleep(PAUSE);
     }
 
-    /// Asks all until one knows an epoch that is no older than what is known.
+    /// Asks each node until one names a leader whose epoch is at least the last one seen.
     fn look(&mut self) {
         let topic = MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
@@ -150,7 +150,7 @@ impl Partition {
         })
     }
 
-    /// What is committed from an offset on, or nothing where the leader changes just now.
+    /// The committed records from an offset on; `None` during a leader change.
     fn fetch(&mut self, fetch_offset: i64) -> Option<Vec<(i64, String)>> {
         let (partition, current_leader_epoch) = (self.index, self.epoch);
         let leader = self.leader()?;

@@ -1,4 +1,4 @@
-//! What clients have seen, and whether a log can be what they saw.
+//! The clients' observations, and the check that one log explains them all.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What is done to the nodes, drawn from a seed.
+//! Faults for the nodes, drawn from a seed.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -22,15 +22,15 @@ enum Fault {
     Stop,
     Hang,
     RollingRestart,
-    /// A node hears nobody and is heard by nobody.
+    /// A node's links to the others are cut in both directions.
     Isolate,
     /// A node hears others, and is not heard.
     Mute,
-    /// A node is heard, and hears nobody.
+    /// A node can send to the others, but receives nothing from them.
     Deafen,
     /// Two nodes that reach each other only by way of the third.
     Bridge,
-    /// A link that loses most of what is sent.
+    /// A link that flaps, and so drops most packets.
     Slow,
 }
 

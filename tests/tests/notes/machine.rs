@@ -62,7 +62,7 @@ fn prepare() {
     run("chmod +x /opt/docker/*");
     let path = env::var("PATH").unwrap_or_default();
     let path = format!("/opt/kafka/bin:/opt/docker:{}:{path}", python.display());
-    // Nobody else runs yet who could read it.
+    // No other process that could read the file is running yet.
     fs::write("/opt/path", path).expect("written");
 }
 
@@ -78,7 +78,7 @@ fn run(script: &str) {
     assert!(status.success(), "{script}");
 }
 
-/// A shell: what is typed goes to the program that runs in it, or to the shell itself.
+/// A shell. Input goes to its running program, or else to the shell itself.
 #[derive(Debug)]
 pub struct Terminal {
     name: &'static str,

@@ -127,7 +127,7 @@ fn two_brokers_on_one_machine() {
             "k/bin/kafka-run-class.sh kafka.tools.GetOffsetShell --broker-list localhost:9092 --topic both";
         assert_eq!(run(offsets).trim(), "both:0:0\nboth:1:0");
 
-        // What they know stays when all of them stop, whoever comes back first.
+        // The metadata survives a stop of all nodes, in any order of restart.
         run(
             "k/bin/kafka-server-stop.sh; until ! jps | grep -q Kafka; do sleep 0.1; done; k/bin/zookeeper-server-stop.sh",
         );

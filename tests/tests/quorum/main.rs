@@ -19,7 +19,7 @@ use ottla_tests::peer::cluster::{CLUSTER_ID, Cluster, Roles, Status};
 use ottla_tests::program;
 use ottla_tests::wire::Wire;
 
-/// A snapshot for every few records, of which only the newest are kept.
+/// Takes a snapshot every few records, and keeps only the newest.
 const SNAPSHOTS: [(&str, &str); 2] =
     [("metadata.log.max.record.bytes.between.snapshots", "4000"), ("metadata.max.retention.bytes", "8000")];
 /// Apache Kafka looks for what may go once a minute.
@@ -34,7 +34,7 @@ fn is_caught_up(status: &Status) -> bool {
 fn another_leader(quorum: &mut Cluster) -> (usize, usize) {
     let before = quorum.until("a leader", is_caught_up);
     quorum.kill(before.leader_id);
-    // One that has just been elected does not know what is committed.
+    // A newly elected leader does not know the high watermark yet.
     let after = quorum.until("another leader", |status| {
         let is_another = status.leader_id != before.leader_id && status.leader_epoch > before.leader_epoch;
         is_another && status.high_watermark >= 0
@@ -142,7 +142,7 @@ fn levels_that_a_node_does_not_know_are_refused_alike() {
             another_leader(&mut quorum);
             continue;
         }
-        // One that only Apache Kafka knows, those of a release to come, and one of nobody's.
+        // A level of `share.version`, levels of future releases, and a made-up feature.
         let levels = ["share.version=1", "metadata.version=31", "metadata.version=99", "nothing.version=1"];
         let mut answers = levels.map(|level| upgrade(&quorum, level)).to_vec();
         answers.extend([None, Some(29), Some(30)].map(|max| registration(&quorum, leader_id, max)));
@@ -155,8 +155,7 @@ fn levels_that_a_node_does_not_know_are_refused_alike() {
     assert_eq!(said[0].1.iter().filter(|answer| answer.contains("does not support")).count(), 2);
 }
 
-/// What the active controller says to a feature's new level, whoever it or the one that it speaks
-/// of is.
+/// The active controller's answer to a feature upgrade, with controller identities masked.
 fn upgrade(quorum: &Cluster, level: &str) -> String {
     let bootstrap = quorum.bootstrap();
     let all = ["--bootstrap-controller", &bootstrap, "upgrade", "--feature", level];
@@ -196,7 +195,7 @@ fn configure(quorum: &Cluster, leader_id: usize) {
     let address = (Ipv4Addr::LOCALHOST, quorum.ports(leader_id).0).into();
     let config =
         AlterableConfig { name: "noise".into(), config_operation: 0, value: Some("x".repeat(5_000).into()) };
-    // A broker's, of which controllers check nothing.
+    // A broker config, because controllers do not validate those.
     let resource =
         AlterConfigsResource { resource_type: 4, resource_name: "1".into(), configs: vec![config] };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };

@@ -1,5 +1,5 @@
-//! What a broker that is not the active controller passes on: every version of it is answered as by
-//! Apache Kafka.
+//! Requests that a broker forwards to the active controller: every version is answered as by Apache
+//! Kafka.
 
 use std::fmt::Debug;
 

@@ -1,5 +1,5 @@
-//! What a controller says about credentials, quotas, ACLs and delegation tokens, to whoever speaks
-//! to it itself and has not authenticated, and to brokers that pass requests on in envelopes.
+//! A controller's answers about credentials, quotas, ACLs and delegation tokens: to direct,
+//! unauthenticated clients, and to brokers that forward requests in envelopes.
 
 use std::fmt::Debug;
 use std::net::Ipv4Addr;
@@ -33,7 +33,7 @@ fn what_concerns_security_is_answered_alike() {
     assert!(theirs.len() == ours.len() && differing.is_empty(), "{differing:#?}");
 }
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug)]
 enum By {
     Itself,
@@ -147,7 +147,7 @@ fn security(quorum: &Cluster, by: By) -> Vec<String> {
     said
 }
 
-/// Envelopes of which a part is wrong.
+/// Sends envelopes that each have one invalid part.
 fn broken(quorum: &Cluster) -> Vec<String> {
     type Change = fn(&mut EnvelopeRequest);
     fn frame(envelope: &mut EnvelopeRequest, change: fn(&mut Vec<u8>)) {

@@ -2,8 +2,7 @@
 //! and to Ottla, the old tools and the old consumer of Apache Kafka, what survives a `kill -9`, and
 //! an ensemble of three.
 //!
-//! `OTTLA_TEST_PEERS=kafka` has kazoo ask Apache ZooKeeper: a scenario that passes there tests what
-//! is true.
+//! `OTTLA_TEST_PEERS=kafka` runs kazoo against Apache ZooKeeper, to validate the scenarios.
 
 mod client;
 mod differential;

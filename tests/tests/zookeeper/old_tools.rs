@@ -99,8 +99,7 @@ impl Old {
         }
     }
 
-    /// Runs the tools, each after the other: what they print, without what is no two clusters'
-    /// same.
+    /// Runs the tools in turn. Returns their output without the cluster-specific parts.
     fn run(&self, plan: &str) -> Vec<String> {
         self.wait(|tree| tree.contains_key("/brokers/ids/1") && tree.contains_key("/controller"));
         let (zookeeper, kafka) = (self.zookeeper.address.to_string(), self.kafka.to_string());

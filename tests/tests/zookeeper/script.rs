@@ -1,5 +1,5 @@
-//! Requests as lines: `create /a data open 0`, `get /a watch`; and answers as text, without what is
-//! no two servers' same.
+//! Requests as lines (`create /a data open 0`, `get /a watch`), and answers as text without the
+//! server-specific parts.
 
 use ottla_core::zookeeper::jute::{Malformed, Reader, Writer};
 

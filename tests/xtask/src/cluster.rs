@@ -17,7 +17,7 @@ const BROKERS: usize = 9092;
 const CONTROLLERS: usize = 19092;
 const CLUSTER_ID: &str = "Vt6ZAsSRQzKTlHsmVVl1bw";
 
-/// Builds what is missing, formats the nodes that are new, and runs them until they are stopped.
+/// Builds the server if needed, formats new nodes, and runs all nodes until they are stopped.
 pub fn cluster(arguments: &[&str]) -> Outcome {
     let count = arguments.first().and_then(|count| count.parse().ok()).unwrap_or(3_usize);
     if !(1..=NODES_MAX).contains(&count) {

@@ -1,4 +1,4 @@
-//! What a developer does often, in one place: `cargo xtask --help`.
+//! Common developer tasks: `cargo xtask --help`.
 
 mod cluster;
 mod dist;

@@ -13,8 +13,8 @@ const BUILD_MAX: Duration = Duration::from_secs(20 * 60);
 
 /// What a first visit may load, compressed.
 const FIRST_LOAD_BYTES_MAX: u64 = 2_500_000;
-/// What of it is there first: texts, a terminal that takes what is typed, and a picture of the
-/// cluster.
+/// The limit for the part that loads first: texts, a terminal that accepts input, and a picture of
+/// the cluster.
 const SHELL_BYTES_MAX: u64 = 300_000;
 
 /// What a visit loads once the page can be used ...

@@ -24,7 +24,7 @@ pub struct Given {
     pub full: bool,
     /// Keep what Apache Kafka answers.
     pub record: bool,
-    /// What is drawn at random is drawn from here on.
+    /// The first seed for randomised tests.
     pub seed: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Where things are: the repository, and the folder of tools that clones share.
+//! The paths of the repository and of the tools folder that clones share.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! What tests and the page need beyond a Rust toolchain: each is found, or installed once and kept.
+//! Tools that tests and the page need beyond Rust. Each is found, or installed once and kept.
 //!
 //! Programs of Cargo's go to its home (shared by all checkouts), everything else to `.tools`, which
 //! git ignores.
@@ -275,8 +275,8 @@ fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
     })
 }
 
-/// Runs `install` for a folder below `.tools`, unless what is `wanted` is there; half an
-/// installation counts as none.
+/// Runs `install` for a folder below `.tools`, unless it already holds the `wanted` version. A
+/// partial installation counts as none.
 fn installed(name: &str, wanted: &str, install: impl FnOnce(&Path) -> Outcome) -> Outcome {
     let place = folder().join(name);
     let done = place.join(".installed");

@@ -53,7 +53,7 @@ fn build_page(server: &mut Child) -> Outcome {
     println!(
         "the page is being built, which takes some minutes the first time: http://localhost:8080 shows how far it is"
     );
-    // After whoever uses the server.
+    // Build at low priority, so that the server stays responsive.
     let mut build = Command::new("nice");
     build.arg(std::env::current_exe()?).arg("page").current_dir(root());
     let mut build =

@@ -174,7 +174,7 @@ pub struct App {
     engine: Option<Engine>,
     /// Without frames, which come and go.
     view: Rc<View>,
-    /// The engine has no world yet: what is seen is the page's own.
+    /// The engine has no world yet, so the page shows a placeholder.
     is_awaited: bool,
     /// The newest one, while the last one rests.
     waiting: Option<View>,
@@ -198,13 +198,13 @@ pub struct App {
     own_lesson: Option<String>,
     /// A visitor's file, until it is known to be a lesson.
     offered: Option<String>,
-    /// What is wrong with the lesson's file.
+    /// The reason why the lesson's file was rejected.
     no_lesson: Option<String>,
     /// Nothing happened that was worth stopping at.
     is_quiet: bool,
-    /// Terminals that are only names until somebody wants them.
+    /// Terminals shown only by name until the visitor opens them.
     put_away: Vec<u8>,
-    /// A world has begun whose programs run in terminals that nobody has opened yet.
+    /// A new world runs programs in terminals that the visitor has not opened yet.
     puts_away: bool,
     hues: Rc<Hues>,
     is_playing: bool,

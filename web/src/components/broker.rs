@@ -1,4 +1,4 @@
-//! The head of a broker: what it is, how it is, and what may be done to it.
+//! A broker's header: its identity, state and actions.
 
 use yew::prelude::*;
 
@@ -43,7 +43,7 @@ pub fn is_unwell(broker: &BrokerView) -> bool {
     !broker.is_running || broker.is_paused || broker.is_cut_off
 }
 
-/// Words for what is not as it should be.
+/// Labels for a broker's abnormal states.
 fn states(broker: &BrokerView) -> impl Iterator<Item = Text> {
     let is_joining = broker.is_fenced && !is_unwell(broker);
     let all = [

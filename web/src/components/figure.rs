@@ -6,9 +6,9 @@ use super::parts::{drawing, element, group, label, path, rect};
 
 const LABEL: f64 = 66.0;
 const CELL: f64 = 24.0;
-/// A row, with what is written above and below its cells.
+/// The height of a row with labels above and below its cells.
 const ROW: f64 = 52.0;
-/// A row where nothing is.
+/// The height of a row without labels.
 const PLAIN: f64 = 28.0;
 const WIDTH: f64 = 228.0;
 

@@ -1,4 +1,4 @@
-//! Wire: a frame as bytes and as fields, each of which shows the other.
+//! Wire: a frame as bytes and as fields, with linked highlighting.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! Groups and lag: who reads what, how far, how that went, and what to make of it.
+//! Groups and lag: assignments, positions, their history, and a verdict.
 
 use std::rc::Rc;
 
@@ -168,7 +168,7 @@ fn row(props: &LagProps, group: &GroupView, offset: &OffsetView, past: &GroupPas
     )
 }
 
-/// What is read of a log, and what is not.
+/// A bar that shows the read and unread parts of a log.
 fn bar(offset: &OffsetView) -> Html {
     let x = |at: i64| 8.0 + BAR * at as f64 / offset.log_end.max(1) as f64;
     let (committed, end) = (x(offset.committed), x(offset.log_end));

@@ -1,4 +1,4 @@
-//! The drawing as tables, for those who do not see it.
+//! The drawing as tables, for screen readers.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -55,7 +55,7 @@ fn table(lang: Lang, view: &View) -> Html {
     element("div", "unseen", vec![element("table", "replicas", table)])
 }
 
-/// The view as it was a moment ago at most: nobody reads faster.
+/// The view, with its updates slowed to reading speed.
 #[hook]
 fn use_now_and_then(view: &Rc<View>) -> Rc<View> {
     let told = use_state(|| view.clone());

@@ -1,4 +1,4 @@
-//! What the page draws.
+//! The page's components.
 
 mod app;
 mod broker;

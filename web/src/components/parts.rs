@@ -21,7 +21,7 @@ pub fn button(class: &'static str, text: &str, onclick: Callback<MouseEvent>) ->
     html! { <button {class} {onclick}>{ text }</button> }
 }
 
-/// One of several buttons, of which one is current.
+/// A button in a group that has one current choice.
 pub fn choice(
     class: &'static str,
     is_current: bool,

@@ -1,4 +1,4 @@
-//! Instead of the drawing, or above the last one: loading and what went wrong.
+//! Loading and error screens, shown instead of the drawing or over the last one.
 
 use yew::prelude::*;
 

@@ -199,7 +199,7 @@ impl<'a> Arrow<'a> {
         let flight = &said.flight;
         let (from, to) = (at(flight.from), at(flight.to));
         let top = axis.y(flight.sent_us);
-        // What is still on its way is drawn as far as it has come.
+        // A frame in flight is drawn as far as it has travelled.
         let travels = flight.arrives_us.saturating_sub(flight.sent_us).max(1) as f64;
         let share = (now_us.saturating_sub(flight.sent_us) as f64 / travels).clamp(0.15, 1.0);
         let foot = axis.y(flight.arrives_us).max(top + 4.0);

@@ -38,7 +38,7 @@ pub struct TerminalProps {
     pub ran: Option<AttrValue>,
     pub view: Rc<View>,
     pub typed: Option<Typed>,
-    /// Why what is typed has to wait.
+    /// The reason why input has to wait.
     pub note: Option<Text>,
     pub is_running: bool,
     pub on_active: Callback<u8>,

@@ -63,7 +63,7 @@ impl Lang {
         format!("{} {}", self.text(Text::TerminalLabel), u16::from(id) + 1)
     }
 
-    /// What is done to a broker.
+    /// The label of an action on a broker, in the language's word order.
     pub fn about_broker(self, verb: Text, id: i32) -> String {
         match self {
             Lang::Ko => format!("broker {id} {}", self.text(verb)),

@@ -69,7 +69,7 @@ pub struct Settings {
     pub tab: Tab,
     /// The cluster is the one of the server that the page came from.
     pub is_attached: bool,
-    /// Large, for those who sit at the back.
+    /// Presentation mode: large enough to read from the back of a room.
     pub is_presented: bool,
     /// The link's recording is played from the beginning of its lesson.
     pub reruns: bool,

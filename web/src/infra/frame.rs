@@ -1,4 +1,4 @@
-//! When the browser draws.
+//! Callbacks tied to the browser's painting.
 
 use wasm_bindgen::prelude::*;
 use yew::Callback;
@@ -10,7 +10,7 @@ pub fn now_ms() -> f64 {
     window().performance().map_or(0.0, |performance| performance.now())
 }
 
-/// Calls `drawn` once the browser has drawn what the page has become; never while nobody sees it.
+/// Calls `drawn` after the browser's next paint. It is not called while the page is hidden.
 pub fn after_frame(drawn: Callback<()>) {
     let on_frame = Closure::once_into_js(move || {
         let on_drawn = Closure::once_into_js(move || drawn.emit(()));

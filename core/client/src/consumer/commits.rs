@@ -1,5 +1,4 @@
-//! What a member tells its group: how far it has read, regularly, and once more before its
-//! partitions may go to others.
+//! A member's offset commits: periodic, and once more before its partitions are revoked.
 
 use ottla_base::time::Instant;
 use ottla_protocol::messages::OffsetCommitResponse;
@@ -101,7 +100,7 @@ impl Consumer {
         let has_read = self.positions.values().any(|position| position.consumed.is_some());
         if until > now && self.config.enable_auto_commit && has_read {
             if asked.is_none() && not_before <= now {
-                // Without a coordinator there is nobody to ask: it is being looked for.
+                // No commit is sent while the coordinator is still being looked up.
                 let asked = self.send_commit(now, |_| true);
                 let not_before = now.plus_ms(self.config.session.retry_backoff_ms);
                 self.last_commit = Some(LastCommit { not_before, asked, until });

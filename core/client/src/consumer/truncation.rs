@@ -1,5 +1,5 @@
-//! Whether a new leader has what was read from the one before (KIP-320): after an unclean election
-//! the logs may part below the position.
+//! Detects log truncation after a leader change (KIP-320). After an unclean election the logs may
+//! diverge below the consumer's position.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;

@@ -1,4 +1,4 @@
-//! What becomes of a batch that is too large for its topic: its records go in smaller ones.
+//! Splits a batch that is too large for its topic into smaller ones.
 
 use std::collections::VecDeque;
 

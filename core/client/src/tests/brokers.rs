@@ -37,7 +37,7 @@ pub struct Brokers {
     pub now_ms: u64,
     /// Leaders of the partitions with their epochs.
     pub leaders: Vec<(i32, i32)>,
-    /// Ports at which nobody listens.
+    /// Ports that refuse connections.
     pub refused: BTreeSet<u16>,
     links: Vec<(LinkId, u16)>,
 }
@@ -145,7 +145,7 @@ impl Brokers {
     }
 }
 
-/// What is tested.
+/// The client under test.
 pub trait Client {
     fn tick(&mut self, now: Now);
     fn handle(&mut self, now: Now, event: LinkEvent);

@@ -1,4 +1,4 @@
-//! Which log is worth cleaning, and how far.
+//! Chooses the log to clean, and the range.
 
 use ottla_base::time::Timestamp;
 
@@ -23,7 +23,7 @@ pub struct LogToClean {
 }
 
 impl LogToClean {
-    /// The part of the log that is dirty, of what is clean or cleanable; 0 of nothing.
+    /// Cleanable bytes as a share of clean plus cleanable bytes; 0 if there are none.
     pub fn dirty_ratio(&self) -> f64 {
         match self.clean_bytes.saturating_add(self.cleanable_bytes) {
             0 => 0.0,

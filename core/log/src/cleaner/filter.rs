@@ -1,4 +1,4 @@
-//! What compaction keeps of a batch.
+//! Decides which records of a batch survive compaction.
 
 use bytes::Bytes;
 use ottla_base::time::Timestamp;

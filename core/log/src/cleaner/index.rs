@@ -1,5 +1,4 @@
-//! The first pass of a cleaning: which is the last offset of each key in the part of the log that
-//! is not compacted yet.
+//! The first pass of a cleaning: finds each key's last offset in the dirty part of the log.
 
 use std::collections::VecDeque;
 

@@ -107,7 +107,7 @@ pub enum Step<F> {
 /// What a cleaning did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleaningStats {
-    /// Where it began.
+    /// The start of the dirty range when the cleaning began.
     pub first_dirty_offset: i64,
     /// Where the next one begins.
     pub next_dirty_offset: i64,
@@ -197,7 +197,7 @@ impl<S: LogStore> Cleaning<S> {
         self.proceed(store, compressors, log, now).map_err(|error| error.in_dir(log.dir()))
     }
 
-    /// Whether what is being written anew is still part of the log.
+    /// Whether the segments being rewritten are still part of the log.
     fn has_its_segments(&self, log: &Log<S>) -> bool {
         match &self.phase {
             Phase::Rewriting { current: Some(rewrite), .. } => {
@@ -207,7 +207,7 @@ impl<S: LogStore> Cleaning<S> {
         }
     }
 
-    /// Removes what is not finished.
+    /// Removes the files of an unfinished rewrite.
     pub fn abandon(&mut self, store: &mut S, log: &Log<S>) -> Result<(), LogError> {
         if let Phase::Rewriting { current, .. } = &mut self.phase
             && let Some(rewrite) = current.take()
@@ -217,8 +217,7 @@ impl<S: LogStore> Cleaning<S> {
         Ok(())
     }
 
-    /// Takes all steps at once. For tests and for logs that nobody else uses: nothing is synced in
-    /// between.
+    /// Runs all steps at once, with no sync in between. For tests and logs with no other user.
     pub fn run(
         mut self,
         store: &mut S,

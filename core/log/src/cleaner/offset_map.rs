@@ -1,8 +1,7 @@
 //! The last offset of each key, in bounded memory: Kafka's `SkimpyOffsetMap`.
 //!
-//! Keys are known by 128 bits of hash only; an entry is 24 bytes however long its key. The hash is
-//! keyed at random for each cleaning, so that nobody can make two keys that the cleaner takes for
-//! one.
+//! Only a 128-bit hash of each key is stored, so an entry is always 24 bytes. The hash is keyed at
+//! random for each cleaning, so a producer cannot craft colliding keys.
 
 use std::fmt;
 use std::hash::Hasher as _;

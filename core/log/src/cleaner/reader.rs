@@ -29,8 +29,8 @@ impl BatchReader {
     /// The next batch; `None` at the end of the segment. Reads `chunk_bytes` at once, or a batch
     /// that is larger.
     ///
-    /// Errors: [`LogError::Corrupt`] for what is no whole batch, or has a wrong checksum: rewriting
-    /// it would give it a right one.
+    /// Errors: [`LogError::Corrupt`] for an incomplete batch or a wrong checksum, which a rewrite
+    /// would otherwise replace with a valid one.
     pub fn next<S: LogStore>(
         &mut self,
         store: &mut S,

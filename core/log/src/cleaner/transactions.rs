@@ -1,5 +1,4 @@
-//! Which transactions the cleaner is in the middle of, so that it knows what was aborted and which
-//! markers nobody needs.
+//! Tracks open transactions during a cleaning, to find aborted batches and obsolete markers.
 //!
 //! A marker stays until no batch of its transaction is left, and then for `delete.retention.ms`, so
 //! that a reader who has seen records of the transaction sees its end too (KIP-98, KIP-534).
@@ -24,15 +23,15 @@ pub(super) struct Transactions {
 /// What a marker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// Batches of the transaction were there: the marker stays. An aborted one belongs into the
-    /// index of what is written.
+    /// The transaction still had batches, so its marker stays. If aborted, it belongs in the new
+    /// segment's index.
     HadBatches(Option<AbortedTxn>),
     /// Nothing of the transaction is left.
     Empty,
 }
 
 impl Transactions {
-    /// Adds what the index says was aborted; what is known already changes nothing.
+    /// Adds aborted transactions from the index. Adding one twice has no effect.
     pub fn expect_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
         self.ahead.extend(aborted.into_iter().map(|aborted| (aborted.first_offset, aborted)));
     }

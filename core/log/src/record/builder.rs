@@ -54,8 +54,8 @@ impl Default for BatchOptions {
     }
 }
 
-/// Builds one batch of format v2. Whoever appends keeps the batch under a bound of its own
-/// (`batch.size`, `max.message.bytes`) with the help of [`BatchBuilder::has_room_for`].
+/// Builds one batch of format v2. The caller enforces its own size limit (`batch.size`,
+/// `max.message.bytes`) with [`BatchBuilder::has_room_for`].
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     options: BatchOptions,

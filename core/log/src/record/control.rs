@@ -1,4 +1,4 @@
-//! Control records: what brokers write into the log for each other and consumers do not see.
+//! Control records, which brokers write for each other and consumers do not see.
 
 use bytes::Bytes;
 

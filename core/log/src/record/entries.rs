@@ -1,5 +1,4 @@
-//! What a broker sees of produced bytes before it validates them: one entry after the other, of
-//! whatever format.
+//! Splits produced bytes into entries of any format, before validation.
 
 use std::fmt;
 
@@ -40,7 +39,7 @@ impl fmt::Display for CorruptEntry {
     }
 }
 
-/// The entries of a buffer, in order; what is cut off at the end is none.
+/// The entries of a buffer, in order. A truncated entry at the end is ignored.
 pub fn entries(bytes: &[u8]) -> Entries<'_> {
     Entries { rest: bytes }
 }

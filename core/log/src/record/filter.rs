@@ -8,7 +8,7 @@ use super::compression::{Compression, CompressionType, Compressors};
 use super::header::{Attributes, BatchHeader, NO_TIMESTAMP};
 use super::records::{RecordError, RecordView, record_views};
 
-/// What is left of a batch.
+/// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FilteredBatch {
     /// All records stay, and the batch with its bytes.

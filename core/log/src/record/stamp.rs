@@ -1,5 +1,5 @@
-//! What the leader writes into a batch that it appends: offset, epoch and, under LogAppendTime, the
-//! time. The header is stamped in a copy on the stack and appended with the untouched body.
+//! The leader stamps each appended batch with offset, epoch and, under LogAppendTime, the time. The
+//! header is stamped in a copy on the stack and appended with the untouched body.
 
 use super::header::{ATTRIBUTES_OFFSET, BATCH_HEADER_SIZE, BatchHeader, TimestampType, crc32c};
 

@@ -1,4 +1,4 @@
-//! Batches as trees of named byte ranges, for those who look at bytes.
+//! Batches as trees of named byte ranges, for byte viewers.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! What is believed of a log without its records being read.
+//! Checks that let recovery trust a log without reading its records.
 
 use super::OpenLog;
 use crate::error::LogError;
@@ -17,7 +17,7 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
 ) -> Result<bool, LogError> {
     let Some(last) = segments.last_mut() else { return Ok(true) };
     match last.load_tail(store) {
-        // An index that leads past the end of the file hides what is before.
+        // An index that points past the end of the file hides the batches before that point.
         Ok(end) => Ok(end == options.recovery_point
             && last.times_end_below(end)
             && index_is_possible(store, last)?
@@ -27,9 +27,9 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
     }
 }
 
-/// Whether the log is as its last sync has left it, though nobody has stopped it: it ends at its
-/// recovery point, so that all of its records were synced, and what may have been written to the
-/// indexes since then has not reached them. What is in `segments` has sound ends of indexes.
+/// Whether the log is unchanged since its last sync, despite an unclean stop: it ends at its
+/// recovery point, and no later write reached its indexes. The ends of the indexes in `segments`
+/// must already be sound.
 pub(super) fn is_as_synced<S: LogStore>(
     store: &mut S,
     segments: &mut [Segment<S::File>],
@@ -39,8 +39,7 @@ pub(super) fn is_as_synced<S: LogStore>(
     else {
         return Ok(false);
     };
-    // An index that was to be rebuilt, and was not: as before, but nobody would find anything with
-    // it.
+    // Reject an index whose rebuild never happened: it is unchanged, but useless for lookups.
     let batch_bytes_max = u64::try_from(options.config.max_message_bytes).unwrap_or(0);
     let unindexed_max = options.config.index_interval_bytes.saturating_add(batch_bytes_max.saturating_mul(2));
     match last.load_tail(store) {

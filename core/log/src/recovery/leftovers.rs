@@ -1,4 +1,4 @@
-//! What an earlier life has left in a partition's directory and that is no part of the log.
+//! Files that an earlier run left in a partition's directory and that are not part of the log.
 
 use ottla_base::planted::{Mutation, Planted};
 

@@ -6,15 +6,15 @@ use crate::log::Log;
 use crate::record::BatchHeader;
 use crate::store::LogStore;
 
-/// The file of the epochs hears at once that the log's start has moved up; a crash can forget it.
-/// The records in between are there again then, and say of which epochs they are: a log that is cut
-/// down to them has no others. True if the file has to be written.
+/// Restores the epochs of deleted records that a crash brought back: the epoch file is trimmed at
+/// once, but the new log start can be lost. A log truncated to those records would otherwise have
+/// no epoch. Returns true if the file must be written.
 ///
 /// It reads a few headers for each epoch, not all of them: epochs rise.
 pub(super) fn learn_epochs<S: LogStore>(store: &mut S, log: &mut Log<S>) -> Result<bool, LogError> {
     let known_from = log.epochs.earliest().map_or(log.log_end_offset, |first| first.start_offset);
     let mut epochs = match epochs_below(store, log, known_from) {
-        // Whoever reads what is broken there will be told.
+        // The damage is reported when a read reaches it.
         Err(LogError::Corrupt { .. }) => return Ok(false),
         found => found?,
     };
@@ -37,7 +37,7 @@ fn epochs_below<S: LogStore>(store: &mut S, log: &Log<S>, end: i64) -> Result<Le
         let Some(first) = batch_from(store, log, next, end)? else { break };
         let epoch = first.partition_leader_epoch;
         epochs.assign(epoch, first.base_offset.max(next));
-        // What is below `next` is of this epoch or an earlier one, what is from `later` on is not.
+        // Offsets below `next` have this epoch or an earlier one; those from `later` on do not.
         next = first.next_offset();
         let mut later = end;
         while next < later {

@@ -1,4 +1,4 @@
-//! Devices: what a disk keeps when the power goes.
+//! Simulated devices, which track the data that survives a power loss.
 //!
 //! A [`Device`] is a page cache over a disk. Everything is readable from the cache at once, and a
 //! killed process loses nothing of it. After a power loss there is what was synced, and of the rest
@@ -63,7 +63,7 @@ pub struct Device {
     journal: Vec<(u64, DirectoryId, Change)>,
     next_number: u64,
     durable_directories: BTreeMap<DirectoryId, BTreeMap<String, Child>>,
-    /// What is durable of each file, and the number of the sync that made it so.
+    /// Each file's durable content, with the number of the sync that wrote it.
     durable_files: BTreeMap<u64, (u64, Content)>,
     /// What failed syncs were to write.
     forsaken: BTreeMap<u64, Content>,
@@ -150,7 +150,7 @@ impl Device {
         }
     }
 
-    /// A sync begins: it covers what is there now.
+    /// Begins a sync, which covers only the writes made so far.
     pub fn pending(&mut self, targets: &[SyncTarget<Device>]) -> PendingSync {
         let mut pending =
             PendingSync { number: self.next_number, files: Vec::new(), directories: Vec::new() };
@@ -259,7 +259,7 @@ fn without(new: &Content, forsaken: &Content, old: &Content) -> Content {
     kept
 }
 
-/// A file of which `old` was durable and `new` was in the cache.
+/// A file's content after a power loss, given its durable (`old`) and cached (`new`) content.
 fn torn(old: &Content, new: &Content, rng: &mut Rng) -> Content {
     if new.len() <= old.len() {
         return if rng.chance(1, 2) { new.clone() } else { old.clone() };

@@ -1,4 +1,4 @@
-//! Simulated disks: a machine's devices, and what may befall them.
+//! Simulated disks: a machine's devices and their faults.
 //!
 //! A [`SimDisk`] has a device for each log directory. A process can die in the middle of an
 //! operation; a device can be full, refuse a single operation, fail a sync, or die.
@@ -177,8 +177,8 @@ impl SimDisk {
         matches!(std::mem::take(&mut self.fuse), Fuse::Lit(..))
     }
 
-    /// Counts an operation that is about to happen. When it is the process's last, `partly` does
-    /// what is done of it.
+    /// Counts an operation that is about to happen. If the process dies in it, `partly` applies its
+    /// partial effect.
     fn burn(&mut self, op: DiskOp, partly: impl FnOnce(&mut Self)) {
         match &mut self.fuse {
             Fuse::Lit(lit, 0) if *lit == op => {

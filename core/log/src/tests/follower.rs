@@ -47,7 +47,7 @@ fn holes_are_kept_and_going_back_is_refused() {
     assert_eq!(log.leader_epochs().entries().len(), 2);
     assert_eq!(read_bases(&mut log, &mut store, 0, 1), [5]);
     assert_eq!(read_bases(&mut log, &mut store, 7, 1), [10]);
-    // What is there already is left out; what straddles the end, or goes back, is refused.
+    // A batch already in the log is skipped. One that straddles the end or goes back is refused.
     let info =
         log.append_as_follower(&mut store, now(0), i32::MAX, &[at(10, 1, 1), at(11, 1, 1)].concat()).unwrap();
     assert_eq!((info.first_offset, log.log_end_offset()), (11, 12));

@@ -1,5 +1,5 @@
-//! Whatever is on the disk: an answer or an error, never a panic, never a batch whose checksum is
-//! wrong.
+//! Arbitrary bytes on disk give an answer or an error: never a panic or a batch with a bad
+//! checksum.
 
 use ottla_base::rng::Rng;
 

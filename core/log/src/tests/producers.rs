@@ -63,7 +63,7 @@ fn repeated_batches_answer_with_their_first_offsets() {
 #[test]
 fn epochs_fence_and_begin_at_zero() {
     let (mut store, mut log) = fresh(LogConfig::default());
-    // A producer of which nothing is known may begin anywhere.
+    // An unknown producer may start at any sequence.
     append(&mut log, &mut store, &sequenced(9, 1, 40, 2), 0);
     assert!(matches!(
         try_append(&mut log, &mut store, &sequenced(9, 0, 42, 1), 0),

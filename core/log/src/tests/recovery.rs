@@ -418,7 +418,7 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
     log.flushed(&plan);
     assert_eq!(log.segments()[1].base_offset, 6);
     let before = store.list(DIR).unwrap();
-    // The first two segments were merged into one, of which only the second batch of each is left.
+    // The first two segments were merged into one, and some of their batches were dropped.
     let [first, second] =
         [0, 6].map(|base| store.read(&format!("{DIR}/{}", with_offset(base, ".log"))).unwrap());
     let third = first.len() / 3;

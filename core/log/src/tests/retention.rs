@@ -94,7 +94,7 @@ fn segments_roll_by_size_time_and_index() {
     assert!(roll(&mut log, &mut store, 6_001, 0));
     assert!(!roll(&mut log, &mut store, 11_001, 0));
     assert!(roll(&mut log, &mut store, 11_002, 0));
-    // The time index has room for two entries, of which one is for the end.
+    // The time index has room for two entries, and one is reserved for closing the segment.
     let mut rolled = 0;
     for _ in 0..20 {
         rolled += i32::from(roll(&mut log, &mut store, 11_003, 0));

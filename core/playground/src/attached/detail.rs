@@ -1,4 +1,4 @@
-//! What is known of one thing in a cluster that is elsewhere: what a client can know.
+//! Details of one object in a remote cluster, as far as a client can see them.
 
 use crate::inspect::{command_of_record, commands_of_partition, fact, member, set};
 use crate::{Detail, PartitionView, Subject, View};

@@ -1,4 +1,4 @@
-//! [`Draft`]: what a cluster has answered so far, until it is a whole picture.
+//! [`Draft`]: collects a cluster's answers until they form a complete view.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;
@@ -21,7 +21,7 @@ const GROUPS_MAX: usize = 50;
 /// Partitions to read from a leader by their topics: index, and the first offset that is wanted.
 type Wanted = SmallMap<Str, Vec<(i32, i64)>>;
 
-/// What is known so far.
+/// The cluster's answers collected so far.
 #[derive(Clone, Debug, Default)]
 pub struct Draft {
     brokers: Vec<BrokerView>,

@@ -1,8 +1,8 @@
 //! [`Attached`]: the terminals and pictures of a playground, of a cluster that is elsewhere.
 //!
-//! Its clock is that on the wall. Tools and an [`Observer`] speak to real nodes over links that
-//! whoever drives it opens; what the node that the page came from tells of itself ([`Feed`]) says
-//! when to look again. The past can be looked at, and not changed.
+//! It runs on the wall clock; the past can be viewed but not changed. Tools and an [`Observer`]
+//! reach real nodes over links that the driver opens, and the [`Feed`] of the node that served the
+//! page triggers each refresh.
 
 mod detail;
 mod draft;
@@ -53,7 +53,7 @@ pub struct Attached {
 }
 
 impl Attached {
-    /// To a cluster of which `node` is one, at `wall_start`, ms.
+    /// Attaches to the cluster of `node` at `wall_start`, ms.
     pub fn new(node: i32, wall_start: Timestamp) -> Self {
         Self {
             playground: Playground::elsewhere(wall_start),
@@ -110,8 +110,8 @@ impl Attached {
         self.playground.world.arrive(process, event);
     }
 
-    /// What is asked of links since the last call; [`node_of`](Self::node_of) says where a new one
-    /// leads.
+    /// Takes the link effects since the last call. [`node_of`](Self::node_of) gives a new link's
+    /// node.
     pub fn take_effects(&mut self) -> Vec<(Line, LinkEffect)> {
         let own = self.observer.take_effects().into_iter();
         let mut effects: Vec<_> = own.map(|effect| ((None, link_of(&effect)), effect)).collect();

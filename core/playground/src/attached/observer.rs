@@ -1,4 +1,4 @@
-//! [`Observer`]: asks a cluster how it stands, again and again, as any client may.
+//! [`Observer`]: polls a cluster's state with ordinary client requests.
 
 use ottla_base::time::Instant;
 use ottla_client::{Destination, LinkEffect, LinkEvent, Reply, SessionConfig, Target};
@@ -32,7 +32,7 @@ pub struct Observer {
     /// Its requests were sent.
     is_asked: bool,
     draft: Draft,
-    /// What was seen last, until somebody takes it.
+    /// The latest view, until it is taken.
     view: Option<View>,
     ended_at: Instant,
 }
@@ -69,14 +69,14 @@ impl Default for Observer {
 }
 
 impl Observer {
-    /// Takes what a link says, and does what is due.
+    /// Handles a link event, if any, and runs the work that is due.
     pub fn handle(&mut self, now: Instant, event: Option<LinkEvent>) {
         self.admin.take(now, event);
         loop {
             match self.admin.turn(now) {
                 Turn::Wait => return,
                 Turn::Ask => {
-                    // Somebody did not answer, and may be gone.
+                    // A repeated step means that a broker did not answer and may be gone.
                     if std::mem::replace(&mut self.is_asked, true) {
                         self.step = Step::Cluster;
                     }

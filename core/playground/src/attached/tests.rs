@@ -148,7 +148,7 @@ fn a_cluster_elsewhere_is_seen_used_and_survives_a_broker() {
         view.topics.first().is_some_and(|topic| topic.partitions[0].leader == 3)
     });
     scene.type_in("two");
-    // What is gone stays as it was seen last.
+    // The dead broker's replica is shown as it was last seen.
     let all = [(2, vec!["one"]), (3, vec!["one", "two"]), (1, vec!["one", "two"])];
     scene.until("it goes on", |view| cells(view) == all);
     assert!(view.brokers.iter().any(|broker| broker.id == 2 && !broker.is_running), "{view:?}");

@@ -1,4 +1,4 @@
-//! What a shell does with files.
+//! The shell's file commands.
 
 use ottla_tools::TOOLS;
 

@@ -1,4 +1,4 @@
-//! What starts and stops brokers: Kafka's scripts, and Docker's commands.
+//! Commands that start and stop brokers: Kafka's scripts and Docker's commands.
 
 use ottla_node::config::override_setting;
 

@@ -1,4 +1,4 @@
-//! What a line is made of, as a shell splits it.
+//! Splits a command line into words, as a shell does.
 
 /// What a line is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,4 @@
-//! What is promised of a cluster, beyond what is promised of the logs that its leaders have
-//! committed ([`Checkers`]).
+//! Checks a cluster's guarantees, beyond those of its leaders' committed logs ([`Checkers`]).
 
 use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::time::Timestamp;
@@ -25,9 +24,9 @@ pub enum Promise {
     OneActiveController,
     /// What was committed stays, wherever the leadership goes.
     CommittedKept,
-    /// In-sync replicas have what is committed.
+    /// In-sync replicas have all committed records.
     InSyncHaveCommitted,
-    /// Replicas agree on what is committed.
+    /// Replicas agree on the committed records.
     ReplicasAgree,
     /// The metadata at an offset is the same everywhere.
     MetadataAgrees,
@@ -37,7 +36,7 @@ pub enum Promise {
     NodesStop,
     /// After the faults all replicas are in sync.
     AllInSyncAgain,
-    /// Nobody leads from a directory that has failed.
+    /// No replica in a failed directory stays leader.
     FailedDirectoriesLeave,
     /// A broker that is well keeps its place though connections to it fail.
     WellBrokersStay,
@@ -60,7 +59,7 @@ impl Promise {
     ];
 }
 
-/// What is known to be committed of a partition.
+/// A partition's records that are known to be committed.
 #[derive(Clone, Debug, Default)]
 struct Committed {
     /// Everything below.
@@ -110,7 +109,6 @@ impl Promises {
         &self.exercised
     }
 
-    /// What was broken.
     pub fn violations(&self) -> &[(Promise, String)] {
         &self.violations
     }
@@ -120,7 +118,7 @@ impl Promises {
         (self.leaders.len() as u64, self.controllers.len() as u64)
     }
 
-    /// Counts, and notes what is broken.
+    /// Counts the check, and records a violation if it fails.
     pub fn check(&mut self, promise: Promise, is_kept: bool, say: impl FnOnce() -> String) {
         *self.exercised.entry(promise).or_default() += 1;
         if !is_kept {
@@ -195,8 +193,8 @@ impl Promises {
         }
     }
 
-    /// Looks into all logs: what the leaders have committed, as one node would hold it. `None` if
-    /// nobody knows of any metadata.
+    /// Inspects all logs, and merges the leaders' committed records as if one node held them.
+    /// `None` if no node has metadata.
     pub fn inspect(&mut self, checkers: &mut Checkers, hosts: Hosts<'_>, now: Timestamp) -> Option<Snapshot> {
         self.watch(hosts);
         let newest = newest(hosts)?;
@@ -244,8 +242,8 @@ impl Promises {
             .then_some(registration.leader)
     }
 
-    /// Holds the replicas of a partition against what was committed, and each other; answers what
-    /// is committed, as its leader has it.
+    /// Compares a partition's replicas with earlier commits and with each other. Returns the
+    /// committed part of the leader's log.
     fn partition(
         &mut self,
         looks: &BTreeMap<i32, Snapshot>,
@@ -327,7 +325,7 @@ fn lasting() -> impl Iterator<Item = TopicPartition> {
     })
 }
 
-/// What is not as it should be once all is well.
+/// The reason why the cluster has not fully recovered, if any.
 pub fn unwell(hosts: Hosts<'_>) -> Option<String> {
     let newest = newest(hosts)?;
     if let Some((id, _)) = hosts.iter().find(|(_, host)| host.node().is_none()) {

@@ -1,4 +1,4 @@
-//! Disks of a cluster that fail, and what becomes of the partitions on them.
+//! Disk failures in a cluster, and their effect on partitions.
 
 use ottla_base::rng::Rng;
 
@@ -13,14 +13,14 @@ use crate::Trouble;
 const BAD_MAX_US: u64 = 8_000_000;
 /// How long a disk is full, µs at most.
 const FULL_MAX_US: u64 = 25_000_000;
-/// How long a cluster may take until nobody leads from a directory that has failed, µs.
+/// The time allowed for leadership to leave a failed directory, µs.
 const HAND_OVER_US: u64 = 8_000_000;
 /// What a disk that fills up has room for, bytes at most.
 const ROOM_MAX: u64 = 6_000;
 /// How long a node is down whose disk is replaced, µs at most.
 const DOWN_MAX_US: u64 = 3_000_000;
 
-/// What is the matter with one of a node's disks.
+/// A fault on one of a node's disks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BadDisk {
     device: usize,
@@ -62,7 +62,7 @@ impl Scenario {
         let may = self.shape.brokers.contains(&id)
             && self.is_up(id)
             && !self.stopping.contains_key(&id)
-            // One at a time: without a majority of the quorum nobody could be told.
+            // One at a time: reporting the failure needs a majority of the quorum.
             && self.bad_disks.is_empty()
             && self.may_die(id, !bad.is_full);
         let Some(host) = self.world.host_mut(id).filter(|_| may) else { return false };
@@ -127,8 +127,8 @@ impl Scenario {
         }
     }
 
-    /// Some time after everything else was over, nobody leads from a directory that has failed;
-    /// then it is mended.
+    /// Some time after the other faults end, checks that leadership has left each failed directory.
+    /// The disk is mended afterwards.
     pub(super) fn hand_over(&mut self) {
         let hosts = self.hosts();
         let mut seen = Vec::new();

@@ -1,4 +1,4 @@
-//! What is done to a cluster.
+//! Fault injection for a simulated cluster.
 
 use ottla_base::rng::Rng;
 use ottla_base::tree::BTreeMap;
@@ -18,7 +18,7 @@ const PAUSE_MAX_US: u64 = 6_000_000;
 /// How far a wall clock jumps, ms at most.
 const CLOCK_JUMP_MAX_MS: u64 = 4_000;
 
-/// What is done to the cluster.
+/// A fault injected into the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// A node's process is killed.
@@ -65,7 +65,7 @@ pub enum Fault {
     DirectoryFailed,
     /// A disk of a broker is full for a while.
     DiskFull,
-    /// Connections to a node break, and nobody finds its address any more.
+    /// Connections to a node break, and its name no longer resolves.
     AddressLost,
     /// They break, and new ones are closed at once.
     ClosedAtOnce,
@@ -240,7 +240,7 @@ impl Scenario {
         self.is_up(leader).then_some(leader)
     }
 
-    /// Kills a node that is up, unless that could take what is committed from all who have it.
+    /// Kills a running node, unless that could destroy the last copy of a committed record.
     fn kill(&mut self, rng: &mut Rng, id: i32, is_power_loss: bool) -> bool {
         let may = self.is_up(id) && !self.bad_disks.contains_key(&id) && self.may_die(id, is_power_loss);
         if !may {
@@ -286,8 +286,8 @@ impl Scenario {
             if is_power_loss && partition.isr.iter().chain(&partition.elr).any(|member| *member == id) {
                 return members.clone().count() > 0 && members.all(is_whole);
             }
-            // Who led last may be behind those who are eligible, and leads if they are not any
-            // more.
+            // The last leader may be behind the eligible replicas, and leads again if none stays
+            // eligible.
             partition.last_known_elr.is_empty() || members.any(is_whole)
         })
     }

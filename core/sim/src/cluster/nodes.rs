@@ -1,4 +1,4 @@
-//! The nodes of a cluster: what they are configured with, and their disks as a format leaves them.
+//! The nodes of a cluster: their configuration and freshly formatted disks.
 
 use std::sync::Arc;
 
@@ -14,9 +14,7 @@ use ottla_protocol::Uuid;
 use crate::workload::configured;
 use crate::{Disk as _, SimDisk};
 
-/// Where brokers listen.
 const PORT: u16 = 9092;
-/// Where controllers do.
 const CONTROLLER_PORT: u16 = 9093;
 const DIRECTORIES: [&str; 2] = ["./data", "./data-2"];
 /// Of a node that is a controller and nothing else.

@@ -1,4 +1,4 @@
-//! A run: load, faults, and what all come to once the faults are over.
+//! A cluster run: load, faults, and the checks after recovery.
 
 use ottla_base::ids::TopicPartition;
 use ottla_base::planted::{Mutation, Planted};
@@ -71,7 +71,7 @@ pub struct Report {
     pub exercised_of_logs: BTreeMap<Checker, u64>,
     /// Broken promises.
     pub violations: Vec<(String, String)>,
-    /// What happened, for whoever looks into a seed.
+    /// The run's events, for debugging a seed.
     pub journal: Vec<String>,
 }
 
@@ -208,7 +208,7 @@ impl Scenario {
             self.is_done = true;
             return true;
         }
-        // What is drawn in one step does not depend on what was done in those before.
+        // Each step has its own generator, so its draws do not depend on earlier steps.
         let mut rng =
             Rng::from_seed(self.seed ^ u64::from(self.step + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         self.produce(&mut rng.fork());
@@ -251,8 +251,8 @@ impl Scenario {
         for _ in 0..rng.below(7) {
             let Some((producer, id)) = pick(rng, &self.producers).copied() else { return };
             for _ in 0..=rng.below(4) {
-                // What only its leader has is nobody's to expect: of a key nobody could say what
-                // the newest is.
+                // Records that only the leader has may be lost, which would leave a key's newest
+                // value uncertain.
                 let is_loose = ProducerKind::of(id) == ProducerKind::LeaderOnly;
                 let topics = &TOPICS[..if is_loose { LOOSE_TOPICS } else { TOPICS.len() }];
                 let topic = pick(rng, topics).copied().unwrap_or_default();
@@ -336,7 +336,7 @@ impl Scenario {
         self.rolling.is_empty() || unwell(&self.hosts()).is_none()
     }
 
-    /// Asks a node that is up to stop, unless those who lead then may have lost what is committed.
+    /// Asks a running node to stop, unless the next leaders may have lost committed records.
     pub(super) fn stop(&mut self, id: i32, down_us: u64) -> bool {
         let is_stopping = self.stopping.contains_key(&id) || self.world.is_paused(id);
         let is_spared = is_stopping || self.bad_disks.contains_key(&id);
@@ -509,7 +509,7 @@ impl Scenario {
         self.promises.finish(&hosts, &mut self.checkers, now);
     }
 
-    /// What is not done yet.
+    /// Describes the work that is still outstanding.
     fn waiting(&self, last: &[Tag]) -> Vec<String> {
         let is_busy = |process| !self.world.program(process).is_some_and(Client::is_idle);
         let producers = self.producers.iter().filter(|(process, _)| is_busy(*process));

@@ -16,7 +16,7 @@ use crate::{Program, ProgramEvent};
 
 /// How long its session lives without a word, ms.
 pub const SESSION_MS: i64 = 10_000;
-/// A server may have served it for so long before it knows that nobody leads, ms.
+/// How long a server may keep serving before it notices that there is no leader, ms.
 const UNHEARD_MS: i64 = 5_000;
 /// Without an answer for so long it looks elsewhere, ms.
 const PATIENCE_MS: i64 = 4_000;

@@ -21,7 +21,7 @@ const CLIENTS: usize = 4;
 const TROUBLED_US: u64 = 25_000_000;
 const RECOVERY_US: u64 = 20_000_000;
 
-/// What is done to an ensemble: to one server at a time, so that the others can go on.
+/// A fault injected into an ensemble. It hits one server at a time, so the others can go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// A server's process is killed.
@@ -47,7 +47,7 @@ impl Fault {
 /// What an ensemble promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
-    /// No version of a znode is two writers', and what is read of it is what was written.
+    /// Each version of a znode has one writer, and reads return that writer's data.
     VersionsAreOnes,
     /// A write that begins after another has ended comes after it.
     WritesInOrder,
@@ -86,7 +86,6 @@ pub struct Report {
     pub hash: u64,
     /// How often what was done.
     pub faults: BTreeMap<Fault, u64>,
-    /// What was promised.
     pub promises: Promises,
     /// Messages and disks.
     pub tally: Tally,

@@ -1,4 +1,4 @@
-//! What a quorum promises, looked at whenever something happens.
+//! Checks a quorum's guarantees after every event.
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;
@@ -12,7 +12,7 @@ use super::world::vote_asked;
 /// A promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Checker {
-    /// Nobody else leads in an epoch in which somebody has led.
+    /// An epoch has at most one leader.
     OneLeaderPerEpoch,
     /// What one replica takes for committed, all do, byte for byte.
     CommittedPrefixKept,
@@ -27,7 +27,7 @@ pub enum Checker {
     HighWatermarkOfOwnEpoch,
     /// What a replica has told to be on its disk is there after the power has gone.
     SyncedKept,
-    /// A replica fetches from where what is on its disk ends.
+    /// A replica fetches from the end of its synced log.
     FetchedFromSynced,
     /// A leader changes the voters again once the last change is committed.
     OneChangeAtATime,
@@ -35,12 +35,12 @@ pub enum Checker {
     StatesAgree,
     /// What a leader has committed in the epoch in which it was appended is there at the end.
     AcknowledgedKept,
-    /// Nobody finds something that cannot be.
+    /// No replica fails on an impossible state.
     NobodyFails,
     /// A replica in trouble, or coming back from it, does not depose a leader that the others
     /// follow.
     LeaderUndisturbed,
-    /// Once everything is well somebody leads, soon.
+    /// A leader is elected soon after the faults end.
     ElectionEnds,
     /// Then all have all of it.
     Converges,
@@ -99,7 +99,7 @@ pub struct Checkers {
     high_watermarks: BTreeMap<(i32, u64), i64>,
     /// The largest high watermark of any leader.
     committed_up_to: i64,
-    /// What is on the disks of replicas that are down.
+    /// The synced offsets of replicas that are down.
     synced: BTreeMap<ReplicaKey, i64>,
 }
 
@@ -128,7 +128,7 @@ impl Checkers {
         self.check(Checker::NobodyFails, false, || format!("{id}: {reason}"));
     }
 
-    /// A replica leads, and nobody else does in its epoch.
+    /// If the replica leads, checks that it is the only leader of its epoch.
     pub fn look(&mut self, nodes: &BTreeMap<i32, Node>, id: i32, elections: &mut u64) {
         let Some(node) = nodes.get(&id) else { return };
         let Some(quorum) = &node.quorum else { return };
@@ -145,7 +145,7 @@ impl Checkers {
             *elections += 1;
             self.leaders.insert(epoch, leader);
         }
-        // The first record of an epoch may state what is new about the leader itself.
+        // An epoch's opening records may update the leader's own voter entry.
         let begun = quorum.epoch_start_offset().unwrap_or(0) + 3;
         let from = quorum.high_watermark().unwrap_or(0).max(begun);
         let open = quorum.log().voters().offsets_from(from).count();
@@ -255,7 +255,7 @@ impl Checkers {
         let have = |key: ReplicaKey| {
             let live = nodes.get(&key.id).filter(|node| key.stands_for(node.key()));
             let log = live.and_then(|node| Some(node.quorum.as_ref()?.log()));
-            // A log that was opened a moment ago does not know yet what is on its disk.
+            // A freshly opened log does not know its synced offset yet.
             let known = log.filter(|log| log.is_synced()).map(|log| log.synced_offset());
             let before =
                 || self.synced.iter().find(|(dead, _)| key.stands_for(**dead)).map(|(_, synced)| *synced);

@@ -27,7 +27,7 @@ pub fn batch(wall: i64, changes: &[(u32, u64)]) -> Bytes {
 }
 
 impl Ledger {
-    /// A digest of what is in it, the same whatever the order of the changes.
+    /// A digest of the contents, independent of the order of the changes.
     pub fn digest(&self) -> u64 {
         self.digest
     }

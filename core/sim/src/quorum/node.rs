@@ -40,7 +40,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// What it shows.
+    /// This clock's reading at the given world time.
     pub fn now(&self, world_us: u64) -> Now {
         let wall = i64::try_from(world_us / 1_000).unwrap_or(0) + 1_700_000_000_000 + self.wall_off_ms;
         Now { monotonic: Instant(self.scale(world_us)), wall }

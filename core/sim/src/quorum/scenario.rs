@@ -41,7 +41,7 @@ const KEYS: u64 = 40;
 /// The listener.
 const LISTENER: &str = "CONTROLLER";
 
-/// What is done to the world.
+/// A fault injected into the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     /// A process is killed.
@@ -287,7 +287,7 @@ impl Scenario {
         self.await_leader();
         self.await_convergence();
         if !self.is_broken() {
-            // Whoever has missed the leader has found it again.
+            // Give replicas that lost the leader time to find it again.
             self.pass(TROUBLE_US, false);
             self.await_convergence();
             self.leave_in_peace();
@@ -344,7 +344,7 @@ impl Scenario {
         self.world.nodes.values().filter(|node| is_meant(node)).map(|node| node.id).collect()
     }
 
-    /// The one that leads in the newest epoch in which somebody does, and has claimed it.
+    /// The leader with the highest claimed epoch.
     fn leader(&self) -> Option<i32> {
         let leads = |node: &&Node| node.quorum.as_ref().is_some_and(|quorum| quorum.has_claimed());
         let leaders = self.world.nodes.values().filter(leads);
@@ -459,7 +459,7 @@ impl Scenario {
     fn disturb(&mut self) {
         let up = self.those(|node| node.quorum.is_some());
         let down = self.those(|node| node.quorum.is_none());
-        // Most of what is down comes back soon.
+        // Most stopped nodes restart soon.
         for id in down {
             if self.rng.chance(1, 2) {
                 self.world.start(id);
@@ -620,8 +620,8 @@ impl Scenario {
 
     fn remove_voter(&mut self) {
         let (Some(leader), Some(voters)) = (self.leader(), self.voters()) else { return };
-        // With two voters, a leader that is removed and gone before the other has heard of it
-        // leaves nobody who could be elected.
+        // With two voters, no election can succeed if the leader is removed and gone before the
+        // other voter learns of it.
         if !self.is_dynamic() || voters.len() < 3 {
             return;
         }
@@ -669,8 +669,8 @@ impl Scenario {
         self.count(if is_replaced { Fault::DiskReplaced } else { Fault::PortChanged });
     }
 
-    /// Whether the voters can do without a disk: of those that are left a majority has what is
-    /// committed. Where nobody leads nobody knows.
+    /// Whether a majority of voters would still have all committed records without this disk. False
+    /// without a leader, because the committed offset is then unknown.
     fn may_lose_disk(&self, victim: i32) -> bool {
         let Some(voters) = self.voters() else { return false };
         // Any set that a replica takes for the newest counts: it may be the one that is committed
@@ -681,8 +681,8 @@ impl Scenario {
             let node = self.world.nodes.get(&voter.id);
             voter.id != victim && node.is_some_and(|node| node.directory_id == voter.directory_id)
         };
-        // All others have all of it, so that what is committed is not on a bare majority of which
-        // one goes.
+        // The remaining majority must have the whole log, or the victim could be part of the bare
+        // majority that holds a committed record.
         let committed = self.world.nodes.get(&self.leader().unwrap_or(0));
         let end = committed.and_then(|node| Some(node.quorum.as_ref()?.log().end_offset()));
         let has_all = |voter: &Voter| {
@@ -806,8 +806,8 @@ impl Scenario {
             key.is_some_and(|key| voters.is_voter(key))
         };
         let others: Vec<i32> = voters.ids().into_iter().filter(|id| *id != leader).filter(live).collect();
-        // The leader and enough others are well without the one. Where somebody does not know
-        // pre-votes nobody asks for them.
+        // The leader needs a healthy majority without the victim. Pre-votes are not used if any
+        // node lacks them.
         let has_old = self.world.nodes.values().any(|node| node.is_old);
         if has_old || others.len() < 2 || others.len() < voters.majority() {
             return;

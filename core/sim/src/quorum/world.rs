@@ -103,11 +103,10 @@ pub struct World {
     pub nodes: BTreeMap<i32, Node>,
     /// Between them.
     pub network: Network,
-    /// What they promise.
     pub checkers: Checkers,
     /// What has come to pass.
     pub counts: Counts,
-    /// What happened last, for whoever looks into a seed.
+    /// The latest events, for debugging a seed.
     pub journal: VecDeque<String>,
     /// One in so many syncs takes long.
     pub slow_syncs: u64,
@@ -463,7 +462,7 @@ impl World {
         let api_key = request.api_key();
         let newest = |id: i32| self.nodes.get(&id).map(|node| node.newest_version(api_key));
         let (Some(own), Some(target)) = (newest(from), target) else { return };
-        // An address at which nobody ever was refuses connections.
+        // An address that never had a node refuses connections.
         let version = newest(target).map_or(own, |theirs| theirs.min(own));
         let Ok(body) = request.encode(version) else {
             let failure = Failure::UnsupportedVersion;
@@ -512,7 +511,7 @@ impl World {
         }
     }
 
-    /// The state machine above takes in what is committed.
+    /// Applies committed records to the replica's state machine.
     fn apply(&mut self, id: i32, high_watermark: i64) {
         self.checkers.high_watermark(&self.nodes, id, high_watermark);
         loop {

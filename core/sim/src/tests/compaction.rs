@@ -284,8 +284,7 @@ fn kill_and_clean(seed: u64) -> [usize; 3] {
         let after = killed.table();
         if is_power_loss {
             let newest = |table: &BTreeMap<u64, usize>| table.values().max().map_or(0, |newest| newest + 1);
-            // Any record may be gone that was not on the disk, and in a compacted log nobody can
-            // tell.
+            // Any unsynced record may be lost, and in a compacted log the loss cannot be detected.
             let is_gone = |n: &usize| after.get(&killed.sent[*n]).is_none_or(|left| n > left);
             killed.lost.extend((0..newest(&before)).filter(is_gone));
             for (key, number) in synced {

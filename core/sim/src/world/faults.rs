@@ -1,4 +1,4 @@
-//! What befalls brokers and what lies between them.
+//! Faults of brokers and of the network between them.
 
 use ottla_base::ids::ConnectionId;
 use ottla_base::time::Instant;
@@ -10,13 +10,13 @@ use crate::{Disk, Host, Network};
 /// What becomes of new connections to a machine that is well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Astray {
-    /// Nobody finds its address: its name cannot be resolved.
+    /// The node's name cannot be resolved.
     Nameless,
     /// Something takes them in its place, and closes them at once.
     ClosedAtOnce,
 }
 
-/// Until somebody says otherwise.
+/// The end time of a fault that lasts until it is explicitly lifted.
 pub(super) const FOREVER: Instant = Instant(u64::MAX);
 
 impl<S: Disk, P: Program> World<S, P> {

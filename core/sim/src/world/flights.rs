@@ -1,6 +1,6 @@
-//! [`Flights`]: frames on their way, for whoever draws them.
+//! [`Flights`]: frames in flight, recorded for drawing.
 //!
-//! A world that nobody watches keeps none. Watching changes nothing of what happens.
+//! Only a watched world records them. Watching does not affect the simulation.
 
 use std::collections::VecDeque;
 
@@ -36,17 +36,14 @@ pub enum Party {
 /// A frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flight {
-    /// Who sent it.
     pub from: Party,
-    /// Who is to get it.
     pub to: Party,
     /// What it travels on.
     pub connection: ConnectionId,
-    /// What is asked, or was.
+    /// The request that this frame carries or answers.
     pub question: Option<Question>,
     /// An answer.
     pub is_response: bool,
-    /// When.
     pub sent: Instant,
     /// When it arrives, if nothing is in its way.
     pub arrives: Instant,

@@ -1,4 +1,4 @@
-//! Connections: who opened them and to whom, and what travels on them.
+//! Simulated connections: their two ends and their traffic.
 //!
 //! A direction that is cut keeps what it carries until it is joined again, as TCP does; whether
 //! anybody waits for so long is up to both ends.
@@ -30,7 +30,7 @@ pub(super) enum End {
 }
 
 impl End {
-    /// Where it is.
+    /// Its place in the network: the host's id, or `CLIENTS` for a process.
     pub fn place(self) -> i32 {
         match self {
             Self::Process(_) => CLIENTS,
@@ -102,7 +102,7 @@ impl Links {
         self.all.iter().filter(|(_, link)| is_one(link)).map(|(id, _)| *id).collect()
     }
 
-    /// What is sent from now on to one end of a connection does not overtake what was sent before.
+    /// Keeps later frames to this end of the connection from overtaking earlier ones.
     pub fn not_before(&mut self, connection: ConnectionId, to: Option<i32>, at: Instant) {
         if let Some(link) = self.all.get_mut(&connection) {
             let last = if to == Some(link.host) { &mut link.last_to_host } else { &mut link.last_to_opener };
@@ -146,7 +146,7 @@ impl<S: Disk, P: Program> World<S, P> {
         Some(if is_to_host { (here, there) } else { (there, here) })
     }
 
-    /// Tells whoever opened a connection.
+    /// Delivers an event to the process or host that opened the connection.
     pub(super) fn tell_opener(&mut self, opener: End, event: LinkEvent) {
         match opener {
             End::Process(id) => self.pass(id, ProgramEvent::Link(event)),
@@ -203,7 +203,7 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Whoever opened a connection hears that nobody listens there.
+    /// Tells the opening end that its connection was refused.
     pub(super) fn refused(&mut self, connection: ConnectionId) {
         let Some(Link { opener, link, .. }) = self.links.remove(connection) else { return };
         if let End::Host { id, incarnation, owner: LinkOwner::Controller } = opener {
@@ -294,7 +294,7 @@ impl<S: Disk, P: Program> World<S, P> {
         }
     }
 
-    /// Counts a frame, and notes it for whoever watches; its number.
+    /// Counts a frame, records it if the world is watched, and returns its number.
     fn frame_sent(
         &mut self,
         arrives: Instant,

@@ -41,7 +41,6 @@ pub struct WorldConfig {
     pub seed: u64,
     /// The wall clock at the beginning, ms.
     pub wall_start: Timestamp,
-    /// How messages travel.
     pub network: Network,
 }
 
@@ -168,14 +167,14 @@ enum Event<D> {
     CloseAtHost {
         connection: ConnectionId,
     },
-    /// Something reaches whoever opened the connection.
+    /// An event reaches the end that opened the connection.
     ToOpener {
         connection: ConnectionId,
         event: LinkEvent,
-        /// 0 for what is no frame.
+        /// 0 if the event is not a frame.
         flight: u64,
     },
-    /// Whoever opened the connection hears that nobody listens there.
+    /// The opening end learns that the connection was refused.
     Refused {
         connection: ConnectionId,
     },
@@ -243,7 +242,7 @@ impl<S: Disk, P: Program> World<S, P> {
         now
     }
 
-    /// Randomness for what is decided outside of the queue.
+    /// Randomness for decisions made outside the event queue.
     pub fn rng(&mut self) -> &mut Rng {
         &mut self.rng
     }
@@ -558,7 +557,7 @@ impl<S: Disk, P: Program> World<S, P> {
                 }
                 // Clients find out by themselves.
                 Effect::Relieved => {}
-                // Nobody asks for numbers.
+                // The simulator collects no metrics.
                 Effect::Measured(_) | Effect::Answered(_) | Effect::Pushed(_) | Effect::OldClient(_) => {}
                 // Delivered by the node itself.
                 Effect::Tell(_)

@@ -1,7 +1,7 @@
 //! Links that lead out of a world, to nodes that are elsewhere.
 //!
-//! In a world that is open the links of all programs do. What they ask of them is for whoever
-//! drives the world, who says in turn what happens there.
+//! In an open world, all programs' links lead outside. The world's driver performs their effects
+//! and reports their events back.
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
@@ -13,10 +13,10 @@ use super::flights::{Asked, Flight, Party};
 use super::{ProcessId, Program, ProgramEvent, World};
 use crate::Disk;
 
-/// How long a frame is drawn on its way, µs: nobody knows when it arrives.
+/// How long a frame is drawn in flight, µs. Its real arrival time is unknown.
 const TRAVEL_US: u64 = 2_000;
 
-/// What is asked of such links, and what was asked on them.
+/// The pending effects of outside links, and the requests sent on each.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outside {
     is_open: bool,
@@ -55,7 +55,7 @@ impl<S: Disk, P: Program> World<S, P> {
         self.outside.is_open = true;
     }
 
-    /// What is asked of them since the last call.
+    /// Takes the effects of outside links since the last call.
     pub fn take_outside(&mut self) -> Vec<(ProcessId, LinkEffect)> {
         std::mem::take(&mut self.outside.effects)
     }

@@ -1,4 +1,4 @@
-//! What the arguments of `kafka-acls` name: resources, and entries of each.
+//! The resources and ACL entries that the arguments of `kafka-acls` name.
 
 use std::fmt;
 

@@ -94,7 +94,7 @@ impl AbortedTransactions {
         }
     }
 
-    /// What is left has no marker; compaction may have taken it.
+    /// Reports the remaining entries, which have no marker, unless compaction may have removed it.
     pub(super) fn finish<S: LogStore>(self, run: &mut Run<'_, S>, may_have_gaps: bool) {
         for (at, entry) in self.entries.values().filter(|_| !may_have_gaps) {
             let what = format_args!("there is no marker of an abort at offset {}", entry.last_offset);

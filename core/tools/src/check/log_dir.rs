@@ -1,4 +1,4 @@
-//! One log directory: whose it is, what its checkpoint files say, and which replicas are in it.
+//! Checks one log directory: its owner, checkpoint files and replicas.
 
 use ottla_base::tree::BTreeMap;
 use ottla_log::checkpoint::{
@@ -32,7 +32,7 @@ pub(super) struct LogDir {
 }
 
 impl LogDir {
-    /// Looks at what is in it. `None` if that cannot be done.
+    /// Reads the log directory's contents. `None` if it is unreadable.
     pub(super) fn open<S: LogStore>(run: &mut Run<'_, S>, path: &str) -> Option<Self> {
         let entries = match run.store.list(path) {
             Ok(entries) => entries,
@@ -170,7 +170,7 @@ impl LogDir {
                     "offset {offset} of {topic}-{partition} is not in its log, which ends with {}",
                     extent.log_end_offset
                 );
-                // A power loss takes records of which a checkpoint already knew.
+                // A power loss can take records that a checkpoint already covers.
                 run.report.fault_unless(!self.clean, &path, line, what);
             }
         }

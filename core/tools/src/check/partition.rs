@@ -14,10 +14,10 @@ use super::report::{At, Report};
 use super::segment::{Segments, Walk};
 use super::{LogStore, Run};
 
-/// What is told of every batch that is whole: path, position, batch.
+/// Called for every intact batch, with its path and position.
 pub(super) type OnBatch<'a> = &'a mut dyn FnMut(&mut Report<'_>, &str, u64, &Batch);
 
-/// A replica's directory, and what is known of it from outside.
+/// A replica's directory, with the facts about it that are stored elsewhere.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) dir: String,

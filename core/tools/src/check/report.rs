@@ -1,4 +1,4 @@
-//! What was found, as lines.
+//! Prints the findings of a check.
 
 use std::fmt::Display;
 
@@ -6,7 +6,7 @@ use ottla_log::StoreError;
 
 use super::Output;
 
-/// Counts what it says.
+/// Prints findings and counts them.
 pub(super) struct Report<'a> {
     say: &'a mut dyn FnMut(Output),
     faults: u64,

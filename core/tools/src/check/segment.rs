@@ -14,7 +14,7 @@ use super::partition::{OnBatch, Place};
 use super::report::At;
 use super::{LogStore, Run};
 
-/// What is carried from one segment to the next.
+/// State carried from one segment to the next.
 #[derive(Debug)]
 pub(super) struct Walk {
     /// The offset after the last batch; `None` before the first segment, and where a segment cannot
@@ -48,7 +48,7 @@ struct Segment<'a> {
     place: &'a Place,
     path: String,
     base_offset: i64,
-    /// Recovery reads it whole, rebuilds its indexes, and cuts off what is torn.
+    /// Recovery reads this segment in full, rebuilds its indexes, and cuts off a torn tail.
     mended: bool,
     is_last: bool,
     /// Said once for a segment.
@@ -88,7 +88,7 @@ impl Segments<'_> {
             Ok(file) => file,
             Err(error) => return unreadable(run, &path, error),
         };
-        // What is known of the records: without it, nothing is said of what follows from them.
+        // Checks that depend on the records are skipped unless the records are sound.
         let mut sound = true;
         loop {
             let (position, batch) = match file.next(run.store) {
@@ -232,7 +232,7 @@ fn missing(next_offset: i64, found: i64) -> String {
     }
 }
 
-/// What is wrong with the records of a batch.
+/// The first fault in a batch's records, if any.
 fn records_fault(batch: &Batch, compressors: &ottla_log::record::Compressors) -> Option<String> {
     let header = batch.header();
     let records = match batch.records(compressors) {

@@ -216,7 +216,7 @@ fn nothing_is_wrong_with_what_a_node_leaves() {
     assert_eq!(checked(&mut store, &[DATA]), (0, Vec::new()));
 }
 
-/// What is planted, in which file, and what is said of it.
+/// A function that plants a fault, the affected file, and the expected message.
 type Plant = (fn(&mut MemoryStore), String, &'static str);
 
 #[test]
@@ -524,7 +524,7 @@ fn what_recovery_mends_is_no_fault() {
         lines.iter().any(|line| line.starts_with(&torn) && line.ends_with("(recovery mends it)")),
         "{lines:#?}"
     );
-    // What is below the recovery point was on the disk.
+    // Data below the recovery point was synced, so damage there is a fault.
     edit(&mut store, &segment(0, ".index"), |bytes| bytes.extend([0; 3]));
     let (code, _) = checked(&mut store, &[DATA]);
     assert_eq!(code, 1);

@@ -38,14 +38,14 @@ struct Configs {
 enum Step {
     /// Which entities are there?
     Entities,
-    /// What is set of each: the next one first.
+    /// The entities still to describe, the next one first.
     Describe(VecDeque<Str>),
     Alter(Vec<(Str, Option<Str>)>),
     /// The loggers that there are, before some are altered.
     Loggers(Changes),
     Limits,
     Credentials,
-    /// What is set, before it is altered: only that can be unset.
+    /// Fetches the current quotas before altering them, because only those can be unset.
     OldLimits(Vec<(Str, Option<f64>)>, Vec<Str>),
     AlterLimits(Vec<(Str, Option<f64>)>),
     AlterCredentials(Credentials),
@@ -96,7 +96,7 @@ impl Step {
 }
 
 impl Changes {
-    /// What is unset first, as Kafka's tool sends them.
+    /// All changes, deletions first, as Kafka's tool sends them.
     fn settings(&self) -> Vec<(Str, Option<Str>)> {
         let unset = self.unset.iter().map(|key| (key.clone(), None));
         unset.chain(self.set.iter().map(|(key, value)| (key.clone(), Some(value.clone())))).collect()
@@ -112,7 +112,7 @@ impl Configs {
         self.command.names.first().cloned().unwrap_or_default()
     }
 
-    /// Number of the kind of resource, and of the source that what is set of it has.
+    /// The code of the resource type, and the code of its dynamic config source.
     fn resource(&self) -> (i8, Option<i8>) {
         match self.kind() {
             TOPICS => (resources::TOPIC, Some(1)),
@@ -188,7 +188,7 @@ impl Configs {
             "" => format!("Default configs for {} in the cluster are:\n", self.kind()),
             name => format!("{which} configs for {} {name} are:\n", self.singular()),
         });
-        // Brokers have a source of their own for what is set of all.
+        // Cluster-wide broker defaults have their own config source.
         let source = self.resource().1.map(|source| if name.is_empty() { source + 1 } else { source });
         let source = source.filter(|_| !self.command.all);
         for setting in

@@ -1,4 +1,4 @@
-//! What `kafka-configs` is asked for.
+//! The command line of `kafka-configs`.
 
 use ottla_node::config::{Property, parse_properties, text as encoding};
 use ottla_protocol::Str;
@@ -78,7 +78,7 @@ const DEFAULTS: [(&str, &str); 4] = [
 /// A command line, understood.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// What is set and what is unset; `None` for `--describe`.
+    /// The keys to set and unset; `None` for `--describe`.
     pub alter: Option<Changes>,
     pub all: bool,
     /// One, or users and clients.
@@ -122,7 +122,7 @@ impl Command {
     }
 }
 
-/// As the tool complains: what is its own sentence stands alone.
+/// Formats an error as Kafka's tool does. The tool's own messages get no preamble.
 pub fn complaint(line: &str, refusal: Refusal) -> Exit {
     let refusal = refusal.executed();
     let stderr = match refusal.class.as_str() {

@@ -1,4 +1,4 @@
-//! What bytes are: Kafka's deserializers, as far as a line can show what they make.
+//! Kafka's deserializers, as far as their results can be printed in a line.
 
 use bytes::Bytes;
 use ottla_node::config::java_decimal;

@@ -20,7 +20,7 @@ use super::{Environment, Exit, ToolCx, ToolEvent};
 
 /// Records that are printed at a time (`max.poll.records`).
 const POLL_MAX: usize = 500;
-/// Records of which it remembers that it has printed them.
+/// How many of the first printed records are remembered.
 pub const FIRST_READ_MAX: usize = 500;
 
 /// The running tool.

@@ -1,4 +1,4 @@
-//! What `kafka-console-consumer` is asked for.
+//! The command line of `kafka-console-consumer`.
 
 use ottla_base::rng::Rng;
 use ottla_client::{ConsumerConfig, GroupProtocol};
@@ -168,7 +168,7 @@ fn config(
     match group {
         Some(group) => properties.set("group.id", Some(&group)),
         None => {
-            // Nobody will come back to its offsets.
+            // A generated group is never reused, so it needs no commits.
             properties.set("group.id", Some(&format!("console-consumer-{}", rng.below(100_000))));
             properties.set_default("enable.auto.commit", "false");
         }

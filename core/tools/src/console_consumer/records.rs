@@ -1,4 +1,4 @@
-//! The records of coordinators as JSON: who committed what, and when.
+//! Formats coordinators' records, such as offset commits, as JSON.
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;

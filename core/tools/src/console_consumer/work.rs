@@ -1,4 +1,4 @@
-//! Records that take their time, one after another: Kafka's own tool only prints, programs do more.
+//! Simulates an application's processing time per record. Kafka's own tool only prints.
 //! The playground has such consumers.
 
 use ottla_base::time::Instant;
@@ -21,7 +21,7 @@ impl Work {
         Self { record_ms, commits_first, until: None, committed: None }
     }
 
-    /// The record of which something comes now, if one is.
+    /// The record to output now, if any.
     pub fn go_on(&mut self, consumer: &mut Consumer, now: Instant) -> Option<ConsumerRecord> {
         if self.until.is_some_and(|until| until > now) {
             return None;

@@ -20,7 +20,7 @@ pub struct ConsoleProducer {
     reader: LineReader,
     /// A line that is not UTF-8 has been spoken of.
     has_warned: bool,
-    /// What is said before anything else.
+    /// Printed before any other output.
     warnings: String,
     /// The exit code, once there is no more input and only deliveries are awaited.
     ending: Option<i32>,

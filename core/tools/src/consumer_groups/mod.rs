@@ -42,7 +42,7 @@ struct ConsumerGroups {
     /// Groups that could not be deleted, and why.
     refused: Vec<(Str, Refusal)>,
     deleted: Vec<Str>,
-    /// What is printed once all groups are known: one that is not there is all that is said.
+    /// Output held back until all groups are known. If a group is missing, only that is reported.
     described: Output,
     /// What the groups are reset to.
     planned: BTreeMap<Str, Offsets>,

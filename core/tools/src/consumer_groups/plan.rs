@@ -32,7 +32,7 @@ pub fn read(text: &str, group: Option<&Str>) -> Result<BTreeMap<Str, Offsets>, R
     Ok(plan)
 }
 
-/// What is missing at the end of a line is 0.
+/// Missing trailing numbers default to 0.
 fn row(fields: &[String]) -> Option<(TopicPartition, i64)> {
     let number = |at: usize| fields.get(at).map_or(Some(0), |text| text.trim().parse().ok());
     let partition = i32::try_from(number(1)?).ok()?;

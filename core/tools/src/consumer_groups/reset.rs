@@ -365,7 +365,7 @@ impl Reset {
     }
 }
 
-/// A wrong command line, of which only the cluster could tell.
+/// A usage error that only shows once the cluster has answered.
 fn usage(message: &str) -> Refusal {
     Refusal::new("IllegalArgumentException", message)
 }

@@ -1,4 +1,4 @@
-//! What `kafka-consumer-groups` is asked for.
+//! The command line of `kafka-consumer-groups`.
 
 use ottla_base::tree::BTreeMap;
 use ottla_node::coordinator::group::topic_regex;
@@ -11,7 +11,7 @@ use crate::options::{BOOTSTRAP, Manual, OptionSpec, Options, Takes, flag, value}
 use crate::partitions::TopicPartition;
 use crate::{Environment, Exit};
 
-/// The actions, one of which is asked for.
+/// The action that the command line selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     List,
@@ -42,7 +42,7 @@ pub enum Scope {
     },
 }
 
-/// What `--reset-offsets` resets to. What is wrong with a time is said when its turn comes.
+/// The target of `--reset-offsets`. An invalid time is reported only when it is used.
 #[derive(Clone, Debug)]
 pub enum Scenario {
     Offset(i64),
@@ -75,7 +75,7 @@ pub struct Command {
     pub execute: bool,
     /// What was planned is shown as CSV.
     pub export: bool,
-    /// What is said of the command line, before anything else.
+    /// A warning about the command line, printed first.
     pub warning: &'static str,
 }
 

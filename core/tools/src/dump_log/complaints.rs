@@ -1,4 +1,4 @@
-//! What does not fit, told on standard error once all files have been dumped.
+//! Mismatches, reported on standard error once all files have been dumped.
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! What keys and values are: text, or the records of internal topics.
+//! Decodes keys and values as text, or as records of internal topics.
 
 use bytes::Bytes;
 use ottla_log::record::{ControlRecordType, Record};

@@ -156,8 +156,8 @@ impl<S: LogStore> Dump<'_, S> {
             let position = self.position(&log_path, offsets.lookup(offset))?;
             let mut batches = Entries::new(self.store, &log_path, &log, (position, i32::MAX as u64))?;
             let mut found = None;
-            // Apache Kafka's tool reads to the end of the file each time, and so notices what is
-            // wrong there: once is enough.
+            // Apache Kafka's tool reads to the end of the file for every entry, and so notices
+            // damage there. Doing that once is enough.
             while found.is_none() || at == 0 {
                 let Some((position, header)) = batches.next_header(self.store)? else { break };
                 found = found.or_else(|| (header.last_offset() >= offset).then_some((position, header)));

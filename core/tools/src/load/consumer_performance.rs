@@ -53,7 +53,7 @@ const FIGURES: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.
 pub struct ConsumerPerformance {
     reader: Reader,
     plan: Plan,
-    /// What is said before anything else.
+    /// Printed before any other output.
     greeting: String,
     started: Option<Run>,
     exit_code: Option<i32>,

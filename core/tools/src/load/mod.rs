@@ -21,7 +21,7 @@ use super::failure::Refusal;
 use super::options::Options;
 use super::{Environment, Exit, addresses};
 
-/// What an exception that nobody catches ends a tool with.
+/// The exit of a Java tool on an uncaught exception.
 fn uncaught(stdout: String, refusal: &Refusal) -> Exit {
     Exit { stdout, stderr: format!("Exception in thread \"main\" {refusal}\n"), code: 1 }
 }

@@ -1,4 +1,4 @@
-//! What records of a performance test hold.
+//! The record payloads of a performance test.
 
 use bytes::Bytes;
 use ottla_base::rng::Rng;

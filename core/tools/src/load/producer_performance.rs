@@ -88,7 +88,7 @@ pub struct ProducerPerformance {
     committer: Committer,
     rng: Rng,
     plan: Plan,
-    /// What is said before anything else.
+    /// Printed before any other output.
     greeting: String,
     started: Option<(Throttle, Stats)>,
     steady_state: Option<Stats>,
@@ -301,7 +301,7 @@ impl ProducerPerformance {
         self.due = Some(cx.now.monotonic);
     }
 
-    /// Counts what was delivered.
+    /// Counts the delivered records.
     fn settle(&mut self, cx: &mut ToolCx<'_>) {
         let Some((_, stats)) = &mut self.started else { return };
         for delivery in self.producer.take_deliveries() {

@@ -37,7 +37,7 @@ impl Sizes {
     }
 }
 
-/// What is wrong with what was read, beside what was sent.
+/// Describes how the received records differ from the sent one, if they do.
 pub fn fault(sent: &ProducerRecord, read: &[ConsumerRecord]) -> Option<String> {
     let text =
         |bytes: &Option<Bytes>| String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned();

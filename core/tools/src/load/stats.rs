@@ -1,4 +1,4 @@
-//! What a producer's performance is told in: windows, and the whole.
+//! A producer's performance statistics, per window and in total.
 
 use ottla_base::time::Timestamp;
 

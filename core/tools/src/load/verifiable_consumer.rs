@@ -59,14 +59,13 @@ static GRAMMAR: Grammar = Grammar {
 pub struct VerifiableConsumer {
     consumer: Consumer,
     plan: Plan,
-    /// What is said before anything else.
+    /// Printed before any other output.
     greeting: String,
     has_started: bool,
     consumed: u64,
     commit: Commit,
     /// What the records to be committed are of.
     read: SmallSet<(Str, i32)>,
-    /// What is its own.
     assigned: Vec<(Str, i32)>,
     /// The exit code, once it only says goodbye.
     ending: Option<i32>,
@@ -250,7 +249,7 @@ impl VerifiableConsumer {
         cx.output.stdout.push_str(&event(cx.now, "offsets_committed", &members));
     }
 
-    /// Reads what is there, until it has to wait for a commit.
+    /// Consumes the available records until it has to wait for a commit.
     fn consume(&mut self, cx: &mut ToolCx<'_>) {
         if self.commit == Commit::Due {
             self.commit_read(cx.now.monotonic);
@@ -268,7 +267,7 @@ impl VerifiableConsumer {
         }
     }
 
-    /// Commits the partitions of which it has just read something.
+    /// Commits the partitions that it has just read from.
     fn commit_read(&mut self, now: Instant) {
         let is_asked = self.consumer.commit_if(now, |partition| self.read.contains(partition));
         self.commit = if is_asked { Commit::Asked } else { Commit::Due };

@@ -69,7 +69,7 @@ static GRAMMAR: Grammar = Grammar {
 pub struct VerifiableProducer {
     producer: Producer,
     plan: Plan,
-    /// What is said before anything else.
+    /// Printed before any other output.
     greeting: String,
     started: Option<(Throttle, Now)>,
     sent: u64,

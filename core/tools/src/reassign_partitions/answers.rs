@@ -1,4 +1,4 @@
-//! What answers say, and what comes next.
+//! Handles the responses of `kafka-reassign-partitions`, and picks the next stage.
 
 use ottla_base::tree::BTreeMap;
 use ottla_client::Reply;
@@ -159,7 +159,7 @@ impl ReassignPartitions {
             let sentence = "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information.";
             return Err(Refusal::new("AdminOperationException", sentence));
         }
-        // Nobody was asked: it is not said that a request failed.
+        // No request was sent, so the message does not speak of a failed request.
         let refused = |sentence: &str| {
             let refusal = refusal(ErrorCode::InvalidReplicationFactor, Some(sentence));
             Refusal::terse(format!("Error: {}", refusal.complaint().trim_end()))

@@ -39,14 +39,14 @@ struct ReassignPartitions {
     directories: BTreeMap<Replica, Directories>,
     /// What the present stage sets.
     altering: Vec<(i8, Str, Settings)>,
-    /// What is said when that is done.
+    /// Printed when the stage is done.
     saying: String,
     /// Moves between directories that have not begun, and until when they may.
     moving: BTreeMap<Replica, Str>,
     give_up: Option<Instant>,
 }
 
-/// What is asked for.
+/// The request that the tool is working on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Reassignments,
@@ -89,7 +89,7 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
     Ok(Runner::new(SessionConfig { client_id: "reassign-partitions-tool".into(), ..session }, steps))
 }
 
-/// What is said of a failure, where results go.
+/// Formats a failure for standard output.
 fn told(refusal: &Refusal) -> String {
     if refusal.class.is_empty() { refusal.complaint() } else { format!("Error: {}", refusal.complaint()) }
 }
@@ -125,7 +125,7 @@ impl ReassignPartitions {
         }
     }
 
-    /// What the controller is asked to change: the plan, or that what is under way be taken back.
+    /// The changes to send to the controller: the plan, or the cancellation of ongoing moves.
     fn changes(&self) -> Vec<(TopicPartition, Option<Vec<i32>>)> {
         match &self.action {
             Action::Execute(execution) => {
@@ -148,7 +148,8 @@ impl ReassignPartitions {
         self.set(BROKER, named, saying);
     }
 
-    /// Throttles go once nothing moves any more: of all brokers, since nobody knows who took part.
+    /// Clears the throttles once all moves are done. It covers every broker, because the
+    /// participants are no longer known.
     fn clear(&mut self, admin: &Admin, out: &mut String) -> Stage {
         let Some(plan) = self.plan() else { return Stage::End };
         let mut brokers: BTreeSet<i32> = admin.brokers().into_iter().collect();

@@ -1,4 +1,4 @@
-//! What `kafka-reassign-partitions` is asked for.
+//! The command line of `kafka-reassign-partitions`.
 
 use ottla_protocol::Str;
 
@@ -86,7 +86,7 @@ fn grammar(action: &str) -> (&'static [&'static str], &'static [&'static str]) {
     }
 }
 
-/// What is to be done.
+/// The action that the command line selects.
 #[derive(Clone, Debug)]
 pub enum Action {
     Generate { topics: Vec<Str>, brokers: Vec<i32>, is_rack_aware: bool },

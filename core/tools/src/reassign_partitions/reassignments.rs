@@ -1,4 +1,4 @@
-//! What is under way and where replicas are, as brokers tell it, and how a plan stands.
+//! Ongoing reassignments and replica locations as brokers report them, and a plan's progress.
 
 use ottla_base::tree::BTreeMap;
 use ottla_client::Reply;

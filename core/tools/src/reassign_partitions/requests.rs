@@ -1,4 +1,4 @@
-//! What is asked for.
+//! The requests of `kafka-reassign-partitions`.
 
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ impl ReassignPartitions {
         admin.ask(now, &admin.anyone(), (0, 0), request);
     }
 
-    /// Those who are asked for the directories of their replicas.
+    /// The brokers to ask for their replicas' directories.
     pub(super) fn holders(&self, admin: &Admin) -> Vec<i32> {
         let holders: BTreeSet<i32> = self.replicas().iter().map(|(broker, ..)| *broker).collect();
         admin.brokers().into_iter().filter(|broker| holders.contains(broker)).collect()

@@ -1,5 +1,4 @@
-//! Throttles of replicas that move (KIP-73): who copies from whom, and what is set so that they do
-//! it slowly.
+//! Throttles of moving replicas (KIP-73): sources, destinations, and the rate-limiting settings.
 
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::Str;
@@ -8,16 +7,16 @@ use super::plan::Assignment;
 use super::reassignments::Ongoing;
 use crate::partitions::TopicPartition;
 
-/// What brokers are set, and what is unset once replicas have moved.
+/// The brokers' throttle keys, which are unset once the replicas have moved.
 pub const OF_BROKERS: [&str; 3] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate", DIRECTORIES];
 /// The rate between directories of a broker.
 pub const DIRECTORIES: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-/// And what topics are.
+/// The topics' throttle keys.
 pub const OF_TOPICS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// Settings, of which those without a value are unset.
+/// Settings to alter. A key without a value is unset.
 pub type Settings = Vec<(Str, Option<Str>)>;
 
 /// From which brokers replicas of a partition are copied, and to which.
@@ -32,7 +31,7 @@ struct Move {
 pub struct Moves(BTreeMap<TopicPartition, Move>);
 
 impl Moves {
-    /// What is under way, and what a plan adds.
+    /// Combines the ongoing moves with those that the plan adds.
     pub fn new(ongoing: &BTreeMap<TopicPartition, Ongoing>, plan: &Assignment, current: &Assignment) -> Self {
         let mut moves = BTreeMap::new();
         for (place, ongoing) in ongoing {
@@ -67,7 +66,7 @@ impl Moves {
         topics.into_iter().map(|(topic, replicas)| (topic, settings(replicas))).collect()
     }
 
-    /// Who takes part.
+    /// All source and destination brokers.
     pub fn brokers(&self) -> BTreeSet<i32> {
         self.0
             .values()

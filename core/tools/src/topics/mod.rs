@@ -35,7 +35,7 @@ pub struct TopicsTool {
     step: Step,
 }
 
-/// What is being asked.
+/// The request that the tool is working on.
 #[derive(Clone, Debug)]
 enum Step {
     Create,
@@ -190,7 +190,7 @@ impl TopicsTool {
             }
             if let Some(topic) = self.command.topics.text() {
                 let message = match &self.command.zookeeper {
-                    // It described what is not there by saying nothing.
+                    // The ZooKeeper-era tool printed nothing when describing a missing topic.
                     Some(_) if self.command.action == Action::Describe => return Ok(Next::Exit),
                     Some(connect) => format!("Topic {topic} does not exist on ZK path {connect}"),
                     None => format!("Topic '{topic}' does not exist as expected"),

@@ -1,4 +1,4 @@
-//! What `kafka-topics` is asked for.
+//! The command line of `kafka-topics`.
 
 use ottla_base::small_map::SmallMap;
 use ottla_client::SessionConfig;
@@ -12,7 +12,7 @@ use crate::options::{OptionSpec, Options, flag, parsed_id, value};
 use crate::pattern::Pattern;
 use crate::{Environment, Exit, addresses, behind_zookeeper};
 
-/// The actions, one of which is asked for.
+/// The action that the command line selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Create,
@@ -199,7 +199,7 @@ impl Command {
         })
     }
 
-    /// What is said of a topic that was created.
+    /// The message that confirms a topic's creation.
     pub fn created(&self, name: &str) -> String {
         if self.zookeeper.is_some() {
             format!("Created topic \"{name}\".\n")

@@ -1,4 +1,4 @@
-//! One command: what it asks, and what it says of the answers.
+//! One `zookeeper-shell` command: its requests and its output.
 
 use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
 use ottla_node::zookeeper::op;
@@ -16,7 +16,7 @@ ZooKeeper -server host:port cmd args
 \tstat path
 \tquit
 ";
-/// Errors by their numbers, and what is said of the path.
+/// Error codes, each with the message printed before the path.
 const ERRORS: [(i32, &str); 6] = [
     (-101, "Node does not exist: "),
     (-102, "Insufficient permission : "),
@@ -282,7 +282,7 @@ fn date(ms: i64) -> String {
     )
 }
 
-/// Apart by spaces, but for what is quoted.
+/// Splits a line at whitespace, except inside quotes.
 pub fn words(line: &str) -> Vec<String> {
     let (mut words, mut rest) = (Vec::new(), line.trim_start());
     while let Some(first) = rest.chars().next() {

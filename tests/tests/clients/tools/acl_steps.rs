@@ -40,7 +40,7 @@ pub const REFUSED: Family = Family {
     ..OTHERWISE
 };
 
-/// With one. What is added is removed, so that another tool begins where this one did.
+/// With an authorizer. Every added ACL is removed, so the next tool starts from the same state.
 pub const KEPT: Family = Family {
     is_unordered: true,
     steps: &[

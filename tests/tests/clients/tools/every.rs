@@ -26,7 +26,7 @@ use super::{Said, from_base64, in_one_jvm, masked};
 /// How long a partition may be without a leader at first.
 const LED_WITHIN: Duration = Duration::from_secs(10);
 
-/// What is done to a broker before the first step.
+/// Sets up a broker before the first step.
 pub fn prepare(peer: &Peer) {
     for (name, text) in FILES.iter().chain(MOVE_FILES) {
         let text = text.replace("{dir}", &peer.directory().display().to_string());
@@ -123,7 +123,7 @@ pub fn all_java(peer: &Peer, family: &Family) -> Vec<Said> {
     all
 }
 
-/// What was said, without what is particular to a run or to Java.
+/// The output without its run-specific and Java-specific parts.
 fn plain(peer: &Peer, family: &Family, step: &str, text: &str) -> String {
     let text = text.replace(&peer.directory().display().to_string(), "<dir>");
     let port = peer.address().port().to_string();
@@ -140,7 +140,7 @@ fn plain(peer: &Peer, family: &Family, step: &str, text: &str) -> String {
     if family.is_measured {
         lines = lines.iter().filter_map(|line| unmeasured(line)).collect();
     }
-    // Java tells of partitions in no order, and of those who have limits.
+    // Java prints partitions and quota entities in no fixed order.
     let are_limits = lines.iter().any(|line| line.starts_with("Quota configs for "));
     if family.is_unordered || are_limits || step.contains("--reset-offsets") {
         lines.sort();
@@ -362,7 +362,7 @@ fn entries_are_kept_as_by_apache_kafkas_tool() {
         .collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 
-    // Apache Kafka's asks only those who sit at a terminal.
+    // Apache Kafka's tool asks for confirmation only on a terminal.
     own(&peer, &KEPT, "--add --allow-principal User:b --topic t");
     for (answer, is_there) in [("n", true), ("", true), ("y", false)] {
         let asked = own_told(&peer, &KEPT, "--remove --topic t", answer);

@@ -1,5 +1,5 @@
-//! Where a tool or a broker is known to say something else, and why. What is not listed fails the
-//! test, and so does what nothing meets any more.
+//! Known differences in the output of tools and brokers, with reasons. An unlisted difference fails
+//! the test, and so does an unused entry.
 
 /// A difference that is known.
 pub struct Known {

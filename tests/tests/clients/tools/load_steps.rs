@@ -150,8 +150,7 @@ pub const LOAD_FAMILIES: [Family; 5] = [
     },
 ];
 
-/// A line whose figures are masked; none for progress, of which there is as much as there is time
-/// for.
+/// Masks a line's figures. `None` for progress lines, whose number depends on timing.
 pub fn unmeasured(line: &str) -> Option<String> {
     if line.ends_with(" max latency.") || line == "In steady state." {
         return None;

@@ -1,4 +1,4 @@
-//! Which log, and how far.
+//! Tests of the choice of the log and range to clean.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What a cleaning keeps, rule by rule.
+//! Tests of compaction, rule by rule.
 
 use super::*;
 use crate::record::TimestampType;
@@ -169,7 +169,8 @@ fn producers_are_known_after_their_records_are_gone() {
     let summary: Vec<_> =
         empty.iter().map(|batch| (batch.producer_id, batch.last_offset(), batch.last_sequence())).collect();
     assert_eq!(summary, [(7, 1, 1), (8, 3, 1)]);
-    // Without snapshots the producers come from what is left, and a repeated batch is recognised.
+    // Without snapshots, producer state is rebuilt from the remaining batches and still detects a
+    // duplicate.
     for name in names(&log, &mut store) {
         if name.ends_with(".snapshot") {
             store.remove(&format!("{}/{name}", log.dir())).unwrap();
@@ -339,7 +340,7 @@ fn reads_and_appends_go_on() {
     loop {
         let step = cleaning.step(&mut store, &Compressors::default(), &mut log, now(1_000)).unwrap();
         match step {
-            // A chunk or a batch is read, and what is left of it written.
+            // A step reads one chunk or batch and writes its surviving records.
             Step::Worked { io_bytes } | Step::Sync { io_bytes, .. } => assert!(io_bytes < 500, "{io_bytes}"),
             Step::Done(_) => break,
             Step::Abandoned => panic!("nobody disturbs it"),

@@ -76,8 +76,8 @@ pub(super) fn decompress(
     }
 }
 
-/// The frame with the header checksum that it should have, for those that got it wrong. What is too
-/// short or no frame stays as it is.
+/// Corrects the frame's header checksum, for clients that compute it wrongly. Input too short for a
+/// header is returned unchanged; the magic number is not checked.
 pub(in crate::record) fn with_valid_header(frame: &Bytes) -> Bytes {
     const DESCRIPTOR_START: usize = 4;
     let Some(flags) = frame.get(DESCRIPTOR_START) else { return frame.clone() };

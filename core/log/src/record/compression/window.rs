@@ -104,7 +104,7 @@ impl Window<'_> {
         Ok(())
     }
 
-    /// Repeats what is `distance` bytes back; source and target may overlap.
+    /// Copies `length` bytes from `distance` bytes back; source and target may overlap.
     #[inline]
     pub fn copy(&mut self, distance: usize, length: usize) -> Result<(), Stop> {
         let from = self.output.len().checked_sub(distance).filter(|&from| from >= self.start).or_corrupt()?;

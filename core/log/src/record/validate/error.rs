@@ -1,4 +1,4 @@
-//! Why a produced batch is refused, and what the Produce response says of it.
+//! Validation errors of produced batches, and their form in the Produce response.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What a leader demands of a produced batch, and what it makes of it before it is appended.
+//! The leader's validation and conversion of a produced batch before the append.
 //!
 //! An uncompressed batch costs one pass for the checksum and one walk over its varints; nothing is
 //! allocated. A compressed batch is decompressed for the walk and appended as it came, unless the
@@ -58,7 +58,7 @@ impl Default for BatchRules {
     }
 }
 
-/// Who appends.
+/// The source of an append, which decides the checks that apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A client, by a Produce request of this version. Control batches are not for clients.
@@ -135,7 +135,7 @@ pub fn validate(
     Validation { rules, now_ms, compressors }.in_place(&batch)
 }
 
-/// What is looked at before the batch is believed: its place, its size, its checksum.
+/// The checks before a batch's contents are trusted: base offset, size, checksum and codec.
 fn check_envelope(batch: &Batch, origin: AppendOrigin, rules: &BatchRules) -> Result<(), ValidationError> {
     let &BatchHeader { base_offset, attributes, .. } = batch.header();
     if base_offset != 0 && matches!(origin, AppendOrigin::Client { .. }) {
@@ -355,8 +355,8 @@ impl Validation<'_> {
         }
     }
 
-    /// Kafka reads record by record: what is wrong with one is found before the end of what can be
-    /// decompressed.
+    /// Kafka reads record by record, so it reports a malformed record before a later decompression
+    /// error.
     fn unreadable(&self, batch: &Batch, source: CompressionType, error: RecordError) -> ValidationError {
         if error == RecordError::Decompress(DecompressError::Corrupt) {
             let part = self.compressors.readable_part(source, &batch.body());

@@ -53,8 +53,8 @@ impl FseTable {
         Some((Self::of_counts(&counts, accuracy_log)?, bits.rest()))
     }
 
-    /// The counts, of which -1 stands for a probability of less than one state, add up to the
-    /// number of states.
+    /// The counts must add up to the number of states. A count of -1 stands for a probability of
+    /// less than one state.
     pub fn of_counts(counts: &[i16], accuracy_log: u32) -> Option<Self> {
         let size = 1usize << accuracy_log;
         let mut cells = vec![Cell::default(); size];
