@@ -70,6 +70,15 @@ fn python() {
 }
 
 #[test]
+fn sarama_and_the_kafka_crate() {
+    for source in ["sarama.go", "kafka_crate.rs"] {
+        let program = format!("{}/{source}/debug/client", tools().display());
+        let printed = alike(|broker| run(command(&[&program, broker])).ok());
+        assert!(printed.contains("0 first") && printed.contains("1 second"), "{source}: {printed}");
+    }
+}
+
+#[test]
 fn kafka_node() {
     let printed = alike(|broker| {
         let mut node = command(&["node", "tests/clients/old/kafka_node.js", broker]);

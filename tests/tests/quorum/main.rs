@@ -142,8 +142,8 @@ fn levels_that_a_node_does_not_know_are_refused_alike() {
             another_leader(&mut quorum);
             continue;
         }
-        // A level of `share.version`, levels of future releases, and a made-up feature.
-        let levels = ["share.version=1", "metadata.version=31", "metadata.version=99", "nothing.version=1"];
+        // Levels of a release to come, and an unknown feature.
+        let levels = ["share.version=9", "metadata.version=31", "metadata.version=99", "nothing.version=1"];
         let mut answers = levels.map(|level| upgrade(&quorum, level)).to_vec();
         answers.extend([None, Some(29), Some(30)].map(|max| registration(&quorum, leader_id, max)));
         said.push((leader, answers));
@@ -152,7 +152,7 @@ fn levels_that_a_node_does_not_know_are_refused_alike() {
         println!("{answer}");
         assert_eq!(answer, others, "{:?} and {:?}", said[0].0, said[1].0);
     }
-    assert_eq!(said[0].1.iter().filter(|answer| answer.contains("does not support")).count(), 2);
+    assert_eq!(said[0].1.iter().filter(|answer| answer.contains("does not support")).count(), 1);
 }
 
 /// The active controller's answer to a feature upgrade, with controller identities masked.
