@@ -1,5 +1,4 @@
-//! What a server's `/events` sends, and how such messages are framed: bincode behind a hash of
-//! their schema.
+//! The messages of a server's `/events`, and their framing: bincode behind a hash of their schema.
 //!
 //! Who listens hears [`Feed::Begins`] first, then how everything stands, as the traces that would
 //! have led there, then what happens. A view is a fold over that. Who cannot keep up hears `Begins`
@@ -33,7 +32,7 @@ pub enum FrameError {
     Malformed,
 }
 
-/// FNV-1a, 64 bits, over the sources that define what is sent.
+/// FNV-1a, 64 bits, over the source files that define the messages.
 pub const fn schema(sources: &[&[u8]]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut source = 0;

@@ -1,4 +1,4 @@
-//! JSON (RFC 8259), as files that arguments name hold it.
+//! JSON (RFC 8259), for files named on the command line.
 
 use std::fmt;
 

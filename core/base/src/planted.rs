@@ -40,7 +40,7 @@ pub enum Mutation {
     TornTailKept,
     /// Every stop counts as a clean one.
     RecoverySkipped,
-    /// Producer state begins with what is read after its snapshot.
+    /// Producer state ignores its snapshot and is rebuilt only from the batches after it.
     SnapshotIgnored,
     /// A new segment begins with no producers.
     ProducersForgottenOnRoll,
@@ -90,7 +90,7 @@ pub enum Mutation {
     GapOverlooked,
     /// A vote is sent before it is on the disk.
     VoteNotSynced,
-    /// A leader counts itself for what is not on its disk.
+    /// A leader counts its own records towards a commit before they are on its disk.
     OwnAppendNotSynced,
     /// A follower fetches on before what it has is on its disk.
     FetchBeforeSync,
@@ -106,13 +106,13 @@ pub enum Mutation {
     VoterChangesOverlap,
     /// A leader commits what it has, whatever its followers have.
     HighWatermarkTooEarly,
-    /// A follower does not say of which epoch its last record is.
+    /// A follower omits the epoch of its last record.
     DivergenceNotAsked,
-    /// Consumers see what is not committed.
+    /// Consumers see uncommitted records.
     ServedBeyondHighWatermark,
     /// A leader takes a replica out of the ISR without the controller.
     IsrShrunkAlone,
-    /// A replica joins the ISR before it has what is committed.
+    /// A replica joins the ISR before it has all committed records.
     JoinedTooEarly,
     /// An append is acknowledged by all before all have it.
     AcknowledgedTooEarly,
@@ -120,7 +120,7 @@ pub enum Mutation {
     CommittedUnderMinIsr,
     /// A leader forgets what it has proposed when the controller says again what it knows.
     ProposalForgotten,
-    /// The controller elects whoever is alive.
+    /// The controller elects any live replica, in sync or not.
     UncleanElection,
     /// It believes that every broker comes back with all that it had.
     StaleCleanShutdownTrusted,

@@ -1,8 +1,8 @@
 //! [`SmallMap`] and [`SmallSet`]: ordered maps and sets of few entries, as vectors in order.
 //!
-//! They are for what is small by its nature, as brokers, voters and links are, never for what
-//! clients fill. Finding is a binary search, and an entry in the middle moves those behind it. Each
-//! pair of types costs a tenth of the code that a `BTreeMap` of them does.
+//! Use them for naturally small collections (brokers, voters, links), never for ones that clients
+//! fill: a lookup is a binary search, and an insertion shifts the later entries. Each pair of types
+//! costs a tenth of the code of a `BTreeMap`.
 
 use std::borrow::Borrow;
 use std::mem::{replace, take};

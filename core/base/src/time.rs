@@ -16,7 +16,7 @@ pub type Timestamp = i64;
 pub struct Now {
     /// For timeouts and ordering.
     pub monotonic: Instant,
-    /// For what is written into records and files.
+    /// For timestamps in records and files.
     pub wall: Timestamp,
 }
 

@@ -1,7 +1,7 @@
-//! Everything that can be watched, declared once.
+//! All trace events, declared once.
 //!
-//! Machines emit [`TraceEvent`]s in the past tense; the server logs the faults among them and sends
-//! all of them to whoever watches. A sink that nobody listens to costs one branch.
+//! Machines emit [`TraceEvent`]s in the past tense; the server logs the faults and sends all events
+//! to its subscribers. A sink without a listener costs one branch.
 
 use ottla_protocol::{ApiKey, Str};
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ConnectionId, TopicPartition};
 use crate::planted::Planted;
 
-/// What happened, to whom.
+/// An event, and the part of the cluster that it concerns.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TraceEvent {
     /// A request was read whole.
@@ -59,7 +59,7 @@ pub enum TraceEvent {
     DiskFull { path: String, is_full: bool },
     /// A log directory or partition stopped serving.
     StorageFailed { path: String, reason: String },
-    /// A topic that somebody needs could not be created on demand.
+    /// A topic could not be created on demand.
     TopicNotCreated { topic: Str, error: Str, reason: Str },
     /// A classic or consumer group changed state.
     GroupChanged { group: Str, state: Str, generation_id: i32, members: usize },
@@ -71,7 +71,7 @@ pub enum TraceEvent {
     AccessDenied { principal: Str, host: Str, api: ApiKey, lacks: String },
 }
 
-/// The sink that a driver lends. Faults are always kept; the rest only while somebody listens.
+/// The sink that a driver lends. It always keeps faults, other events only while it has a listener.
 #[derive(Clone, Debug, Default)]
 pub struct Traces {
     listening: bool,
@@ -101,7 +101,7 @@ impl Traces {
         self.planted
     }
 
-    /// Records an event, built only when somebody listens.
+    /// Records an event. The event is built only if the sink has a listener.
     pub fn emit(&mut self, event: impl FnOnce() -> TraceEvent) {
         if self.listening {
             self.events.push(event());

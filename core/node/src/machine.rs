@@ -1,4 +1,4 @@
-//! What a machine is given and what it may ask for.
+//! The interface of a machine: its context, events and effects.
 //!
 //! A machine takes one closed enum of events and pushes effects into a sink that the driver lends
 //! it. It never waits, and it never calls another machine: it tells it something, and the driver
@@ -30,9 +30,7 @@ pub struct Cx<'a, S: LogStore> {
     pub store: &'a mut S,
     /// The compressors that the shell lends.
     pub compressors: &'a Compressors,
-    /// Where effects go.
     pub effects: &'a mut Effects<S>,
-    /// Where traces go.
     pub traces: &'a mut Traces,
 }
 
@@ -55,22 +53,19 @@ pub enum Effect<S: LogStore> {
     Tell(Message<S>),
     /// Write a frame to a client; frames of one connection leave in order.
     Send {
-        /// To whom.
         connection: ConnectionId,
         /// The whole frame, length prefix included.
         frame: Frame<S::Slice>,
     },
     /// Close a connection once what was sent before has left; the reason goes to the log.
     Close {
-        /// Which.
         connection: ConnectionId,
-        /// Why, for the log.
+        /// The reason to log.
         reason: String,
     },
     /// Make files and directories durable, then deliver `then`. A failure is delivered as
     /// [`SyncOutcome::Failed`] and is never retried.
     Sync {
-        /// What.
         targets: Vec<SyncTarget<S>>,
         /// To be delivered with the outcome.
         then: SyncCompletion,
@@ -84,14 +79,13 @@ pub enum Effect<S: LogStore> {
     Link {
         /// Whose it is: the numbers of links are each owner's own.
         owner: LinkOwner,
-        /// What.
         effect: LinkEffect,
     },
     /// Count a request.
     Answered(Answered),
     /// Count a client that Apache Kafka 4 would not serve.
     OldClient(Box<OldClient>),
-    /// Keep what a client has pushed for those who ask for metrics.
+    /// Keep the metrics that a client has pushed, for later scrapes.
     Pushed(Box<Pushed>),
     /// What a shard has measured, which was asked for.
     Measured(Box<Measured>),
@@ -101,12 +95,7 @@ pub enum Effect<S: LogStore> {
     /// Log at these levels from now on.
     SetLevels(Vec<LevelChange>),
     /// Tell a connection's request at which levels is logged: `ConnectionEvent::Levels`.
-    SayLevels {
-        /// Whose.
-        connection: ConnectionId,
-        /// Which.
-        request: u64,
-    },
+    SayLevels { connection: ConnectionId, request: u64 },
     /// The node leads no partition any more, and all brokers know who does: its clients may be sent
     /// to them.
     Relieved,
@@ -122,7 +111,7 @@ pub enum Effect<S: LogStore> {
 /// Which machine waits for a sync, and the number it knows it by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncCompletion {
-    /// Who asked.
+    /// The machine that requested the sync.
     pub waiter: Waiter,
     /// The waiter's own number for it.
     pub token: u64,

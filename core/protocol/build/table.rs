@@ -1,4 +1,4 @@
-//! The table notation, read.
+//! Parses the table notation.
 //!
 //! ```text
 //! request FetchRequest 1 versions:0-18 flexible:12+ listeners:broker,controller

@@ -1,4 +1,4 @@
-//! Every message there is, for those who go over all of them: proofs, dumps, fuzzers.
+//! A list of all messages, for proofs, dumps and fuzzers.
 
 use crate::wire::{MessageSpec, Struct};
 

@@ -1,4 +1,4 @@
-//! A frame as a tree of named byte ranges, for those who look at bytes.
+//! A frame as a tree of named byte ranges, for inspecting its bytes.
 
 use std::{fmt, ops::Range};
 

@@ -84,8 +84,8 @@ impl<S: LogStore> Acknowledgements<S> {
         self.parts.contains_key(&(partition, until))
     }
 
-    /// A partition has come to `up_to`; what is told to those that waited for that, if it is not
-    /// success. The answers that wait for nothing more.
+    /// Completes the parts that waited for a partition to reach `up_to`, with `error` if given.
+    /// Returns the responses that are now complete.
     pub(super) fn reached(
         &mut self,
         partition: TopicIdPartition,

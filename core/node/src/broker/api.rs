@@ -9,7 +9,6 @@ use crate::config::zookeeper::ZOOKEEPER_LISTENER;
 /// An API and the versions at which every branch works or refuses as Apache Kafka does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {
-    /// Which.
     pub key: ApiKey,
     /// Lowest version.
     pub min: i16,
@@ -21,7 +20,7 @@ const fn api(key: ApiKey, min: i16, max: i16) -> Supported {
     Supported { key, min, max }
 }
 
-/// What is answered on the listeners of brokers, in the order of their keys.
+/// The APIs served on broker listeners, ordered by key.
 pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::Produce, 0, 13),
     api(ApiKey::Fetch, 0, 18),
@@ -80,7 +79,7 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::ListTransactions, 0, 2),
     api(ApiKey::ConsumerGroupHeartbeat, 0, 1),
     api(ApiKey::ConsumerGroupDescribe, 0, 1),
-    // These two are offered only where somebody reads what clients push: see `is_offered`.
+    // These two are advertised only if client telemetry is enabled: see `is_offered`.
     api(ApiKey::GetTelemetrySubscriptions, 0, 0),
     api(ApiKey::PushTelemetry, 0, 0),
     api(ApiKey::ListConfigResources, 0, 1),
@@ -103,8 +102,7 @@ pub static SUPPORTED: &[Supported] = &[
     api(ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
 
-/// What is answered on the listeners of controllers (`controller.listener.names`), in the order of
-/// their keys.
+/// The APIs served on controller listeners (`controller.listener.names`), ordered by key.
 pub static CONTROLLER: &[Supported] = &[
     api(ApiKey::Fetch, 12, 18),
     api(ApiKey::SaslHandshake, 0, 1),
@@ -147,8 +145,8 @@ pub static CONTROLLER: &[Supported] = &[
     api(ApiKey::UpdateRaftVoter, 0, 0),
 ];
 
-/// What is answered where ZooKeeper used to listen: what controllers answer, and Metadata, which
-/// leads clients to the brokers.
+/// The APIs served on ZooKeeper's former port: the controller's, plus Metadata, which leads clients
+/// to the brokers.
 pub static ZOOKEEPER: &[Supported] = &{
     let mut all = [api(ApiKey::Metadata, 0, 13); CONTROLLER.len() + 1];
     if let Some((_, others)) = all.split_first_mut() {
@@ -172,7 +170,7 @@ static UNSTABLE: &[Supported] = &{
     all
 };
 
-/// What is answered on a listener.
+/// The APIs served on a listener.
 pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported] {
     match config.is_controller_listener(listener) {
         true if listener == ZOOKEEPER_LISTENER => ZOOKEEPER,

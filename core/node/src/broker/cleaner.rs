@@ -28,7 +28,7 @@ pub struct Cleaner<S: LogStore> {
     /// Those that could not be.
     uncleanable: BTreeSet<TopicIdPartition>,
     current: Option<(TopicIdPartition, Cleaning<S>)>,
-    /// Those whose logs the cleaner has changed since somebody asked.
+    /// Partitions whose logs the cleaner has changed since the last `take_touched`.
     touched: Vec<TopicIdPartition>,
     /// Files of the current one are on their way to the disk.
     is_syncing: bool,
@@ -37,7 +37,7 @@ pub struct Cleaner<S: LogStore> {
     rng: Rng,
 }
 
-/// What is to be made durable before the cleaner goes on.
+/// A partition's files that must be synced before the cleaner goes on.
 pub(super) type ToSync<S> = (TopicIdPartition, Vec<SyncTarget<S>>);
 
 impl<S: LogStore> Cleaner<S> {
@@ -102,7 +102,7 @@ impl<S: LogStore> Cleaner<S> {
         }
     }
 
-    /// Before a clean stop: what is not finished is undone.
+    /// Undoes an unfinished compaction before a clean stop.
     pub(super) fn stop(&mut self, cx: &mut Cx<'_, S>, partitions: &mut Partitions<S>) {
         if let Some(partition) = self.current.as_ref().and_then(|(id, _)| partitions.get_mut(id)) {
             self.abandon_if(cx, partition);

@@ -39,6 +39,13 @@ pub const BACKLOG_MAX: usize = 2;
 pub const PRODUCES_MAX: usize = 16;
 
 /// The machine of one connection.
+///
+/// In: [`ConnectionEvent`]s, such as the client's frames and other machines' answers. Out: effects
+/// that send responses in request order, message other machines or close the connection.
+///
+/// Call [`Connection::new`], then [`Connection::in_realm`] or [`Connection::of_user`] if the
+/// listener authenticates. Pass each event to [`Machine::handle`], perform the effects in order and
+/// send a tick at [`Machine::deadline`]. Read frames only while [`Connection::wants_more`].
 #[derive(Clone, Debug)]
 pub struct Connection<S: LogStore> {
     id: ConnectionId,
@@ -134,8 +141,8 @@ impl<S: LogStore> Connection<S> {
         }
     }
 
-    /// The same, for a client that logs in with SASL. Without this a listener with SASL lets nobody
-    /// in. `nonce` is printable, without commas, and not to be guessed.
+    /// Enables SASL logins; without this call a SASL listener refuses every client. `nonce` must be
+    /// printable, free of commas and unguessable.
     #[must_use]
     pub fn in_realm(self, realm: Arc<Realm>, nonce: String) -> Self {
         Self { authentication: Some(Box::new(Authentication::new(realm, nonce))), ..self }
@@ -193,7 +200,7 @@ impl<S: LogStore> Connection<S> {
             if may_start && let Some(frame) = self.backlog.pop_front() {
                 self.start(cx, frame);
             } else if let Some(request) = self.awaits_news().filter(|_| !self.backlog.is_empty()) {
-                // Nobody else is to wait for the news.
+                // A request that waits for new metadata must not hold up the backlog.
                 self.resume(cx, request, handlers::Resume::Hurry);
             } else {
                 return;

@@ -1,4 +1,4 @@
-//! Who leads instead: what a client is told with the refusal, so that it need not ask (KIP-951).
+//! The current leaders, sent with a refusal to save the client a Metadata request (KIP-951).
 
 use ottla_base::small_map::SmallSet;
 use ottla_protocol::{Str, Uuid};
@@ -19,7 +19,7 @@ impl CurrentLeaders {
         Some((registration.leader, registration.leader_epoch))
     }
 
-    /// Where those who are alive listen: (broker, host, port, rack).
+    /// The endpoints of the named leaders that are not fenced: (broker, host, port, rack).
     pub fn endpoints<'a>(
         &self,
         image: &'a MetadataImage,

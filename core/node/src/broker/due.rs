@@ -1,4 +1,4 @@
-//! Which partitions of a shard have something to do, and when: nobody looks at the others.
+//! The deadlines of a shard's partitions, so that only partitions with work due are visited.
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::time::Instant;

@@ -1,4 +1,4 @@
-//! One request, many partitions, several shards: who gets which part.
+//! Splits a request's partitions among the shards that own them.
 
 use ottla_base::ids::{ShardId, TopicIdPartition};
 use ottla_base::small_map::SmallMap;

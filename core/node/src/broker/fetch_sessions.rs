@@ -1,5 +1,4 @@
-//! Incremental fetch sessions (KIP-227): the client names what changed, the broker answers what is
-//! new.
+//! Incremental fetch sessions (KIP-227): requests and responses carry only changed partitions.
 //!
 //! Sessions live with the connection that opened them; a client that reconnects is told
 //! `FETCH_SESSION_ID_NOT_FOUND` and opens another, as after an eviction.
@@ -13,7 +12,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::partition::api::Bounds;
 
-/// A session that nobody used for so long makes room for another
+/// A session unused for this long may be evicted for a new one
 /// (`min.incremental.fetch.session.eviction.ms`).
 const EVICTION_MS: i64 = 120_000;
 /// Sessions of one connection at once. Clients have one for each broker that they fetch from.
@@ -147,7 +146,7 @@ impl FetchSessions {
         Ok(resolved)
     }
 
-    /// What takes back what is about to be answered.
+    /// Saves the session's state, so that the coming response can be taken back.
     pub fn unanswered(&self, resolved: &Resolved) -> Unanswered {
         let Resolved { session_id, incremental, .. } = *resolved;
         Unanswered { session_id, before: self.sessions.get(&session_id).filter(|_| incremental).cloned() }
@@ -272,8 +271,7 @@ impl Wanted {
     }
 }
 
-/// The partitions in order; what is named twice counts once, where it stood first, as it was said
-/// last.
+/// The requested partitions in order. A duplicate keeps its first position and its last values.
 fn wanted(topics: &[FetchTopic]) -> Vec<Wanted> {
     let mut wanted: Vec<Wanted> = Vec::new();
     let mut places = BTreeMap::new();

@@ -100,7 +100,7 @@ struct Gate<'a> {
 }
 
 enum Passage {
-    /// The handler takes what is left of the request.
+    /// The remaining parts of the request go to the handler.
     Open,
     /// The same, and then the connection is closed: the client reads no answer.
     Last,
@@ -163,7 +163,7 @@ impl<R: Struct + 'static> Check<'_, R> {
         }));
     }
 
-    /// Closes the connection rather than send an answer of which this does not hold.
+    /// Closes the connection instead of sending an answer that fails `holds`.
     fn insist(&mut self, holds: fn(Access<'_>, &R) -> bool) {
         self.changes.push(Box::new(move |access, answer| holds(access, answer)));
     }

@@ -48,12 +48,7 @@ pub enum LifecycleEvent {
     /// New metadata was committed.
     Metadata(Arc<Published>),
     /// The controller answered.
-    Answered {
-        /// What.
-        request: u64,
-        /// How.
-        response: ControllerResponse,
-    },
+    Answered { request: u64, response: ControllerResponse },
     /// Leaders want other in-sync replicas.
     Proposed(Vec<IsrProposal>),
     /// A replica is in this directory, and the metadata does not say so.
@@ -106,7 +101,7 @@ pub struct Lifecycle {
 /// What a broker says of itself.
 #[derive(Clone, Debug)]
 pub struct Myself {
-    /// Of this life.
+    /// Identifies this run of the broker.
     pub incarnation_id: Uuid,
     /// Of the directories that can be used.
     pub directories: Vec<Uuid>,
@@ -147,7 +142,7 @@ enum Phase {
     },
     /// The controller of this node hands over.
     Resigning,
-    /// Nobody needs it any more.
+    /// The cluster no longer needs this broker.
     Left,
     Stopped,
 }
@@ -212,7 +207,7 @@ impl Lifecycle {
         }
     }
 
-    /// Whether there is somebody to be in a cluster with, or something that only heartbeats tell.
+    /// Whether the cluster has other nodes, or there is a failure that only heartbeats report.
     fn has_company(&self) -> bool {
         !self.is_alone || self.published.image.brokers().count() > 1 || !self.failed.is_empty()
     }
@@ -387,8 +382,8 @@ impl Lifecycle {
         }
     }
 
-    /// When a broker that leaves goes without having been told to. Where no controller can be
-    /// elected any more, as in a cluster that is stopped as a whole, nobody would ever tell it.
+    /// When a leaving broker stops without the controller's consent. Consent never comes if no
+    /// controller can be elected, as when the whole cluster stops.
     fn leaves_at(&self) -> Option<Instant> {
         let Phase::Leaving { until, heard, .. } = self.phase else { return None };
         let mut others = self.published.image.brokers().filter(|broker| broker.id != self.config.node_id);

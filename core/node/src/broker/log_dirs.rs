@@ -1,4 +1,4 @@
-//! [`LogDirs`]: the keeper of what belongs to a log directory as a whole.
+//! [`LogDirs`]: owns the state and files that belong to a log directory as a whole.
 //!
 //! It reads the checkpoint files when the node starts, hears from the shards where their partitions
 //! stand, writes the checkpoints on Kafka's schedule (the recovery points sooner, when there is
@@ -38,7 +38,6 @@ use crate::quorum::METADATA_TOPIC;
 pub enum LogDirsEvent {
     /// Where the partitions of a shard stand; for the checkpoint files.
     Offsets {
-        /// Whose.
         shard: ShardId,
         /// All of them.
         offsets: Vec<PartitionOffsets>,
@@ -46,15 +45,9 @@ pub enum LogDirsEvent {
     /// A partition is gone.
     Removed(TopicPartition),
     /// Storage refused a partition of this directory.
-    Refused {
-        /// Which directory.
-        log_dir: LogDirId,
-        /// How.
-        error: StoreError,
-    },
+    Refused { log_dir: LogDirId, error: StoreError },
     /// A shard has brought everything to the disk and serves no more.
     Stopped {
-        /// Which.
         shard: ShardId,
         /// Where its partitions ended.
         offsets: Vec<PartitionOffsets>,
@@ -65,7 +58,6 @@ pub enum LogDirsEvent {
     Synced {
         /// The number it was asked for with.
         token: u64,
-        /// How it ended.
         outcome: SyncOutcome,
     },
     /// New metadata was committed.
@@ -90,10 +82,9 @@ pub enum LogDirState {
     Offline,
 }
 
-/// Where a partition stands.
+/// The offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOffsets {
-    /// Which.
     pub partition: TopicPartition,
     /// Its directory.
     pub log_dir: LogDirId,
@@ -233,7 +224,7 @@ pub struct LogDirs<S: LogStore> {
     /// Shards that are still serving.
     serving: SmallSet<ShardId>,
     stop: Stop,
-    /// What is to be done when a sync has ended.
+    /// The next step after each running sync.
     pending: SmallMap<u64, Pending<S>>,
     next_token: u64,
     /// A partition has gone that the checkpoints still name.
@@ -245,7 +236,7 @@ pub struct LogDirs<S: LogStore> {
     log_start_offsets: Schedule,
     broker_epoch: i64,
     previous_broker_epoch: i64,
-    /// What was found, while nobody knows whose it is.
+    /// The logs found on disk, held until their owner is known.
     held: Option<Held>,
     node_id: i32,
     shards: u16,
@@ -388,9 +379,9 @@ impl<S: LogStore> LogDirs<S> {
         Ok((log_dirs, checkpoints))
     }
 
-    /// Renames the directories of replicas that are not this node's (their topic was deleted while
-    /// the node was on its way down, perhaps created again), so that nothing takes them for what
-    /// they are not. Nobody removes them: that is for the operator, as in Apache Kafka.
+    /// Renames the directories of stray replicas, whose topic was deleted (and perhaps recreated)
+    /// while the node went down, so that they are not mistaken for current ones. Removing them is
+    /// left to the operator, as in Apache Kafka.
     pub fn set_strays_aside(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -647,7 +638,7 @@ impl<S: LogStore> LogDirs<S> {
         }
     }
 
-    /// The disk is full: what is in reserve is given back for what makes room.
+    /// The disk is full: releases the reserve, so that work which frees space can run.
     fn ran_out(&mut self, cx: &mut Cx<'_, S>, index: usize) {
         let Some(directory) = self.directories.get_mut(index).filter(|directory| directory.is_online())
         else {
@@ -699,7 +690,7 @@ impl<S: LogStore> LogDirs<S> {
 
     fn stopped(&mut self, cx: &mut Cx<'_, S>, shard: ShardId, unclean: &SmallSet<LogDirId>) {
         self.serving.remove(&shard);
-        // What nobody has opened is as the stop before has left it.
+        // A directory whose logs were never opened is only as clean as the previous stop left it.
         let is_opened = |id| self.held.as_ref().is_none_or(|held| held.checkpoints.is_clean(id));
         for (id, directory) in (0..).map(LogDirId).zip(&mut self.directories) {
             directory.is_clean &= !unclean.contains(&id) && is_opened(id);

@@ -79,7 +79,7 @@ pub struct Levels {
 }
 
 impl Levels {
-    /// Reads `LEVEL` and `LOGGER=LEVEL`, with commas between them; the error says what is wrong.
+    /// Parses a comma-separated list of `LEVEL` and `LOGGER=LEVEL`. The error explains the mistake.
     pub fn parse(directives: &str) -> Result<Self, String> {
         let mut levels = Self::default();
         for directive in directives.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {

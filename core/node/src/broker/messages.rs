@@ -1,4 +1,4 @@
-//! What the machines of one node tell each other.
+//! The messages between the machines of one node.
 
 use std::sync::Arc;
 
@@ -89,11 +89,10 @@ pub enum ConnectionEvent<S: LogStore> {
     Answered { request: u64, answer: Answer },
     /// The controller answered.
     Controller { request: u64, response: ControllerResponse },
-    /// A server of ZooKeeper's ensemble has answered another one; nothing, if that looks for
-    /// somebody else. Or it knows consumers that keep their group in ZooKeeper; nothing, if there
-    /// are none.
+    /// The reply to another ZooKeeper server; `None` if it asked the wrong server. Also answers
+    /// whether any consumers keep their group in ZooKeeper; `None` if none do.
     ZooKeeper { request: u64, answer: Option<Bytes> },
-    /// What is logged, which was asked for.
+    /// The log levels that a request asked for.
     Levels { request: u64, levels: Levels },
     /// How long its client has to wait after a request that is done but for its answer.
     Throttled { request: u64, throttle_ms: i32 },
@@ -130,7 +129,7 @@ pub enum ShardEvent {
     Link(LinkEvent),
     /// The controller answered what leaders of this shard proposed.
     IsrAnswered(Vec<IsrAnswer>),
-    /// Trace how everything stands: somebody begins to watch.
+    /// Trace the current state, for a new subscriber.
     Survey,
     /// Say how everything stands in numbers:
     /// [`Effect::Measured`](crate::machine::Effect::Measured).

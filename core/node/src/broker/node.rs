@@ -62,8 +62,8 @@ impl<S: LogStore> Node<S> {
         let controller_rng = rng.fork();
         let mut opened = controller::open(cx, &config, controller_rng.clone());
         if opened.as_ref().is_err_and(OpenError::is_no_space) {
-            // What is kept back is for this: without its metadata the node could not serve reads
-            // either.
+            // The reserve exists for this case: without its metadata the node cannot even serve
+            // reads.
             reserve::give_back(cx.store, &config.metadata_log_dir).map_err(|error| error.to_string())?;
             opened = controller::open(cx, &config, controller_rng);
         }

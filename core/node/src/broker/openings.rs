@@ -57,7 +57,7 @@ enum Stage<S: LogStore> {
 /// Partitions of a directory that wait for the disk.
 #[derive(Clone, Debug)]
 struct Recovered<S: LogStore> {
-    /// What has to be synced, and up to which offset of which generation each log is durable then.
+    /// Each log's files to sync, with the offset and generation that the sync makes durable.
     waiting: Vec<(Vec<SyncTarget<S>>, TopicIdPartition, (i64, u32))>,
     /// The same for the sync under way.
     syncing: Vec<(TopicIdPartition, (i64, u32))>,

@@ -22,13 +22,10 @@ pub const ELEMENTS_MAX: usize = 250_000;
 pub struct Request {
     /// Number of the request on its connection.
     pub id: u64,
-    /// Which API.
     pub api: ApiKey,
-    /// At which version.
     pub version: i16,
     /// To be echoed.
     pub correlation_id: i32,
-    /// Who asks.
     pub context: RequestContext,
     /// What the ACLs change in its answer.
     pub amendment: Option<Amendment>,
@@ -107,7 +104,7 @@ impl Request {
         format!("{} v{} is not enabled here", self.api.name(), self.version)
     }
 
-    /// What answers an envelope without what is in it.
+    /// The response that refuses an envelope without answering the request inside.
     pub fn refuse_envelope<L>(&self, error: ErrorCode) -> Frame<L> {
         self.close_envelope(Err(error))
     }

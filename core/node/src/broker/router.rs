@@ -1,4 +1,4 @@
-//! The routes into a node: each happening outside of the machines, as messages to them.
+//! Turns outside events into messages to a node's machines.
 //!
 //! Both shells take their messages from here, and only deliver them. A machine has to get its own
 //! messages in order; the order among machines is free.

@@ -53,13 +53,20 @@ const BROKER_CONFIG: i8 = 4;
 /// Replicas, and groups, of a shard that a survey tells of at most.
 const SURVEY_MAX: usize = 1000;
 
-/// Partitions that are idle and being synced at a time: enough to get on, and nobody notices.
+/// The most idle partitions synced at once: enough for progress, too few to slow clients.
 const RESTING_MAX: usize = 2;
 
 /// The partitions that are open. Boxed: the nodes of a map keep room for twice as many.
 pub(super) type Partitions<S> = BTreeMap<TopicIdPartition, Box<Partition<S>>>;
 
 /// The machine of one shard.
+///
+/// In: [`ShardEvent`]s, such as metadata, requests for its partitions and coordinators, and
+/// finished syncs. Out: effects that answer connections, sync files and talk to other brokers.
+///
+/// After [`Shard::new`], pass each event to [`Machine::handle`], perform the effects in order and
+/// send a tick at [`Machine::deadline`]. Partitions open once both the metadata and the contents of
+/// the log directories have arrived.
 #[derive(Clone, Debug)]
 pub struct Shard<S: LogStore> {
     id: ShardId,
@@ -69,7 +76,7 @@ pub struct Shard<S: LogStore> {
     in_force: Arc<BrokerConfig>,
     published: Arc<Published>,
     checkpoints: Arc<Checkpoints>,
-    /// It does not know what is in the log directories yet: the newest metadata waits.
+    /// The contents of the log directories are not known yet, so the newest metadata waits.
     is_waiting: bool,
     partitions: Partitions<S>,
     openings: Openings<S>,
@@ -215,7 +222,8 @@ impl<S: LogStore> Shard<S> {
         self.touched.insert(id);
     }
 
-    /// For those who begin to watch; bounded, as what they draw is.
+    /// Traces partitions and groups for a new subscriber. Their number is capped, as its display
+    /// is.
     fn survey(&self, cx: &mut Cx<'_, S>) {
         self.partitions.values().take(SURVEY_MAX).for_each(|partition| partition.trace(cx));
         self.coordinators.groups.trace(cx, SURVEY_MAX);
@@ -315,7 +323,7 @@ impl<S: LogStore> Shard<S> {
         self.send_answers(cx);
     }
 
-    /// Sends what coordinators have ready, and tells those who watch their topics.
+    /// Sends the coordinators' ready actions and answers, and wakes fetches on their topics.
     fn send_answers(&mut self, cx: &mut Cx<'_, S>) {
         for (from, action) in self.coordinators.take_actions::<S>() {
             self.act(cx, from, action);

@@ -1,4 +1,4 @@
-//! What a client is asked to tell of itself, and when it may (KIP-714).
+//! The metrics that each client is asked to push, and when it may push them (KIP-714).
 //!
 //! Kafka keeps this for a broker, and forgets it with the connection; here it is the connection's
 //! from the start.
@@ -31,7 +31,7 @@ pub struct Telemetry {
     rng: Rng,
 }
 
-/// What is wanted of a client.
+/// The metrics that a client is to push, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
     /// Another one for every client, and after every change.
@@ -72,7 +72,7 @@ impl Telemetry {
         Self { software, instances: Vec::new(), rng: Rng::from_seed(seed) }
     }
 
-    /// A client asks what is wanted. One without an id is given one.
+    /// Returns a client's subscription. A client without an id is given one.
     pub fn subscribe(
         &mut self,
         now: Instant,

@@ -18,7 +18,6 @@ pub struct Watches {
 pub struct Watch {
     /// Its partitions here.
     pub parts: Vec<WatchPart>,
-    /// Who waits.
     pub reader: Reader,
 }
 

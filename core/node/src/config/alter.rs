@@ -84,7 +84,7 @@ pub fn alter_configs(
     Ok(changes)
 }
 
-/// A value as it is kept: of a list, what is in it twice only once.
+/// The value to store: a list loses its duplicates.
 fn set_list(scope: Scope, name: &str, text: &str) -> Result<String, ConfigError> {
     let elements = match table::key(scope, name) {
         Some(key) if key.config_type == ConfigType::List => split_list(text),

@@ -219,8 +219,7 @@ impl BrokerConfig {
             .collect();
         let listeners = fixed.remove("listeners");
         fixed.extend(settings);
-        // A node that has its place is one of several perhaps, and does not take a port that nobody
-        // gave it.
+        // A node with configured listeners may be one of several, so it opens no default port.
         if !fixed.contains_key("listeners") {
             let address = Setting { value: "127.0.0.1:2181".into(), origin: Origin::SingleNode };
             fixed.or_insert_with("ottla.zookeeper.listeners".into(), || address);
@@ -316,7 +315,7 @@ impl BrokerConfig {
         self.derive_listeners(settings)
     }
 
-    /// What is spoken on the listeners of this name, here and at other nodes.
+    /// The security protocol of the listeners with this name, here and on other nodes.
     pub fn security_protocol(&self, listener: &str) -> SecurityProtocol {
         self.security_protocols.get(listener).copied().unwrap_or(SecurityProtocol::Plaintext)
     }

@@ -1,4 +1,4 @@
-//! Subscriptions to clients' metrics (KIP-714): who is asked for what, and how often.
+//! Subscriptions to client metrics (KIP-714): the matching clients, the metrics and the interval.
 
 use regex_lite::Regex;
 

@@ -1,5 +1,5 @@
-//! DescribeConfigs: what a resource's keys are worth and who says so, as Kafka answers (KIP-226,
-//! KIP-524, KIP-569).
+//! DescribeConfigs: a resource's values and their sources, as Kafka reports them (KIP-226, KIP-524,
+//! KIP-569).
 
 use ottla_base::tree::BTreeMap;
 use ottla_base::tree::IntoTree as _;
@@ -39,7 +39,7 @@ pub struct DescribedSynonym {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
     pub name: String,
-    /// `None` for null, and always for what is sensitive.
+    /// `None` for null, and always for a sensitive value.
     pub value: Option<String>,
     pub source: ConfigSource,
     pub read_only: bool,

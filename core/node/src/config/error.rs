@@ -1,4 +1,4 @@
-//! What is wrong with a configuration. The sentences that clients match on are Kafka's.
+//! Configuration errors. The messages that clients match on are Kafka's.
 
 use std::fmt;
 

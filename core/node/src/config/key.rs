@@ -47,7 +47,7 @@ impl ConfigType {
     }
 }
 
-/// What a key is worth when nobody set it.
+/// The default value of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
     /// Kafka refuses to start without it; we fall back on the single node's settings.

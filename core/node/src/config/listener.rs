@@ -4,7 +4,7 @@ use ottla_base::tree::BTreeMap;
 
 use super::error::ConfigError;
 
-/// What is spoken on a listener.
+/// The encryption and authentication that a listener uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityProtocol {
     Plaintext,

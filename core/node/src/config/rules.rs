@@ -1,4 +1,4 @@
-//! What a broker's settings must be to each other.
+//! Consistency rules between a broker's settings.
 
 use super::broker::{BrokerConfig, RACK_AWARE_REPLICA_SELECTOR};
 use super::error::ConfigError;

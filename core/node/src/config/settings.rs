@@ -13,7 +13,7 @@ use super::value::Value;
 use super::{retired, table, text};
 use crate::broker::authorizer;
 
-/// Who wrote a setting.
+/// The source of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The defaults of a single node that was started without a file.
@@ -51,7 +51,7 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// All settings of a broker; what is not here has its default.
+/// All settings of a broker. An absent key has its default.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings {
     /// From the file and the command line.
@@ -69,7 +69,8 @@ impl Settings {
         dynamic.or_else(|| self.fixed.get(name).map(|s| s.value.as_str()))
     }
 
-    /// Whether nobody has set `name`: it has its default, or that of a lone node.
+    /// Whether `name` is unset in the file and on the command line. A single node's defaults count
+    /// as unset.
     pub fn is_default(&self, name: &str) -> bool {
         self.fixed.get(name).is_none_or(|setting| setting.origin == Origin::SingleNode)
     }
@@ -90,8 +91,8 @@ impl Settings {
         self.fixed_value(key)
     }
 
-    /// The value that the broker works with: what is read-only stays as it was at the start,
-    /// whatever the cluster says of its synonyms.
+    /// The value that the broker uses. A read-only key keeps its startup value, even if the cluster
+    /// changes its synonyms.
     pub(super) fn in_force(&self, name: &str) -> Value {
         match table::key(Scope::Broker, name) {
             Some(key) if key.update_mode == UpdateMode::ReadOnly => self.fixed_value(key),
@@ -249,7 +250,7 @@ pub struct StartError {
     /// Where the setting stands, unless several keys are at fault together.
     pub origin: Option<Origin>,
     pub error: ConfigError,
-    /// What the key takes.
+    /// The values that the key accepts.
     pub allowed: String,
 }
 

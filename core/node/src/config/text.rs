@@ -1,8 +1,8 @@
-//! Text as people's files and pipes bring it, in whatever encoding.
+//! Text from users' files and pipes, in any encoding.
 //!
-//! Bytes that are not UTF-8 stay what they are: each has a letter of its own ([`stand_in`]), from
-//! the end of Unicode's private area, which nobody writes. So a comment in CP949 costs nothing, a
-//! payload arrives byte for byte, and a value that has to be text can be refused where it is used.
+//! Invalid UTF-8 is preserved: each such byte maps to its own character ([`stand_in`]) at the
+//! rarely used end of Unicode's private area. So a comment in CP949 is harmless, a payload arrives
+//! byte for byte, and a value that must be text can be refused where it is used.
 
 use std::borrow::Cow;
 
@@ -38,7 +38,7 @@ pub fn push(text: &mut String, bytes: &[u8]) {
     for chunk in bytes.utf8_chunks() {
         match has_stand_ins(chunk.valid()) {
             false => text.push_str(chunk.valid()),
-            // Somebody does write such letters: they are their bytes, as any others.
+            // The input itself contains stand-in characters: escape their bytes too.
             true => text.extend(chunk.valid().bytes().map(stand_in)),
         }
         text.extend(chunk.invalid().iter().copied().map(stand_in));
@@ -75,7 +75,7 @@ pub fn has_stand_ins(text: &str) -> bool {
     may_have && text.chars().any(|letter| byte(letter).is_some())
 }
 
-/// A text for people: what is not UTF-8 cannot be shown.
+/// The text for display, with invalid UTF-8 replaced by U+FFFD.
 pub fn shown(text: &str) -> Cow<'_, str> {
     match has_stand_ins(text) {
         true => Cow::Owned(String::from_utf8_lossy(&bytes(text)).into_owned()),

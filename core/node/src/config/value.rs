@@ -40,7 +40,7 @@ impl ConfigKey {
         Ok(value)
     }
 
-    /// The value when nobody set the key.
+    /// The value of the key when it is not set.
     pub fn default_value(&self) -> Value {
         match self.preset {
             Preset::Required | Preset::Null => Value::Null,
@@ -290,7 +290,7 @@ fn is_share_offset_reset(text: &str) -> bool {
     matches!(text, "latest" | "earliest") || text.strip_prefix("by_duration:").is_some_and(is_iso_duration)
 }
 
-/// `PnDTnHnMn.nS`, any part of which may be missing, but not all of them.
+/// Whether `text` has the form `PnDTnHnMn.nS`. Each part is optional, but one must be present.
 fn is_iso_duration(text: &str) -> bool {
     let Some(rest) = text.strip_prefix(['P', 'p']) else { return false };
     let (days, time) = match rest.split_once(['T', 't']) {

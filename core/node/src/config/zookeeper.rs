@@ -1,5 +1,4 @@
-//! Files of the time when Kafka kept its metadata in ZooKeeper, as what they mean for a cluster
-//! without one.
+//! Translates ZooKeeper-era configuration files into settings for a cluster without ZooKeeper.
 //!
 //! `zookeeper.properties` makes a node that is a controller, where ZooKeeper used to listen; a
 //! `server.properties` with `zookeeper.connect` makes a broker that finds its cluster by that
@@ -277,7 +276,7 @@ pub fn controller_settings(
         let bound = given.remove(old).filter(|setting| setting.value.trim() != "-1").unwrap_or(derived);
         set(key, bound.value, bound.origin);
     }
-    // What is there to pace an ensemble has nothing to do; Kafka's own keys are taken as they are.
+    // ZooKeeper's pacing and admin server keys have no effect here. Kafka's keys pass unchanged.
     for key in ["initLimit", "syncLimit", "admin.enableServer", "admin.serverPort"] {
         given.remove(key);
     }
@@ -295,7 +294,7 @@ struct Server {
     client_port: Option<(String, Setting)>,
 }
 
-/// Reads `server.1=host:2888:3888`, of which the second port has no use here.
+/// Parses `server.1=host:2888:3888`. The second port is not used.
 fn server(key: &str, Setting { value, origin }: &Setting) -> Result<Server, String> {
     let number = key.strip_prefix(SERVER).and_then(|number| number.parse().ok());
     let number = number.filter(|number| (1..=255).contains(number));

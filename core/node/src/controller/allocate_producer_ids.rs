@@ -11,7 +11,7 @@ use super::cluster::Cluster;
 /// Producer ids in one block.
 pub const PRODUCER_ID_BLOCK: i32 = 1_000;
 
-/// Gives a broker a block of producer ids that nobody else gets.
+/// Gives a broker an exclusive block of producer ids.
 pub fn allocate_producer_ids(
     cluster: Cluster<'_>,
     request: &AllocateProducerIdsRequest,

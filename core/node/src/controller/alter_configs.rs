@@ -21,7 +21,7 @@ use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
-/// Decides which keys change, and what is written.
+/// Decides which keys change. Returns the records to write and the response.
 pub fn incremental_alter_configs(
     image: &MetadataImage,
     broker: &BrokerConfig,
@@ -45,7 +45,7 @@ pub fn incremental_alter_configs(
     (if request.validate_only { Vec::new() } else { records }, response)
 }
 
-/// Decides what becomes of resources of which every key is given.
+/// Replaces each resource's whole configuration. Returns the records to write and the response.
 pub fn alter_configs(
     image: &MetadataImage,
     broker: &BrokerConfig,

@@ -109,7 +109,7 @@ fn check(
         isr.iter().all(|(broker, _)| partition.replicas.contains(broker) && members.insert(*broker));
     let is_possible = match (asked.leader_recovery_state, partition.leader_recovery_state) {
         (RECOVERED, _) => true,
-        // Whoever is recovering has nobody beside it.
+        // A recovering leader must be alone in the ISR.
         (RECOVERING, RECOVERING) => isr.len() <= 1,
         _ => false,
     };

@@ -98,7 +98,7 @@ fn next_state(
         State::Unfenced if request.want_shut_down && leads(image, broker.id) => State::ControlledShutdown,
         State::Unfenced if request.want_shut_down => State::ShutdownNow,
         State::Unfenced => State::Unfenced,
-        // Whoever may still send it clients has to know of the new leaders first.
+        // Active brokers must learn the new leaders first, or they would still send clients to it.
         State::ControlledShutdown | State::ShutdownNow => {
             let is_known =
                 heartbeats.shutdown_offset(broker.id) <= Some(heartbeats.lowest_active_offset(image));

@@ -1,4 +1,4 @@
-//! [`Cluster`]: what the controller decides upon.
+//! [`Cluster`]: the inputs of the controller's decisions.
 
 use ottla_base::planted::Planted;
 use ottla_protocol::{ErrorCode, Str};

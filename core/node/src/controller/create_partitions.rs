@@ -15,7 +15,7 @@ use super::mutation_quotas::MutationQuota;
 use super::{ApiError, placement};
 use crate::metadata::{MetadataImage, PartitionRegistration};
 
-/// Decides which topics grow, and what is written.
+/// Decides which topics grow. Returns the records to write and the response.
 pub fn create_partitions(
     image: &MetadataImage,
     rng: &mut Rng,

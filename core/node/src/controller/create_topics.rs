@@ -23,7 +23,7 @@ use crate::quorum::METADATA_TOPIC;
 /// Partitions that one request may create.
 pub(super) const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
-/// Decides which of the topics come to be, and what is written.
+/// Decides which topics are created. Returns the records to write and the response.
 pub fn create_topics(
     image: &MetadataImage,
     config: &BrokerConfig,

@@ -46,7 +46,7 @@ pub struct Decisions {
     producer_ids: std::ops::Range<i64>,
     heartbeats: Heartbeats,
     mutation_quotas: MutationQuotas,
-    /// Who asks for what is decided next.
+    /// The sender of the next request to be decided.
     asker: Asker,
     /// Whose session the last decision ended.
     expired: Option<i32>,
@@ -84,7 +84,7 @@ impl Decisions {
         self.quorum = quorum;
     }
 
-    /// Who asks for what is decided next.
+    /// Sets the sender of the next request to be decided.
     pub fn set_asker(&mut self, asker: Asker) {
         self.asker = asker;
     }
@@ -319,8 +319,8 @@ impl Coordinator for Decisions {
         }
     }
 
-    /// A controller that begins to lead knows when nobody was heard of last: every broker that is
-    /// not fenced gets a whole session.
+    /// A new active controller knows no heartbeat times, so every unfenced broker gets a full
+    /// session.
     fn loaded(&mut self, now: Now, state: &MetadataState) {
         self.heartbeats.load(now.monotonic, state.tip());
         self.rebalance_due = self.rebalance_after(now.monotonic, 0);
@@ -338,8 +338,8 @@ impl Coordinator for Decisions {
         if let Some(broker) = self.expired.take() {
             self.heartbeats.renew(now.monotonic, broker);
         }
-        // Elections and expirations of which there were too many for one decision do not go on at
-        // once.
+        // Elections and expirations left over from the failed decision wait for their next
+        // interval.
         let is_due = |due: Option<Instant>| due.is_some_and(|due| due <= now.monotonic);
         if is_due(self.rebalance_due) {
             self.rebalance_due = self.rebalance_after(now.monotonic, 0);

@@ -24,7 +24,7 @@ const USER: &str = "User";
 /// As many expired tokens go at once.
 pub const EXPIRATIONS_MAX: usize = 1_000;
 
-/// What is decided upon: the tokens, how long they live, and what time it is.
+/// The inputs of a decision on tokens: the tokens, their lifetimes and the current time.
 #[derive(Clone, Copy, Debug)]
 pub struct Tokens<'a> {
     /// The metadata.
@@ -174,7 +174,7 @@ pub fn split_principal(principal: &str) -> (&str, &str) {
     principal.split_once(':').unwrap_or(("", principal))
 }
 
-/// What is asked for, where that is something and no more than may be had.
+/// `asked` capped at `most`, or `most` if `asked` is not positive.
 fn at_most(most: i64, asked: i64) -> i64 {
     if asked > 0 { asked.min(most) } else { most }
 }

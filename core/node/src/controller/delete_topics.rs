@@ -12,7 +12,7 @@ use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 use crate::request::ApiError;
 
-/// Decides which topics go, and what is written.
+/// Decides which topics are deleted. Returns the records to write and the response.
 pub fn delete_topics(
     image: &MetadataImage,
     config: &BrokerConfig,

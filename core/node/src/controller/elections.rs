@@ -1,4 +1,4 @@
-//! ElectLeaders (KIP-460), and the elections that nobody asks for.
+//! ElectLeaders (KIP-460), and automatic elections.
 
 use ottla_protocol::messages::elect_leaders_request::ElectLeadersRequest;
 use ottla_protocol::messages::elect_leaders_response::{
@@ -13,7 +13,7 @@ use crate::metadata::topics::NO_LEADER;
 use crate::metadata::{PartitionRegistration, TopicImage};
 use crate::request::ApiError;
 
-/// Elections in one decision that nobody asked for; the next follows at once.
+/// The most automatic elections in one decision. The next decision follows at once.
 pub const ELECTIONS_MAX: usize = 1_000;
 
 const PREFERRED: i8 = 0;

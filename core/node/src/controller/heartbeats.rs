@@ -1,5 +1,5 @@
-//! [`Heartbeats`]: what brokers said last. Nothing of it is written down: a new controller gives
-//! every unfenced broker a whole session.
+//! [`Heartbeats`]: each broker's last heartbeat. They are not persisted, so a new controller gives
+//! every unfenced broker a full session.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
@@ -13,7 +13,7 @@ pub struct Heartbeats {
     brokers: SmallMap<i32, Heartbeat>,
 }
 
-/// What is known of one life of a broker.
+/// The heartbeat state of one incarnation of a broker.
 #[derive(Clone, Copy, Debug)]
 struct Heartbeat {
     epoch: i64,

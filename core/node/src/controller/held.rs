@@ -1,5 +1,5 @@
-//! [`Held`]: what clients ask of a broker while no controller decides. It waits for the next one,
-//! as in Apache Kafka's brokers.
+//! [`Held`]: client requests that wait at a broker for the next active controller, as in Apache
+//! Kafka.
 
 use ottla_base::ids::ConnectionId;
 use ottla_base::small_map::SmallMap;
@@ -21,13 +21,12 @@ pub type Ask = (RequestContext, ControllerRequest, i16);
 /// Those that another node decides.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
-    /// With the time at which it is given up, and that at which it is asked again if nobody was
-    /// there.
+    /// Each request with its deadline and, if no controller took it, the time of its retry.
     asked: SmallMap<Token, (Ask, Instant, Option<Instant>)>,
 }
 
 impl Held {
-    /// Keeps what is passed on until it is answered.
+    /// Keeps a forwarded request until it is answered.
     pub fn keep(&mut self, now: Instant, token: Token, ask: impl FnOnce() -> Ask) {
         self.asked.or_insert_with(token, || (ask(), now.plus_ms(HELD_MS), None));
     }
@@ -37,12 +36,13 @@ impl Held {
         self.asked.remove(&token);
     }
 
-    /// Nobody waits for these answers any more.
+    /// Drops the requests of a closed connection.
     pub fn closed(&mut self, connection: ConnectionId) {
         self.asked.retain(|token, _| token.connection != connection);
     }
 
-    /// Nobody decides: what is said to that; nothing, while somebody else may be asked.
+    /// Handles a request that no controller took. Returns the response for the client, or `None` if
+    /// the request will be retried.
     pub fn refused(
         &mut self,
         now: Instant,
@@ -61,7 +61,7 @@ impl Held {
         Some(late)
     }
 
-    /// What is to be asked again: while nobody leads, only what is given up.
+    /// The requests to retry now. While there is no leader, only expired requests are due.
     pub fn take_due(&mut self, now: Instant, has_leader: bool) -> Vec<(Token, Ask)> {
         let due =
             self.asked.iter_mut().filter(|(_, held)| due_at(held, has_leader).is_some_and(|at| at <= now));
@@ -72,7 +72,7 @@ impl Held {
         .collect()
     }
 
-    /// When that is.
+    /// When the next request is due.
     pub fn deadline(&self, has_leader: bool) -> Option<Instant> {
         self.asked.values().filter_map(|held| due_at(held, has_leader)).min()
     }

@@ -30,7 +30,7 @@ impl Introduction {
         self.incarnation_id
     }
 
-    /// Nothing is to be waited for: the metadata knows of it, or there is nobody to ask.
+    /// Stops retrying: the registration is in the metadata, or there is no controller to ask.
     pub fn done(&mut self) {
         self.retry_at = None;
     }
@@ -45,7 +45,8 @@ impl Introduction {
         self.retry_at = Some(now.plus_ms(timeout_ms));
     }
 
-    /// It has ended.
+    /// Schedules the next attempt after a response. An accepted registration gets time to reach the
+    /// metadata.
     pub fn answered(&mut self, now: Instant, is_accepted: bool) {
         self.retry_at = Some(now.plus_ms(if is_accepted { ARRIVES_WITHIN_MS } else { RETRY_MS }));
     }

@@ -1,8 +1,7 @@
-//! What becomes of partitions when a broker comes, goes or loses a directory: ISRs, eligible
-//! replicas and leaders.
+//! Updates ISRs, eligible replicas and leaders when a broker joins, leaves or loses a directory.
 //!
-//! Any number of the first records of each answer makes sense without the others: partitions come
-//! before what is said of the broker where it goes, and after it where it comes.
+//! Every prefix of the returned records is valid alone. Partition changes precede the record of a
+//! leaving broker and follow that of a returning one.
 
 use ottla_base::planted::Mutation;
 use ottla_base::tree::BTreeSet;
@@ -84,8 +83,7 @@ pub fn fence(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataR
     records
 }
 
-/// A broker is unfenced, and leads what has waited for it, but for what is in directories of which
-/// it says that they are offline.
+/// Unfences a broker and elects it for leaderless partitions, except in its `offline` directories.
 pub fn unfence(cluster: Cluster<'_>, broker: &BrokerRegistration, offline: &[Uuid]) -> Vec<MetadataRecord> {
     let change = BrokerRegistrationChangeRecord { fenced: UNFENCE, ..unchanged(broker) };
     let mut records = vec![change.into()];
@@ -126,8 +124,7 @@ pub fn unregister(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<Meta
     records
 }
 
-/// Directories of a broker are offline, of which `offline` may name some that are known to be
-/// (KIP-858).
+/// Takes directories of a broker offline (KIP-858). `offline` may repeat ones already reported.
 pub fn directories_offline(
     cluster: Cluster<'_>,
     broker: &BrokerRegistration,

@@ -1,4 +1,4 @@
-//! [`Leading`]: what the active controller decides, and what of it is not committed yet.
+//! [`Leading`]: the active controller's decisions, including the uncommitted ones.
 
 use std::collections::VecDeque;
 
@@ -37,7 +37,7 @@ impl Leading {
         Self { epoch, runtime, uncommitted: VecDeque::new(), timestamp: now.wall }
     }
 
-    /// That it leads.
+    /// The epoch in which this controller leads.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
@@ -88,7 +88,7 @@ impl Leading {
         self.runtime.deadline()
     }
 
-    /// Writes records that nobody asked for, all of them or the node does not go on.
+    /// Writes records that belong to no request. The node stops unless all are written.
     pub fn write<S: LogStore>(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -150,7 +150,7 @@ impl Leading {
         self.runtime.tip().image().clone()
     }
 
-    /// Another one leads: what is not committed never was.
+    /// Gives up leadership: drops the uncommitted state and refuses the waiting requests.
     pub fn abandon(&mut self, now: Now) -> (MetadataState, Vec<(Token, ControllerResponse)>) {
         let refusals = self.runtime.abandon(now, ErrorCode::NotController);
         (self.runtime.committed().clone(), refusals)

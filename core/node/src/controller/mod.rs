@@ -1,9 +1,9 @@
 //! The controller: decides what happens to topics, configurations, features and brokers, and writes
 //! it into the metadata log.
 //!
-//! Every node has a replica of that log, and [`Controller`] is the machine around it: it publishes
-//! what is committed, takes snapshots, speaks to the other replicas and, where the replica leads,
-//! lets [`Decisions`] decide on the shared decide/replay runtime and answers. One file per API.
+//! Every node has a replica of that log, driven by [`Controller`], which publishes committed
+//! metadata, takes snapshots and talks to the other replicas. On the leader it also answers
+//! requests, through [`Decisions`] on the shared decide/replay runtime. One file per API.
 
 mod acls;
 mod allocate_producer_ids;
@@ -99,6 +99,13 @@ const NEWS_MS: i64 = 500;
 const REPLAY_BYTES: u64 = 8 << 20;
 
 /// A node's replica of the metadata log, and the decisions of the one that leads.
+///
+/// In: [`ControllerEvent`]s, such as requests, quorum traffic and finished syncs. Out: effects that
+/// answer requests, publish committed metadata, sync files and talk to other replicas. A write is
+/// acknowledged only after its records are committed.
+///
+/// After [`open`], pass each event to [`Machine::handle`], perform the effects in order and send a
+/// tick at [`Machine::deadline`].
 #[derive(Clone, Debug)]
 pub struct Controller<S: LogStore> {
     config: Arc<BrokerConfig>,
@@ -259,7 +266,7 @@ impl<S: LogStore> Controller<S> {
     fn try_handle(&mut self, cx: &mut Cx<'_, S>, event: ControllerEvent) -> Result<(), OpenError> {
         match event {
             ControllerEvent::Request { token, context, request, version } => {
-                // Whoever asks a controller that is not the active one is to look for that.
+                // A client of a controller listener must find the active controller itself.
                 let is_of_controller = self.config.is_controller_listener(&context.listener);
                 if let ControllerRequest::BrokerRegistration(registration) = &request
                     && token.connection == ConnectionId::BROKER
@@ -316,7 +323,7 @@ impl<S: LogStore> Controller<S> {
                 self.suspects.closed(cx.now.monotonic, connection);
                 self.look_at_suspects(cx)
             }
-            // Without fast fencing the news would come too late for those who wait.
+            // Without fast fencing the new leaders would come too late for waiting clients.
             ControllerEvent::Lost(broker) if self.config.ottla_broker_fast_fencing_enable => {
                 let now = cx.now.monotonic;
                 self.lost.retain(|_, until| *until > now);
@@ -537,7 +544,7 @@ impl<S: LogStore> Controller<S> {
                     cx.effects.push(Effect::Sync { targets, then });
                 }
                 QuorumEffect::LeaderChanged { leader_id, epoch } => {
-                    // A controller that hangs answers nothing more; whoever asked asks the next
+                    // The old controller may hang, so forwarded requests are retried at the next
                     // one.
                     self.peers.refuse_forwarded();
                     effects.extend(self.leader_changed(cx, leader_id, epoch)?);
@@ -641,8 +648,8 @@ impl<S: LogStore> Controller<S> {
         }
     }
 
-    /// Begins to decide: what is committed has been replayed, and there is nothing else in the log
-    /// but that it leads.
+    /// Becomes the active controller. All committed records have been replayed, and the log holds
+    /// nothing else but this leader change.
     fn lead(&mut self, cx: &mut Cx<'_, S>, epoch: i32) -> Result<Vec<QuorumEffect<S>>, OpenError> {
         let Role::Following { state, .. } = &self.role else { return Ok(Vec::new()) };
         let state = state.clone();
@@ -728,7 +735,7 @@ impl<S: LogStore> Controller<S> {
         Ok(())
     }
 
-    /// What is committed.
+    /// The committed metadata.
     fn state(&self) -> &MetadataState {
         match &self.role {
             Role::Leading(leading) => leading.committed(),

@@ -1,5 +1,5 @@
-//! How many partitions clients may have created and deleted (KIP-599): a bucket of tokens for each,
-//! of which some come back every second.
+//! Quotas on creating and deleting partitions (KIP-599): a token bucket per client, refilled at a
+//! rate per second.
 
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -13,7 +13,7 @@ use crate::request::ApiError;
 /// Buckets above which those are looked for that are full again.
 const BUCKETS_MIN: usize = 256;
 
-/// Who asks for changes.
+/// The client that requests changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Asker {
     /// The name of the principal.
@@ -24,7 +24,7 @@ pub struct Asker {
     pub is_strict: bool,
 }
 
-/// What clients have left.
+/// The remaining quota of each client.
 #[derive(Clone, Debug)]
 pub struct MutationQuotas {
     windows: Windows,

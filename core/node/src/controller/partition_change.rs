@@ -1,4 +1,4 @@
-//! [`PartitionChange`]: what a partition shall be like, and the record that makes it so.
+//! [`PartitionChange`]: a partition's target state, and the record that produces it.
 //!
 //! Every change elects: a leader that can stay stays. With eligible leader replicas (KIP-966) the
 //! ISR may be empty; who left it while it was smaller than `min.insync.replicas` has every

@@ -34,8 +34,8 @@ impl ProducerIds {
         (self.waiting.len() == 1).then_some(ControllerRequest::AllocateProducerIds(request))
     }
 
-    /// A block came, or did not: the answers to those who waited. Those for whom it does not
-    /// suffice ask again.
+    /// Answers the waiting requests once a block has arrived or failed to. A request left without
+    /// an id gets a retriable error.
     pub fn answered(&mut self, response: &ControllerResponse) -> Vec<(Token, ControllerResponse)> {
         if let ControllerResponse::AllocateProducerIds(AllocateProducerIdsResponse {
             error_code: 0,

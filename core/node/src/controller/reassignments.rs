@@ -111,8 +111,8 @@ fn move_to(change: &mut PartitionChange<'_>, partition: &PartitionRegistration, 
     }
 }
 
-/// Takes back what was added and keeps what was to go. When nobody is in sync but those that were
-/// added, another has to lead that may lack records: whether that is so.
+/// Reverts a reassignment to the original replicas. Returns true if only added replicas were in
+/// sync, so that the new leader may lack records.
 fn cancel(change: &mut PartitionChange<'_>, partition: &PartitionRegistration) -> Result<bool, ApiError> {
     if !partition.is_reassigning() {
         return Err(ApiError::bare(ErrorCode::NoReassignmentInProgress));
@@ -143,7 +143,7 @@ fn check_replication_factor(partition: &PartitionRegistration, asked: usize) -> 
     Err(ApiError::new(ErrorCode::InvalidReplicationFactor, sentence))
 }
 
-/// What is under way.
+/// Lists the reassignments in progress.
 pub fn list_partition_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,

@@ -1,5 +1,4 @@
-//! What a node says of itself when it starts: in requests, and as records where it is a cluster of
-//! its own.
+//! A node's registration at startup: as requests, or as records in a single-node cluster.
 
 use ottla_base::rng::Rng;
 use ottla_protocol::Uuid;

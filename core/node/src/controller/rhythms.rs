@@ -8,14 +8,14 @@
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 
-/// Intervals of which something is known before silence says anything.
+/// The heartbeat intervals to measure before a broker's silence counts.
 const INTERVALS_MIN: u32 = 4;
 /// Heartbeats that may be missing, and deviations of their interval besides.
 const MISSING: i64 = 3;
 const DEVIATIONS: i64 = 8;
 /// No silence is shorter, µs: a machine may be busy.
 const LIMIT_MIN_US: i64 = 1_500_000;
-/// Whoever looks so late has not listened meanwhile, µs.
+/// A check this late means that the controller itself was not listening, µs.
 const LATE_US: i64 = 200_000;
 
 /// How often brokers are heard of.

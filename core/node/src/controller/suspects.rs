@@ -1,7 +1,7 @@
-//! [`Suspects`]: brokers whose connection has closed. One whose system refuses two connections
-//! besides is gone, and its session ends at once: there is no pause of a process in which the
-//! kernel refuses for it (`ottla.broker.fast.fencing.enable`). One of Ottla that takes a connection
-//! and says nothing hangs. A connection that fails for any other reason says nothing of the broker.
+//! [`Suspects`]: brokers whose connection has closed. A broker whose host then refuses two
+//! connections is gone, since a kernel never refuses for a paused process, and its session ends at
+//! once (`ottla.broker.fast.fencing.enable`). An Ottla broker that accepts but stays silent hangs;
+//! any other failure proves nothing.
 //!
 //! A wrong suspicion costs availability only: a broker that is fenced comes back with its next
 //! heartbeat, and one whose partitions could only be led by replicas that lack records is not
@@ -20,7 +20,7 @@ const NEXT_LOOK_MS: i64 = 50;
 /// Looks that may tell nothing before a suspicion is dropped.
 const UNCLEAR_MAX: u8 = 5;
 
-/// Who is suspected.
+/// The brokers suspected of being gone.
 #[derive(Clone, Debug, Default)]
 pub struct Suspects {
     /// By the connection: the broker that speaks by it, and its epoch.
@@ -52,7 +52,7 @@ impl Suspects {
         }
     }
 
-    /// Nobody knows what became of these: broker and epoch.
+    /// Suspects brokers whose state is unknown, given as (broker, epoch).
     pub fn suspect(&mut self, now: Instant, brokers: impl Iterator<Item = (i32, i64)>) {
         for (broker, epoch) in brokers {
             self.suspects.insert(broker, Suspect::new(now, epoch));
@@ -95,7 +95,7 @@ impl Suspects {
         *self = Self::default();
     }
 
-    /// When somebody is to be looked at.
+    /// When the next suspect is to be probed.
     pub fn deadline(&self) -> Option<Instant> {
         self.suspects.values().filter_map(|suspect| suspect.look_at).min()
     }

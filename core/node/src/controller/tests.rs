@@ -1,4 +1,4 @@
-//! Requests and what becomes of them, over a store in memory.
+//! Controller requests and their outcomes, over a store in memory.
 
 mod acls;
 mod alter_partition;

@@ -30,7 +30,7 @@ pub struct QuorumFacts {
     pub upgrade_refusal: Option<String>,
 }
 
-/// What is written: records, and a `kraft.version`, which the quorum writes itself.
+/// The changes to write: metadata records, and a `kraft.version`, which the quorum writes itself.
 #[derive(Debug, Default)]
 pub struct FeatureChanges {
     /// Of the metadata.

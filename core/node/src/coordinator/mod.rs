@@ -50,7 +50,7 @@ pub enum Action {
     DeleteRecordsBelow(i64),
 }
 
-/// Names a parked request to whoever will answer it.
+/// Identifies a parked request, so that its answer finds the way back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token {
     /// The connection that asked.
@@ -111,9 +111,7 @@ pub trait Coordinator: Clone + Debug + Sized {
     type State: Clone + Debug;
     /// One entry of its log.
     type Record: Clone + Debug;
-    /// What it is asked.
     type Request;
-    /// What it answers.
     type Response: Clone + Debug;
 
     /// Decides about a request. Parking it is keeping `token` in soft state.
@@ -163,7 +161,7 @@ impl<C: Coordinator> Decision<C> {
         Self { replies: vec![(token, response)], ..Self::none() }
     }
 
-    /// An answer that was read from what is committed.
+    /// An answer read from the committed state.
     pub fn read(token: Token, response: C::Response) -> Self {
         Self { is_read: true, ..Self::reply(token, response) }
     }
@@ -173,7 +171,7 @@ impl<C: Coordinator> Decision<C> {
         Self { records, replies: vec![(token, response)], ..Self::none() }
     }
 
-    /// Records that nobody waits for.
+    /// A decision that writes records and answers no request.
     pub fn records(records: Vec<C::Record>) -> Self {
         Self { records, ..Self::none() }
     }
@@ -183,7 +181,8 @@ impl<C: Coordinator> Decision<C> {
         Self { actions: vec![action], ..Self::none() }
     }
 
-    /// The same, of which the first records make sense without the last.
+    /// Allows the records to be written in several batches. Every prefix of them must be valid
+    /// alone.
     #[must_use]
     pub fn divisible(self) -> Self {
         Self { is_atomic: false, ..self }

@@ -1,8 +1,8 @@
-//! Two versions of one state: what is committed, and what is appended.
+//! Two versions of one state: as of the last committed record, and as of the last appended one.
 
 use std::collections::VecDeque;
 
-/// A state of which every appended version is kept until it commits. Cloning `S` is O(1).
+/// A state that keeps every appended version until it commits. Cloning `S` is O(1).
 #[derive(Clone, Debug)]
 pub struct Replicated<S> {
     committed: S,

@@ -42,6 +42,14 @@ pub struct Appended {
 }
 
 /// A coordinator, its replicated state and the answers that wait for the high watermark.
+///
+/// In: requests, time and the log's high watermark. Out: records appended to the log, then answers
+/// and actions once their records are committed.
+///
+/// Start with [`Runtime::loaded`] or [`Runtime::resumed`]. Call [`Runtime::submit`] per request,
+/// [`Runtime::tick`] at [`Runtime::deadline`] and [`Runtime::high_watermark_advanced`] on commits;
+/// after each, drain [`Runtime::take_ready`] and [`Runtime::take_action`]. End with
+/// [`Runtime::abandon`] when leadership is lost.
 #[derive(Clone, Debug)]
 pub struct Runtime<C: Coordinator> {
     coordinator: C,
@@ -68,7 +76,7 @@ impl<C: Coordinator> Runtime<C> {
         Self::resumed(coordinator, Replicated::new(state), now, rng)
     }
 
-    /// The same for a log of which the end is not committed yet: a predecessor's last writes.
+    /// A runtime over a log that ends in a predecessor's uncommitted writes.
     pub fn resumed(mut coordinator: C, state: Replicated<C::State>, now: Now, rng: Rng) -> Self {
         coordinator.loaded(now, state.tip());
         Self { coordinator, state, rng, parked: VecDeque::new(), ready: Vec::new(), actions: VecDeque::new() }

@@ -42,7 +42,7 @@ pub struct BrokerRegistration {
     pub is_migrating_zk_broker: bool,
     /// Its listeners, in the order of its registration.
     pub endpoints: Vec<Endpoint>,
-    /// What it supports.
+    /// The supported levels of each feature.
     pub features: RedBlackTreeMapSync<Str, VersionRange>,
     /// `broker.rack`.
     pub rack: Option<Str>,
@@ -101,7 +101,7 @@ pub struct ControllerRegistration {
     pub zk_migration_ready: bool,
     /// Its listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it supports.
+    /// The supported levels of each feature.
     pub features: RedBlackTreeMapSync<Str, VersionRange>,
 }
 

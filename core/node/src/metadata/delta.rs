@@ -21,7 +21,7 @@ pub struct MetadataDelta {
     pub brokers_changed: BTreeSet<i32>,
     /// Controllers registered.
     pub controllers_changed: BTreeSet<i32>,
-    /// Resources of which some configuration was set or removed.
+    /// Resources that had a configuration key set or removed.
     pub configs_changed: BTreeSet<ConfigResource>,
     /// Finalized features.
     pub features_changed: bool,

@@ -45,7 +45,7 @@ pub struct MetadataImage {
 pub type ProducerIdsImage = Option<i64>;
 
 impl MetadataImage {
-    /// The image of a cluster of which nothing is known but its id.
+    /// An image that holds only the cluster id.
     pub fn empty(cluster_id: impl Into<Str>) -> Self {
         Self { cluster_id: cluster_id.into(), ..Self::default() }
     }

@@ -46,7 +46,7 @@ pub struct Published {
     pub offset: i64,
     /// Leader epoch of the quorum in which that record was written.
     pub epoch: i32,
-    /// Who leads the quorum, as far as this node knows; −1 for nobody.
+    /// The quorum's leader as far as this node knows; −1 for none.
     pub leader_id: i32,
     /// The finalized `kraft.version`, which the log's own control records hold.
     pub kraft_version: i16,

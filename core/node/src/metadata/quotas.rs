@@ -1,4 +1,4 @@
-//! Client quotas (KIP-13, KIP-55, KIP-546): what is set, and which limit a client has.
+//! Client quotas (KIP-13, KIP-55, KIP-546): the configured limits, and which applies to a client.
 
 use core::net::IpAddr;
 
@@ -90,9 +90,9 @@ impl ClientQuotasImage {
         self.levels.get(kind as usize).is_some_and(|levels| *levels != Levels::default())
     }
 
-    /// With whom a client's use of this kind counts, and what is allowed; `None` is without limit.
-    /// The most specific limit holds: of the user and the client id, of the user, of the client id;
-    /// and at each, a name before the default.
+    /// The tags under which a client's usage counts, and its limit (`None`: unlimited). The most
+    /// specific limit wins: user and client id, then user, then client id; at each level a name
+    /// before the default.
     pub fn limit(&self, kind: QuotaKind, user: &Str, client_id: Option<&Str>) -> (QuotaTags, Option<f64>) {
         let tags = self.tags(kind, user, client_id);
         let limit = match &tags {

@@ -1,5 +1,5 @@
-//! How each record changes the image: the same at run time, at load and on followers. What is kept
-//! is copied out of the record, which is a slice of a frame or of a log.
+//! Applies records to the image, identically at run time, at load and on followers. Retained values
+//! are copied, because a record is a slice of a frame or a log.
 
 use ottla_base::tree::IntoTree as _;
 use ottla_protocol::records::metadata::{

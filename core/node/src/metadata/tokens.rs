@@ -10,11 +10,11 @@ use crate::security::scram::Scram;
 /// A delegation token, without its secret, which every node derives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelegationToken {
-    /// Who is acted for.
+    /// The principal that the token acts for.
     pub owner: Str,
-    /// Who asked for it.
+    /// The principal that requested the token.
     pub requester: Str,
-    /// Who may renew it.
+    /// The principals that may renew the token.
     pub renewers: Vec<Str>,
     /// ms since the epoch.
     pub issue_timestamp: i64,

@@ -26,7 +26,7 @@ pub struct Sample {
 pub struct Pushed {
     /// `client.id`
     pub client_id: Str,
-    /// The client, of which there may be several with one name.
+    /// The client instance. Several instances may share one name.
     pub instance: Uuid,
     /// All values.
     pub samples: Vec<Sample>,
@@ -50,7 +50,7 @@ pub(super) struct Client {
 /// Values that are kept of one client; Java's has some hundreds.
 const VALUES_MAX: usize = 4_096;
 
-/// What is not `MetricsData`.
+/// The payload is not valid `MetricsData`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 

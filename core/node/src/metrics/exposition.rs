@@ -16,7 +16,7 @@ use crate::metadata::topics::NO_LEADER;
 /// The type of the text.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What is known of a node besides what its shards have measured.
+/// The node-wide inputs of the metrics, besides the shards' measurements.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     /// `node.id`

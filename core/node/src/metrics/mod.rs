@@ -1,5 +1,4 @@
-//! What a node measures: machines count as they go, and [`exposition`] writes it down the way
-//! Prometheus reads it.
+//! A node's metrics: machines count as they go, and [`exposition`] renders them for Prometheus.
 //!
 //! Counters only grow while a node runs. A machine that is asked (`ShardEvent::Measure`) answers
 //! with an effect, so that nothing is shared.
@@ -42,9 +41,7 @@ pub struct Meters {
 /// One replica as it stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeasuredReplica {
-    /// Which.
     pub partition: TopicPartition,
-    /// Where.
     pub log_dir: LogDirId,
     /// Bytes in its segments.
     pub size: u64,
@@ -54,7 +51,6 @@ pub struct MeasuredReplica {
     pub start_offset: i64,
     /// The offset after the last.
     pub end_offset: i64,
-    /// It leads.
     pub is_leader: bool,
     /// It leads, and not all replicas are in sync.
     pub is_under_replicated: bool,
@@ -69,7 +65,6 @@ pub struct MeasuredReplica {
 /// What a shard says when it is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measured {
-    /// Who says it.
     pub shard: ShardId,
     /// By topic.
     pub topics: BTreeMap<Str, Meters>,

@@ -1,5 +1,4 @@
-//! The clients that speak versions which Apache Kafka 4 has removed (KIP-896): whom a team has to
-//! renew.
+//! The clients that need an upgrade because they use versions removed in Apache Kafka 4 (KIP-896).
 
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::{ApiKey, Str};

@@ -8,9 +8,7 @@ use super::count;
 /// A request was answered, or needed no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
-    /// What was asked.
     pub api: ApiKey,
-    /// In which version.
     pub version: i16,
     /// From when it was begun, which the ones before it may delay, to its answer, in µs.
     pub took_us: u64,

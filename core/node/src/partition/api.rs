@@ -16,8 +16,8 @@ pub enum DataRequest {
     /// Append a batch to each partition; with acks=all the answer waits for the in-sync replicas,
     /// at most `timeout_ms`. A broker that leaves may pass on what others lead.
     Produce { version: i16, acks: i16, timeout_ms: i32, may_pass_on: bool, parts: Vec<ProducePart> },
-    /// Say what is readable now, and again whenever that grows, until `Unwatch` or `Read`. Of a
-    /// follower it says what that has.
+    /// Report how much is readable, now and whenever it grows, until `Unwatch` or `Read`. A
+    /// follower's watch also tells the leader its progress.
     Watch { parts: Vec<WatchPart>, reader: Reader },
     /// Stop watching.
     Unwatch,
@@ -103,10 +103,10 @@ pub enum Isolation {
     LogEnd,
 }
 
-/// Who fetches.
+/// The consumer or follower that sends a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reader {
-    /// Which bound counts.
+    /// Selects the offset up to which records are visible.
     pub isolation: Isolation,
     /// A replica on another broker.
     pub replica: Option<Replica>,
@@ -139,7 +139,6 @@ pub struct Place {
 pub struct Part {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
 }
 
@@ -159,7 +158,6 @@ pub struct Acks {
 pub struct ProducePart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
     /// The batch as the client sent it.
     pub records: Bytes,
@@ -196,7 +194,6 @@ pub struct ProduceError {
 pub struct WatchPart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
     /// First offset wanted.
     pub fetch_offset: i64,
@@ -217,11 +214,11 @@ pub struct Readable {
     pub bytes: u64,
     /// Answer at once, whatever the bytes: the log diverged, or an older segment is to be read.
     pub at_once: bool,
-    /// Where the partition stands.
+    /// The partition's offsets.
     pub bounds: Bounds,
 }
 
-/// Where a partition stands.
+/// The offsets of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// First offset kept.
@@ -235,7 +232,7 @@ pub struct Bounds {
 /// What was read of one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched<S: LogStore> {
-    /// Where the partition stands.
+    /// The partition's offsets.
     pub bounds: Bounds,
     /// The bytes, in order; whole batches.
     pub records: Option<(S::Slice, u32)>,
@@ -259,7 +256,6 @@ impl<S: LogStore> Fetched<S> {
 pub struct ListOffsetsPart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
     /// What the client believes; −1 when it does not say.
     pub current_leader_epoch: i32,
@@ -283,7 +279,6 @@ pub struct ListedOffset {
 pub struct EpochPart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
     /// What the client believes; −1 when it does not say.
     pub current_leader_epoch: i32,
@@ -296,7 +291,6 @@ pub struct EpochPart {
 pub struct DeleteRecordsPart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
     /// Delete below this; −1 for the high watermark.
     pub offset: i64,
@@ -307,9 +301,8 @@ pub struct DeleteRecordsPart {
 pub struct MovePart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
-    /// To which directory.
+    /// The destination.
     pub log_dir: LogDirId,
 }
 
@@ -318,16 +311,14 @@ pub struct MovePart {
 pub struct MarkerPart {
     /// Place in the request.
     pub index: usize,
-    /// Which partition.
     pub partition: TopicIdPartition,
-    /// What is to be written.
+    /// The marker to write.
     pub end: TxnEnd,
 }
 
 /// The end of a producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnEnd {
-    /// Whose.
     pub producer_id: i64,
     /// The epoch that ends it.
     pub producer_epoch: i16,
@@ -367,7 +358,6 @@ pub struct DescribedLogs {
 /// One log, for DescribeLogDirs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedLog {
-    /// Which.
     pub partition: TopicIdPartition,
     /// The directory that holds it.
     pub log_dir: LogDirId,

@@ -1,4 +1,5 @@
-//! Following the leader of a partition: its records as they are, its offsets as far as they go.
+//! Following a partition's leader: copies its records unchanged, and its offsets as far as the
+//! local log reaches.
 
 use bytes::Bytes;
 use ottla_base::planted::Mutation;
@@ -127,18 +128,17 @@ impl<S: LogStore> Partition<S> {
         Followed::On { has_committed: after > before }
     }
 
-    /// Whether the leader begins where this replica ends, which has more than it knows to be
-    /// committed, of earlier leaders: the leader has forgotten their epochs, and cannot say that it
-    /// never had those records. What is above its beginning it can tell, and this replica has
-    /// vouched for.
+    /// Whether this log ends exactly at the leader's log start, in records of earlier epochs not
+    /// known to be committed. The leader has forgotten those epochs and cannot report a divergence;
+    /// above its log start it can, and this replica has vouched for those records.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
         let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
         committed < end && end == leader_start_offset && self.log.latest_epoch() < self.leader_epoch
     }
 
-    /// How far this log is the same as the leader's, as far as the two know: the leader says of
-    /// which epoch it has records up to which offset, the largest that is not above the one asked
-    /// about (KIP-101, 279). An epoch that is unknown here is asked about again.
+    /// The offset up to which this log is known to match the leader's, given the leader's largest
+    /// epoch not above the requested one and its end offset (KIP-101, 279). An epoch unknown here
+    /// takes another round.
     fn common_end(&self, (leader_epoch, leader_end_offset): (i32, i64)) -> i64 {
         let own_end = self.log.log_end_offset();
         if leader_end_offset < 0 {

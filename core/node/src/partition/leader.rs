@@ -1,5 +1,5 @@
-//! Leading replicas of other brokers: what they have, who of them is in sync, and what that commits
-//! (KIP-497, 841, 903, 966).
+//! Leading a partition: the followers' progress, the ISR and the high watermark (KIP-497, 841, 903,
+//! 966).
 //!
 //! The leader never changes the in-sync replicas by itself. It proposes, one change at a time, and
 //! until the controller has answered counts on the larger of both sets: a proposal that was
@@ -37,7 +37,7 @@ pub struct Leadership {
 /// A change of the in-sync replicas that the controller has not answered.
 #[derive(Clone, Debug)]
 struct Change {
-    /// Who is to join; those who are to leave count until they have.
+    /// The follower being added to the ISR. Followers being removed count until the change is done.
     joining: Option<i32>,
     proposal: IsrProposal,
 }
@@ -175,7 +175,7 @@ impl Leadership {
         self.isr.len() < self.effective_min_isr(min_insync_replicas)
     }
 
-    /// The same, with those who are about to join.
+    /// Whether the ISR is below its minimum even when a joining follower is counted.
     pub fn is_maximal_isr_too_small(&self, min_insync_replicas: i32) -> bool {
         let joining = usize::from(self.change.as_ref().is_some_and(|change| change.joining.is_some()));
         self.isr.len().saturating_add(joining) < self.effective_min_isr(min_insync_replicas)
@@ -190,9 +190,9 @@ impl Leadership {
         usize::try_from(min_insync_replicas).unwrap_or(0).min(self.followers.len().saturating_add(1))
     }
 
-    /// What is committed by what the replicas have: `own_end_offset` is what the leader counts for,
-    /// `log_end_offset` where its log ends. `None` while too few are in sync. One that has caught
-    /// up and may join is waited for: once it has, it must have what is committed.
+    /// The offset that the replicas' progress commits, or `None` while too few are in sync; the
+    /// leader counts with `own_end_offset`, and its log ends at `log_end_offset`. A caught-up
+    /// follower that may join counts too, since it must have all committed records once it joins.
     pub fn committed_offset(
         &self,
         now: Instant,
@@ -298,7 +298,7 @@ impl Leadership {
         self.change = Some(Change { joining, proposal });
     }
 
-    /// What is to be handed to the controller.
+    /// Takes the ISR change to send to the controller.
     pub fn take_proposal(&mut self) -> Option<IsrProposal> {
         self.proposal.take()
     }
@@ -349,9 +349,9 @@ impl Leadership {
         }
     }
 
-    /// The replica that a consumer in `rack` had better read from, as `RackAwareReplicaSelector`
-    /// chooses it (KIP-392): one in its rack that is in sync and has the offset, with the most
-    /// records; the leader where that is in the rack, or nobody is (`None`).
+    /// The follower that a consumer should read from, as `RackAwareReplicaSelector` chooses it
+    /// (KIP-392): the most advanced in-sync one in its rack that has the offset. `None` means the
+    /// leader: it is in the rack, or no follower qualifies.
     pub fn preferred_read_replica(
         &self,
         now: Instant,
@@ -380,7 +380,6 @@ impl Leadership {
 /// What a proposal says of its partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ProposalContext {
-    /// Which.
     pub partition: TopicIdPartition,
     /// Its leader epoch.
     pub leader_epoch: i32,

@@ -69,16 +69,16 @@ pub struct Partition<S: LogStore> {
     meters: Meters,
 }
 
-/// What a replica does.
+/// A replica's part in replication.
 #[derive(Clone, Debug)]
 enum Role {
-    /// Nobody has said.
+    /// No role has been assigned.
     Idle,
     /// It leads, and there is no other replica: what it has is committed.
     Sole,
-    /// It leads others.
+    /// The replica leads and has followers.
     Leader(Box<Leadership>),
-    /// It follows, or waits for somebody to lead.
+    /// The replica follows, or waits for a leader.
     Follower,
 }
 
@@ -153,7 +153,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// Tells those who watch where it stands.
+    /// Traces the partition's epoch and offsets.
     pub fn trace(&self, cx: &mut Cx<'_, S>) {
         cx.traces.emit(|| TraceEvent::PartitionServed {
             partition: self.name.clone(),
@@ -165,7 +165,7 @@ impl<S: LogStore> Partition<S> {
         });
     }
 
-    /// How it stands.
+    /// The replica's current metrics.
     pub fn measure(&self) -> MeasuredReplica {
         let (is_leader, leadership) = (self.is_leader(), self.leadership());
         let is_at_min_isr = |it: &Leadership| it.is_at_min_isr(self.config.min_insync_replicas);
@@ -266,7 +266,7 @@ impl<S: LogStore> Partition<S> {
     /// offset.
     pub fn delete_records(&mut self, cx: &mut Cx<'_, S>, offset: i64) -> Result<i64, ErrorCode> {
         self.leading()?;
-        // Without any policy nothing is deleted but what somebody wants deleted.
+        // An empty cleanup policy deletes nothing by itself, but allows deletion on request.
         if self.config.cleanup_policy.compact && !self.config.cleanup_policy.delete {
             return Err(ErrorCode::PolicyViolation);
         }

@@ -45,7 +45,6 @@ impl<S: LogStore> Moving<S> {
         self.log.size()
     }
 
-    /// Where it ends.
     pub fn log_end_offset(&self) -> i64 {
         self.log.log_end_offset()
     }

@@ -1,4 +1,4 @@
-//! Reading from a partition: as its leader or, for those whom followers serve, as a follower.
+//! Reading from a partition: on its leader, or on a follower if the reader allows it.
 
 use ottla_base::planted::Mutation;
 use ottla_log::list_offsets::{EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};

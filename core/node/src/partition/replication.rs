@@ -1,4 +1,4 @@
-//! A partition's place among its replicas: which it is, and what that commits.
+//! A replica's role as leader or follower, and the commit of its records.
 
 use ottla_base::planted::Mutation;
 use ottla_base::trace::TraceEvent;
@@ -16,7 +16,8 @@ impl<S: LogStore> Partition<S> {
     /// Leads from now on with the epoch of the metadata. True if more is committed than before; an
     /// older state of the metadata changes nothing.
     ///
-    /// An epoch begins in memory: its first record says so in the log, and nobody asks before.
+    /// A new epoch begins in memory only. Its first record puts it in the log, and no request needs
+    /// it earlier.
     pub fn become_leader(
         &mut self,
         cx: &mut Cx<'_, S>,
@@ -69,17 +70,15 @@ impl<S: LogStore> Partition<S> {
         latest.map_or(self.log.log_end_offset(), |latest| latest.start_offset)
     }
 
-    /// It leads.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Sole | Role::Leader(_))
     }
 
-    /// It follows.
     pub fn is_follower(&self) -> bool {
         matches!(self.role, Role::Follower)
     }
 
-    /// What is known of the other replicas, where it leads any.
+    /// The state of the followers, if this replica leads any.
     pub fn leadership(&self) -> Option<&Leadership> {
         match &self.role {
             Role::Leader(leadership) => Some(leadership),
@@ -100,8 +99,8 @@ impl<S: LogStore> Partition<S> {
         self.commit(cx)
     }
 
-    /// What is appended is committed once all in-sync replicas have it, durably where that is asked
-    /// for. True if more is than before.
+    /// Commits the records that all in-sync replicas have, on disk if so configured. True if the
+    /// high watermark advanced.
     pub(super) fn commit(&mut self, cx: &mut Cx<'_, S>) -> bool {
         let log_end_offset = self.log.log_end_offset();
         let own_end_offset = if self.syncs_first { self.log.recovery_point() } else { log_end_offset };
@@ -242,7 +241,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    /// What is to be handed to the controller.
+    /// Takes the ISR change to send to the controller.
     pub fn take_proposal(&mut self) -> Option<IsrProposal> {
         match &mut self.role {
             Role::Leader(leadership) => leadership.take_proposal(),

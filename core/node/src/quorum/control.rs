@@ -1,4 +1,4 @@
-//! Control records of the quorum: who leads, which `kraft.version` holds, who votes.
+//! Control records of the quorum: leader changes, `kraft.version` and voter sets.
 
 use ottla_log::record::ControlRecordType;
 use ottla_protocol::records::raft::{

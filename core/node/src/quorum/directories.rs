@@ -1,4 +1,4 @@
-//! The directories of a node: whose they are, and which.
+//! The identity of a node's directories: their cluster, node and directory ids.
 
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
@@ -12,7 +12,7 @@ use super::open::OpenError;
 use super::{ToSync, join, log_dirs};
 use crate::config::BrokerConfig;
 
-/// What `meta.properties` say.
+/// The contents of a node's `meta.properties` files.
 #[derive(Debug)]
 pub(super) struct Directories<F> {
     /// Of the cluster.

@@ -29,7 +29,7 @@ pub struct FormatOptions {
     pub metadata_version: MetadataVersion,
     /// `--feature name=level`, over the defaults.
     pub features: Vec<(String, i16)>,
-    /// Who votes first.
+    /// The initial voters.
     pub voters: FirstVoters,
     /// `--ignore-formatted`: directories that are formatted already are left alone.
     pub ignore_formatted: bool,

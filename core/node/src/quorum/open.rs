@@ -35,7 +35,7 @@ pub struct Opened<S: LogStore> {
     /// What the log says below `next_offset`: its newest snapshot, or all of it if the replica
     /// leads.
     pub state: MetadataState,
-    /// Where to go on.
+    /// The next offset to replay.
     pub next_offset: i64,
     /// The ids of the log directories.
     pub directories: SmallMap<String, Uuid>,
@@ -199,7 +199,7 @@ fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) ->
     let own = own_voter(config, directory_id);
     let mut static_voters = static_voters(config);
     let bootstrap_servers = bootstrap_servers(config);
-    // A node that is broker and controller and is told of nobody else is alone.
+    // A combined broker and controller with no configured peers is the only voter.
     if static_voters.is_empty()
         && bootstrap_servers.is_empty()
         && config.process_roles.broker
@@ -237,7 +237,7 @@ fn quorum_config(config: &BrokerConfig, cluster_id: &str, directory_id: Uuid) ->
     }
 }
 
-/// What a snapshot says.
+/// Reads the state in a snapshot.
 pub(crate) fn load_snapshot<S: LogStore>(
     store: &mut S,
     compressors: &Compressors,

@@ -6,7 +6,7 @@ use ottla_protocol::Uuid;
 /// Its name beside the metadata log.
 pub const FILE: &str = "quorum-state";
 
-/// What the file says.
+/// The contents of `quorum-state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumState {
     /// −1 while there is none.

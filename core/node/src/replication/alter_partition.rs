@@ -1,5 +1,4 @@
-//! AlterPartition: what leaders propose of their in-sync replicas, brought to the controller
-//! (KIP-497, 841, 903).
+//! AlterPartition: sends the leaders' ISR proposals to the controller (KIP-497, 841, 903).
 
 use ottla_base::ids::TopicIdPartition;
 use ottla_base::tree::BTreeMap;
@@ -16,7 +15,6 @@ pub const ALTER_PARTITION_VERSION: i16 = 3;
 /// What a leader asks the controller for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// Of which partition.
     pub partition: TopicIdPartition,
     /// The epoch that it leads in.
     pub leader_epoch: i32,
@@ -40,15 +38,13 @@ pub struct AlteredIsr {
 /// The answer to a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrAnswer {
-    /// Of which partition.
     pub partition: TopicIdPartition,
     /// The partition's epoch in the proposal.
     pub partition_epoch: i32,
-    /// What became of it.
     pub outcome: Result<AlteredIsr, ErrorCode>,
 }
 
-/// The proposals of all shards of a broker, of which one request at a time goes to the controller.
+/// The ISR proposals of all shards of a broker. They go to the controller one request at a time.
 #[derive(Clone, Debug, Default)]
 pub struct AlterPartitions {
     /// The newest of each partition.
@@ -94,8 +90,8 @@ impl AlterPartitions {
         Some(AlterPartitionRequest { broker_id, broker_epoch, topics })
     }
 
-    /// The controller's answer, or `None` when there is none. What it does not settle waits again:
-    /// it was refused as a whole, went to somebody who is not the controller, or got lost.
+    /// Takes the controller's response, if any. Unsettled proposals are queued again: the request
+    /// was refused as a whole, reached the wrong node, or was lost.
     pub fn answered(&mut self, response: Option<&AlterPartitionResponse>) -> Vec<IsrAnswer> {
         let mut asked: BTreeMap<TopicIdPartition, IsrProposal> = std::mem::take(&mut self.in_flight)
             .into_iter()

@@ -15,7 +15,7 @@ use crate::metadata::topics::NO_LEADER;
 /// Replicas in one request at most, as in Apache Kafka: the answer is one write of the controller.
 const REPLICAS_MAX: usize = 2_250;
 
-/// Where replicas of all shards are, of which one request at a time goes to the controller.
+/// The replicas' directories, from all shards. They go to the controller one request at a time.
 #[derive(Clone, Debug, Default)]
 pub struct DirectoryAssignments {
     waiting: BTreeMap<TopicIdPartition, Uuid>,

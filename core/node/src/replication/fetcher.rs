@@ -51,7 +51,7 @@ pub struct FetchPosition {
     pub last_fetched_epoch: i32,
 }
 
-/// Who fetches.
+/// The identity of the fetching broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Myself {
     /// `node.id`
@@ -306,8 +306,8 @@ impl Fetcher {
         }
     }
 
-    /// The next question for ends of the leader's logs, if there is one: first those who ask for
-    /// the same end.
+    /// The next ListOffsets request to the leader, if any. It covers the partitions that need the
+    /// same end of the log as the first one waiting.
     pub fn next_lookup(
         &self,
         me: Myself,
@@ -351,8 +351,8 @@ impl Fetcher {
         self.lookup.as_ref().is_some_and(|(asked, _)| *asked == id)
     }
 
-    /// Takes an answer, or that there is none: what is known of each partition that was asked for
-    /// and still is.
+    /// Takes the ListOffsets response, if any. Returns the result for each requested partition that
+    /// still needs it.
     pub fn found(
         &mut self,
         response: Option<&ListOffsetsResponse>,

@@ -79,7 +79,7 @@ impl Session {
         }
     }
 
-    /// Nobody knows what the broker has heard: the next request closes this session and opens
+    /// The session's state at the broker is unknown, so the next request closes it and opens
     /// another.
     pub(super) fn lost(&mut self) {
         self.epoch = INITIAL_EPOCH;

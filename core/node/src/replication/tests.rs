@@ -379,7 +379,7 @@ fn what_an_in_sync_replica_has_vouched_for_it_keeps_wherever_its_leader_begins()
     cluster.settle();
     cluster.cut(1, 3);
     cluster.advance(600);
-    // All have three records, of which one has not heard that they are committed.
+    // All replicas have three records, but broker 3 has not learned that all are committed.
     assert_eq!((cluster.ends(2), cluster.ends(3)), ((3, 3), (3, 1)));
     cluster.cut(2, 3);
     cluster.kill(1);

@@ -1,10 +1,10 @@
-//! Limits on what replicas copy that catch up (KIP-73).
+//! Rate limits for replicas that are catching up (KIP-73).
 //!
-//! Topics name the replicas that count (`leader.` and `follower.replication.throttled.replicas`),
-//! brokers the rates (`leader.` and `follower.replication.throttled.rate`, bytes a second). What is
-//! copied of such a replica counts always; once it is too much, those that are not in sync wait.
-//! The rate is measured as Apache Kafka's metrics do: over the windows that are kept, the current
-//! one included, and over one window at least.
+//! Topics name the throttled replicas (`leader.` and `follower.replication.throttled.replicas`),
+//! brokers the rates (`leader.` and `follower.replication.throttled.rate`, bytes a second). All
+//! traffic of such replicas counts, but only those out of sync wait when the rate is exceeded. As
+//! in Apache Kafka's metrics, the rate covers the kept windows including the current one, and at
+//! least one window.
 
 use std::collections::VecDeque;
 
@@ -26,9 +26,9 @@ const PAUSE_MAX_MS: i64 = 1_000;
 /// Both sides of a shard's copying: what its leaders send, and what its followers fetch.
 #[derive(Clone, Debug, Default)]
 pub struct Throttles {
-    /// What is sent.
+    /// Limits the bytes sent to followers.
     pub leader: Throttle,
-    /// What is fetched.
+    /// Limits the bytes fetched from leaders.
     pub follower: Throttle,
 }
 

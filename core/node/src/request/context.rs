@@ -1,4 +1,4 @@
-//! Who asks.
+//! The sender of a request.
 
 use ottla_protocol::Str;
 
@@ -20,7 +20,7 @@ pub struct RequestContext {
 }
 
 impl RequestContext {
-    /// Somebody who has not authenticated, and has not said anything yet.
+    /// The context of a client that has neither authenticated nor sent a request.
     pub fn anonymous(listener: impl Into<Str>, host: impl Into<Str>) -> Self {
         Self {
             principal: crate::security::ANONYMOUS.into(),

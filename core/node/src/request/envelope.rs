@@ -13,8 +13,7 @@ use ottla_protocol::{
 
 use super::RequestContext;
 
-/// What is said to a request in an envelope that cannot be read, as Kafka does: the envelope itself
-/// is whole.
+/// The error for an unreadable request inside a valid envelope, as in Kafka.
 pub const UNREADABLE: ErrorCode = ErrorCode::UnsupportedVersion;
 
 #[cfg(test)]

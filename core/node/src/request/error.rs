@@ -7,7 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 pub struct ApiError {
     /// Kafka's code.
     pub code: ErrorCode,
-    /// What is wrong; the tools of Kafka print it.
+    /// The explanation, which Kafka's tools print.
     pub message: Option<Str>,
 }
 

@@ -22,7 +22,7 @@ const OTHER_USER: &str =
     "Authentication failed: Client requested an authorization id that is different from username";
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
-/// How clients log in at one listener. The default lets nobody in.
+/// The login settings of one listener. The default refuses every login.
 #[derive(Clone, Default)]
 pub struct Realm {
     /// Each with its `connections.max.reauth.ms`.
@@ -115,7 +115,7 @@ impl Realm {
         self.mechanisms.iter().map(|(mechanism, _)| *mechanism)
     }
 
-    /// Whether a client may name itself in a token that nobody has signed.
+    /// Whether a client may name itself in an unsigned token.
     pub fn takes_unsigned_tokens(&self) -> bool {
         self.validator.as_ref().is_some_and(Validator::is_unsigned)
     }

@@ -1,5 +1,4 @@
-//! Who may do what with a znode, and as whom a client has made itself known: the schemes `world`,
-//! `auth`, `digest` and `ip`.
+//! Znode permissions and client identities: the schemes `world`, `auth`, `digest` and `ip`.
 
 use core::net::IpAddr;
 use std::sync::Arc;
@@ -16,14 +15,14 @@ pub const DELETE: i32 = 8;
 pub const ADMIN: i32 = 16;
 const ALL: i32 = READ | WRITE | CREATE | DELETE | ADMIN;
 
-/// Somebody, as a scheme knows it.
+/// An identity within an authentication scheme.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Id {
     pub scheme: String,
     pub id: String,
 }
 
-/// What somebody may do.
+/// The permissions of one identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
     /// A sum of [`READ`] and the others.
@@ -164,7 +163,7 @@ pub fn authenticate(scheme: &str, auth: Option<&[u8]>, host: &str) -> Result<Id,
     }
 }
 
-/// Passwords as somebody sees them who may read an ACL and not change it.
+/// Hides password digests, for a client that may read an ACL but not change it.
 pub fn masked(acls: &[Acl]) -> Vec<Acl> {
     let mask = |acl: &Acl| {
         let mut acl = acl.clone();

@@ -1,4 +1,4 @@
-//! What clients are told: replies, events, and what they asked to read.
+//! Messages to clients: replies, watch events and the results of reads.
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
@@ -13,7 +13,7 @@ use super::request::{Read, Rewatch, op};
 use super::tree::{PASSWORD_BYTES, Stat, Tree};
 use super::watches::{EventType, Kinds, Watches};
 
-/// The `xid` of what nobody asked for.
+/// The `xid` of a watch notification, which answers no request.
 const NOTIFICATION: i32 = -1;
 /// `KeeperState.SyncConnected`
 const SYNC_CONNECTED: i32 = 3;

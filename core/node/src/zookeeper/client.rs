@@ -22,8 +22,7 @@ pub struct Client {
     /// 0 before it has one.
     pub session: i64,
     pub timeout_ms: i32,
-    /// What it asked and nobody has looked at: reads wait for the writes before them, and
-    /// everything behind them too.
+    /// Requests not started yet. A read waits for earlier writes and holds up all later requests.
     pub waiting: VecDeque<(Instant, Request)>,
     /// Writes whose answers are still to be sent, oldest first.
     pub writes: VecDeque<Written>,

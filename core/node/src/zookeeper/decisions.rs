@@ -1,5 +1,5 @@
-//! [`Decisions`]: what the leader of the ensemble decides, on the decide/replay runtime: sessions,
-//! their ends, and what becomes of znodes.
+//! [`Decisions`]: the ensemble's leader decides on sessions, their expiry and changes to znodes, on
+//! the decide/replay runtime.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -53,9 +53,9 @@ pub enum Ask {
     },
     /// To be answered once all from before is committed.
     Sync,
-    /// Kafka's znodes are to show the newest metadata. Nobody is answered.
+    /// Update Kafka's znodes to the newest metadata. There is no reply.
     Mirror,
-    /// What a client has left for the controller is done. Nobody is answered.
+    /// Remove a znode whose task for the controller is done. There is no reply.
     Remove {
         path: String,
     },
@@ -86,8 +86,8 @@ pub enum Answer {
 pub struct Decisions {
     epoch: i32,
     metadata: Arc<Published>,
-    /// The metadata that Kafka's znodes show, or will once all changes are made. Nobody can see
-    /// them while there is no session.
+    /// The metadata that Kafka's znodes show, or will once all changes are made. Without a session
+    /// the znodes have no reader.
     mirrored: Option<MetadataImage>,
     changes: VecDeque<kafka_tree::Change>,
     /// Who asks: the server of a client.
@@ -101,7 +101,7 @@ pub struct Decisions {
 
 #[derive(Clone, Copy, Debug)]
 struct Alive {
-    /// Where its client is; −1 if nobody has said.
+    /// The server that the session's client is connected to; −1 if unknown.
     server: i32,
     timeout_ms: i32,
     until: Instant,
@@ -140,7 +140,7 @@ impl Decisions {
         }
     }
 
-    /// Somebody will look at the znodes.
+    /// Starts mirroring the metadata into Kafka's znodes, because a client is about to read them.
     pub fn open_mirror(&mut self, tree: &Tree) {
         if self.mirrored.is_none() && self.metadata.offset >= tree.metadata_offset.max(0) {
             self.changes = kafka_tree::everything(tree, &self.metadata).into();
@@ -324,7 +324,8 @@ impl Coordinator for Decisions {
         record.changes.iter().for_each(|change| state.replay(record.zxid, record.time, change));
     }
 
-    /// Whoever led before knew who was alive: everybody has the whole time from now on.
+    /// Only the previous leader knew which sessions were alive, so each gets a full timeout from
+    /// now.
     fn loaded(&mut self, now: Now, state: &Tree) {
         self.server = -1;
         for (id, session) in state.sessions() {

@@ -1,5 +1,5 @@
-//! What operators ask with four letters and no session: `echo srvr | nc HOST 2181`. The lines are
-//! those that their tools read.
+//! Four-letter commands, which need no session: `echo srvr | nc HOST 2181`. The output has the
+//! lines that operators' tools parse.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ const WORDS: [&str; 15] = [
 ];
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// The answer to a word; nothing to what is none.
+    /// The answer to a four-letter word; empty for an unknown word.
     pub(super) fn say(&mut self, now: Now, word: [u8; 4]) -> String {
         let word = std::str::from_utf8(&word).unwrap_or_default();
         if !WORDS.contains(&word) {
@@ -135,7 +135,7 @@ impl<S: LogStore> ZooKeeper<S> {
         Ok(())
     }
 
-    /// What is asked and not answered.
+    /// The number of unanswered requests.
     fn outstanding(&self) -> usize {
         self.clients.values().map(Client::outstanding).sum()
     }

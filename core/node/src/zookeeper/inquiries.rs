@@ -1,4 +1,4 @@
-//! What the controller is asked for those who write to Kafka's znodes.
+//! Controller requests made on behalf of clients that write to Kafka's znodes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -38,7 +38,7 @@ pub struct Inquiries {
     behind: Vec<(i64, Instant, Written)>,
 }
 
-/// Who has written where, and what is said to that.
+/// A client's write: its token, its path and the result to report.
 type Written = (Token, String, Done);
 
 /// What follows the answer.

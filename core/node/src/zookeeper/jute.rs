@@ -23,7 +23,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// What was not read.
+    /// The unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -151,7 +151,6 @@ impl Writer {
         self
     }
 
-    /// What was written.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0
     }

@@ -29,7 +29,7 @@ enum Sent {
     Batch(u64),
 }
 
-/// What came back.
+/// A response from another server.
 #[derive(Clone, Debug)]
 pub enum Answered {
     Quorum(QuorumEvent),
@@ -48,7 +48,7 @@ impl Links {
         let version = newest(api);
         let target = Target { host: to.host.clone(), port: to.port };
         let id = match (request, request.encode(version)) {
-            // It is answered by whoever accepts connections.
+            // The peer's connection layer answers ApiVersions, not its quorum.
             (Request::ApiVersions(request), _) => {
                 self.network.send_on(now, (&target, lane), (0, version), request.clone(), timeout_ms, true)
             }

@@ -104,7 +104,7 @@ pub enum ZooKeeperEvent {
 pub struct ZooKeeper<S: LogStore> {
     config: Arc<BrokerConfig>,
     replica: Replica<S>,
-    /// What is committed and was told: what clients read.
+    /// The tree that clients read: all changes that are committed and announced.
     tree: Tree,
     watches: Watches,
     clients: BTreeMap<ConnectionId, Client>,
@@ -119,7 +119,7 @@ pub struct ZooKeeper<S: LogStore> {
 }
 
 impl<S: LogStore> ZooKeeper<S> {
-    /// Opens its log, beside that of the metadata. It serves once somebody leads.
+    /// Opens the znodes' log, beside the metadata log. The server serves once there is a leader.
     pub fn open(
         cx: &mut Cx<'_, S>,
         config: Arc<BrokerConfig>,
@@ -239,7 +239,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    /// Applies what is committed, and tells whoever watches.
+    /// Applies a committed transaction and fires its watches.
     fn commit(&mut self, cx: &mut Cx<'_, S>, transaction: &Transaction) {
         let Transaction { zxid, time, changes } = transaction;
         for change in changes {

@@ -15,7 +15,7 @@ const TTL_MAX: i64 = 0xff_ffff_ffff;
 /// Znodes that are always there.
 const SPECIAL: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
 
-/// Who asks.
+/// The session and identities of the requesting client.
 #[derive(Clone, Copy, Debug)]
 pub struct Asker<'a> {
     pub session: i64,
@@ -34,7 +34,7 @@ pub enum Done {
     DataSet(Stat),
     AclSet(Stat),
     Checked,
-    /// In a multi of which one has failed: 0 for those before it.
+    /// The error code of an operation in a failed multi; 0 for operations before the failing one.
     Failed(i32),
 }
 
@@ -152,7 +152,8 @@ impl Draft {
                     return Err(Code::BadArguments);
                 }
                 let parent = self.find(path::parent(path))?;
-                // Whoever may not delete there does not learn what there is.
+                // The ACL is checked first, so that a client without permission cannot probe for
+                // znodes.
                 acl::check(&parent.acl, acl::DELETE, asker.ids)?;
                 let znode = self.find(path)?;
                 check_version(znode.version, *version)?;

@@ -1,5 +1,4 @@
-//! What is asked of a server that does not lead goes to the one that does, many at a time; and the
-//! leader's answers.
+//! A follower forwards requests to the leader in batches, and takes the leader's answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +96,7 @@ impl PassingOn {
         }
     }
 
-    /// Another one leads, or nobody: what becomes of all this is not known.
+    /// Fails all queued and sent requests after a leader change, since their outcome is unknown.
     pub fn give_up(&mut self) -> Vec<(Token, Outcome)> {
         let mut given_up = Vec::new();
         for queue in self.lanes.values_mut() {
@@ -124,7 +123,7 @@ impl PassingOn {
         is_cut_off
     }
 
-    /// Nobody needs to be told of them: they are gone, or this server leads.
+    /// Stops reporting clients to the leader: they are gone, or this server leads.
     pub fn forget_clients(&mut self) {
         self.since = None;
         self.heard.clear();

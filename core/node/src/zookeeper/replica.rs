@@ -85,7 +85,7 @@ struct Leading {
 pub enum News {
     Committed(Transaction),
     Answered(Token, Outcome),
-    /// Another one leads, or nobody, or this one.
+    /// The leader is now another server, this server, or unknown.
     LeaderChanged,
     /// The tree is this one now: there was more to catch up with than the leader still has.
     Replaced(Tree),
@@ -94,7 +94,7 @@ pub enum News {
 }
 
 impl<S: LogStore> Replica<S> {
-    /// Opens what is on the disk, beside the metadata log of `metadata`; also the tree as far as it
+    /// Opens the replica's files, beside the log of `metadata`. Also returns the tree as far as it
     /// is known.
     pub fn open(
         cx: &mut Cx<'_, S>,
@@ -202,8 +202,7 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// Tells the leader what is to be told, if that is another one, and lets out what is to be
-    /// sent.
+    /// Forwards pending messages if another server leads, and emits the links' effects.
     fn pass_on(&mut self, cx: &mut Cx<'_, S>) {
         let (now, own) = (cx.now.monotonic, self.quorum.config().node_id);
         if let Some(leader) = self.quorum.leader_peer() {
@@ -214,7 +213,7 @@ impl<S: LogStore> Replica<S> {
         }
     }
 
-    /// Whether [`Replica::submit`] has somebody to ask.
+    /// Whether a leader is ready for [`Replica::submit`].
     pub fn has_leader(&self) -> bool {
         match self.role {
             Role::Leading(_) => self.metadata.offset >= 0,
@@ -242,7 +241,7 @@ impl<S: LogStore> Replica<S> {
         self.mirror(cx)
     }
 
-    /// Has Kafka's znodes show the metadata, before somebody looks at them.
+    /// Brings Kafka's znodes up to date with the metadata before a client reads them.
     pub fn open_mirror(&mut self, cx: &mut Cx<'_, S>) -> Result<(), OpenError> {
         if let Role::Leading(leading) = &mut self.role {
             let tree = leading.runtime.tip().clone();
@@ -300,7 +299,7 @@ impl<S: LogStore> Replica<S> {
         }
     }
 
-    /// Does what is due.
+    /// Handles the deadlines that have passed.
     pub fn tick(&mut self, cx: &mut Cx<'_, S>) -> Result<(), OpenError> {
         self.links.tick(cx.now.monotonic);
         self.take_answers(cx)?;
@@ -312,7 +311,7 @@ impl<S: LogStore> Replica<S> {
         self.maybe_snapshot(cx)
     }
 
-    /// When it is.
+    /// When [`Replica::tick`] is due.
     pub fn deadline(&self) -> Option<Instant> {
         let decisions = match &self.role {
             Role::Leading(leading) => leading.runtime.deadline(),
@@ -347,7 +346,7 @@ impl<S: LogStore> Replica<S> {
         };
         decide(&mut leading.runtime, cx.now, &mut appender);
         match appender.failure {
-            // Whoever asked is refused; there may be room again.
+            // A full disk only fails the request, since space may be freed later.
             None | Some(LogError::Store(StoreError::NoSpace)) => self.carry_out(cx, effects),
             Some(failure) => Err(failure.into()),
         }
@@ -393,8 +392,8 @@ impl<S: LogStore> Replica<S> {
         Ok(())
     }
 
-    /// Whoever led before has nothing to say any more; what is not committed when the lead is lost
-    /// never was.
+    /// Fails the requests that depended on the old leader. If this server led, its uncommitted
+    /// state is dropped.
     fn leader_changed(&mut self, cx: &mut Cx<'_, S>, leads: bool, epoch: i32) {
         let now = cx.now;
         self.batches.give_up().into_iter().for_each(|token| reply(cx, token, None));
@@ -475,9 +474,9 @@ impl<S: LogStore> Replica<S> {
     }
 }
 
-/// Who votes first: those who vote on the metadata, as far as its log says so. It is written down
-/// before there is anything else, and again until the quorum's own state is durable, which comes
-/// after what is returned: before that, a power loss can have left an empty file of it.
+/// Writes the initial voters, taken from the metadata log, before any other file. A power loss can
+/// leave the file empty, so it is rewritten until the quorum's state is durable, which happens
+/// after the returned files are synced.
 fn found<S: LogStore>(cx: &mut Cx<'_, S>, metadata: &Quorum<S>) -> Result<ToSync<S::File>, OpenError> {
     let dir = join(&metadata.config().dir, DIR);
     let path = join(&dir, &SnapshotId::default().file_name());
@@ -599,7 +598,7 @@ fn write(checkpoint: &Checkpoint, tree: &Tree, epoch: i32, now: i64) -> Vec<u8> 
     bytes
 }
 
-/// What a snapshot says.
+/// Reads the state in a snapshot.
 fn load<S: LogStore>(store: &mut S, dir: &str, id: SnapshotId) -> Result<Tree, OpenError> {
     if id.end_offset == 0 {
         return Ok(Tree::default());

@@ -1,4 +1,4 @@
-//! What clients ask, read from their frames. Nothing of a frame is kept.
+//! Client requests, parsed from frames. A request keeps no reference to its frame.
 
 use bytes::Bytes;
 
@@ -190,7 +190,7 @@ impl Operation {
         read_operation(op, reader)?.ok_or(Malformed)
     }
 
-    /// What it does to a znode of which Kafka's metadata says what becomes of it.
+    /// This operation as a write to one of the znodes that Kafka's metadata governs, if it is one.
     pub fn as_kafkas(&self) -> Option<kafka_tree::Write<'_>> {
         let write = match self {
             Self::Create { path, data, .. } => {
@@ -340,7 +340,7 @@ fn read_read(op: i32, reader: &mut Reader<'_>) -> Result<Option<Read>, Malformed
     }))
 }
 
-/// A path without which Apache ZooKeeper cannot say what is wrong.
+/// Reads a required path. Without it Apache ZooKeeper cannot report a specific error.
 fn path(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     reader.string().map(str::to_owned)
 }

@@ -46,7 +46,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    /// The first frame: somebody wants a session, a new one or its own, or to know how things are.
+    /// Handles the first frame: a request for a new or existing session, or a four-letter word.
     fn greet(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, frame: &Bytes) {
         if let Ok(word) = <[u8; 4]>::try_from(&frame[..]) {
             let text = self.say(cx.now, word);
@@ -72,8 +72,8 @@ impl<S: LogStore> ZooKeeper<S> {
                 self.answer(cx, connection, written);
             } else if let Phase::Greeted(asked) = &client.phase {
                 if !self.replica.has_leader() {
-                    // It has no session yet, and nobody leads for ever where the other controllers
-                    // keep no znodes.
+                    // The client has no session yet, but its wait must end: no leader ever comes if
+                    // the other controllers keep no znodes.
                     self.replica.heard(cx.now.monotonic, 0);
                     return Ok(());
                 }
@@ -262,8 +262,8 @@ fn is_kafkas(operations: &[Operation]) -> bool {
     operations.iter().any(|operation| operation.as_kafkas().is_some())
 }
 
-/// The next request, if it may be looked at: a write while somebody leads, anything else once the
-/// writes before it are answered.
+/// The next request, if it may start. A write needs a leader; any other request waits until earlier
+/// writes are answered.
 fn next(client: &mut Client, has_leader: bool) -> Option<(Instant, Request)> {
     if client.phase != Phase::Open {
         return None;

@@ -1,5 +1,5 @@
-//! What the log of the znodes holds: a transaction in a record of its own; and in a snapshot, the
-//! sessions and znodes one by one.
+//! The records of the znodes' log: one per transaction. A snapshot lists the sessions and znodes
+//! one by one.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::tree::{Lifetime, PASSWORD_BYTES, Session, Tree, Znode};
 pub struct Transaction {
     /// The leader's epoch in the upper half, a counter in the lower.
     pub zxid: i64,
-    /// When, ms.
+    /// Wall-clock time, ms.
     pub time: i64,
     pub changes: Vec<Change>,
 }

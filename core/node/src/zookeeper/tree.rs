@@ -51,7 +51,7 @@ pub struct Znode {
     pub czxid: i64,
     pub mzxid: i64,
     pub pzxid: i64,
-    /// When, ms.
+    /// Creation time, ms.
     pub ctime: i64,
     pub mtime: i64,
     pub version: i32,
@@ -180,8 +180,8 @@ impl Tree {
         self.ephemerals.iter().map(|(session, path)| (*session, path.as_str()))
     }
 
-    /// Znodes that nobody may want any more at `now` (ms): containers that have lost their last
-    /// child, and those whose time to live is over.
+    /// The childless znodes that have expired at `now` (ms): containers that once had a child, and
+    /// znodes past their time to live.
     pub fn outlived(&self, now: i64) -> impl Iterator<Item = &str> {
         self.fleeting.iter().map(String::as_str).filter(move |path| {
             self.get(path).is_some_and(|znode| {
@@ -214,7 +214,8 @@ impl Tree {
         self.znodes.iter().map(|(key, znode)| (path::from_key(key), znode))
     }
 
-    /// Applies one change of a transaction. What it speaks of is there: whoever decided has looked.
+    /// Applies one change of a transaction. The leader has checked that the znodes and sessions it
+    /// needs exist.
     pub fn replay(&mut self, zxid: i64, time: i64, change: &Change) {
         self.zxid = zxid;
         match change {

@@ -1,5 +1,5 @@
-//! [`Watches`]: which client wants to hear of what. They live as long as the connection; a client
-//! that comes back says what it was watching.
+//! [`Watches`]: the paths that each client watches. Watches end with the connection; a client sets
+//! them again when it reconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 

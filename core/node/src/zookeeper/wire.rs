@@ -1,4 +1,4 @@
-//! What the servers of an ensemble say to each other, as bytes.
+//! The encoding of messages between the servers of an ensemble.
 
 use bytes::Bytes;
 use ottla_protocol::ApiKey;

@@ -1,4 +1,4 @@
-//! What stands around a record: type and version.
+//! The framing of a record: its type and version.
 
 use bytes::Bytes;
 

@@ -25,7 +25,7 @@ macro_rules! record_types {
                 match self { $(Self::$variant(_) => $key,)* }
             }
 
-            /// What is known of the type with this number.
+            /// The specification of the record type with this id.
             pub fn spec(type_id: i16) -> Option<&'static MessageSpec> {
                 match type_id { $($key => Some(<$record as Message>::SPEC),)* _ => None }
             }

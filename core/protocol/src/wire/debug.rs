@@ -13,7 +13,7 @@ pub(crate) fn debug(value: &dyn Struct, f: &mut fmt::Formatter<'_>) -> fmt::Resu
     out.finish()
 }
 
-// Not asked of each type: what is written for one that is borrowed is the same for all.
+// One implementation serves all types, since a borrowed structure always prints the same way.
 impl fmt::Debug for dyn Struct + '_ {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         debug(self, f)

@@ -161,7 +161,7 @@ impl Decoder {
         self.advance(count).map(drop)
     }
 
-    /// So many bytes of UTF-8, as a slice of the frame. What is none becomes U+FFFD, as it does in
+    /// Reads `count` bytes of UTF-8 as a slice of the frame. Invalid bytes become U+FFFD, as in
     /// Kafka.
     pub fn str(&mut self, count: usize) -> Result<Str, DecodeError> {
         let bytes = self.bytes(count)?;

@@ -29,7 +29,7 @@ pub enum Piece {
     },
 }
 
-/// Where a frame starts: in the buffer, and counting what is not in the buffer.
+/// The start of a frame: its position in the buffer, and counting the bytes held outside it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FrameStart {
     position: usize,

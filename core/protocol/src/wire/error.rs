@@ -1,4 +1,4 @@
-//! What can be wrong with a frame, or with a message at a version.
+//! Errors in a frame, or in a message at a version.
 
 use std::fmt::{self, Write as _};
 

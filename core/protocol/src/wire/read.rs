@@ -10,7 +10,7 @@ use crate::tree::Builder;
 /// Strings are no longer in compact form than in the old one.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Who watches the walk.
+/// The observer of the walk, if any.
 #[derive(Debug)]
 pub(crate) enum Trace {
     Off,
@@ -32,8 +32,7 @@ pub(crate) fn read(
     Reader { decoder, version, flexible, trace }.structure(spec.schema, target)
 }
 
-/// Where a field of the message itself begins, if `version` has it and it is no tagged one; what is
-/// before it is read.
+/// The position of a top-level field, if `version` has it untagged. Consumes the fields before it.
 pub(crate) fn find(decoder: &mut Decoder, spec: &MessageSpec, version: i16, name: &str) -> Option<usize> {
     let flexible = spec.flexible.contains(version);
     let mut reader = Reader { decoder, version, flexible, trace: &mut Trace::Off };

@@ -1,4 +1,4 @@
-//! What a message looks like, as data.
+//! The layout of a message, as data.
 
 use super::{
     DecodeError, Decoder, EncodeError, Encoder, Struct,

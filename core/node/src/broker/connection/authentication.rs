@@ -23,7 +23,7 @@ use crate::security::{Mechanism, User};
 /// ApiVersions requests before a login: a client may try versions that are too new.
 const VERSIONS_ASKED_MAX: u8 = 5;
 
-/// Where a connection stands with SASL. The default lets nobody in.
+/// The SASL state of a connection. The default refuses every login.
 #[derive(Clone, Debug, Default)]
 pub struct Authentication {
     realm: Arc<Realm>,

@@ -1,5 +1,5 @@
-//! Limits of clients as a connection meets them: what it has to ask
-//! [`Quotas`](crate::broker::Quotas) before it answers.
+//! The client quotas that a connection checks with [`Quotas`](crate::broker::Quotas) before it
+//! answers.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::coordinator::Token;
 use crate::machine::{Cx, Effect, Frame};
 use crate::metadata::quotas::{ClientQuotasImage, QuotaKind};
 
-/// Of what somebody has a limit.
+/// The kinds of quota that are set for at least one client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     produce: bool,
@@ -37,7 +37,6 @@ pub struct Weighed<S: LogStore> {
 }
 
 impl Limits {
-    /// What is set.
     pub fn new(quotas: &ClientQuotasImage) -> Self {
         Self {
             produce: quotas.is_limited(QuotaKind::Produce),

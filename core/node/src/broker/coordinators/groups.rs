@@ -84,7 +84,7 @@ impl PartitionCoordinators<GroupCoordinator> {
             .sum()
     }
 
-    /// Tells those who begin to watch where the first `max` groups stand.
+    /// Traces the state of the first `max` groups, for a new subscriber.
     pub fn trace<S: LogStore>(&self, cx: &mut Cx<'_, S>, max: usize) {
         let groups = self.active().flat_map(|(_, runtime)| {
             let state = runtime.committed();

@@ -236,8 +236,8 @@ impl<C: PartitionCoordinator> PartitionCoordinators<C> {
                 self.ready.extend(runtime.take_ready());
                 hand_on_traces(cx, runtime);
             }
-            // Its replicas do not follow: what was written may be committed later, and nobody is
-            // told.
+            // The followers lag, so the waiting requests fail. Their records may still be committed
+            // later, without notice to the client.
             while let Some(since) = runtime.parked_since()
                 && since.plus_ms(commit_timeout_ms) <= now.monotonic
             {

@@ -79,7 +79,7 @@ pub fn handle<S: LogStore>(request: &Request, body: Bytes) -> Handled<S> {
     }))
 }
 
-/// Whether one of these says that it is unknown. Numbers that nobody knows do not.
+/// Whether any of the codes is UNKNOWN (0). An unassigned code does not count.
 fn is_unknown(resource_type: i8, pattern_type: i8, operation: i8, permission_type: i8) -> bool {
     [resource_type, pattern_type, operation, permission_type].contains(&0)
 }

@@ -69,7 +69,8 @@ pub fn handle_all<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body
     Ok(ask(env, request, own, ControllerRequest::AlterConfigs(asked)))
 }
 
-/// Takes out of a request what is decided here, which nothing is that the request names twice.
+/// Removes the resources that this broker decides from a request. A resource named twice is always
+/// left to the controller.
 fn part<R>(
     resources: &mut Vec<R>,
     name: fn(&R) -> (i8, Str),
@@ -89,7 +90,7 @@ fn part<R>(
     Join(own)
 }
 
-/// Asks the controller for what is left.
+/// Forwards the remaining resources to the controller.
 fn ask<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
@@ -102,8 +103,8 @@ fn ask<S: LogStore>(
     }
 }
 
-/// What is wrong with the name of a broker whose configuration is to be altered; a controller is
-/// asked for any.
+/// The error for a broker resource that does not name this broker. A controller listener accepts
+/// any name.
 fn foreign<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,

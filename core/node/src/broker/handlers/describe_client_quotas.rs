@@ -18,7 +18,7 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// What is asked of one part of an entity.
+/// The filter on one component of an entity.
 #[derive(Debug)]
 enum Wanted {
     /// This name; `None` for the default.

@@ -1,4 +1,4 @@
-//! DescribeConfigs: what a resource's keys are worth and who says so (KIP-133, 226, 569, 714, 848).
+//! DescribeConfigs: a resource's values and their sources (KIP-133, 226, 569, 714, 848).
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;

@@ -1,4 +1,4 @@
-//! DescribeLogDirs: what is in each log directory of this node, and how much of it (KIP-113,
+//! DescribeLogDirs: the replicas in each log directory of this node, and their sizes (KIP-113,
 //! KIP-827, KIP-1066).
 
 use bytes::Bytes;

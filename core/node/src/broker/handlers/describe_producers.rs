@@ -31,7 +31,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
                 Some(_) => Ok(()),
                 None => Err(ApiError::standard(ErrorCode::UnknownTopicOrPartition)),
             });
-            // Of a topic that is there, what is wrong with a partition has no sentence.
+            // If the topic exists, a partition's error carries no message.
             let found = known.and_then(|()| {
                 held_here(env.image(), env.config, &topic.name, partition_index).map_err(ApiError::bare)
             });

@@ -1,4 +1,4 @@
-//! What the servers of a ZooKeeper ensemble ask each other: answered by that.
+//! Hands requests between the servers of a ZooKeeper ensemble to the ZooKeeper machine.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

@@ -1,7 +1,7 @@
 //! Fetch: reads batches, waiting for `min.bytes` up to `max.wait` (KIP-74, 227, 320, 516).
 //!
-//! The limits are of the whole request, so the connection owns it: it watches every partition at
-//! its shard until Kafka's completion cases hold, then reads in request order with what is left of
+//! The limits apply to the whole request, so the connection owns it: it watches every partition at
+//! its shard until Kafka's completion cases hold, then reads in request order within the remaining
 //! `max.bytes`. The first batch is always whole.
 
 use bytes::Bytes;
@@ -61,7 +61,7 @@ enum Phase {
     Watching { unheard: SmallSet<ShardId>, shards: SmallSet<ShardId> },
     /// All shards at once: everything fits.
     ReadingAll { unread: usize },
-    /// One run of partitions of one shard after the other, with what is left of the budget.
+    /// Reads one shard's run of partitions at a time, within the remaining byte budget.
     ReadingInOrder { next: usize, left: u64 },
 }
 
@@ -103,14 +103,14 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             Err(error) => PartState { id: None, seen: None, read: Some(Err(error)) },
         })
         .collect();
-    // What nobody knows is waited with: its answer is the same later.
+    // An unknown partition does not end the wait: its answer will be the same later.
     let refused = parts.iter().any(|part| matches!(part.read, Some(Err(ErrorCode::NotLeaderOrFollower))));
     let quota = if reader.replica.is_some() { i32::MAX } else { bytes_max(env, request) };
     let max_bytes = asked.max_bytes.min(env.config.fetch_max_bytes).min(quota).max(0);
     let mut join = Join {
         resolved,
         reader,
-        // Whoever asks the wrong broker hears of it at once.
+        // A fetch sent to the wrong broker is answered at once.
         min_bytes: if refused { 0 } else { u64::try_from(asked.min_bytes.min(max_bytes)).unwrap_or(0) },
         max_bytes: u64::try_from(max_bytes).unwrap_or(0),
         deadline: now.plus_ms(i64::from(asked.max_wait_ms)),

@@ -24,7 +24,7 @@ use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
 use crate::coordinator::group::{GroupRequest, GroupResponse, offset_fetch, partition_for};
 
-/// What is known of an answer so far.
+/// The parts of a response collected so far.
 #[derive(Clone, Debug)]
 pub enum Join {
     /// One coordinator's answer is the whole.

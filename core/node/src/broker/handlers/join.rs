@@ -13,9 +13,9 @@ use crate::partition::api::DataRequest;
 /// The answer so far; `P` says where a part stands in it.
 #[derive(Clone, Debug)]
 pub struct Join<R, P = (usize, usize)> {
-    /// What will be sent.
+    /// The response being built.
     pub response: R,
-    /// Where each part stands.
+    /// The position of each part in the response.
     pub places: Places<P>,
     waiting: usize,
 }

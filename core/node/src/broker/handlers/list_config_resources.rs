@@ -1,4 +1,4 @@
-//! ListConfigResources: what there is to be configured (KIP-1142); at version 0 the client metrics
+//! ListConfigResources: the configurable resources (KIP-1142); at version 0 the client metrics
 //! subscriptions (KIP-714).
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use super::{Env, Handled, Outcome};
 use crate::broker::request::Request;
 use crate::metadata::ConfigResourceType;
 
-/// What is listed when no type is named.
+/// The resource types listed when the request names none.
 const LISTED: [ConfigResourceType; 5] = [
     ConfigResourceType::Topic,
     ConfigResourceType::Broker,

@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by timestamp, or by one of Kafka's negative names.
+//! ListOffsets: offsets by timestamp, or by one of Kafka's special negative timestamps.
 
 use bytes::Bytes;
 use ottla_base::tree::BTreeMap;
@@ -19,7 +19,7 @@ use crate::partition::api::{DataRequest, Isolation, ListOffsetsPart, ListedOffse
 /// The lowest version that knows each negative name (KIP-734, 405, 1005, 1023).
 const NAMED: [(i64, i16); 6] = [(-1, 0), (-2, 0), (-3, 7), (-4, 8), (-5, 9), (-6, 11)];
 
-/// The replica id of those who are none.
+/// The replica id that consumers send.
 const CONSUMER: i32 = -1;
 /// From here on "not available yet" has a code of its own; before, clients are told that there is
 /// no leader (KIP-207).

@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics and who leads what; creates topics on demand where that is configured.
+//! Metadata: brokers, topics and partition leaders. Creates topics on demand if so configured.
 
 use bytes::Bytes;
 use ottla_base::time::Instant;
@@ -23,7 +23,7 @@ use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
 use crate::metadata::{MetadataImage, Published, TopicImage};
 
-/// The number of a request whose answer nobody waits for.
+/// The number of a controller request whose response goes to no client.
 const NOBODY: u64 = u64::MAX;
 /// From here on a client is told that the leader does not listen where it asked.
 const LISTENER_VERSION: i16 = 6;
@@ -65,7 +65,7 @@ pub fn answer<S: LogStore>(
                 return Ok(Outcome::Reply(request.respond(&refuse(topics, error, version), [])));
             }
             let by_id = topics.iter().any(|topic| topic.topic_id != Uuid::ZERO);
-            // Beside ids, names are not looked at; what is named twice is described once.
+            // If any topic has an id, names are ignored. A duplicate is described once.
             let mut seen: BTreeSet<(Uuid, Option<Str>)> = BTreeSet::new();
             let mut named = topics;
             named.retain(|topic| match by_id {
@@ -125,8 +125,7 @@ pub fn answer<S: LogStore>(
     };
     let mut response = response;
     if asked.include_topic_authorized_operations {
-        // One that was asked for by an unknown id has no name that somebody could be allowed
-        // something with.
+        // A topic requested by an unknown id has no name to authorize against.
         for topic in response.topics.iter_mut().filter(|topic| topic.name.is_some()) {
             topic.topic_authorized_operations = TOPIC_OPERATIONS;
         }
@@ -134,14 +133,15 @@ pub fn answer<S: LogStore>(
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-/// Until when there may be news of what is described.
+/// Until when a successor may be announced for a lost leader of these topics.
 fn awaited(published: &Published, topics: &[MetadataResponseTopic]) -> Option<Instant> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let led = partitions.filter(|partition| partition.error_code == 0);
     led.filter_map(|partition| published.lost.get(&partition.leader_id)).max().copied()
 }
 
-/// Ids came with version 10 and count from version 12; somebody must be named.
+/// Topic ids exist from version 10 but are accepted only from version 12. Without ids, every topic
+/// needs a name.
 fn refusal(topics: &[MetadataRequestTopic], version: i16) -> Option<ErrorCode> {
     let nobody = |topic: &MetadataRequestTopic| topic.name.is_none();
     let by_id = |topic: &MetadataRequestTopic| topic.topic_id != Uuid::ZERO;
@@ -217,7 +217,7 @@ pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request,
     auto_create(env, RequestContext::anonymous(listener, host), &[topic.into()]);
 }
 
-/// Asks the controller, in somebody's name, for topics that are needed; the client asks again.
+/// Asks the controller to create missing topics, as the principal of `context`. The client retries.
 pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContext, names: &[Str]) {
     let config = env.config;
     // What this broker's file says goes before the controller's defaults.
@@ -244,8 +244,7 @@ pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContex
     }));
 }
 
-/// What became of [`auto_create`]: nobody waits for it, but the operator has to hear of what
-/// failed.
+/// Reports the failures of [`auto_create`] to the operator, since no client waits for the result.
 pub fn created(traces: &mut Traces, request: u64, response: &ControllerResponse) {
     let ControllerResponse::CreateTopics(response) = response else { return };
     for topic in response.topics.iter().filter(|_| request == NOBODY) {

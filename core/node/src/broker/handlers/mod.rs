@@ -70,7 +70,7 @@ pub struct Env<'a, 'b, S: LogStore> {
     pub config: &'a Arc<BrokerConfig>,
     /// The newest committed metadata.
     pub published: &'a Arc<Published>,
-    /// What the listener answers.
+    /// The APIs served on the listener.
     pub apis: &'static [Supported],
     /// Shards of this node.
     pub shards: u16,
@@ -155,7 +155,7 @@ pub enum Resume<S: LogStore> {
     Controller(ControllerResponse),
     /// The answer of a server of ZooKeeper's ensemble.
     ZooKeeper(Option<Bytes>),
-    /// What the shell logs.
+    /// The current log levels.
     Levels(Levels),
     /// There is new metadata.
     Metadata,
@@ -192,7 +192,7 @@ impl<S: LogStore> Env<'_, '_, S> {
         Token { connection: self.connection, request: request.id }
     }
 
-    /// Of what is drawn for one request.
+    /// The seed of one request's random choices.
     pub fn seed(&self, request: &Request) -> u64 {
         self.connection.0.rotate_left(32) ^ request.id
     }

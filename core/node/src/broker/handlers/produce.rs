@@ -36,14 +36,14 @@ const BATCHES_VERSION: i16 = 3;
 const PRODUCE_VERSION_ZSTD: i16 = 7;
 /// A batch that is shorter has no producer id.
 const PRODUCER_ID_END: usize = 51;
-/// The client id of those who may write to internal topics.
+/// The client id that may write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
 
 /// The answer so far.
 #[derive(Clone, Debug)]
 pub struct Join {
     response: ProduceResponse,
-    /// Where each part stands.
+    /// The position of each part in the response.
     places: Vec<(usize, usize)>,
     waiting: usize,
     acks: i16,
@@ -52,8 +52,7 @@ pub struct Join {
 /// A partition of the request: where it is and what it gets, or why not.
 type Decided = Result<(TopicIdPartition, Bytes), ErrorCode>;
 
-/// Where the answer for a topic, and for each of its partitions, stands. What is named twice is
-/// answered once.
+/// The position of each topic and partition in the response. A duplicate is answered once.
 #[derive(Debug, Default)]
 struct Slots {
     topics: BTreeMap<(Str, Uuid), usize>,
@@ -322,7 +321,7 @@ fn name_leaders<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, response: 
         .collect();
 }
 
-/// With acks=0 nobody listens: an error closes the connection so that the producer notices.
+/// With acks=0 there is no response, so an error closes the connection to alert the producer.
 fn finish<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, mut join: Join) -> Handled<S> {
     if join.acks != 0 {
         if request.version >= CURRENT_LEADER_VERSION {

@@ -1,5 +1,4 @@
-//! What the replicas of the metadata log ask each other, and what others ask about them (KIP-595,
-//! 630, 853): answered by the quorum.
+//! Hands requests between and about the metadata log's replicas to the quorum (KIP-595, 630, 853).
 
 use bytes::Bytes;
 use ottla_log::LogStore;

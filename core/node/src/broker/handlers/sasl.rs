@@ -1,5 +1,4 @@
-//! SaslHandshake and SaslAuthenticate (KIP-43, KIP-152) on a listener where nobody authenticates,
-//! or after somebody has.
+//! SaslHandshake and SaslAuthenticate (KIP-43, KIP-152) on a listener without SASL, or after login.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

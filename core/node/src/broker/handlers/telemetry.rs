@@ -1,6 +1,5 @@
-//! GetTelemetrySubscriptions and PushTelemetry: the metrics of clients (KIP-714). They are answered
-//! everywhere, as by Apache Kafka, and offered where `ottla.client.telemetry.enable` has somebody
-//! read them.
+//! GetTelemetrySubscriptions and PushTelemetry: client metrics (KIP-714). They are always answered,
+//! as in Apache Kafka, but advertised only with `ottla.client.telemetry.enable`.
 
 use bytes::Bytes;
 use ottla_log::LogStore;

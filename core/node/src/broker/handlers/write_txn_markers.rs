@@ -122,8 +122,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(join.ask(env, request, fan_out, ask, Pending::WriteTxnMarkers))
 }
 
-/// A marker of nobody, for a partition that is there: Kafka falls over it, with all that is asked
-/// beside it.
+/// Whether a marker for an existing partition lacks a producer id or epoch. Kafka throws on it and
+/// fails the whole request.
 fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
     let is_there = |topic: &WritableTxnMarkerTopic| {
         image.topic(&topic.name).is_some_and(|known| {

@@ -1,4 +1,4 @@
-//! What a broker says to the controller, and when.
+//! A broker's requests to the controller, and their timing.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Now;
@@ -20,7 +20,7 @@ use crate::metadata::{MetadataDelta, MetadataImage};
 const DIRECTORIES: [Uuid; 2] = [Uuid([1; 16]), Uuid([2; 16])];
 const TOPIC: Uuid = Uuid([3; 16]);
 
-/// Broker 1 of a cluster of two, as it is seen by whoever carries its messages.
+/// Broker 1 of a cluster of two, as its driver sees it.
 struct House {
     lifecycle: Lifecycle,
     now: Now,

@@ -1,4 +1,4 @@
-//! A shard whose partitions were there before it.
+//! A shard that starts with partitions already on disk.
 
 use std::io::IoSlice;
 
@@ -244,7 +244,7 @@ fn the_disk_is_asked_once_for_what_many_recoveries_did() {
         for partition in 0..5 {
             assert_eq!(world.end(partition), expected);
         }
-        // That of which the disk knew all is not concerned.
+        // A partition that was fully synced is unaffected.
         assert_eq!(world.end(5), Ok(0));
     }
 }

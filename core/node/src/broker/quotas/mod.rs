@@ -1,10 +1,9 @@
-//! Limits of clients (KIP-13, KIP-55, KIP-124): what each has used of this broker, and how long it
-//! has to wait.
+//! Client quotas (KIP-13, KIP-55, KIP-124): each client's usage of this broker, and its throttle
+//! time.
 //!
-//! A limit is of the whole broker, so one machine counts. Connections ask it before they answer,
-//! and only while somebody has a limit of that kind: without any, nobody does. The answer leaves at
-//! once and says how long the client is throttled; for so long the connection takes no other
-//! request.
+//! A quota covers the whole broker, so one machine counts; connections consult it before they
+//! answer, but only while a quota of that kind is set. The response leaves at once with the
+//! throttle time, during which the connection takes no other request.
 
 mod answer;
 mod connections;
@@ -28,7 +27,7 @@ use crate::machine::{Cx, Machine};
 use crate::metadata::Published;
 use crate::metadata::quotas::{QuotaKind, QuotaTags};
 
-/// Counters above which those are looked for that nobody needs.
+/// Idle counters are dropped only once there are at least this many counters.
 const COUNTERS_MIN: usize = 256;
 
 /// What a nanosecond is of a second.

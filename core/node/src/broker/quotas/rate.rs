@@ -1,12 +1,11 @@
-//! How much was used a second, as Apache Kafka's metrics measure it: in windows, of which the older
-//! are forgotten one by one.
+//! Usage per second, measured as in Apache Kafka's metrics: in windows that expire oldest first.
 
 use ottla_base::time::Instant;
 
 /// How a rate is measured (`quota.window.num`, `quota.window.size.seconds`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Windows {
-    /// How many count.
+    /// The number of windows kept.
     pub count: usize,
     /// How long each is, ms.
     pub size_ms: i64,
@@ -84,7 +83,7 @@ impl Rate {
         let elapsed_ms = now.ms_since(oldest);
         let whole = elapsed_ms.checked_div(windows.size_ms).unwrap_or(0);
         let wanted = i64::try_from(windows.count).unwrap_or(i64::MAX).saturating_sub(1);
-        // What is missing is taken for empty.
+        // Missing windows count as empty.
         let missing_ms = wanted.saturating_sub(whole).max(0).saturating_mul(windows.size_ms);
         let measured_ms = elapsed_ms.saturating_add(missing_ms).max(1) as f64;
         let rate = used / (measured_ms / 1_000.0);

@@ -52,8 +52,8 @@ impl<S: LogStore> Shard<S> {
         let is_counted_on = registration.isr.contains(&me) || known == Some(DIRECTORY_LOST);
         let is_left = is_unable && others_have_it && is_counted_on;
         let directory = if is_left { DIRECTORY_LOST } else { actual };
-        // Nobody leads what was left while this one was the last: what is said once more has the
-        // controller look for a leader.
+        // A partition that this broker gave up as its last replica has no leader. Reporting the
+        // directory again makes the controller elect one.
         let is_stuck = !is_left
             && known == Some(actual)
             && !has_lead

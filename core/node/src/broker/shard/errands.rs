@@ -1,4 +1,5 @@
-//! A shard asks other machines: the actions of its coordinators, and the way back of all answers.
+//! A shard's requests to other machines: sends its coordinators' actions and routes all answers
+//! back.
 //!
 //! An errand to this node is a message and needs no socket; one to another broker goes by the
 //! [`Courier`](crate::broker::courier::Courier). Either way the answer is [`ShardEvent::Answered`].

@@ -35,7 +35,7 @@ pub(super) struct Moves<S: LogStore> {
 #[derive(Clone, Debug)]
 struct Move<S: LogStore> {
     copy: Moving<S>,
-    /// When to go on.
+    /// The time of the next step.
     due: Instant,
     /// The sync that it waits for.
     syncing: Option<u64>,
@@ -188,7 +188,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Renames a directory that nobody uses any more, and removes it soon.
+    /// Renames an unused directory and schedules its removal.
     fn remove_later(&mut self, cx: &mut Cx<'_, S>, name: &TopicPartition, log_dir: LogDirId, dir: &str) {
         match partition::rename_for_deletion(cx, dir, name, self.rng.uuid()) {
             Ok(path) => self.doomed.push((cx.now.monotonic, log_dir, path)),

@@ -1,4 +1,4 @@
-//! Opening the partitions of a shard that were there before it.
+//! Opening the partitions that a shard finds on disk.
 
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::trace::TraceEvent;

@@ -1,6 +1,6 @@
-//! A broker that leaves has handed over: what producers have sent here meanwhile is passed on to
-//! the next leaders, and what was appended here is acknowledged once it is committed there. A
-//! restart need not cost a client a request that fails, and the pause before it tries again.
+//! After handing over leadership, a stopping broker forwards late batches to the new leaders, and
+//! acknowledges its own appends once they are committed there. This spares clients a failed request
+//! and a retry pause during a restart.
 
 use std::collections::VecDeque;
 
@@ -23,12 +23,12 @@ use crate::machine::Cx;
 use crate::metadata::MetadataImage;
 use crate::partition::api::{ProduceError, ProducePart, Produced};
 
-/// What Produce is sent at: with names, to those who do not know ids yet.
+/// The Produce versions for forwarding. The older ones name topics, for brokers without topic ids.
 const PRODUCE_VERSIONS: (i16, i16) = (9, 13);
 /// How long a leader that has not heard yet that it is one is left alone, ms.
 const RETRY_MS: i64 = 2;
 
-/// Batches on their way to those who lead now; of each partition one at a time, in their order.
+/// Batches being forwarded to the new leaders: in order, one at a time per partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PassedOn {
     batches: BTreeMap<TopicIdPartition, VecDeque<Batch>>,
@@ -41,7 +41,7 @@ struct Batch {
     number: i64,
     acks: i16,
     records: Bytes,
-    /// Nobody waits for it any more.
+    /// When the producer stops waiting for the batch.
     until: Instant,
     /// When it is sent; `None` while the answer is awaited.
     due: Option<Instant>,
@@ -96,7 +96,7 @@ impl<S: LogStore> Shard<S> {
         Awaited { partition, until: Until::PassedOn, up_to: number, index }
     }
 
-    /// Sends what is due.
+    /// Forwards the batches that are due.
     pub(super) fn send_passed_on(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
         let is_due =
@@ -172,9 +172,9 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// A replica that has led knows more of what is committed: what it appended then, and still
-    /// has, is acknowledged, or it is lost. What lies before the start of its log it cannot vouch
-    /// for: the log may have begun anew where the next leader's begins, which never had it.
+    /// Settles a former leader's appends as its high watermark advances: those still in its log are
+    /// acknowledged, the rest are lost. Appends below the log start are refused, because the log
+    /// may have restarted at the start of a new leader that never had them.
     pub(super) fn acknowledge_handed_over(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if !self.acknowledgements.awaits(id, Until::Committed) {
             return;

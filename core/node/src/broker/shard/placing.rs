@@ -1,4 +1,4 @@
-//! Which partitions a shard has: what metadata and log directories say.
+//! Adds and removes a shard's partitions according to the metadata and the log directories.
 
 use std::sync::Arc;
 
@@ -124,8 +124,8 @@ impl<S: LogStore> Shard<S> {
         self.assign_as_of(cx, image, id, registration);
     }
 
-    /// Forgets a partition whose topic is gone, or that other brokers have now; its directory goes
-    /// later. Those who wait for it are told `error`.
+    /// Forgets a deleted or reassigned partition; its directory is removed later. Requests that
+    /// wait for it fail with `error`.
     pub(super) fn remove(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, error: ErrorCode) {
         self.abandon_move(cx, id);
         let known = match self.partitions.remove(&id) {

@@ -1,5 +1,4 @@
-//! A shard among other brokers: the replicas that follow its partitions, and those of its own that
-//! follow.
+//! Replication in a shard: the followers of the partitions it leads, and its own follower replicas.
 
 use std::sync::Arc;
 
@@ -41,7 +40,7 @@ pub(super) struct Replicas {
     /// Those of the replicas that are throttled which had all that was committed when they last
     /// fetched.
     caught_up: BTreeSet<TopicIdPartition>,
-    /// When it is next looked who has fallen out of sync; `None` while nobody follows.
+    /// When to check next for followers that fell out of sync; `None` while there are no followers.
     shrink_at: Option<Instant>,
 }
 
@@ -60,13 +59,13 @@ impl Replicas {
         }
     }
 
-    /// When something is due.
+    /// The earliest deadline.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let fetchers = self.fetchers.values().filter_map(Fetcher::deadline);
         fetchers.chain(self.network.deadline()).chain(self.passed_on.deadline()).chain(self.shrink_at).min()
     }
 
-    /// Copies a partition from another broker, or from nobody, from now on.
+    /// Sets the broker that a partition is fetched from; `None` stops fetching.
     fn copy(&mut self, id: TopicIdPartition, source: Option<i32>) {
         self.caught_up.remove(&id);
         if let Some(before) = self.sources.remove(&id)
@@ -236,8 +235,8 @@ impl<S: LogStore> Shard<S> {
         self.touched(id);
     }
 
-    /// Another broker leads, or nobody does: what waited for this one is told, and its records are
-    /// copied.
+    /// Gives up leadership: notifies the waiting requests and follows the new leader, if there is
+    /// one.
     fn step_down(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage, id: TopicIdPartition, leader: i32) {
         if let Some(partition) = self.partitions.get(&id)
             && let Some(coordinators) = self.coordinators.beside::<S>(&partition.name().topic)

@@ -1,4 +1,4 @@
-//! What connections ask of a shard's partitions.
+//! Requests from connections to a shard's partitions.
 
 use ottla_base::ids::{LogDirId, TopicIdPartition};
 use ottla_log::LogStore;
@@ -178,7 +178,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// What is answered for a partition that is not among those that are served.
+    /// The error for a partition that this shard does not serve.
     pub(super) fn absent(&self, id: TopicIdPartition) -> ErrorCode {
         if self.openings.has_failed(id) || self.not_created.contains_key(&id) {
             ErrorCode::KafkaStorageError
@@ -267,7 +267,8 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Says what is readable, now and from now on. A replica's fetch says what that has, before.
+    /// Reports how much is readable, now and as it grows. A follower's fetch first updates that
+    /// follower's progress.
     fn watch(&mut self, cx: &mut Cx<'_, S>, token: Token, parts: Vec<WatchPart>, reader: Reader) {
         let mut seen = Vec::with_capacity(parts.len());
         let mut committed = Vec::new();
@@ -329,7 +330,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// Records were appended: whoever waits hears of it, segments that were closed become durable.
+    /// After an append: wakes the waiting requests and syncs closed segments.
     pub(super) fn grew(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         self.tell(cx, id, false);
     }
@@ -350,7 +351,8 @@ impl<S: LogStore> Shard<S> {
         self.touched(id);
     }
 
-    /// What has to be synced now is, and where that failed those who wait for it are told.
+    /// Starts a partition's sync if one is due. If its disk has failed, refuses the requests that
+    /// wait for a sync.
     pub(super) fn flush(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         let Some(partition) = self.partitions.get_mut(&id) else { return };
         if let Some((targets, reached)) = partition.to_sync(cx) {
@@ -360,7 +362,7 @@ impl<S: LogStore> Shard<S> {
         }
     }
 
-    /// More is committed than before: whoever waits hears of it.
+    /// After the high watermark has advanced: notifies the coordinator and the waiting requests.
     pub(super) fn committed(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
         if let Some(partition) = self.partitions.get(&id)
             && let Some(coordinators) = self.coordinators.beside(&partition.name().topic)

@@ -42,7 +42,7 @@ pub struct TransactionalWrite {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     Original,
-    /// It knows TRANSACTION_ABORTABLE.
+    /// The client knows TRANSACTION_ABORTABLE.
     Abortable,
     /// It also leaves adding partitions to their leaders.
     Implicit,

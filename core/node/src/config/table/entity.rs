@@ -98,9 +98,9 @@ keys! { TOPIC_KEYS: Topic, internal = false;
     "min.insync.replicas" Int = "1", AtLeast(1), Medium, Entity, Honoured;
     /// Whether a new segment takes its whole space at once.
     "preallocate" Boolean = "false", Any, Medium, Entity, Ignored(PREALLOCATE);
-    /// Whether a tiered topic stops copying and only reads what is in tiered storage.
+    /// Whether a tiered topic stops copying segments to tiered storage and only reads from it.
     "remote.log.copy.disable" Boolean = "false", Any, Medium, Entity, Ignored(REMOTE);
-    /// Whether what is in tiered storage goes when the topic leaves it.
+    /// Whether a topic's remote segments are deleted when it leaves tiered storage.
     "remote.log.delete.on.disable" Boolean = "false", Any, Medium, Entity, Ignored(REMOTE);
     /// Whether old segments of this topic go to tiered storage.
     "remote.storage.enable" Boolean = "false", Any, Medium, Entity, Ignored(REMOTE);

@@ -35,7 +35,7 @@ keys! { KEYS: Broker, internal = true;
     "server.max.startup.time.ms" Long = "9223372036854775807", AtLeast(0), Medium, ReadOnly, Ignored(WATCHDOG);
     /// How often share partitions without news are written as a snapshot.
     "share.coordinator.cold.partition.snapshot.interval.ms" Int = "300000", AtLeast(1), Low, ReadOnly, Ignored(SHARE);
-    /// How often the topic of share groups' state is freed of what is superseded.
+    /// How often superseded records are pruned from the share groups' state topic.
     "share.coordinator.state.topic.prune.interval.ms" Int = "300000", AtLeast(1), Low, ReadOnly, Honoured;
     /// How often partitions are looked over for an unclean election.
     "unclean.leader.election.interval.ms" Long = "300000", AtLeast(1), Medium, ReadOnly, Honoured;

@@ -21,8 +21,8 @@ keys! { KEYS: Broker, internal = false;
     /// Bytes of each log directory that are kept back for a full disk: deletion, checkpoints and
     /// compaction get them.
     "ottla.log.reserve.bytes" Long = "1048576", Between(0, 1 << 40), Low, ReadOnly, Honoured;
-    /// Whether what is acknowledged is on the disk: `none` leaves that to replication, `batch` has
-    /// acknowledgements, and readers, wait for a sync that the appends of a moment share.
+    /// Whether acknowledged records are on disk. `none` relies on replication; `batch` makes
+    /// acknowledgements and readers wait for a sync that concurrent appends share.
     "ottla.log.sync" String = "none", OneOf(&["none", "batch"]), Medium, ReadOnly, Honoured;
     /// How many shards share the partitions; 0 takes one per processor core.
     "ottla.shards" Int = "0", Between(0, 1024), Medium, ReadOnly, Honoured;

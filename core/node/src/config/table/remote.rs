@@ -3,7 +3,7 @@
 use super::rows::*;
 
 keys! { KEYS: Broker, internal = false;
-    /// Whether a new follower begins where tiered storage ends instead of copying what is there.
+    /// Whether a new follower begins where tiered storage ends instead of copying tiered records.
     "follower.fetch.last.tiered.offset.enable" Boolean = "false", Any, Medium, ClusterWide, Ignored(REMOTE);
     /// Size of the part of a tiered log that stays on this disk; -2 follows the whole log's.
     "log.local.retention.bytes" Long = "-2", AtLeast(-2), Medium, ClusterWide, Ignored(REMOTE);

@@ -94,7 +94,7 @@ keys! { KEYS: Broker, internal = false;
     "sasl.oauthbearer.client.credentials.client.secret" Password = null, Any, Medium, ReadOnly, Honoured;
     /// Difference between clocks that is forgiven when tokens are checked.
     "sasl.oauthbearer.clock.skew.seconds" Int = "30", Any, Low, ReadOnly, Honoured;
-    /// Audiences of which a token must name one.
+    /// A token must name one of these audiences.
     "sasl.oauthbearer.expected.audience" List = "", Distinct, High, ReadOnly, Honoured;
     /// Issuer that a token must name.
     "sasl.oauthbearer.expected.issuer" String = null, Any, High, ReadOnly, Honoured;

@@ -28,7 +28,7 @@ keys! { KEYS: Broker, internal = false;
     "transaction.state.log.replication.factor" Short = "3", AtLeast(1), High, ReadOnly, Honoured;
     /// Segment size of the topic of transactions' state.
     "transaction.state.log.segment.bytes" Int = "104857600", AtLeast(1), High, ReadOnly, Honoured;
-    /// Whether a producer may prepare a transaction that somebody else decides.
+    /// Whether a producer may prepare a transaction that an external coordinator decides.
     "transaction.two.phase.commit.enable" Boolean = "false", Any, Low, ReadOnly, Honoured;
     /// Time without news after which a transactional id is forgotten.
     "transactional.id.expiration.ms" Int = "604800000", AtLeast(1), High, ReadOnly, Honoured;

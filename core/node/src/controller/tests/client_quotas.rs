@@ -8,7 +8,7 @@ use super::house::House;
 use crate::controller::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Append;
 
-/// One entry: (`kind`, name) parts, and (`key`, value) limits, of which none removes.
+/// One entry: (`kind`, name) parts and (`key`, value) limits. A value of `None` removes the limit.
 fn entry(entity: &[(&str, Option<&str>)], ops: &[(&str, Option<f64>)]) -> EntryData {
     let part = |(kind, name): &(&str, Option<&str>)| EntityData {
         entity_type: (*kind).into(),

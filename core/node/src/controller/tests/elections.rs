@@ -1,4 +1,4 @@
-//! Elections: asked for, and those that nobody asks for.
+//! Requested and automatic elections.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};

@@ -61,7 +61,7 @@ pub struct House {
 }
 
 impl House {
-    /// A cluster with eligible leader replicas, of nobody.
+    /// A cluster with eligible leader replicas enabled and no brokers.
     pub fn new() -> Self {
         Self::with(&[], true)
     }

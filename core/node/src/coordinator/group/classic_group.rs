@@ -43,7 +43,8 @@ impl ClassicGroupState {
     }
 }
 
-/// A group of the classic protocol: soft state, of which the log knows the last settled generation.
+/// A group of the classic protocol. This is soft state: the log holds only the last settled
+/// generation.
 #[derive(Clone, Debug)]
 pub(super) struct ClassicGroup {
     state: ClassicGroupState,
@@ -73,7 +74,7 @@ pub(super) struct ClassicGroup {
 }
 
 impl ClassicGroup {
-    /// A group that nobody has joined.
+    /// An empty group.
     pub fn new(now: Timestamp) -> Self {
         Self {
             state: ClassicGroupState::Empty,
@@ -212,7 +213,7 @@ impl ClassicGroup {
         self.pending_join.insert(member_id);
     }
 
-    /// Every member is parked in its JoinGroup, and nobody is expected to come back with an id.
+    /// Whether every member is parked in its JoinGroup and no pending member is expected.
     pub fn has_all_members_joined(&self) -> bool {
         self.members.len() == self.awaiting_join_count && self.pending_join.is_empty()
     }
@@ -375,7 +376,8 @@ impl ClassicGroup {
             })
     }
 
-    /// The leader has joined, or somebody else who has joined leads now. False when nobody has.
+    /// Keeps the leader if it has rejoined, or elects a member that has. False if none has, or if
+    /// the group has no leader.
     pub fn maybe_elect_new_joined_leader(&mut self) -> bool {
         let Some(leader_id) = &self.leader_id else { return false };
         if self.members.get(leader_id).is_some_and(ClassicGroupMember::is_awaiting_join) {

@@ -1,4 +1,4 @@
-//! What the broker's configuration says about groups.
+//! The broker's settings for groups.
 
 use ottla_base::planted::Planted;
 use ottla_base::time::Timestamp;

@@ -1,4 +1,4 @@
-//! DescribeGroups and ListGroups: what can be seen from outside.
+//! DescribeGroups and ListGroups.
 
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::list_groups_request::ListGroupsRequest;

@@ -1,5 +1,5 @@
-//! Expiry: offsets that nobody uses go after their retention, groups without offsets and members go
-//! with them (KIP-211); offsets of deleted topics go at once.
+//! Expiry (KIP-211): unused offsets are deleted after their retention, and with them groups without
+//! offsets or members. Offsets of deleted topics go at once.
 
 use ottla_base::time::{Instant, Timestamp};
 use ottla_base::tree::BTreeSet;

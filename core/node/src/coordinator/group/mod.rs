@@ -86,7 +86,7 @@ pub fn partition_for(group: &str, partitions: i32) -> i32 {
 type Cx<'a> = DecideCx<'a, GroupState>;
 type Decided = Decision<GroupCoordinator>;
 
-/// Traces that nobody fetched, kept at most.
+/// The most traces kept until they are collected.
 const TRACES_MAX: usize = 10_000;
 /// A deadline whose records could not be written comes again after this time.
 const DEADLINE_RETRY_MS: i64 = 500;
@@ -95,7 +95,7 @@ const DEADLINE_RETRY_MS: i64 = 500;
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     config: GroupConfig,
-    /// Groups with members, or of which more is known than the log says.
+    /// Groups that have members, or other state that is not in the log.
     groups: BTreeMap<Str, ClassicGroup>,
     /// Of the consumer, share and streams groups that have members.
     notes: BTreeMap<Str, Notes>,

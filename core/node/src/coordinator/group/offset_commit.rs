@@ -1,4 +1,4 @@
-//! OffsetCommit: where a consumer is.
+//! OffsetCommit: stores a consumer's position.
 
 use ottla_base::ids::TopicPartition;
 use ottla_base::planted::Mutation;

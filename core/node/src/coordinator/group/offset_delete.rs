@@ -1,4 +1,4 @@
-//! OffsetDelete and DeleteGroups: an administrator makes a group forget (KIP-496, KIP-229).
+//! OffsetDelete and DeleteGroups: an administrator deletes offsets or groups (KIP-496, KIP-229).
 
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};

@@ -1,4 +1,4 @@
-//! OffsetFetch: where the consumers of a group are.
+//! OffsetFetch: reads a group's committed offsets.
 
 use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -82,8 +82,8 @@ pub fn response_of(
     }
 }
 
-/// Looks the offsets up: in what is committed, or (`require_stable`, KIP-447) in everything that is
-/// appended, for which the answer then waits.
+/// Looks the offsets up in the committed state. With `require_stable` (KIP-447) it reads all
+/// appended records, and the answer waits for their commit.
 pub(super) fn offset_fetch(
     cx: &Cx<'_>,
     token: Token,

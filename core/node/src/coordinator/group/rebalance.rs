@@ -11,7 +11,7 @@ use super::timers::{JoinPhase, Timer};
 use super::turn::Turn;
 
 impl Turn<'_> {
-    /// Begins a rebalance, or ends the join phase of the running one if nobody is missing.
+    /// Begins a rebalance, or ends the running one's join phase if all members have joined.
     pub fn rebalance_or_complete_join(&mut self) {
         if self.group.can_rebalance() {
             self.prepare_rebalance();
@@ -149,8 +149,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Everybody who waits for an assignment gets it; their sessions, which nobody watched
-    /// meanwhile, begin anew.
+    /// Sends each waiting member its assignment and restarts its session, which was suspended
+    /// meanwhile.
     pub fn propagate_assignment(&mut self) {
         for member_id in self.group.member_ids() {
             let Some(waiting) = self.group.take_awaiting_sync(&member_id) else { continue };
@@ -160,7 +160,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Nobody has an assignment any more; who waits for one gets `error`.
+    /// Clears all assignments and answers each waiting SyncGroup with `error`.
     pub fn propagate_error(&mut self, error: ErrorCode) {
         for member_id in self.group.member_ids() {
             if let Some(member) = self.group.member_mut(&member_id) {

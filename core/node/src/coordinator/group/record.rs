@@ -23,7 +23,6 @@ const OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 pub enum GroupRecord {
     /// A committed offset, or its deletion.
     OffsetCommit {
-        /// Which.
         key: OffsetCommitKey,
         /// `None`: a tombstone.
         value: Option<OffsetCommitValue>,

@@ -1,4 +1,4 @@
-//! What a group coordinator is asked and what it answers.
+//! The requests to a group coordinator, and its responses.
 
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -81,7 +81,7 @@ pub enum GroupRequest {
         /// The group and its partitions, names filled in; no topics: all of them, answered without
         /// topic ids.
         group: OffsetFetchRequestGroup,
-        /// Wait for what is not committed yet, refuse what an open transaction holds.
+        /// Wait for uncommitted writes, and refuse offsets that an open transaction holds.
         require_stable: bool,
     },
     /// Describe groups of this coordinator.
@@ -173,7 +173,8 @@ pub enum GroupResponse {
 }
 
 impl GroupRequest {
-    /// What is wrong with it, whoever coordinates. (Offsets may be committed for the empty group.)
+    /// The error of a request that is invalid at any coordinator. An offset commit may use the
+    /// empty group id.
     pub fn fault(&self) -> Option<ErrorCode> {
         let group_id = match self {
             Self::SyncGroup { version, request } if !super::sync_group::names_protocol(*version, request) => {
@@ -196,7 +197,8 @@ impl GroupRequest {
         let error_code = error.code();
         match self {
             Self::JoinGroup { version, request, .. } => {
-                // Nobody has looked whose request it is, unless it is wrong in itself.
+                // The member id is echoed only if the group id is invalid; other refusals never
+                // read it.
                 let looked = error == ErrorCode::InvalidGroupId;
                 let member_id = if looked { request.member_id.clone() } else { Str::default() };
                 GroupResponse::JoinGroup(super::join_group::refusal(*version, member_id, error))

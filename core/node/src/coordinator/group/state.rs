@@ -1,4 +1,4 @@
-//! [`GroupState`]: what one partition of `__consumer_offsets` says.
+//! [`GroupState`]: the state replayed from one partition of `__consumer_offsets`.
 
 use std::sync::Arc;
 

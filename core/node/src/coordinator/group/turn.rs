@@ -1,4 +1,4 @@
-//! [`Turn`]: one group while something happens to it.
+//! [`Turn`]: one group during the handling of one event.
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Now;
@@ -27,7 +27,7 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Answers somebody.
+    /// Adds a response to the decision.
     pub fn reply(&mut self, token: Token, response: GroupResponse) {
         self.decided.replies.push((token, response));
     }

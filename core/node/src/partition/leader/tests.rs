@@ -1,4 +1,4 @@
-//! What a leader makes of its followers' fetches and of the controller's answers.
+//! A leader's handling of its followers' fetches and the controller's answers.
 
 use ottla_protocol::records::metadata::RegisterBrokerRecord;
 
@@ -229,7 +229,7 @@ fn what_a_refusal_means_for_what_was_proposed() {
         it.overrule(&[1, 2]);
         assert!(may_propose(&mut it), "{error}");
     }
-    // Nobody knows what became of it: the same is asked again.
+    // The outcome is unknown, so the proposal is sent again.
     let (mut it, proposal) = proposed();
     assert_eq!(it.answered(4, 9, Err(ErrorCode::UnknownServerError)), None);
     assert_eq!(it.take_proposal(), Some(proposal));

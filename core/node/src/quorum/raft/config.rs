@@ -1,4 +1,4 @@
-//! What a replica is told about itself, its log and the others.
+//! The configuration of a replica: its identity, its log and its peers.
 
 use ottla_log::LogConfig;
 use ottla_protocol::{Str, Uuid};

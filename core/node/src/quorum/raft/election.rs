@@ -1,4 +1,4 @@
-//! Who leads: how a replica takes its place, asks for votes, grants them, and gives the lead up.
+//! Elections: a replica takes up its role, asks for votes, grants them, and resigns.
 
 use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
@@ -62,7 +62,7 @@ impl<S: LogStore> Quorum<S> {
         self.begin_alone(now);
     }
 
-    /// The only voter waits for nobody.
+    /// A sole voter starts its election at once.
     fn begin_alone(&mut self, now: Instant) {
         let is_candidate = matches!(self.role, Role::Candidate(_));
         if self.voters().is_only_voter(self.key()) && !is_candidate {
@@ -144,8 +144,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Whether a replica that is asked to stop need not hand anything over, or those who are left
-    /// could elect nobody without it.
+    /// Whether a stopping replica may stop now: it has nothing to hand over, or the remaining
+    /// voters are too few to elect a leader.
     pub(super) fn may_stop(&self) -> bool {
         let voters = self.voters();
         let is_left = |id: &i32| *id != self.config.node_id && !self.unreached.contains(id);
@@ -176,7 +176,7 @@ impl<S: LogStore> Quorum<S> {
 
     /// Knows no leader that it could follow, in this epoch.
     pub(super) fn become_unattached(&mut self, cx: &mut QuorumCx<'_, S>, epoch: i32, leader_id: Option<i32>) {
-        // What is left of a wait stays: others may not put an election off by naming new epochs.
+        // The running timeout is kept, so that peers cannot delay an election by naming new epochs.
         let election_at = match &self.role {
             Role::Unattached(role) => role.election_at,
             Role::Candidate(role) => role.timeout_at,

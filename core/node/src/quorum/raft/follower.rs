@@ -1,5 +1,5 @@
-//! Following: fetching what the leader has, dropping what it has not, and beginning with a snapshot
-//! where it must.
+//! Following: fetching the leader's records, truncating divergent ones, and fetching a snapshot if
+//! needed.
 
 use std::io::IoSlice;
 
@@ -21,8 +21,8 @@ use crate::quorum::join;
 
 /// Failed connections to the leader, one after the other, that a follower takes for an accident.
 const REFUSALS_BORNE: u8 = 1;
-/// Between the turns of voters that have seen the leader go, ms: those who stand at once split the
-/// votes, and wait for `controller.quorum.election.timeout.ms`.
+/// The gap between the candidacies of voters that lost their leader, ms. Simultaneous candidates
+/// split the vote and then wait for `controller.quorum.election.timeout.ms`.
 const TURN_MS: i64 = 50;
 /// How long a leader without news may take to answer a fetch, ms.
 const FETCH_WAIT_MAX_MS: i32 = 500;
@@ -77,7 +77,7 @@ impl<S: LogStore> Quorum<S> {
         fetch.into_iter().chain(update).chain(role.stands_at).min()
     }
 
-    /// Says what is new about this voter, or joins; true if a request was sent.
+    /// Updates this voter's entry at the leader, or asks to join. True if a request was sent.
     fn settle_membership(&mut self, cx: &mut QuorumCx<'_, S>) -> bool {
         let pause = self.config.fetch_timeout_ms;
         let has_versions = self.kraft_version() > 0;
@@ -110,7 +110,8 @@ impl<S: LogStore> Quorum<S> {
         true
     }
 
-    /// Asks the leader for more, or somebody else who leads when the leader does not answer.
+    /// Fetches from the leader. If it does not answer, fetches from any peer to find the current
+    /// one.
     fn fetch(&mut self, cx: &mut QuorumCx<'_, S>) {
         let now = cx.now.monotonic;
         let Role::Follower(role) = &self.role else { return };

@@ -1,5 +1,5 @@
-//! Leading: how far the other replicas are, what a majority of the voters has on its disks, and
-//! their fetches.
+//! Leading: the replicas' progress and fetches, and the offset that a majority of voters has on
+//! disk.
 
 use ottla_base::planted::Mutation;
 use ottla_base::small_map::{SmallMap, SmallSet};
@@ -83,7 +83,7 @@ pub(super) struct Leader {
 /// What a leader knows of the replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// That it leads.
+    /// The leader's epoch.
     pub epoch: i32,
     /// −1 while it is not known.
     pub high_watermark: i64,
@@ -96,7 +96,6 @@ pub struct Description {
 /// What a leader knows of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaView {
-    /// Which.
     pub key: ReplicaKey,
     /// Where its log ends; −1 while it is not known.
     pub end_offset: i64,
@@ -196,7 +195,7 @@ impl Leader {
         })
     }
 
-    /// Other voters than before; what is known of a replica stays known.
+    /// Replaces the voter set, keeping each replica's known progress.
     fn set_voters(&mut self, set: &VoterSet) {
         let mut known = std::mem::take(&mut self.voters);
         for voter in set.iter() {
@@ -335,7 +334,7 @@ impl<S: LogStore> Quorum<S> {
         self.expire_change(cx);
     }
 
-    /// It leads no longer: whoever waits is told.
+    /// Fails the parked fetches and the pending voter change after leadership is lost.
     pub(super) fn abandon(&mut self, leader: Leader, error: ErrorCode) {
         for Parked { from, version, .. } in leader.parked {
             let fetched = self.not_fetched(error);

@@ -52,7 +52,7 @@ pub struct QuorumLog<S: LogStore> {
 }
 
 impl<S: LogStore> QuorumLog<S> {
-    /// Opens what is there; an empty log if there is nothing. A torn tail is cut.
+    /// Opens the log, or creates an empty one. A torn tail is truncated.
     pub fn open(store: &mut S, now: Now, config: &QuorumConfig) -> Result<Self, QuorumError> {
         let dir = &config.dir;
         store.create_dir(dir).map_err(|error| QuorumError::Store(dir.clone(), error))?;
@@ -150,7 +150,7 @@ impl<S: LogStore> QuorumLog<S> {
         (end_offset <= self.end_offset()).then_some(SnapshotId { end_offset, epoch })
     }
 
-    /// The largest epoch not above `epoch` of which there are records, and where they end.
+    /// The largest epoch up to `epoch` that has records, and its end offset.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
         let (found, end_offset) = self.log.end_offset_for_epoch(epoch);
         if found < 0 {
@@ -348,7 +348,7 @@ impl<S: LogStore> QuorumLog<S> {
         self.log.tick(store, now)
     }
 
-    /// When that is.
+    /// The deadline of the underlying log.
     pub fn deadline(&self) -> Option<ottla_base::time::Instant> {
         self.log.deadline()
     }

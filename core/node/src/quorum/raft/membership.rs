@@ -22,15 +22,14 @@ use crate::quorum::control::{self, Voter};
 
 const KRAFT_VERSION: &str = "kraft.version";
 
-/// A change of the voters that somebody waits for.
+/// A voter change whose request is not answered yet.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     from: RequestId,
     kind: Kind,
     /// Where the record is that makes it; `None` while the new voter is asked what it supports.
     offset: Option<i64>,
-    /// When whoever waits hears that it took too long. The change itself may come true all the
-    /// same.
+    /// When the request times out. The change may still take effect.
     pub until: Instant,
 }
 

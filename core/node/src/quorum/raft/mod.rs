@@ -9,7 +9,7 @@
 //! * `leader` — how far the others are, the high watermark, their fetches.
 //! * `follower` — fetching, truncating, fetching a snapshot.
 //! * `membership` — adding, removing and updating voters.
-//! * `log`, `snapshots`, `state_file` — what is on the disk. `rpc` — what is on the wire.
+//! * `log`, `snapshots`, `state_file` — the files on disk. `rpc` — the messages on the wire.
 //!
 //! **Durable first.** `quorum-state` is synced before anything leaves that was said after it
 //! changed: messages wait in an outbox. Records count for the high watermark once their replica has
@@ -61,20 +61,19 @@ use super::control::{KRAFT_VERSIONS, Voter};
 use super::quorum_state::QuorumState;
 use crate::machine::{SyncOutcome, SyncTarget};
 
-/// Names a request to whoever will send the answer.
+/// Identifies a request, so that the driver can route its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
 /// What can happen to a replica.
 #[derive(Clone, Debug)]
 pub enum QuorumEvent {
-    /// Somebody asks something.
+    /// A request has arrived.
     Request {
         /// To be answered.
         from: RequestId,
         /// Of the API.
         version: i16,
-        /// What.
         request: Request,
     },
     /// A request of this replica was answered, or will not be.
@@ -88,13 +87,12 @@ pub enum QuorumEvent {
     Synced {
         /// The effect's.
         token: u64,
-        /// How it ended.
         outcome: SyncOutcome,
     },
     /// The state machine above has written down all that is committed below the end of this
     /// snapshot: the whole file.
     Snapshot {
-        /// Up to where.
+        /// The end offset and epoch of the snapshot.
         id: SnapshotId,
         /// The file.
         bytes: Bytes,
@@ -118,7 +116,7 @@ pub enum QuorumEvent {
 pub enum Failure {
     /// The connection failed.
     Disconnected,
-    /// Nobody said anything in time.
+    /// No response came in time.
     TimedOut,
     /// The other side has no version of the API that can say this.
     UnsupportedVersion,
@@ -129,33 +127,26 @@ pub enum Failure {
 pub enum QuorumEffect<S: LogStore> {
     /// Send a request.
     Send {
-        /// To whom.
         to: Peer,
         /// To be handed back with the answer.
         correlation: u64,
-        /// What.
         request: Request,
     },
     /// Answer a request.
     Reply {
-        /// Which.
         to: RequestId,
-        /// How.
         response: Response,
     },
     /// Make files and directories durable.
     Sync {
-        /// Which.
         targets: Vec<SyncTarget<S>>,
         /// To be handed back.
         token: u64,
     },
-    /// Somebody leads, or nobody as far as is known. That it is this replica is said once all that
-    /// was committed before is.
+    /// The leader has changed or is unknown. This replica is announced as leader only after all
+    /// earlier commits have been reported.
     LeaderChanged {
-        /// Who.
         leader_id: Option<i32>,
-        /// In which epoch.
         epoch: i32,
     },
     /// Everything below is committed.
@@ -163,16 +154,14 @@ pub enum QuorumEffect<S: LogStore> {
         /// Never goes back.
         high_watermark: i64,
     },
-    /// A snapshot took the place of the log: what is committed begins with it.
+    /// A snapshot has replaced the log. The committed state now starts from it.
     SnapshotInstalled {
-        /// Which.
         id: SnapshotId,
     },
-    /// It has stopped.
     Stopped,
     /// It cannot go on.
     Failed {
-        /// Why, for the log.
+        /// The reason to log.
         reason: String,
     },
 }
@@ -184,7 +173,6 @@ pub struct QuorumCx<'a, S: LogStore> {
     pub now: Now,
     /// Storage, lent.
     pub store: &'a mut S,
-    /// Where effects go.
     pub effects: &'a mut Vec<QuorumEffect<S>>,
     /// The bug that is planted, if any.
     pub planted: Planted,
@@ -197,7 +185,7 @@ pub enum QuorumError {
     Store(String, StoreError),
     /// The log failed.
     Log(LogError),
-    /// What is on the disk, or what a leader sent, contradicts what is committed or cannot be read.
+    /// Data on disk or from a leader is unreadable, or contradicts committed records.
     Broken(String),
 }
 
@@ -246,7 +234,7 @@ enum Outgoing {
 }
 
 impl<S: LogStore> Quorum<S> {
-    /// Opens what is on the disk and takes its place in the quorum.
+    /// Opens the log and the state file, and takes up this replica's role in the quorum.
     pub fn open(cx: &mut QuorumCx<'_, S>, config: Arc<QuorumConfig>, rng: Rng) -> Result<Self, QuorumError> {
         let log = QuorumLog::open(cx.store, cx.now, &config)?;
         let (state_file, found) = StateFile::open(cx.store, &config)?;
@@ -334,7 +322,6 @@ impl<S: LogStore> Quorum<S> {
         self.log.read(store, offset, max_bytes, FetchIsolation::LogEnd)
     }
 
-    /// What it acts on.
     pub fn config(&self) -> &QuorumConfig {
         &self.config
     }
@@ -393,7 +380,7 @@ impl<S: LogStore> Quorum<S> {
         self.role.name()
     }
 
-    /// Who votes: what is appended counts, committed or not.
+    /// The latest voter set, committed or not.
     pub fn voters(&self) -> &VoterSet {
         self.log.voters().last()
     }
@@ -549,7 +536,7 @@ impl<S: LogStore> Quorum<S> {
             Ok(Response::DescribeQuorum(_)) => Ok(false),
             Err(failure) => {
                 if failure == Failure::UnsupportedVersion && matches!(self.role, Role::Prospective(_)) {
-                    // Somebody does not know pre-votes.
+                    // The peer does not support pre-votes.
                     self.become_candidate(cx);
                     return Ok(true);
                 }
@@ -593,8 +580,8 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
-    /// Follows what a message says about who leads, if that is news. False if it contradicts what
-    /// is known.
+    /// Adopts the leader and epoch in a message if they are new. False if they contradict this
+    /// replica's state.
     fn maybe_transition(&mut self, cx: &mut QuorumCx<'_, S>, leader: &LeaderView) -> bool {
         let leader_id = Some(leader.leader_id).filter(|id| *id >= 0);
         let is_consistent = if leader_id == Some(self.config.node_id) {
@@ -623,7 +610,7 @@ impl<S: LogStore> Quorum<S> {
         true
     }
 
-    /// Does what is due, until nothing is.
+    /// Runs due work until none is left.
     fn poll(&mut self, cx: &mut QuorumCx<'_, S>) -> Result<(), QuorumError> {
         if let Some(timeout) = self.stopping
             && (timeout <= cx.now.monotonic || self.may_stop())

@@ -6,14 +6,12 @@ use ottla_protocol::Str;
 
 use crate::quorum::control::Endpoints;
 
-/// Somebody to talk to.
+/// A node that requests can be sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// `node.id`; a bootstrap server, of which only the address is known, has a negative one.
+    /// `node.id`; negative for a bootstrap server, which is known only by its address.
     pub id: i32,
-    /// Where.
     pub host: Str,
-    /// Where.
     pub port: u16,
 }
 
@@ -25,7 +23,7 @@ impl Peer {
     }
 }
 
-/// What is on its way to whom.
+/// The request in flight to each peer, or the backoff after a failure.
 #[derive(Clone, Debug)]
 pub(super) struct Links {
     by_id: SmallMap<i32, Link>,
@@ -45,7 +43,7 @@ impl Links {
         Self { by_id: SmallMap::new(), next_correlation: 0, request_timeout_ms, retry_backoff_ms }
     }
 
-    /// Answers that are on their way concern nobody any more.
+    /// Forgets all requests in flight, so that their responses are ignored.
     pub fn reset_all(&mut self) {
         self.by_id.clear();
     }
@@ -73,7 +71,7 @@ impl Links {
         matches!(self.by_id.get(&id), Some(Link::BackingOff { until }) if *until > now)
     }
 
-    /// Somebody is to answer something.
+    /// Whether any request still awaits its response.
     pub fn any_in_flight(&self, now: Instant) -> bool {
         self.by_id.values().any(|link| matches!(link, Link::Waiting { until, .. } if *until > now))
     }
@@ -86,8 +84,8 @@ impl Links {
         self.next_correlation
     }
 
-    /// Who is expected to answer the request with this number. After its time nobody is: another
-    /// one may have been asked the same.
+    /// The peer that owes the response to this request. `None` after the timeout, because another
+    /// peer may have been asked the same.
     pub fn expected_from(&self, correlation: u64, now: Instant) -> Option<i32> {
         let is_it = |link: &Link| matches!(link, Link::Waiting { correlation: sent, until } if *sent == correlation && *until > now);
         self.by_id.iter().find(|(_, link)| is_it(link)).map(|(id, _)| *id)

@@ -1,5 +1,5 @@
-//! What a replica is at the moment. Whether it votes is a question of the voters, not of the role:
-//! an observer is one that does not.
+//! A replica's current role. The voter set, not the role, decides whether it votes or only
+//! observes.
 
 use ottla_base::small_map::SmallSet;
 use ottla_base::time::Instant;

@@ -1,4 +1,4 @@
-//! `quorum-state` on the disk: what depends on it waits until it is durable.
+//! `quorum-state` on disk. Messages that rely on it wait until it is durable.
 //!
 //! Written beside the file, synced, renamed over it, and the directory synced: a power loss leaves
 //! the old text or the new one, so that no vote is forgotten.

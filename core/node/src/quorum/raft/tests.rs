@@ -1,4 +1,4 @@
-//! What a replica answers, and when: the machine alone, on a store in memory.
+//! A replica's responses and their timing: the machine alone, on a store in memory.
 
 use std::sync::Arc;
 

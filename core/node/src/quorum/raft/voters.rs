@@ -1,4 +1,4 @@
-//! Who votes: sets of voters, and how they changed along the log (KIP-853).
+//! Voter sets, and their history in the log (KIP-853).
 
 use ottla_base::small_map::SmallMap;
 use ottla_protocol::{Str, Uuid};
@@ -40,12 +40,10 @@ impl VoterSet {
         self.0.keys().copied().collect()
     }
 
-    /// How many.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Nobody.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -55,12 +53,12 @@ impl VoterSet {
         self.0.get(&id)
     }
 
-    /// Whether this replica votes: a voter whose directory is not known is whoever has its id.
+    /// Whether this replica votes. A voter with an unknown directory matches by id alone.
     pub fn is_voter(&self, key: ReplicaKey) -> bool {
         self.get(key.id).is_some_and(|voter| key_of(voter).stands_for(key))
     }
 
-    /// Whether nobody else votes.
+    /// Whether this replica votes and no other does.
     pub fn is_only_voter(&self, key: ReplicaKey) -> bool {
         self.len() == 1 && self.is_voter(key)
     }
@@ -86,14 +84,14 @@ impl VoterSet {
         voters.insert(voter.id, voter).is_none().then_some(Self(voters))
     }
 
-    /// With one fewer; `None` if it does not vote, or nobody would.
+    /// The set without this voter; `None` if it is not a voter, or is the last one.
     pub fn without(&self, key: ReplicaKey) -> Option<Self> {
         let mut voters = self.0.clone();
         let removed = voters.remove(&key.id).is_some_and(|voter| key_of(&voter) == key);
         (removed && !voters.is_empty()).then_some(Self(voters))
     }
 
-    /// With what is new about one of them; `None` if it does not vote.
+    /// The set with this voter's entry replaced; `None` if it is not a voter.
     pub fn updated(&self, voter: Voter) -> Option<Self> {
         self.is_voter(key_of(&voter)).then(|| {
             let mut voters = self.0.clone();
@@ -142,8 +140,7 @@ pub fn majority(count: usize) -> usize {
     count.saturating_div(2).saturating_add(1)
 }
 
-/// What the log says about voters and `kraft.version`, and where: what is appended counts,
-/// committed or not.
+/// The voter sets and `kraft.version` levels in the log, by offset. Uncommitted records count.
 #[derive(Clone, Debug, Default)]
 pub struct VoterHistory {
     /// `controller.quorum.voters`: they vote until the log says otherwise.
@@ -158,7 +155,7 @@ impl VoterHistory {
         Self { configured, ..Self::default() }
     }
 
-    /// Who votes.
+    /// The latest voter set.
     pub fn last(&self) -> &VoterSet {
         self.voters.values().next_back().unwrap_or(&self.configured)
     }

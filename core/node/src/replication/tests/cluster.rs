@@ -36,7 +36,7 @@ use crate::replication::{AlterPartitions, IsrAnswer};
 
 pub const TOPIC_ID: Uuid = Uuid([7; 16]);
 pub const ID: TopicIdPartition = TopicIdPartition { topic_id: TOPIC_ID, partition: 0 };
-/// Whoever asks for the test.
+/// The connection of the test's client.
 const CLIENT: ConnectionId = ConnectionId(u64::MAX);
 /// A link of a broker, by the broker.
 type End = (i32, LinkId);

@@ -1,4 +1,4 @@
-//! A leader that leaves: what is on its way when it hands over.
+//! Requests in flight while a stopping leader hands over.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::metadata::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
@@ -106,7 +106,7 @@ fn what_cannot_be_passed_on_times_out() {
     for number in numbers {
         assert_eq!(cluster.produced(number).unwrap().unwrap_err().code, ErrorCode::RequestTimedOut);
     }
-    // Nothing of it is left, and nothing is sent that nobody waits for.
+    // The batch is gone, and is not forwarded after its producer has stopped waiting.
     cluster.cut.clear();
     cluster.advance(2_000);
     assert_eq!(cluster.ends(2), (0, 0));

@@ -1,4 +1,4 @@
-//! Whatever happens to three brokers, what was acknowledged by all is there, once, on all of them.
+//! Under random faults, every batch acknowledged with acks=all ends up once on all three brokers.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +75,7 @@ impl Run {
         self.take_answers();
     }
 
-    /// To whoever may lead: a client may be behind.
+    /// Produces to any broker that believes it leads, as a client with stale metadata might.
     fn produce(&mut self) {
         let leads = |cluster: &Cluster, id: &i32| cluster.replica(*id).is_leader();
         let leaders: Vec<i32> =

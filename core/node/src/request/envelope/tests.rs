@@ -1,5 +1,4 @@
-//! What is in an envelope, and what is answered to one that is wrong: as Apache Kafka's
-//! `EnvelopeUtils` does.
+//! The contents of envelopes and the errors for invalid ones, as in Apache Kafka's `EnvelopeUtils`.
 
 use std::sync::Arc;
 

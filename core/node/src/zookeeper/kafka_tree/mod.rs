@@ -1,5 +1,5 @@
-//! The znodes in which Kafka 2.0 kept its metadata: what they say, and what a write to them asks of
-//! the controller.
+//! The znodes in which Kafka 2.0 kept its metadata: their contents, and the controller requests
+//! that writes to them become.
 //!
 //! Nothing here is kept: [`changes`] follows from the metadata, [`verdict`] from the metadata and
 //! the write.
@@ -50,7 +50,7 @@ pub enum Verdict {
     Refuse(Code),
 }
 
-/// The paths of which the metadata alone says what is there, and what is below.
+/// The subtrees whose contents come from the metadata alone.
 const MIRRORED: &[&str] = &[
     "/admin/reassign_partitions",
     "/brokers/ids",

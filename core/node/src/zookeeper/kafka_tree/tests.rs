@@ -1,5 +1,4 @@
-//! What Kafka 2.0.0 wrote for a history, and what follows here from the metadata of the same
-//! history.
+//! Compares the znodes that Kafka 2.0.0 wrote with ours after the same history.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! From a client's write to what the controller is asked: what Kafka 2.0's tools did by writing,
-//! its brokers do by deciding.
+//! Turns a client's write into controller requests, since Kafka 2.0's tools changed the cluster by
+//! writing znodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +52,7 @@ pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) ->
         ["config", "brokers", broker] => {
             configs(ConfigResourceType::Broker, if *broker == DEFAULT { "" } else { broker }, data)
         }
-        // Parents on the way to what is written next.
+        // Empty parents, created for the znode that the client writes next.
         ["config", "users", _] | ["config", "users", _, "clients"] if data.is_empty() => Some(Verdict::Plain),
         ["config", "users", user] => client_settings(image, [(USER, *user)].into_iter(), data),
         ["config", "users", user, "clients", client] => {
@@ -162,7 +162,7 @@ fn config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
     members.iter().map(|(key, value)| Some((key.as_str().into(), text(value)?))).collect()
 }
 
-/// All settings of a topic or broker: what is not named is unset.
+/// Replaces all settings of a topic or broker: omitted keys are unset.
 fn configs(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict> {
     let configs = config(data)?.into_iter();
     let resource = AlterConfigsResource {
@@ -205,8 +205,8 @@ fn client_settings<'a>(
     Some(Verdict::Ask(requests))
 }
 
-/// What changes of a user's credentials, which are taken out of what is wanted: one at a time, as
-/// the controller has it. Only users have any.
+/// Removes the credentials from `wanted` and returns one request per change, as the controller
+/// requires. Only users have credentials.
 fn credentials(
     image: &MetadataImage,
     entity: &QuotaEntity,

@@ -201,7 +201,7 @@ fn client_changes(before: &MetadataImage, after: &MetadataImage, changes: &mut V
     let (old, new) = (of_clients(before), of_clients(after));
     for path in old.keys().filter(|path| !new.contains_key(*path)) {
         let below = format!("{path}/");
-        // What is below stays.
+        // A znode with children is only emptied, so that they stay.
         changes.push(
             match new.range(below.clone()..).next().is_some_and(|(other, _)| other.starts_with(&below)) {
                 true => put(path.clone(), config_text(&BTreeMap::new())),
@@ -213,7 +213,7 @@ fn client_changes(before: &MetadataImage, after: &MetadataImage, changes: &mut V
     changes.extend(new.iter().filter(is_new).map(|(path, values)| put(path.clone(), config_text(values))));
 }
 
-/// What is under way, as long as anything is.
+/// The znode that lists running reassignments. It exists only while there are any.
 fn reassignments(image: &MetadataImage) -> Change {
     let path = "/admin/reassign_partitions".to_owned();
     let mut moving = Vec::new();

@@ -155,7 +155,7 @@ impl Server {
         }
     }
 
-    /// Time passes, and what is due is done.
+    /// Advances the clock, and ticks the node at each deadline.
     pub fn pass(&mut self, ms: i64) {
         let until = self.now.monotonic.plus_ms(ms);
         while let Some(due) = self.node.deadline().filter(|due| *due <= until) {

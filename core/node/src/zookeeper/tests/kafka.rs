@@ -1,4 +1,4 @@
-//! Kafka's znodes: what they show, and what becomes of what is written there.
+//! Kafka's znodes: their contents, and the effects of writing to them.
 
 use super::harness::{Server, Session};
 use crate::zookeeper::request::op;

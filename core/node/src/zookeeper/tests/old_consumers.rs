@@ -1,4 +1,4 @@
-//! Consumers that keep their group in ZooKeeper: what brokers answer them, and nobody else.
+//! The responses that brokers give only to consumers that keep their group in ZooKeeper.
 
 use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, legacy};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -64,7 +64,7 @@ fn they_get_message_sets() {
         let offsets: Vec<_> = set.iter().map(|record| (record.offset, record.timestamp)).collect();
         assert_eq!(offsets, [(1, timestamp), (2, timestamp)]);
         assert_eq!(set[0].value.as_deref(), Some(&b"how are you ...."[..]));
-        // What is too large is cut off where the consumer does not expect it to be whole.
+        // An oversized message is cut off in versions where the consumer does not expect it whole.
         let is_cut = messages(&mut server, version, 2, 100).len() == 100;
         assert_eq!(is_cut, version < 3);
     }

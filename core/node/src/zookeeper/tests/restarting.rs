@@ -1,4 +1,4 @@
-//! What is there after a restart.
+//! The state that survives a restart.
 
 use super::harness::Server;
 use crate::zookeeper::request::op;

@@ -1,4 +1,4 @@
-//! What a client gets for what it asks.
+//! The responses to a client's requests.
 
 use super::harness::{Server, create};
 use crate::config::{BrokerConfig, file_settings};

@@ -1,4 +1,4 @@
-//! Watches, and who hears of what.
+//! Watches, and the events that each client receives.
 
 use super::harness::{Server, Session};
 use crate::zookeeper::jute::Reader;

@@ -1,4 +1,4 @@
-//! Fetches that meet partitions which nobody knows, or whose disk has failed.
+//! Fetches of unknown partitions, and of partitions whose disk has failed.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ impl World {
         }
     }
 
-    /// What is answered now: the error of each partition.
+    /// Delivers an event. Returns each partition's error code if a response is sent.
     fn tell(&mut self, ms: i32, version: i16, event: ConnectionEvent<MemoryStore>) -> Option<Vec<i16>> {
         let (compressors, mut effects, mut traces) =
             (Compressors::default(), Effects::default(), Traces::default());

@@ -1,4 +1,4 @@
-//! What a client hears of a leader that this node has lost sight of.
+//! Metadata responses while this node has lost contact with a leader.
 
 use std::sync::Arc;
 

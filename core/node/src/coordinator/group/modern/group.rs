@@ -108,7 +108,7 @@ impl TargetEpoch {
 /// A consumer, share or streams group. Cloning is O(1).
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModernGroup {
-    /// Which of the three.
+    /// Consumer, share or streams.
     pub kind: GroupKind,
     /// The group epoch.
     pub epoch: GroupEpoch,

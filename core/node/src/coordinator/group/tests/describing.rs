@@ -1,4 +1,4 @@
-//! What is seen from outside: describing, listing, which partition coordinates.
+//! Describing and listing groups, and finding a group's coordinator partition.
 
 use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
 use ottla_protocol::{ErrorCode, Str};
@@ -71,7 +71,7 @@ fn a_description_shows_what_is_settled() {
     assert_eq!(groups[0].members[0].member_metadata.len(), 0);
 }
 
-/// A group whose creation is not committed is not seen, and nobody waits until it could be.
+/// A group is invisible until its creation is committed, and DescribeGroups does not wait for that.
 #[test]
 fn what_is_not_committed_is_not_described() {
     let mut house = House::new();

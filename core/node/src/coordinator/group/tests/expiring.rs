@@ -1,5 +1,4 @@
-//! Retention (KIP-211): offsets of empty groups and of topics that nobody reads any more expire;
-//! groups follow.
+//! Retention (KIP-211): offsets of empty groups and unsubscribed topics expire, then the groups do.
 
 use ottla_protocol::{ErrorCode, Str};
 
@@ -68,8 +67,7 @@ fn a_commit_may_name_its_own_retention() {
     assert_eq!((house.committed("group", "t"), house.committed("group", "u")), (-1, 1));
 }
 
-/// An empty group without offsets is gone at the next look; one that somebody is about to join is
-/// not.
+/// The next check removes an empty group without offsets, unless it has a pending member.
 #[test]
 fn a_group_without_members_and_offsets_is_forgotten() {
     let mut house =

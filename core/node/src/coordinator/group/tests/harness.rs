@@ -151,7 +151,7 @@ impl House {
         token
     }
 
-    /// Asks what is answered at once.
+    /// Sends a request that must be answered at once.
     pub fn answer(&mut self, request: GroupRequest) -> GroupResponse {
         let token = self.ask(request);
         self.take(token).expect("an answer at once")

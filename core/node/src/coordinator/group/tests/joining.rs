@@ -115,8 +115,7 @@ fn what_could_not_be_stored_is_not_kept() {
     assert_eq!(house.join_error(&member), ErrorCode::UnknownServerError);
 }
 
-/// An id that nobody comes back for is forgotten with the session timeout; until then the join
-/// phase waits for it.
+/// An unclaimed member id expires with the session timeout. Until then the join phase waits for it.
 #[test]
 fn a_pending_member_holds_the_join_phase_until_its_session_ends() {
     let mut house = House::new();

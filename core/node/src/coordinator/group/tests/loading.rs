@@ -1,4 +1,4 @@
-//! A coordinator moves: what is loaded equals what was, and writes that fail are taken back.
+//! A coordinator moves: the loaded state equals the previous one, and failed writes are undone.
 
 use ottla_protocol::records::group::OffsetCommitValue;
 use ottla_protocol::{ErrorCode, Str};
@@ -67,7 +67,7 @@ fn an_oversized_group_shrinks_after_a_load() {
     assert_eq!((joined.generation_id, joined.members.len()), (2, 1));
 }
 
-/// An assignment that cannot be written reaches nobody: who waits is told why, and the group
+/// If an assignment cannot be written, waiting members get an error instead and the group
 /// rebalances.
 #[test]
 fn an_assignment_that_is_not_written_is_taken_back() {

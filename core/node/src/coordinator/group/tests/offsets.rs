@@ -57,7 +57,7 @@ fn what_was_committed_is_fetched() {
     assert_eq!(house.committed("nowhere", "t"), -1);
 }
 
-/// Whoever has no generation commits into an empty group only; generations must be right.
+/// A client without a generation may commit only to an empty group. A given generation must match.
 #[test]
 fn who_may_commit() {
     let mut house = House::new();
@@ -161,7 +161,7 @@ fn a_commit_counts_when_it_is_committed() {
     assert!(house.take(commit).is_some());
 }
 
-/// What an open transaction holds is unstable for those who ask for stable offsets.
+/// A fetch that requires stable offsets sees an open transaction's offsets as unstable.
 #[test]
 fn an_open_transaction_makes_offsets_unstable() {
     let mut house = House::new();

@@ -82,8 +82,7 @@ fn run(seed: u64, promises: &mut Promises) {
                 assert_eq!(replayed(&house.log), before, "seed {seed}");
                 house = House::load(house.log.clone(), GroupConfig::default(), house.now_ms, rng.next_u64());
                 promises.moved += 1;
-                // A generation that nobody was assigned anything in is not written, and its number
-                // is used again.
+                // A generation without an assignment is not written, so its number is used again.
                 let written = before.group_metadata("group").map_or(0, |value| value.generation);
                 promises.leaders.retain(|generation_id, _| *generation_id <= written);
                 for actor in &mut actors {
@@ -99,8 +98,7 @@ fn run(seed: u64, promises: &mut Promises) {
         }
     }
     assert_eq!(&replayed(&house.log), house.runtime.tip(), "seed {seed}");
-    // Left alone, the group settles again: whoever is there gets a share, and nobody waits for
-    // ever.
+    // Left alone, the group settles: every member gets a share and no request waits for ever.
     house.log.failure = None;
     for _ in 0..120 {
         for actor in &mut actors {

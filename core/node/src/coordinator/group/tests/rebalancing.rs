@@ -105,7 +105,7 @@ fn a_sync_for_another_protocol_is_inconsistent() {
     assert_eq!(house.sync_error(&member), ErrorCode::InconsistentGroupProtocol);
 }
 
-/// Whoever waits for the assignment when the rebalance begins anew is told to join again.
+/// A member that waits for its assignment must rejoin when the rebalance restarts.
 #[test]
 fn a_waiting_sync_is_refused_when_the_rebalance_begins_anew() {
     let mut house = House::new();
@@ -160,8 +160,7 @@ fn a_commit_extends_the_session() {
     assert_eq!(house.heartbeat(&member), ErrorCode::None);
 }
 
-/// When the leader is late, whoever joined leads; the late one is out when the rebalance timeout
-/// has passed.
+/// A member that has joined replaces a late leader, which is removed after the rebalance timeout.
 #[test]
 fn a_late_leader_loses_the_lead_and_its_place() {
     let mut house = House::new();
@@ -204,7 +203,7 @@ fn who_never_syncs_is_removed() {
     assert_eq!(house.heartbeat(&leader), ErrorCode::RebalanceInProgress);
 }
 
-/// A parked join needs no heartbeats; a first join that nobody renews ends after five minutes.
+/// A parked join needs no heartbeats. A first join ends after five minutes unless it is renewed.
 #[test]
 fn a_parked_join_outlives_the_session_but_a_first_one_not_for_ever() {
     let mut house = House::new();

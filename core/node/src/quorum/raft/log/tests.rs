@@ -100,7 +100,8 @@ fn a_log_that_begins_at_a_snapshot() {
     for (offset, epoch) in [(20, 2), (25, 2), (30, 2), (31, 4), (40, 4)] {
         bench.expect(offset, epoch, Validity::Valid);
     }
-    // What is before the log, and what is of no record in it, is the newest snapshot's business.
+    // An offset before the log's start, or an epoch without records in it, gets the newest
+    // snapshot.
     for (offset, epoch) in [(0, 0), (19, 2), (20, 1), (20, 3), (25, 1)] {
         bench.expect(offset, epoch, Validity::Snapshot(id(30, 2)));
     }

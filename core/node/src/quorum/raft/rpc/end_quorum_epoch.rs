@@ -1,4 +1,4 @@
-//! EndQuorumEpoch (KIP-595): a leader says that it no longer leads, and who had best come after it.
+//! EndQuorumEpoch (KIP-595): a leader resigns and names its preferred successors.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::end_quorum_epoch_request::{

@@ -33,10 +33,10 @@ pub struct Fetch {
     pub max_bytes: i32,
 }
 
-/// What a leader answers.
+/// The leader's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
-    /// Error, and who leads.
+    /// The error code and the current leader.
     pub answer: Answer,
     /// −1 while it is not known.
     pub high_watermark: i64,

@@ -17,28 +17,26 @@ use crate::quorum::raft::voters::ReplicaKey;
 /// What a follower asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchSnapshot {
-    /// Who asks.
+    /// The fetching replica.
     pub replica: ReplicaKey,
     /// The epoch it is in.
     pub epoch: i32,
-    /// Of which snapshot.
     pub id: SnapshotId,
-    /// From which byte on.
+    /// The first byte to fetch.
     pub position: i64,
     /// Bytes at most.
     pub max_bytes: i32,
 }
 
-/// What a leader answers.
+/// The leader's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedSnapshot {
-    /// Error, and who leads.
+    /// The error code and the current leader.
     pub answer: Answer,
-    /// Of which snapshot.
     pub id: SnapshotId,
     /// Bytes in all.
     pub size: i64,
-    /// Where these are.
+    /// The position of this chunk in the snapshot.
     pub position: i64,
     /// A piece of it.
     pub bytes: Bytes,

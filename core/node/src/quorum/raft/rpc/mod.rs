@@ -1,5 +1,4 @@
-//! What replicas say to each other: messages to and from what the machine thinks in. One file per
-//! API.
+//! Converts between the replicas' wire messages and the machine's own types. One file per API.
 
 pub(super) mod begin_quorum_epoch;
 pub(super) mod describe_quorum;
@@ -35,7 +34,7 @@ pub enum Request {
     AddRaftVoter(AddRaftVoterRequest),
     RemoveRaftVoter(RemoveRaftVoterRequest),
     UpdateRaftVoter(UpdateRaftVoterRequest),
-    /// Only sent; whoever accepts connections answers it.
+    /// Outgoing only: the connection layer answers incoming ones.
     ApiVersions(ApiVersionsRequest),
 }
 
@@ -82,12 +81,12 @@ pub struct LeaderView {
     pub endpoints: Endpoints,
 }
 
-/// What every answer says.
+/// The fields that all responses share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// Of the partition.
     pub error: ErrorCode,
-    /// Who leads.
+    /// The leader as the responder knows it.
     pub leader: LeaderView,
 }
 

@@ -10,10 +10,10 @@ use super::{Answer, LeaderView, error_of, single};
 use crate::quorum::raft::QuorumConfig;
 use crate::quorum::raft::voters::ReplicaKey;
 
-/// What is asked.
+/// A request for a vote or pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// Who wants to lead.
+    /// The candidate.
     pub replica: ReplicaKey,
     /// In which epoch; a pre-vote names the one it is in.
     pub epoch: i32,

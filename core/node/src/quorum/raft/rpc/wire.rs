@@ -27,7 +27,6 @@ fn bytes_of(message: &impl Message, version: i16) -> Result<Bytes, EncodeError> 
 }
 
 impl Request {
-    /// Of which API.
     pub fn api_key(&self) -> ApiKey {
         match self {
             Self::Vote(_) => ApiKey::Vote,
