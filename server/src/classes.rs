@@ -4,6 +4,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
+use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 use crate::cli::refuse;
@@ -42,6 +43,7 @@ const CLASSES: &[(&str, &str)] = &[
     ("ShareGroupCommand", "kafka-share-groups"),
     ("StorageTool", STORAGE),
     ("StreamsGroupCommand", "kafka-streams-groups"),
+    ("StreamsResetter", "kafka-streams-application-reset"),
     ("TopicCommand", "kafka-topics"),
     ("VerifiableConsumer", "kafka-verifiable-consumer"),
     ("VerifiableProducer", "kafka-verifiable-producer"),
@@ -51,6 +53,12 @@ const CLASSES: &[(&str, &str)] = &[
 
 /// Becomes the script that runs a class, so that `jps` and the scripts that stop nodes know it.
 pub fn run(arguments: &[String]) -> ExitCode {
+    if let [class, files @ ..] = arguments
+        && let Some((topology, config)) = quickstart::program(class)
+    {
+        return run_streams(topology, config, files)
+            .map_or_else(|error| refuse(&error.to_string()), |()| ExitCode::SUCCESS);
+    }
     let command = script(arguments).and_then(|(name, arguments)| {
         let own = std::env::current_exe().map_err(|error| error.to_string())?;
         // By the link beside its own, which says where Kafka's directory is. In Apache Kafka's that
@@ -61,6 +69,19 @@ pub fn run(arguments: &[String]) -> ExitCode {
         Ok(Command::new(program).arg0(name).args(arguments).exec().to_string())
     });
     refuse(&command.unwrap_or_else(|sentence| sentence))
+}
+
+/// Runs a program of the quickstart, with the properties of the files that follow its class.
+fn run_streams(
+    topology: Topology,
+    mut config: StreamsConfig,
+    files: &[String],
+) -> Result<(), Box<dyn std::error::Error>> {
+    for path in files {
+        let text = crate::text::read(path).map_err(|error| format!("{path}: {error}"))?;
+        config = config.with_properties(path, &crate::providers::expanded(path, text)?)?;
+    }
+    Ok(KafkaStreams::run(topology, &config)?)
 }
 
 /// The script that corresponds to the named class, and its arguments.

@@ -9,9 +9,6 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::memory::{COUNTED_MIN, Charge, Memory};
 
-/// Longest response of another node that is read: what it may answer to a fetch, and room beside
-/// it.
-pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Room made for a read when nothing is known of what comes.
 const READ_MIN: usize = 8 * 1024;
 /// Room made at once on the word of a length prefix; a longer frame gets room as its bytes arrive.
@@ -39,7 +36,7 @@ pub enum FrameError {
     TooLarge {
         /// What it says.
         bytes: usize,
-        /// What is allowed.
+        /// The limit.
         bytes_max: usize,
     },
 }

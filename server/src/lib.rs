@@ -20,8 +20,6 @@ pub mod install;
 pub mod joining;
 pub mod kafka_listener;
 pub mod keys;
-pub mod link;
-pub mod links;
 pub mod lock;
 pub mod logging;
 pub mod mailbox;
@@ -35,15 +33,14 @@ pub mod security;
 pub mod server;
 pub mod service;
 pub mod store;
-pub mod text;
-pub mod tls;
 pub mod tools;
-pub mod transport;
 pub mod tunnel;
 pub mod visitors;
 pub mod websocket;
 pub mod znodes;
 pub mod zookeeper;
+
+pub use ottla_link::{link, links, text, tls, transport};
 
 /// The version of this binary.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -4,9 +4,9 @@
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
 
 use ottla_base::trace::TraceEvent;
+pub(crate) use ottla_link::process::warn_once;
 use ottla_node::broker::loggers::{LOGGERS, Level, LevelChange, Levels};
 use ottla_node::metrics::{Answered, OldClient};
 use tracing::level_filters::LevelFilter;
@@ -14,9 +14,6 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, reload};
-
-/// How long a sentence is not repeated that clients would have said again with each request.
-const REPEATED_AFTER: Duration = Duration::from_secs(60);
 
 /// The log of this process.
 struct Log {
@@ -57,7 +54,7 @@ pub fn set_levels(changes: &[LevelChange]) {
     }
 }
 
-/// Whether somebody wants to read what machines trace.
+/// Whether the log's level asks for the machines' traces.
 pub fn wants_traces() -> bool {
     WANTS_TRACES.load(Ordering::Relaxed)
 }
@@ -83,7 +80,7 @@ fn targets(levels: &Levels) -> Targets {
 }
 
 /// Logs what happened: what went wrong with storage, or was mended after an unclean stop, and the
-/// rest for whoever wants all of it.
+/// rest only at a finer level.
 pub fn happened(event: &TraceEvent) {
     match event {
         TraceEvent::StorageFailed { path, reason } => {
@@ -134,13 +131,6 @@ pub fn happened(event: &TraceEvent) {
     }
 }
 
-/// Warns, at most once a minute of the same thing.
-pub(crate) fn warn_once(sentence: &str) {
-    if is_news(sentence) {
-        tracing::warn!(target: "kafka.server", "{sentence}");
-    }
-}
-
 /// Logs a failed login or a denied request. Outsiders cause these, so beyond twenty a second they
 /// are of the level debug, and their text cannot begin a line.
 pub(crate) fn refused(sentence: &str) {
@@ -153,18 +143,6 @@ pub(crate) fn refused(sentence: &str) {
         true => tracing::info!(target: "kafka.network", "{sentence}"),
         false => tracing::debug!(target: "kafka.network", "{sentence}"),
     }
-}
-
-/// Whether a sentence was not said within the last minute: clients ask again and again.
-fn is_news(sentence: &str) -> bool {
-    static SAID: Mutex<Vec<(String, Instant)>> = Mutex::new(Vec::new());
-    let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
-    said.retain(|(_, at)| at.elapsed() < REPEATED_AFTER);
-    let is_news = said.iter().all(|(other, _)| other != sentence);
-    if is_news {
-        said.push((sentence.to_owned(), Instant::now()));
-    }
-    is_news
 }
 
 /// Names a client that Apache Kafka 4 would not serve.

@@ -9,11 +9,12 @@ use std::hash::{BuildHasher as _, Hasher as _};
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use ottla_base::rng::Rng;
-use ottla_base::time::{Instant, Now};
+use ottla_base::time::Instant;
 use ottla_client::LinkEvent;
+use ottla_link::process::{now, wait_for_interrupts};
 use ottla_node::config::text as encoding;
 use ottla_tools::{
     Check, DUMP_LOG, DumpLent, DumpLog, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolCx, ToolEvent,
@@ -215,7 +216,7 @@ fn drive(mut tool: Tool, dialer: Dialer) -> i32 {
         std::thread::spawn(move || read_lines(&events, &tokens));
     }
     if tool.ends_by_interrupt() {
-        std::thread::spawn(move || wait_for_interrupts(&events));
+        std::thread::spawn(move || wait_for_interrupts(|| events.send(Event(ToolEvent::Interrupt)).is_ok()));
     }
     let (compressors, started) = (compressors(), std::time::Instant::now());
     let mut event = Some(ToolEvent::Tick);
@@ -232,7 +233,7 @@ fn drive(mut tool: Tool, dialer: Dialer) -> i32 {
             tool.handle(&mut cx, current);
             tool.take_effects().into_iter().for_each(|effect| links.perform(effect));
             output.stdout.push_str(prompts.unwrap_or_default());
-            // What is there already is handled before anything is printed.
+            // Waiting events are handled before anything is printed.
             if tool.exit_code().is_none() && output.stdout.len() + output.stderr.len() < 64 << 10 {
                 event = inbox.try_recv().ok().map(|Event(event)| event);
             }
@@ -262,15 +263,7 @@ fn next(inbox: &Receiver<Event>, deadline: Option<Instant>, now: Instant) -> Too
     }
 }
 
-pub(crate) fn now(started: std::time::Instant) -> Now {
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
-    Now {
-        monotonic: Instant(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX)),
-        wall: i64::try_from(wall).unwrap_or(i64::MAX),
-    }
-}
-
-/// Prints; when the reader has gone there is nobody left to work for.
+/// Prints, and ends the process if the reader has gone.
 fn print(output: &Output) {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(&encoding::bytes(&output.stdout)).and_then(|()| stdout.flush());
@@ -299,25 +292,6 @@ fn read_lines(events: &Sender<Event>, tokens: &SyncSender<()>) {
 fn lines(read: &[u8]) -> impl Iterator<Item = &[u8]> {
     let read = read.strip_suffix(b"\n").unwrap_or(read);
     read.strip_suffix(b"\r").unwrap_or(read).split(|byte| *byte == b'\r')
-}
-
-fn wait_for_interrupts(events: &Sender<Event>) {
-    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_io().build() else { return };
-    runtime.block_on(async {
-        let Ok(mut terminate) = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
-        else {
-            return;
-        };
-        loop {
-            tokio::select! {
-                _ = tokio::signal::ctrl_c() => {}
-                _ = terminate.recv() => {}
-            }
-            if events.send(Event(ToolEvent::Interrupt)).is_err() {
-                return;
-            }
-        }
-    });
 }
 
 #[cfg(test)]

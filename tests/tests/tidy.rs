@@ -53,6 +53,27 @@ fn every_module_says_what_it_is() {
     report(&faults);
 }
 
+/// A comment's subject is a thing of the domain. Sentences with these words were riddles.
+#[test]
+fn comments_are_narrow_and_plain() {
+    const RIDDLES: [&str; 6] = ["whoever", "somebody", "nobody", "those who", "what is", "of which"];
+    let mut faults = Vec::new();
+    for (name, text) in rust_files() {
+        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| line.trim_start().starts_with("//"))
+        {
+            let prose = line.split('`').step_by(2).collect::<Vec<_>>().join("x").to_lowercase();
+            let prose = format!("{} ", prose.replace(|letter: char| !letter.is_alphabetic(), " "));
+            let riddle = RIDDLES.iter().find(|words| prose.contains(&format!(" {words} ")));
+            faults.extend(riddle.map(|words| format!("{name}:{number}: \"{words}\"")));
+            // A row of a table cannot be broken.
+            if line.chars().count() > 100 && !line.ends_with('|') {
+                faults.push(format!("{name}:{number}: longer than 100 characters"));
+            }
+        }
+    }
+    report(&faults);
+}
+
 #[test]
 fn nothing_is_left_for_later_or_ignored() {
     let marks = [

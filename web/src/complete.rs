@@ -174,6 +174,7 @@ const TOOLS: &[(&str, &[&str])] = &[
     ("kafka-console-share-consumer.sh", &["--group", "--max-messages", "--reject", "--release", "--topic"]),
     ("kafka-delegation-tokens.sh", &["--create", "--describe", "--expire", "--renew"]),
     ("kafka-share-groups.sh", &["--delete", "--describe", "--group", "--list", "--members", "--state"]),
+    ("kafka-streams-application-reset.sh", &["--application-id", "--dry-run", "--input-topics"]),
     ("kafka-streams-groups.sh", &["--delete", "--describe", "--group", "--list", "--members", "--state"]),
     ("kafka-transactions.sh", &["--transactional-id", "describe", "describe-producers", "list"]),
 ];

@@ -1,5 +1,6 @@
 //! The consumer: partitions of its own or of its group, positions, fetches.
 
+mod assignment;
 mod commits;
 mod truncation;
 
@@ -149,7 +150,7 @@ pub enum ConsumerEvent {
 struct Position {
     /// The next offset to fetch, once known.
     fetch: Option<i64>,
-    /// The next offset to hand out; what is committed.
+    /// The next offset to hand out, and to commit.
     consumed: Option<i64>,
     /// The leader epochs of the last record before `fetch` and before `consumed`, −1 if nothing is
     /// known of it.
@@ -160,7 +161,8 @@ struct Position {
     look_up: Option<i64>,
     /// The leader epoch up to which the position is known to be on the leader's log (KIP-320).
     validated_epoch: i32,
-    high_watermark: Option<i64>,
+    /// The high watermark, or the last stable offset with `read_committed`.
+    readable_end: Option<i64>,
     paused: bool,
     not_before: Instant,
 }
@@ -175,7 +177,7 @@ impl Position {
             consumed_epoch: -1,
             look_up,
             validated_epoch: -1,
-            high_watermark: None,
+            readable_end: None,
             paused: false,
             not_before: Instant(0),
         }
@@ -206,7 +208,7 @@ pub struct Consumer {
     suspended: bool,
     /// The generation that its partitions are of.
     generation_id: i32,
-    /// What is committed before the member joins again, or leaves.
+    /// The commit before the member joins again, or leaves.
     last_commit: Option<LastCommit>,
     /// All partitions of its topics are its own.
     has_whole_topics: bool,
@@ -311,7 +313,7 @@ impl Consumer {
         }
     }
 
-    /// What is known of the cluster, and the links.
+    /// The cluster's metadata, and the links.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session
     }
@@ -422,7 +424,7 @@ impl Consumer {
         self.tick(now, compressors);
     }
 
-    /// Does what is due; call it after [`Consumer::poll`] too.
+    /// Does the work that is due; call it after [`Consumer::poll`] too.
     pub fn tick(&mut self, now: Now, compressors: &Compressors) {
         let at = now.monotonic;
         self.session.tick(at);
@@ -756,7 +758,10 @@ impl Consumer {
                 match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
                     ErrorCode::None => {
                         if let Some(position) = self.positions.get_mut(&partition) {
-                            position.high_watermark = Some(data.high_watermark);
+                            position.readable_end = Some(match self.config.read_committed {
+                                true => data.last_stable_offset,
+                                false => data.high_watermark,
+                            });
                         }
                         let aborted = data.aborted_transactions.iter().flatten();
                         let mut aborted: Vec<_> =

@@ -44,6 +44,15 @@ pub struct Target {
     pub port: u16,
 }
 
+impl Target {
+    /// Reads `host:port`, or `[address]:port`.
+    pub fn parse(address: &str) -> Option<Self> {
+        let (host, port) = address.rsplit_once(':')?;
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        Some(Self { host: host.into(), port: port.parse().ok()? }).filter(|_| !host.is_empty())
+    }
+}
+
 /// Which of the links to a broker: a request of the group does not queue behind a fetch that waits
 /// for records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,7 +10,7 @@ pub struct Checks<P> {
 }
 
 impl<P: Copy + Ord> Checks<P> {
-    pub(super) fn check(&mut self, promise: P, is_kept: bool, sentence: impl FnOnce() -> String) {
+    pub fn check(&mut self, promise: P, is_kept: bool, sentence: impl FnOnce() -> String) {
         *self.exercised.entry(promise).or_default() += 1;
         if !is_kept {
             self.violations.push((promise, sentence()));

@@ -167,7 +167,7 @@ pub enum Read {
     Record { partition: TopicPartition, offset: i64, tag: Option<Tag> },
     /// A batch could not be read.
     Corrupt(TopicPartition, String),
-    /// The group refused it for good: somebody has to start it anew.
+    /// The group refused it for good: it has to be started anew.
     Refused(ErrorCode),
 }
 
@@ -185,7 +185,7 @@ pub struct ProducerClient {
     renewed: u64,
 }
 
-/// What is remembered of a record until it is delivered.
+/// A record that waits for its delivery.
 #[derive(Clone, Debug)]
 struct Sent {
     tag: Tag,
@@ -501,11 +501,15 @@ pub fn broker(rng: &mut Rng, directories: &[&str]) -> Arc<BrokerConfig> {
 
 /// The same with more settings.
 pub fn configured(rng: &mut Rng, directories: &[&str], more: &[(&str, String)]) -> Arc<BrokerConfig> {
-    const SETTINGS: [(&str, &str); 14] = [
+    const SETTINGS: [(&str, &str); 18] = [
         ("offsets.topic.num.partitions", "3"),
         ("num.partitions", "3"),
         ("group.consumer.heartbeat.interval.ms", "700"),
         ("group.consumer.session.timeout.ms", "5000"),
+        ("group.streams.heartbeat.interval.ms", "500"),
+        ("group.streams.session.timeout.ms", "3000"),
+        ("group.streams.initial.rebalance.delay.ms", "300"),
+        ("group.streams.num.standby.replicas", "1"),
         ("group.initial.rebalance.delay.ms", "300"),
         ("log.flush.offset.checkpoint.interval.ms", "2000"),
         ("replica.high.watermark.checkpoint.interval.ms", "1500"),

@@ -40,7 +40,10 @@ impl Refusal {
     /// With a class and a sentence.
     pub fn new(class: &str, message: impl Into<String>) -> Self {
         let package = match class {
-            "IllegalArgumentException" | "NumberFormatException" | "RuntimeException" => "java.lang",
+            "IllegalArgumentException"
+            | "IllegalStateException"
+            | "NumberFormatException"
+            | "RuntimeException" => "java.lang",
             "AdminCommandFailedException" | "AdminOperationException" => "org.apache.kafka.tools",
             "ConfigException" => "org.apache.kafka.common.config",
             "OptionArgumentConversionException" | "UnrecognizedOptionException" => "joptsimple",

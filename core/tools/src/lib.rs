@@ -56,14 +56,13 @@ use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, Target};
 use ottla_log::record::Compressors;
 use ottla_node::config::zookeeper::{ZOOKEEPER_PORT, servers};
-use ottla_protocol::Str;
 pub use storage::STORAGE;
 
 use self::options::OptionSpec;
 
 /// The tools that talk to a cluster, by the names that their scripts have in Kafka's `bin`
 /// directory (without `.sh`).
-pub const TOOLS: [&str; 28] = [
+pub const TOOLS: [&str; 29] = [
     "kafka-topics",
     "kafka-console-producer",
     "kafka-console-consumer",
@@ -90,6 +89,7 @@ pub const TOOLS: [&str; 28] = [
     "kafka-verifiable-consumer",
     "kafka-acls",
     "kafka-share-groups",
+    "kafka-streams-application-reset",
     "kafka-streams-groups",
     "kafka-delegation-tokens",
 ];
@@ -256,6 +256,7 @@ pub fn start(
         "kafka-delegation-tokens" => delegation_tokens::start(arguments, environment),
         "kafka-consumer-groups" => consumer_groups::start(arguments, environment),
         "kafka-share-groups" => share_groups::start(arguments, environment),
+        "kafka-streams-application-reset" => streams_groups::application_reset::start(arguments, environment),
         "kafka-streams-groups" => streams_groups::start(arguments, environment),
         "kafka-leader-election" => leader_election::start(arguments, environment),
         _ => return None,
@@ -348,11 +349,7 @@ pub fn addresses(list: &str) -> Result<Vec<Target>, Exit> {
     let mut targets = Vec::new();
     for address in list.split(',').map(str::trim).filter(|address| !address.is_empty()) {
         let address = address.rsplit_once("://").map_or(address, |(_, rest)| rest);
-        let parsed = address.rsplit_once(':').and_then(|(host, port)| {
-            let host = host.trim_start_matches('[').trim_end_matches(']');
-            Some(Target { host: Str::from(host), port: port.parse().ok()? }).filter(|_| !host.is_empty())
-        });
-        match parsed {
+        match Target::parse(address) {
             Some(target) => targets.push(target),
             None => {
                 return Err(Exit::error(&format!("Invalid url in bootstrap.servers: {address}")));

@@ -1,4 +1,5 @@
-//! An async producer, consumer and admin client for any Kafka. `docs/rust-clients.md` is the manual.
+//! An async producer, consumer and admin client for any Kafka. `docs/rust-clients.md` is the
+//! manual.
 //!
 //! Each has a thread that drives the client of `ottla_client`, so they work in any async runtime.
 

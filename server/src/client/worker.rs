@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent};
+use ottla_link::process::now;
 use ottla_log::record::Compressors;
 use tokio::sync::Notify;
 
@@ -13,7 +14,6 @@ use super::{Config, Error};
 use crate::compressors::compressors;
 use crate::link::Dialer;
 use crate::links::Links;
-use crate::tools::now;
 
 /// The thread ends within this time after its client was dropped.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ struct Shared<C> {
 
 impl<C: Driven> Worker<C> {
     pub fn start(config: &Config, client: C) -> Result<Self, Error> {
-        let dialer = Dialer::of_client(&config.security, &[]).map_err(Error::Invalid)?;
+        let dialer = Dialer::of_program(&config.security).map_err(Error::Invalid)?;
         let (client, started) = (Mutex::new(client), std::time::Instant::now());
         let shared = Arc::new(Shared { client, started, changed: Notify::new(), refusal: OnceLock::new() });
         let (events, inbox) = channel();

@@ -1,8 +1,6 @@
 //! A node's TLS and SASL: read at the start, and again whenever a setting or a file changes.
 
-pub mod credentials;
 pub mod doors;
-pub mod identity_provider;
 pub mod strangers;
 pub(crate) mod visitors;
 pub(crate) mod warning;
@@ -12,7 +10,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+pub(crate) use ottla_link::process::{nonce, now_ms};
+pub use ottla_link::{credentials, identity_provider};
 use ottla_node::config::BrokerConfig;
 use ottla_node::metadata::Published;
 use ottla_node::security::{Keys, User};
@@ -143,15 +142,4 @@ impl Sources {
         let stamps = stores.chain(credentials::jaas_path()).map(stamp).collect();
         Self(keys, stamps)
     }
-}
-
-/// 144 bits from the system, as letters, digits, `-` and `_`.
-pub(crate) fn nonce() -> io::Result<String> {
-    let mut bytes = [0; 18];
-    rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty())?;
-    Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
-}
-
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

@@ -1,11 +1,10 @@
 //! TLS and the login of a tool, from the files and properties that its arguments give.
 
-use ottla_node::security::{Keys, jaas};
+use ottla_node::security::Keys;
 use ottla_tools::Environment;
 
 use super::{CLIENT_OPTIONS, file_option};
 use crate::link::Dialer;
-use crate::security::credentials::jaas_file;
 
 /// Options that are followed by a client's `key=value`, one or several.
 const PAIR_OPTIONS: [&str; 4] =
@@ -27,7 +26,5 @@ pub(super) fn dialer(arguments: &[String], environment: &Environment) -> Result<
         }
     }
     pairs.into_iter().for_each(|((key, value), option)| keys.set(key, value, option));
-    let logs_in = keys.get("security.protocol").is_some_and(|it| it.to_ascii_uppercase().starts_with("SASL"));
-    let file = if logs_in && keys.get(jaas::KEY).is_none() { jaas_file()? } else { jaas::File::default() };
-    Dialer::of_client(&keys, file.section("KafkaClient"))
+    Dialer::of_program(&keys)
 }

@@ -24,8 +24,11 @@ def kafka_python():
 
 
 def pykafka():
+    from kafka import KafkaProducer
     from pykafka import KafkaClient
 
+    # pykafka cannot wait for a topic that a cluster without ZooKeeper creates on demand.
+    KafkaProducer(bootstrap_servers=BOOTSTRAP).partitions_for(NAME)
     client = KafkaClient(hosts=BOOTSTRAP)
     topic = client.topics[NAME]
     for value in [b"first", b"second"]:

@@ -20,6 +20,7 @@ const RECORDED: &[&str] = &[
     "cleaner",
     "group_seeds",
     "differential",
+    "topologies",
 ];
 
 /// The same tests, seeds and cases for every state of the sources, cheap ones first.
@@ -68,6 +69,7 @@ const GATE: &[Phase] = &[
             if given.record {
                 tools::kafka()?;
                 tools::kafka_3()?;
+                tools::streams()?;
             }
             let kafka = if given.record { "record" } else { "recorded" };
             // Two messages of each version keep the recordings small.
@@ -99,6 +101,7 @@ const GATE: &[Phase] = &[
                     "java::transactions",
                 ]);
             })?;
+            suites(&["applications"], given, |test| _ = test.args(["--", "examples::"]))?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
         },
     },
@@ -188,6 +191,27 @@ const DEEP: &[Phase] = &[
             tools::npm()?;
             tools::old_clients()?;
             live(&["peers", "clients"], given)
+        },
+    },
+    Phase {
+        name: "streams",
+        budget_s: 1_800,
+        about: "Streams: random topologies beside Java's, simulated faults, applications on both brokers, kills",
+        advice: "run `cargo test -p ottla-streams --test SUITE`; the head of its main.rs says how to play one seed",
+        run: |given| {
+            tools::kafka()?;
+            tools::streams()?;
+            let range = |count: u64| {
+                let from = given.seed % 1_000_000_000;
+                format!("{from}..{}", from + if given.full { count } else { count / 10 })
+            };
+            suites(&["topologies", "faults", "applications"], given, |test| {
+                test.env("OTTLA_TEST_KAFKA", "live");
+                test.env("OTTLA_STREAMS_CASES", range(2_000)).env("OTTLA_STREAMS_SEEDS", range(200));
+                if given.full {
+                    test.env("OTTLA_TEST_PEERS", "kafka,ottla").env("OTTLA_JEPSEN_SECONDS", "600");
+                }
+            })
         },
     },
     Phase {

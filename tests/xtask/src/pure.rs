@@ -13,7 +13,7 @@ const BANNED: [&str; 8] =
 
 /// The standard library alone has over a thousand: with fewer than this the probe does not hold the
 /// crate.
-const FUNCTIONS_MIN: u32 = 5000;
+const FUNCTIONS_MIN: u32 = 2000;
 
 /// No dependency of `core`, on any target, is among the banned.
 pub fn dependencies() -> Outcome {
@@ -32,13 +32,19 @@ pub fn dependencies() -> Outcome {
     }
 }
 
-/// Links all of `core` into one module, nothing collected as garbage, and looks at its import
-/// section.
+/// Links each crate of `core` into a module, with its dead code, and looks at the import section.
 pub fn wasm_imports_nothing(limit: Duration) -> Outcome {
-    let probe = "cargo rustc --package ottla-core --lib --crate-type cdylib --target wasm32-unknown-unknown \
-                 -- -C link-dead-code -C link-arg=--no-gc-sections";
+    let crates = ["base", "log", "client", "node", "tools", "sim", "playground"];
+    crates.into_iter().try_for_each(|name| probe(name, limit))
+}
+
+fn probe(name: &str, limit: Duration) -> Outcome {
+    let probe = format!(
+        "cargo rustc --package ottla-{name} --lib --crate-type cdylib --target wasm32-unknown-unknown \
+         -- -C link-dead-code -C link-arg=--no-gc-sections"
+    );
     run(command(probe.split_whitespace()), limit)?;
-    let module = fs::read(target().join("wasm32-unknown-unknown/debug/ottla_core.wasm"))?;
+    let module = fs::read(target().join(format!("wasm32-unknown-unknown/debug/ottla_{name}.wasm")))?;
     let malformed = || Failure::new("the probe is no WebAssembly module");
     let imports = count(&module, IMPORTS).ok_or_else(malformed)?;
     let functions = count(&module, FUNCTIONS).ok_or_else(malformed)?;

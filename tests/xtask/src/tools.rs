@@ -165,6 +165,11 @@ pub fn kafka_3() -> Outcome {
     jars("kafka-3.9.1", "tests/peers/kafka-3.9.1.xml")
 }
 
+/// Kafka Streams with its test driver.
+pub fn streams() -> Outcome {
+    jars("streams-4.3.1", "tests/peers/streams.xml")
+}
+
 /// Apache ZooKeeper's.
 pub fn zookeeper() -> Outcome {
     jars("zookeeper-3.9.4", "tests/peers/zookeeper.xml")

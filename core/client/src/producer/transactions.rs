@@ -32,6 +32,8 @@ pub struct GroupOffsets {
     /// offsets if the partitions have gone to another member since (KIP-447).
     pub member: Option<(Str, i32)>,
     pub offsets: Vec<(TopicPartition, i64)>,
+    /// The text committed with each offset, in their order; may be empty.
+    pub metadata: Vec<Str>,
 }
 
 /// The calls that a transactional producer takes now.

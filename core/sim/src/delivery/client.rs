@@ -9,7 +9,7 @@ use super::Stage;
 use crate::{ProcessId, Program, ProgramEvent};
 
 #[derive(Clone, Debug)]
-pub(super) enum Client {
+pub enum Client {
     Producer(Producer),
     Consumer(Consumer),
     Share(ShareConsumer),

@@ -20,7 +20,7 @@ use self::client::Client;
 use super::checks::Checks;
 use super::cluster::nodes::Shape;
 use super::world::Party;
-use super::{Network, SimDisk, Tally, World, WorldConfig};
+use super::{Network, Program, SimDisk, Tally, World, WorldConfig};
 
 const NODES: [i32; 3] = [1, 2, 3];
 /// Partitions of `__transaction_state`, and of `__share_group_state`.
@@ -83,30 +83,34 @@ pub struct Report<P> {
     pub journal: Vec<String>,
 }
 
-trait Application {
+/// The code around clients. Crates above this one bring their own.
+pub trait Application {
+    type Program: Program;
     type Promise;
     /// The requests that may be late.
     const APIS: &'static [ApiKey];
 
-    fn start(stage: &mut Stage) -> Self;
+    fn start(stage: &mut Stage<Self::Program>) -> Self;
     /// Takes the clients' news and gives them work; new work only while `is_loaded`.
-    fn poll(&mut self, stage: &mut Stage, is_loaded: bool);
+    fn poll(&mut self, stage: &mut Stage<Self::Program>, is_loaded: bool);
     /// Starts a worker in the place of one that is killed, or that only stands still.
-    fn replace_worker(&mut self, stage: &mut Stage, is_killed: bool);
-    fn is_done(&self, stage: &Stage) -> bool;
-    fn judge(self, stage: &Stage) -> Checks<Self::Promise>;
+    fn replace_worker(&mut self, stage: &mut Stage<Self::Program>, is_killed: bool);
+    fn is_done(&self, stage: &Stage<Self::Program>) -> bool;
+    fn judge(self, stage: &Stage<Self::Program>) -> Checks<Self::Promise>;
 }
 
 /// The cluster that an application runs on.
-struct Stage {
-    world: World<SimDisk, Client>,
-    rng: Rng,
+#[derive(Debug)]
+pub struct Stage<P: Program = Client> {
+    pub world: World<SimDisk, P>,
+    pub rng: Rng,
     bootstrap: Vec<Target>,
     syncs_first: bool,
     journal: Vec<String>,
 }
 
-fn run<A: Application>(seed: u64, mutation: Option<Mutation>) -> Report<A::Promise> {
+/// Runs an application through the faults of one seed.
+pub fn run<A: Application>(seed: u64, mutation: Option<Mutation>) -> Report<A::Promise> {
     let mut stage = Stage::new(seed, Planted::new(mutation));
     let mut application = A::start(&mut stage);
     stage.pass(&mut application, 3_000, true, None);
@@ -129,7 +133,7 @@ fn run<A: Application>(seed: u64, mutation: Option<Mutation>) -> Report<A::Promi
     Report { hash, faults, checks: application.judge(&stage), tally, journal: stage.journal }
 }
 
-impl Stage {
+impl<P: Program> Stage<P> {
     fn new(seed: u64, planted: Planted) -> Self {
         let mut rng = Rng::from_seed(seed);
         let shape = Shape {
@@ -169,7 +173,7 @@ impl Stage {
         }
     }
 
-    fn session(&self) -> SessionConfig {
+    pub fn session(&self) -> SessionConfig {
         SessionConfig {
             bootstrap: self.bootstrap.clone(),
             request_timeout_ms: REQUEST_TIMEOUT_MS,
@@ -181,11 +185,11 @@ impl Stage {
         all[self.rng.below(all.len() as u64) as usize]
     }
 
-    fn note(&mut self, event: std::fmt::Arguments<'_>) {
+    pub fn note(&mut self, event: std::fmt::Arguments<'_>) {
         self.journal.push(format!("{} {event}", self.world.now().monotonic.0));
     }
 
-    fn strike<A: Application>(&mut self, application: &mut A, fault: Fault) {
+    fn strike<A: Application<Program = P>>(&mut self, application: &mut A, fault: Fault) {
         let (id, lasts_ms) = (self.pick(&NODES), 300 + self.rng.below(3_000));
         self.note(format_args!("{fault:?} (of {id}, if it is of a node) for {lasts_ms} ms"));
         let mut late = None;
@@ -224,7 +228,7 @@ impl Stage {
     /// Lets time pass. `late` names the frames to hold back: an API, and whether its responses.
     fn pass(
         &mut self,
-        application: &mut impl Application,
+        application: &mut impl Application<Program = P>,
         ms: i64,
         is_loaded: bool,
         late: Option<(ApiKey, bool)>,

@@ -72,6 +72,7 @@ fn is_poison(number: u64) -> bool {
 }
 
 impl Application for Queue {
+    type Program = Client;
     type Promise = Promise;
     const APIS: &'static [ApiKey] = &[ApiKey::ShareFetch, ApiKey::ShareGroupHeartbeat];
 

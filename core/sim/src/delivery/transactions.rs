@@ -79,6 +79,7 @@ struct Attempt {
 }
 
 impl Application for Copiers {
+    type Program = Client;
     type Promise = Promise;
     const APIS: &'static [ApiKey] = &[
         ApiKey::EndTxn,
@@ -264,6 +265,7 @@ impl Worker {
             group_id: GROUP.into(),
             member,
             offsets: offsets.into_iter().collect(),
+            metadata: Vec::new(),
         });
         stage.note(format_args!("transaction {index} of worker {} copies up to {ends:?}", self.slot));
         attempts.push(Attempt { sent: records.len(), ..Attempt::default() });

@@ -201,7 +201,9 @@ impl ShareGroups {
             }
             (Step::Alter(planned), [reply]) => {
                 let answer: AlterShareGroupOffsetsResponse = reply.decode()?;
-                check(answer.error_code, answer.error_message.as_deref())?;
+                let names: Vec<_> = planned.keys().map(|(topic, index)| format!("{topic}-{index}")).collect();
+                let sentence = "Failed altering group offsets for the following partitions";
+                check(answer.error_code, Some(&format!("{sentence}: [{}]", names.join(", "))))?;
                 let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
                 partitions.try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
                 summary::reset(&[(self.id.clone(), planned.clone())].into())

@@ -58,11 +58,7 @@ impl Group {
             .subtopologies()
             .flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics));
         let named = named.map(|topic| topic.name.clone()).filter(|name| !self.is_source(name)).into_set();
-        let (own, others): (Vec<Str>, _) = named.into_iter().partition(|name| {
-            let is_of_join = name.contains("-KTABLE-FK-JOIN-SUBSCRIPTION-") && name.ends_with("-topic");
-            name.starts_with(&format!("{id}-"))
-                && (is_of_join || INTERNAL_ENDINGS.iter().any(|it| name.ends_with(it)))
-        });
+        let (own, others): (Vec<Str>, _) = named.into_iter().partition(|name| is_internal(id, name));
         for name in others {
             out.push_str(&format!(
                 "\nError: The internal topic '{name}' is not inferred as internal and thus will not be \
@@ -146,6 +142,13 @@ impl Group {
         });
         of_group(&self.described.group_id, heads, rows, verbose)
     }
+}
+
+/// Whether Kafka Streams gives such a name to a topic of the application `id`.
+pub fn is_internal(id: &str, name: &str) -> bool {
+    let is_of_join = name.contains("-KTABLE-FK-JOIN-SUBSCRIPTION-") && name.ends_with("-topic");
+    name.starts_with(&format!("{id}-"))
+        && (is_of_join || INTERNAL_ENDINGS.iter().any(|it| name.ends_with(it)))
 }
 
 /// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `

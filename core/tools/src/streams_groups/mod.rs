@@ -2,6 +2,7 @@
 //!
 //! Offsets are reset and deleted by the steps of `kafka-consumer-groups`.
 
+pub mod application_reset;
 mod group;
 mod options;
 mod summary;

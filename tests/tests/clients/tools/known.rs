@@ -20,10 +20,10 @@ pub const KNOWN: &[Known] = &[
         why: "the versions that Apache Kafka 4 has removed are advertised",
     },
     Known {
-        step: "kafka-reassign-partitions --execute --reassignment-json-file {dir}/broken.json",
+        step: "-json-file {dir}/broken.json",
         tool: "Ottla",
         broker: "",
-        why: "where JSON is broken Java names the letter at which its parser stopped",
+        why: "for broken JSON we name the file, the line and the column",
     },
     Known {
         step: "--print-metrics",

@@ -270,11 +270,17 @@ impl Transactions {
 }
 
 fn commit_of(offsets: &GroupOffsets) -> TxnOffsetCommitRequest {
-    let partitions = offsets.offsets.iter().map(|(at, offset)| {
+    let partitions = offsets.offsets.iter().enumerate().map(|(index, (at, offset))| {
+        let committed_metadata = Some(offsets.metadata.get(index).cloned().unwrap_or_default());
         let (partition_index, committed_offset) = (at.partition, *offset);
         (
             at.topic.clone(),
-            TxnOffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() },
+            TxnOffsetCommitRequestPartition {
+                partition_index,
+                committed_offset,
+                committed_metadata,
+                ..Default::default()
+            },
         )
     });
     let (member_id, generation_id) = offsets.member.clone().unwrap_or((Str::default(), -1));

@@ -6,8 +6,8 @@ use ottla_node::security::jaas::{self, Module};
 use ottla_node::security::login::Credentials;
 use ottla_node::security::{Keys, Mechanism, oauth};
 
-use super::identity_provider::{TOKEN_URL, Tokens};
-use super::now_ms;
+use crate::identity_provider::{TOKEN_URL, Tokens};
+use crate::process::now_ms;
 
 /// The source of a login's credentials.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ impl Source {
     }
 }
 
-pub(super) fn bearer(secret: String) -> Credentials {
+pub fn bearer(secret: String) -> Credentials {
     Credentials { mechanism: Mechanism::OAuthBearer, name: String::new(), secret, is_token: false }
 }
 
@@ -71,7 +71,7 @@ pub fn jaas_file() -> Result<jaas::File, String> {
     jaas::File::parse(&path, &text)
 }
 
-pub(super) fn jaas_path() -> Option<String> {
+pub fn jaas_path() -> Option<String> {
     ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"].into_iter().find_map(|variable| {
         let options = std::env::var(variable).ok()?;
         let path = options.rsplit_once("-Djava.security.auth.login.config=")?.1.split_whitespace().next()?;

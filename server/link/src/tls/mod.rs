@@ -179,7 +179,7 @@ fn identity(keys: &Keys, provider: &CryptoProvider) -> Result<Option<Arc<SingleC
     let own = all.clone().find(|(_, it)| key.public_key().is_some_and(|key| *key == *it.public_key));
     let own = own.ok_or_else(|| keys.blame(place, "no certificate belongs to the private key"))?;
     if u64::try_from(own.1.not_after).unwrap_or(0) < UnixTime::now().as_secs() {
-        crate::logging::warn_once(&keys.blame(place, "the certificate has expired"));
+        crate::process::warn_once(&keys.blame(place, "the certificate has expired"));
     }
     let chain = std::iter::successors(Some(own), |(_, last)| {
         all.clone().find(|(_, it)| it.subject == last.issuer && last.subject != last.issuer)

@@ -10,16 +10,15 @@ use bytes::{Buf, Bytes, BytesMut};
 use ottla_client::network::Target;
 use ottla_node::config::SecurityProtocol;
 use ottla_node::security::Keys;
-use ottla_node::security::jaas::Module;
+use ottla_node::security::jaas::{self, Module};
 use ottla_node::security::login::{Login, Progress};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::frames::RESPONSE_BYTES_MAX;
-use crate::security::credentials::Source;
-use crate::security::nonce;
+use crate::credentials::{Source, jaas_file};
+use crate::process::nonce;
 use crate::tls::Connector;
 use crate::transport::{Reader, Transport, Writer};
 
@@ -27,6 +26,9 @@ use crate::transport::{Reader, Transport, Writer};
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A renewed login is answered after the requests before it, which may wait for records.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest response of another node that is read: what it may answer to a fetch, and room beside
+/// it.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Bytes read at a time.
 const READ_BYTES: usize = 64 << 10;
 
@@ -72,6 +74,15 @@ impl Dialer {
         })
     }
 
+    /// The same with the JAAS file that `KAFKA_OPTS` names.
+    pub fn of_program(keys: &Keys) -> Result<Self, String> {
+        let logs_in =
+            keys.get("security.protocol").is_some_and(|it| it.to_ascii_uppercase().starts_with("SASL"));
+        let file =
+            if logs_in && keys.get(jaas::KEY).is_none() { jaas_file()? } else { jaas::File::default() };
+        Self::of_client(keys, file.section("KafkaClient"))
+    }
+
     /// Whether links have neither TLS nor a login.
     pub fn is_plain(&self) -> bool {
         self.tls.is_none() && self.login.is_none()
@@ -102,7 +113,7 @@ impl Dialer {
 }
 
 /// A link without a login over a connection that stands.
-pub(crate) fn halves(Transport { reader, writer }: Transport) -> (Sender, Receiver) {
+pub fn halves(Transport { reader, writer }: Transport) -> (Sender, Receiver) {
     let receiver = Receiver { reader, buffer: BytesMut::with_capacity(READ_BYTES), login_answers: None };
     (Sender { writer, renewal: None, login_answers: mpsc::channel(1).1 }, receiver)
 }
@@ -194,7 +205,7 @@ pub fn refusal(error: &io::Error) -> Option<String> {
 }
 
 /// Connects, and shakes hands if there is TLS.
-pub(crate) async fn transport(target: &Target, tls: Option<&Connector>) -> io::Result<Transport> {
+pub async fn transport(target: &Target, tls: Option<&Connector>) -> io::Result<Transport> {
     shake_hands(connect(target).await?, target, tls).await
 }
 
@@ -208,7 +219,7 @@ async fn shake_hands(stream: TcpStream, target: &Target, tls: Option<&Connector>
 /// Tries every address of a name. The connection counts as refused if all of them refuse it, but
 /// for those of a kind that this machine has not: `localhost` may have one of IPv6 where there is
 /// no IPv6.
-pub(crate) async fn connect(target: &Target) -> io::Result<TcpStream> {
+pub async fn connect(target: &Target) -> io::Result<TcpStream> {
     let mut failures = Vec::new();
     for address in timeout(SETUP_TIMEOUT, lookup_host((&*target.host, target.port))).await?? {
         match timeout(SETUP_TIMEOUT, TcpStream::connect(address))

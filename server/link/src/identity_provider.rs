@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-use axum::http::Uri;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::Uri;
 use ottla_base::json::Json;
 use ottla_client::network::Target;
 use ottla_node::security::Keys;
@@ -15,11 +15,11 @@ use ottla_node::security::oauth::{self, JWKS_URL, Signers};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::now_ms;
+use crate::process::now_ms;
 use crate::tls::Connector;
 use crate::{link, links};
 
-pub(super) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// Tokens with unknown keys have the provider asked no more often than this.
@@ -27,7 +27,7 @@ const PAUSE_MS: i64 = 10_000;
 
 /// A JSON Web Key Set (RFC 7517) that is kept fresh.
 #[derive(Debug)]
-pub(super) struct KeySet {
+pub struct KeySet {
     endpoint: Endpoint,
     keys: RwLock<Vec<Json>>,
     refresh_ms: i64,
@@ -118,7 +118,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    pub(super) fn new(keys: &Keys, module: &Module) -> Result<Self, String> {
+    pub fn new(keys: &Keys, module: &Module) -> Result<Self, String> {
         let endpoint = Endpoint::new(keys, TOKEN_URL, module)?;
         let given = |key, option| keys.get(&format!("sasl.oauthbearer.{key}")).or(module.option(option));
         let id = given("client.credentials.client.id", "clientId");
@@ -141,7 +141,7 @@ impl Tokens {
     }
 
     /// A token is used for half of its life, so that a renewed login has a new one.
-    pub(super) async fn current(&self) -> Result<String, String> {
+    pub async fn current(&self) -> Result<String, String> {
         let mut held = self.held.lock().await;
         if held.1 <= now_ms() {
             let answer = self.endpoint.ask("POST", &self.headers, &self.form).await?;

@@ -1,0 +1,13 @@
+//! Connections to Kafka's brokers: TCP, TLS and logins.
+//!
+//! Nodes, tools and stream applications all open theirs here. [`links::Links`] carries out the
+//! effects of a client without IO.
+
+pub mod credentials;
+pub mod identity_provider;
+pub mod link;
+pub mod links;
+pub mod process;
+pub mod text;
+pub mod tls;
+pub mod transport;

@@ -1,0 +1,69 @@
+//! The clocks, randomness, signals and warnings of the process that holds links.
+
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use ottla_base::time::{self, Now};
+use ring::rand::{SecureRandom as _, SystemRandom};
+
+/// How long a sentence is not repeated that clients would have said again with each request.
+const REPEATED_AFTER: Duration = Duration::from_secs(60);
+
+/// Both clocks; the monotonic one counts from `started`.
+pub fn now(started: Instant) -> Now {
+    let monotonic = time::Instant(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
+    Now { monotonic, wall: now_ms() }
+}
+
+/// The wall clock.
+pub fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}
+
+/// 144 bits from the system, as letters, digits, `-` and `_`.
+pub fn nonce() -> io::Result<String> {
+    let mut bytes = [0; 18];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random bytes"))?;
+    Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
+}
+
+/// Calls `goes_on` at each Ctrl-C or SIGTERM, until it returns false.
+pub fn wait_for_interrupts(mut goes_on: impl FnMut() -> bool) {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_io().build() else { return };
+    runtime.block_on(async {
+        let Ok(mut terminate) = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
+        else {
+            return;
+        };
+        loop {
+            tokio::select! {
+                _ = tokio::signal::ctrl_c() => {}
+                _ = terminate.recv() => {}
+            }
+            if !goes_on() {
+                return;
+            }
+        }
+    });
+}
+
+/// Warns, at most once a minute of the same thing.
+pub fn warn_once(sentence: &str) {
+    if is_news(sentence) {
+        tracing::warn!(target: "kafka.server", "{sentence}");
+    }
+}
+
+/// Whether a sentence was not said within the last minute: clients ask again and again.
+fn is_news(sentence: &str) -> bool {
+    static SAID: Mutex<Vec<(String, Instant)>> = Mutex::new(Vec::new());
+    let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
+    said.retain(|(_, at)| at.elapsed() < REPEATED_AFTER);
+    let is_news = said.iter().all(|(other, _)| other != sentence);
+    if is_news {
+        said.push((sentence.to_owned(), Instant::now()));
+    }
+    is_news
+}

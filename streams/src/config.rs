@@ -1,0 +1,221 @@
+//! An application's settings, by the keys of Kafka Streams.
+
+use std::ops::RangeInclusive;
+
+use ottla_client::{AutoOffsetReset, ConsumerConfig, ProducerConfig, SessionConfig, Target};
+use ottla_log::record::{Compression, CompressionType};
+use ottla_node::config::parse_properties;
+use ottla_node::security::Keys;
+use ottla_protocol::Str;
+
+use crate::{ErrorKind, Result};
+
+const INT_MAX: i64 = i32::MAX as i64;
+
+/// Keys whose effect in Java is missing here: the one value that is taken, and advice.
+const UNSUPPORTED: [(&str, &str, &str); 5] = [
+    ("group.protocol", "streams", "only streams groups are spoken"),
+    ("group.instance.id", "", "streams groups have no static members"),
+    ("num.standby.replicas", "0", "set streams.num.standby.replicas of the group with kafka-configs"),
+    ("topology.optimization", "none", "topologies run as they are written"),
+    ("default.timestamp.extractor", "", "use Consumed::timestamps"),
+];
+
+/// Keys and values. They are checked when the application starts.
+#[derive(Clone, Default)]
+pub struct StreamsConfig(pub(crate) Keys);
+
+impl StreamsConfig {
+    pub fn new(application_id: &str, bootstrap_servers: &str) -> Self {
+        Self::default().set("application.id", application_id).set("bootstrap.servers", bootstrap_servers)
+    }
+
+    #[must_use]
+    pub fn set(mut self, key: &str, value: impl ToString) -> Self {
+        self.0.set(key, &value.to_string(), "StreamsConfig");
+        self
+    }
+
+    /// Adds the text of a properties file; `path` names it in errors.
+    pub fn with_properties(mut self, path: &str, text: &str) -> Result<Self> {
+        parse_properties(text).map_err(|cause| ErrorKind::Config.because(cause).at(path))?;
+        self.0.read(path, text);
+        Ok(self)
+    }
+}
+
+/// The same, checked.
+pub(crate) struct Settings {
+    pub application_id: Str,
+    pub is_exactly_once: bool,
+    pub commit_interval_ms: i64,
+    pub transaction_timeout_ms: i32,
+    pub rebalance_timeout_ms: i32,
+    pub purge_interval_ms: i64,
+    pub threads: usize,
+    /// One thread's share of `statestore.cache.max.bytes`.
+    pub cache_bytes_max: usize,
+    pub task_idle_ms_max: i64,
+    pub auto_offset_reset: AutoOffsetReset,
+    pub endpoint: Option<Target>,
+    pub replication_factor: i16,
+    pub topic_configs: Vec<(String, String)>,
+    pub additional_retention_ms: i64,
+    /// The kinds of errors after which processing continues.
+    pub skipped: Vec<ErrorKind>,
+    pub dead_letter_topic: Option<Str>,
+    pub consumer: ConsumerConfig,
+    pub producer: ProducerConfig,
+}
+
+impl Settings {
+    /// The error is a sentence.
+    pub fn read(keys: &Keys) -> Result<Self, String> {
+        for (key, taken, advice) in UNSUPPORTED {
+            if keys.get(key).is_some_and(|value| !value.eq_ignore_ascii_case(taken)) {
+                return Err(keys.blame(key, advice));
+            }
+        }
+        let id = keys.get("application.id").filter(|id| is_legal_name(id));
+        let id = id.ok_or_else(|| keys.blame("application.id", LEGAL_NAME))?;
+        let (of_consumer, of_producer) = (&keys.within("consumer"), &keys.within("producer"));
+        let guarantees = [("at_least_once", false), ("exactly_once_v2", true)];
+        let is_exactly_once = choice(keys, "processing.guarantee", &guarantees)?;
+        let commit_interval_ms =
+            number(keys, "commit.interval.ms", if is_exactly_once { 100 } else { 30_000 }, 0..=i64::MAX)?;
+        let transaction_timeout_ms = number(of_producer, "transaction.timeout.ms", 10_000, 1..=INT_MAX)?;
+        if is_exactly_once && transaction_timeout_ms <= commit_interval_ms {
+            return Err(keys.blame("commit.interval.ms", "it has to be below transaction.timeout.ms"));
+        }
+        let threads = number(keys, "num.stream.threads", 1, 1..=1_024)?;
+        let cache_bytes = number(keys, "statestore.cache.max.bytes", 10 << 20, 0..=i64::MAX)?;
+        let resets = [
+            ("earliest", AutoOffsetReset::Earliest),
+            ("latest", AutoOffsetReset::Latest),
+            ("none", AutoOffsetReset::None),
+        ];
+        let topic_configs =
+            keys.iter().filter_map(|(key, value)| Some((key.strip_prefix("topic.")?.into(), value.into())));
+        let additional = "windowstore.changelog.additional.retention.ms";
+        Ok(Self {
+            application_id: id.into(),
+            is_exactly_once,
+            commit_interval_ms,
+            transaction_timeout_ms: transaction_timeout_ms as i32,
+            rebalance_timeout_ms: number(of_consumer, "max.poll.interval.ms", 300_000, 1..=INT_MAX)? as i32,
+            purge_interval_ms: number(keys, "repartition.purge.interval.ms", 30_000, 0..=i64::MAX)?,
+            threads: threads as usize,
+            cache_bytes_max: (cache_bytes / threads).try_into().unwrap_or(usize::MAX),
+            task_idle_ms_max: number(keys, "max.task.idle.ms", 0, -1..=i64::MAX)?,
+            auto_offset_reset: choice(of_consumer, "auto.offset.reset", &resets)?,
+            endpoint: addresses(keys, "application.server")?.pop(),
+            replication_factor: number(keys, "replication.factor", -1, -1..=i16::MAX.into())? as i16,
+            topic_configs: topic_configs.collect(),
+            additional_retention_ms: number(keys, additional, 86_400_000, 0..=i64::MAX)?,
+            skipped: skipped(keys)?,
+            dead_letter_topic: keys.get("errors.dead.letter.queue.topic.name").map(Str::from),
+            consumer: consumer(of_consumer, is_exactly_once)?,
+            producer: producer(of_producer)?,
+        })
+    }
+}
+
+pub(crate) const LEGAL_NAME: &str = "a name has 1 to 200 ASCII letters, digits, '.', '_' and '-'";
+
+/// Whether a name can be part of the names of topics and directories.
+pub(crate) fn is_legal_name(name: &str) -> bool {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    is_plain && name.len() <= 200 && !matches!(name, "" | "." | "..")
+}
+
+fn session(keys: &Keys) -> Result<SessionConfig, String> {
+    let bootstrap = addresses(keys, "bootstrap.servers")?;
+    if bootstrap.is_empty() {
+        return Err(keys.blame("bootstrap.servers", "it needs a broker's host:port"));
+    }
+    Ok(SessionConfig {
+        bootstrap,
+        client_id: keys.get("client.id").or(keys.get("application.id")).unwrap_or_default().into(),
+        request_timeout_ms: number(keys, "request.timeout.ms", 30_000, 1..=INT_MAX)?,
+        retry_backoff_ms: number(keys, "retry.backoff.ms", 100, 1..=INT_MAX)?,
+        metadata_max_age_ms: number(keys, "metadata.max.age.ms", 300_000, 1..=INT_MAX)?,
+        ..SessionConfig::default()
+    })
+}
+
+fn consumer(keys: &Keys, is_exactly_once: bool) -> Result<ConsumerConfig, String> {
+    let levels = [("read_uncommitted", is_exactly_once), ("read_committed", true)];
+    Ok(ConsumerConfig {
+        session: session(keys)?,
+        // Inputs, repartition topics and changelogs each begin anew in their own way.
+        auto_offset_reset: AutoOffsetReset::None,
+        read_committed: choice(keys, "isolation.level", &levels)?,
+        enable_auto_commit: false,
+        fetch_max_wait_ms: number(keys, "fetch.max.wait.ms", 500, 0..=INT_MAX)? as i32,
+        fetch_max_bytes: number(keys, "fetch.max.bytes", 50 << 20, 1..=INT_MAX)? as i32,
+        max_partition_fetch_bytes: number(keys, "max.partition.fetch.bytes", 1 << 20, 1..=INT_MAX)? as i32,
+        ..ConsumerConfig::default()
+    })
+}
+
+fn producer(keys: &Keys) -> Result<ProducerConfig, String> {
+    use CompressionType::{Gzip, Lz4, Snappy, Zstd};
+    let codecs =
+        [("none", CompressionType::None), ("gzip", Gzip), ("snappy", Snappy), ("lz4", Lz4), ("zstd", Zstd)];
+    Ok(ProducerConfig {
+        session: session(keys)?,
+        compression: Compression::from(choice(keys, "compression.type", &codecs)?),
+        linger_ms: number(keys, "linger.ms", 10, 0..=INT_MAX)?,
+        // A partition has one batch under way at a time, so batches are larger than Java's.
+        batch_size: number(keys, "batch.size", 256 << 10, 0..=INT_MAX)? as usize,
+        max_request_size: number(keys, "max.request.size", 1 << 20, 1..=INT_MAX)? as usize,
+        max_block_ms: number(keys, "max.block.ms", 60_000, 1..=INT_MAX)?,
+        delivery_timeout_ms: number(keys, "delivery.timeout.ms", 120_000, 1..=INT_MAX)?,
+        ..ProducerConfig::default()
+    })
+}
+
+fn skipped(keys: &Keys) -> Result<Vec<ErrorKind>, String> {
+    let rules = [
+        ("deserialization.exception.handler", ErrorKind::Deserialization),
+        ("processing.exception.handler", ErrorKind::Processing),
+        ("production.exception.handler", ErrorKind::Production),
+    ];
+    let mut skipped = Vec::new();
+    for (key, kind) in rules {
+        let continues = match keys.get(key).and_then(|it| it.strip_prefix("org.apache.kafka.streams.errors."))
+        {
+            Some(class) => class.starts_with("LogAndContinue"),
+            None => choice(keys, key, &[("fail", false), ("continue", true)])?,
+        };
+        skipped.extend(continues.then_some(kind));
+    }
+    Ok(skipped)
+}
+
+pub(crate) fn number(
+    keys: &Keys,
+    key: &str,
+    default: i64,
+    bounds: RangeInclusive<i64>,
+) -> Result<i64, String> {
+    let number = Some(keys.number(key, default)?).filter(|number| bounds.contains(number));
+    number.ok_or_else(|| keys.blame(key, format!("it has to be from {} to {}", bounds.start(), bounds.end())))
+}
+
+/// The first choice is the default.
+fn choice<T: Copy>(keys: &Keys, key: &str, choices: &[(&str, T)]) -> Result<T, String> {
+    let chosen = choices.iter().find(|(name, _)| keys.get(key).is_none_or(|value| value == *name));
+    chosen.map(|(_, value)| *value).ok_or_else(|| {
+        let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
+        keys.blame(key, format!("it has to be one of {}", names.join(", ")))
+    })
+}
+
+fn addresses(keys: &Keys, key: &str) -> Result<Vec<Target>, String> {
+    let parse = |address: &str| {
+        let target = address.rsplit("://").next().and_then(Target::parse);
+        target.ok_or_else(|| keys.blame(key, format!("{address} is no host:port")))
+    };
+    keys.list(key).into_iter().map(parse).collect()
+}

@@ -1,0 +1,179 @@
+//! A record's way into the aggregates of its key, for each kind of window.
+
+use std::sync::Arc;
+
+use super::change::Change;
+use super::{SessionWindows, TimeWindows};
+use crate::topology::StoreId;
+use crate::{Context, Record, Result, Serde, Session, Shared, Windowed};
+
+/// The parts of an aggregation that all of its streams share.
+#[derive(Clone)]
+pub struct Aggregate<K, A> {
+    pub store: StoreId,
+    /// `reduce` has no initial value.
+    pub initial: Initial<A>,
+    pub merge: Merge<K, A>,
+}
+
+pub type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
+/// Only sessions merge.
+pub type Merge<K, A> = Option<Arc<dyn Fn(&K, A, A) -> A + Send + Sync>>;
+pub type Add<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send + Sync>;
+
+/// One record that is being aggregated.
+pub struct Fold<'a, K, V, A> {
+    pub(super) aggregate: &'a Aggregate<K, A>,
+    pub(super) add: &'a Add<K, V, A>,
+    pub(super) record: &'a Record<K, V>,
+}
+
+/// The times of a kind of window, in ms.
+#[derive(Debug)]
+pub struct Times {
+    pub is_valid: bool,
+    /// Sessions have none.
+    pub size: Option<i64>,
+    /// From a window's end to its last change.
+    pub grace: i64,
+    pub retention: i64,
+}
+
+pub trait Windows: Copy + Shared {
+    /// The key of the resulting table.
+    type Key<K: Serde>: Serde;
+
+    fn times(self) -> Option<Times>;
+
+    fn fold<K: Serde, V: Serde, A: Serde>(
+        self,
+        cx: &mut Context<'_, Self::Key<K>, Change<A>>,
+        fold: &Fold<'_, K, V, A>,
+    ) -> Result;
+}
+
+/// Windows that never merge.
+pub trait Fixed: Windows {}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Unwindowed;
+
+impl Fixed for Unwindowed {}
+impl Fixed for TimeWindows {}
+
+impl<K: Serde, V: Serde, A: Serde> Fold<'_, K, V, A> {
+    /// Adds the record to an aggregate, or to the initial value, and stores that under `key`.
+    pub fn onto<W: Serde>(
+        &self,
+        cx: &mut Context<'_, W, Change<A>>,
+        key: W,
+        before: Option<(A, i64)>,
+    ) -> Result {
+        let (store, record) = (self.aggregate.store, self.record);
+        let (before, its_time) = before.unzip();
+        let before = before.or_else(&*self.aggregate.initial);
+        let old = before.as_ref().filter(|_| cx.needs_old_value(store)).cloned();
+        let change = Change::new((self.add)(&record.key, &record.value, before), old);
+        cx.update(
+            Some(store),
+            record.with(key, change).with_timestamp(record.timestamp.max(its_time.unwrap_or(0))),
+        )
+    }
+
+    fn onto_stored<W: Serde>(&self, cx: &mut Context<'_, W, Change<A>>, key: W) -> Result {
+        let before = cx.task.reader(self.aggregate.store).get(&key)?;
+        self.onto(cx, key, before)
+    }
+}
+
+impl Windows for Unwindowed {
+    type Key<K: Serde> = K;
+
+    fn times(self) -> Option<Times> {
+        None
+    }
+
+    fn fold<K: Serde, V: Serde, A: Serde>(
+        self,
+        cx: &mut Context<'_, K, Change<A>>,
+        fold: &Fold<'_, K, V, A>,
+    ) -> Result {
+        if fold.record.value.is_null() { Ok(()) } else { fold.onto_stored(cx, fold.record.key.clone()) }
+    }
+}
+
+impl Windows for TimeWindows {
+    type Key<K: Serde> = Windowed<K>;
+
+    fn times(self) -> Option<Times> {
+        Some(Times {
+            is_valid: (1..=self.size_ms).contains(&self.advance_ms),
+            size: Some(self.size_ms),
+            grace: self.grace_ms,
+            retention: self.size_ms.saturating_add(self.grace_ms),
+        })
+    }
+
+    fn fold<K: Serde, V: Serde, A: Serde>(
+        self,
+        cx: &mut Context<'_, Windowed<K>, Change<A>>,
+        fold: &Fold<'_, K, V, A>,
+    ) -> Result {
+        let Record { key, timestamp, .. } = fold.record;
+        let closed_until = cx.task.observe(cx.node, *timestamp) - self.grace_ms;
+        let first = (timestamp - self.size_ms + self.advance_ms).max(0) / self.advance_ms;
+        for start in (first..=timestamp / self.advance_ms).map(|index| index * self.advance_ms) {
+            let end = start.saturating_add(self.size_ms);
+            if end > closed_until {
+                fold.onto_stored(cx, Windowed { key: key.clone(), start, end })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Windows for SessionWindows {
+    type Key<K: Serde> = Session<K>;
+
+    fn times(self) -> Option<Times> {
+        let grace = self.gap_ms.saturating_add(self.grace_ms);
+        Some(Times { is_valid: self.gap_ms > 0, size: None, grace, retention: grace })
+    }
+
+    fn fold<K: Serde, V: Serde, A: Serde>(
+        self,
+        cx: &mut Context<'_, Session<K>, Change<A>>,
+        fold: &Fold<'_, K, V, A>,
+    ) -> Result {
+        let (Aggregate { store, initial, merge }, record) = (fold.aggregate, fold.record);
+        let (key, time) = (&record.key, record.timestamp);
+        let open_from = cx.task.observe(cx.node, time) - self.gap_ms.saturating_add(self.grace_ms);
+        let mut near = cx.task.reader(*store).windows::<Session<K>, A>(key, time - self.gap_ms, i64::MAX)?;
+        near.retain(|(session, ..)| session.start <= time.saturating_add(self.gap_ms));
+        let (start, end) =
+            near.iter().fold((time, time), |(start, end), (it, ..)| (start.min(it.start), end.max(it.end)));
+        if end < open_from {
+            return Ok(());
+        }
+        // The changelog has the record's time, and the change downstream the session's end.
+        let mut update = |session: Session<K>, change: Change<A>| {
+            cx.task.put(*store, &session, &change.new, time, &record.headers)?;
+            let end = session.end;
+            if cx.is_cached(*store) { Ok(()) } else { cx.forward_change(Record::new(session, change, end)) }
+        };
+        let mut merged = initial();
+        for (session, value, _) in near {
+            if start != end {
+                update(session, Change::new(None, Some(value.clone())))?;
+            }
+            merged = Some(match merged.zip(merge.as_ref()) {
+                Some((merged, merge)) => merge(key, merged, value),
+                None => value,
+            });
+        }
+        update(
+            Session { key: key.clone(), start, end },
+            Change::new((fold.add)(key, &record.value, merged), None),
+        )
+    }
+}

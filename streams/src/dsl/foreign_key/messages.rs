@@ -1,0 +1,96 @@
+//! The values in the two topics of a foreign key join, in Java's bytes.
+
+use bytes::Bytes;
+
+use super::murmur3::murmur3;
+use crate::serdes::{bytes_of, not_null, take, take_last, unreadable};
+use crate::{Result, Serde};
+
+/// This bit of the first byte is set if no hash follows. The others are the version.
+const NO_HASH: u8 = 0x80;
+
+/// Of a left value; `None` for a deleted row.
+pub type Hash = Option<[u8; 16]>;
+
+pub fn hash(value: &impl Serde) -> Result<Hash> {
+    Ok(value.serialize()?.as_deref().map(murmur3))
+}
+
+#[derive(Clone, Copy)]
+pub enum Instruction {
+    Cancel = 0,
+    CancelAndAnswer = 1,
+    AnswerAlways = 2,
+    AnswerIfPresent = 3,
+}
+
+#[derive(Clone)]
+pub struct Subscription {
+    pub instruction: Instruction,
+    pub hash: Hash,
+    pub primary_key: Bytes,
+    /// The left row's partition, from version 1 on.
+    pub partition: Option<u32>,
+}
+
+#[derive(Clone)]
+pub struct Response<V> {
+    pub hash: Hash,
+    pub row: Option<V>,
+    /// The partition that it goes to; not part of its bytes.
+    pub partition: Option<u32>,
+}
+
+impl Subscription {
+    pub fn answer<V>(self, row: Option<V>) -> (Bytes, Response<V>) {
+        (self.primary_key, Response { hash: self.hash, row, partition: self.partition })
+    }
+}
+
+impl Serde for Subscription {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        let head = [first_byte(self.partition.is_some().into(), self.hash), self.instruction as u8];
+        let hash = self.hash.as_slice().as_flattened();
+        Ok(Some([&head[..], hash, &self.primary_key, &bytes_of(&self.partition)?].concat().into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let rest = &mut not_null(bytes)?;
+        let [first, instruction] = take(rest)?;
+        let instruction = match instruction {
+            0 => Instruction::Cancel,
+            1 => Instruction::CancelAndAnswer,
+            2 => Instruction::AnswerAlways,
+            3 => Instruction::AnswerIfPresent,
+            other => return Err(unreadable(format!("a subscription has the unknown instruction {other}"))),
+        };
+        let hash = take_hash(first, 1, rest)?;
+        let partition = (first & !NO_HASH > 0).then(|| take_last(rest)).transpose()?.map(u32::from_be_bytes);
+        Ok(Self { instruction, hash, primary_key: Bytes::copy_from_slice(rest), partition })
+    }
+}
+
+impl<V: Serde> Serde for Response<V> {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        let hash = self.hash.as_slice().as_flattened();
+        Ok(Some([&[first_byte(0, self.hash)][..], hash, &bytes_of(&self.row)?].concat().into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let mut rest = not_null(bytes)?;
+        let [first] = take(&mut rest)?;
+        let hash = take_hash(first, 0, &mut rest)?;
+        Ok(Self { hash, row: Serde::deserialize(Some(rest).filter(|row| !row.is_empty()))?, partition: None })
+    }
+}
+
+fn first_byte(version: u8, hash: Hash) -> u8 {
+    if hash.is_some() { version } else { version | NO_HASH }
+}
+
+fn take_hash(first: u8, version_max: u8, rest: &mut &[u8]) -> Result<Hash> {
+    if first & !NO_HASH > version_max {
+        return Err(unreadable("it is of a later version of the foreign key join"));
+    }
+    (first & NO_HASH == 0).then(|| take(rest)).transpose()
+}

@@ -1,0 +1,38 @@
+//! MurmurHash3 for x64 with 128 bits, at the seed of Kafka Streams.
+
+const SEED: u64 = 104_729;
+const C1: u64 = 0x87c3_7b91_1142_53d5;
+const C2: u64 = 0x4cf5_ad43_2745_937f;
+
+pub fn murmur3(bytes: &[u8]) -> [u8; 16] {
+    let (mut a, mut b) = (SEED, SEED);
+    let (blocks, tail) = bytes.as_chunks::<16>();
+    for block in blocks {
+        let (low, high) = scrambled(block);
+        a = (a ^ low).rotate_left(27).wrapping_add(b).wrapping_mul(5).wrapping_add(0x52dc_e729);
+        b = (b ^ high).rotate_left(31).wrapping_add(a).wrapping_mul(5).wrapping_add(0x3849_5ab5);
+    }
+    let ((low, high), length) = (scrambled(tail), bytes.len() as u64);
+    let (a, b) = crossed(a ^ low ^ length, b ^ high ^ length);
+    let (a, b) = crossed(mixed(a), mixed(b));
+    (u128::from(a) << 64 | u128::from(b)).to_be_bytes()
+}
+
+fn scrambled(block: &[u8]) -> (u64, u64) {
+    let number = block.iter().rfold(0, |number, byte| number << 8 | u128::from(*byte));
+    let (low, high) = (number as u64, (number >> 64) as u64);
+    (
+        low.wrapping_mul(C1).rotate_left(31).wrapping_mul(C2),
+        high.wrapping_mul(C2).rotate_left(33).wrapping_mul(C1),
+    )
+}
+
+fn crossed(a: u64, b: u64) -> (u64, u64) {
+    (a.wrapping_add(b), a.wrapping_add(b).wrapping_add(b))
+}
+
+fn mixed(half: u64) -> u64 {
+    let half = (half ^ half >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
+    let half = (half ^ half >> 33).wrapping_mul(0xc4ce_b9fe_1a85_ec53);
+    half ^ half >> 33
+}

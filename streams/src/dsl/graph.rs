@@ -1,0 +1,261 @@
+//! The topology under construction, and a stream's or table's place in it.
+
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::Materialized;
+use crate::config::{LEGAL_NAME, is_legal_name};
+use crate::topology::{NodeId, NodeKind, StoreId};
+use crate::{Consumed, Produced, Record, Serde, StoreBuilder, Topology};
+
+#[derive(Default)]
+struct Graph {
+    topology: Topology,
+    next_number: u32,
+    old_values: BTreeMap<NodeId, OldValues>,
+    /// The sink that writes each internal source's topic.
+    writers: BTreeMap<NodeId, NodeId>,
+    /// The source that reads a node's records back from a topic.
+    repartitions: BTreeMap<(NodeId, String), NodeId>,
+    /// The prefix of the topic through which a node's records went to their latest join.
+    join_prefixes: BTreeMap<NodeId, String>,
+}
+
+/// The origin of the old values in a table's changes. Other tables have them in their stores.
+#[derive(Clone)]
+pub(super) enum OldValues {
+    /// A store that exists only on demand.
+    Optional(StoreId),
+    Parent,
+    /// The parents, even if they need new stores for it.
+    Parents,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Place {
+    pub graph: Shared,
+    pub node: NodeId,
+    /// The sources whose partitions its records come from.
+    pub sources: Vec<NodeId>,
+    /// The keys may have changed since those sources.
+    pub needs_repartition: bool,
+    pub window_size_ms: i64,
+    /// The time from the end of a window to its last change.
+    pub grace_ms: Option<i64>,
+    /// The user's choices for the next operation.
+    pub name: Option<String>,
+    pub materialized: Option<Materialized>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Shared(Rc<RefCell<Graph>>);
+
+impl Place {
+    fn graph(&self) -> RefMut<'_, Graph> {
+        self.graph.0.borrow_mut()
+    }
+
+    pub fn topology(&self) -> RefMut<'_, Topology> {
+        RefMut::map(self.graph(), |graph| &mut graph.topology)
+    }
+
+    pub fn named(&self, name: &str) -> Self {
+        if !is_legal_name(name) {
+            self.topology().refuse(format!("'{name}': {LEGAL_NAME}."));
+        }
+        Self { name: Some(name.to_owned()), ..self.clone() }
+    }
+
+    pub fn materialized(&self, store: Materialized) -> Self {
+        Self { materialized: Some(store), ..self.clone() }
+    }
+
+    pub fn numbered(&self, prefix: &str) -> String {
+        let mut graph = self.graph();
+        graph.next_number += 1;
+        format!("{prefix}-{:010}", graph.next_number - 1)
+    }
+
+    /// The name of the next operation. It takes a number even if the user has named it.
+    pub fn name(&self, prefix: &str) -> String {
+        self.part("", prefix)
+    }
+
+    /// The name of one of its nodes.
+    pub fn part(&self, suffix: &str, prefix: &str) -> String {
+        self.suffixed(suffix).unwrap_or(self.numbered(prefix))
+    }
+
+    pub fn suffixed(&self, suffix: &str) -> Option<String> {
+        self.name.as_ref().map(|name| format!("{name}{suffix}"))
+    }
+
+    /// The store of the next operation.
+    pub fn store(&self, prefix: &str) -> StoreBuilder {
+        let unnamed = || Materialized::from(&*self.numbered(&format!("{prefix}-STATE-STORE")));
+        let store = self.materialized.clone().unwrap_or_else(unnamed).store;
+        StoreBuilder { window_size_ms: self.window_size_ms, ..store }
+    }
+
+    pub fn add(&self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {
+        self.topology().add(name, kind, parents)
+    }
+
+    pub fn at(&self, node: NodeId) -> Self {
+        Self { node, name: None, materialized: None, ..self.clone() }
+    }
+
+    pub fn at_source(&self, node: NodeId) -> Self {
+        Self { sources: vec![node], needs_repartition: false, ..self.at(node) }
+    }
+
+    pub fn then(&self, name: &str, kind: NodeKind) -> Self {
+        self.at(self.add(name, kind, &[self.node]))
+    }
+
+    /// Adds an operation of one node that has no store to choose.
+    pub fn stateless(&self, prefix: &str, kind: NodeKind) -> Self {
+        let name = self.name(prefix);
+        self.refuse_store(&name);
+        self.then(&name, kind)
+    }
+
+    pub fn refuse_store(&self, operation: &str) {
+        if let Some(Materialized { store, .. }) = &self.materialized {
+            self.topology().refuse(format!(
+                "{operation} has no store: materialized(\"{}\") stands right before the operation that fills it.",
+                store.name
+            ));
+        }
+    }
+
+    /// Gives the node these stores. A table whose store is optional gets it now.
+    pub fn using(self, stores: &[StoreId]) -> Self {
+        for &store in stores {
+            let mut graph = self.graph();
+            graph.topology.connect(self.node, store);
+            if let Some((table, _)) = graph.topology.stores[store].table
+                && let Some(OldValues::Optional(_)) = graph.old_values.get(&table)
+            {
+                graph.topology.connect(table, store);
+            }
+        }
+        self
+    }
+
+    /// The same place, with records of another one too.
+    pub fn beside(&self, other: &Self) -> Self {
+        assert!(Rc::ptr_eq(&self.graph.0, &other.graph.0), "both sides need the same StreamsBuilder");
+        let mut both = self.clone();
+        both.sources.extend(other.sources.iter().filter(|source| !self.sources.contains(source)));
+        both.needs_repartition |= other.needs_repartition;
+        both.grace_ms = self.grace_ms.max(other.grace_ms);
+        both
+    }
+
+    /// The same, where equal keys of both have to meet in one task.
+    pub fn copartitioned(&self, other: &Self) -> Self {
+        let both = self.beside(other);
+        self.topology().copartitioned.push(both.sources.clone());
+        both
+    }
+
+    pub fn with_old_values(self, from: OldValues) -> Self {
+        self.graph().old_values.insert(self.node, from);
+        self
+    }
+
+    /// Has a table's changes carry old values; false if that takes a store and `may_store` is not.
+    pub fn send_old_values(&self, may_store: bool) -> bool {
+        let (from, node) = (self.graph().old_values.get(&self.node).cloned(), self.node);
+        let parents = self.topology().nodes[node].parents.clone();
+        let ask_parents =
+            |may_store| parents.iter().all(|parent| self.at(*parent).send_old_values(may_store));
+        let sends = match from {
+            None => true,
+            Some(OldValues::Optional(store)) => {
+                if may_store {
+                    self.topology().connect(node, store);
+                }
+                self.topology().nodes[node].stores.contains(&store)
+            }
+            Some(OldValues::Parent) => ask_parents(may_store),
+            Some(OldValues::Parents) => ask_parents(true),
+        };
+        self.topology().nodes[node].sends_old_values |= sends;
+        sends
+    }
+
+    /// Lets records with null keys come here: a left join has results for them (KIP-962).
+    pub fn keep_null_keys(&self) {
+        let (graph, mut upstream) = (&mut *self.graph(), vec![self.node]);
+        while let Some(id) = upstream.pop() {
+            let node = &mut graph.topology.nodes[id];
+            if !std::mem::replace(&mut node.keeps_null_keys, true) {
+                upstream.extend(node.parents.iter().chain(graph.writers.get(&id)));
+            }
+        }
+    }
+
+    /// Sends the records through the topic `{prefix}-repartition`.
+    pub fn repartition<K: Serde, V: Serde>(&self, prefix: &str, partitions: Option<i32>) -> Self {
+        let topic = format!("{}-repartition", prefix.strip_suffix("-repartition").unwrap_or(prefix));
+        let is_number = |text: &str| text.len() == 10 && text.bytes().all(|byte| byte.is_ascii_digit());
+        let is_generated = prefix.starts_with("KSTREAM") && prefix.rsplit('-').next().is_some_and(is_number);
+        let naming = Self { name: (!is_generated).then(|| topic.clone()), ..self.clone() };
+        let sink = naming.part("-sink", "KSTREAM-SINK");
+        let filter = naming.part("-filter", "KSTREAM-FILTER");
+        let source = naming.part("-source", "KSTREAM-SOURCE");
+        let drop_null_keys = NodeKind::step(|cx, record: Record<K, V>| {
+            let is_wanted = !record.key.is_null() || cx.task.plan.topology.nodes[cx.node].keeps_null_keys;
+            if is_wanted { cx.forward(record) } else { Ok(()) }
+        });
+        self.once(&topic, || {
+            self.then(&filter, drop_null_keys).through::<K, V>([&sink, &topic, &source], partitions)
+        })
+    }
+
+    /// Operations that send the same records through the same topic share it.
+    pub fn once(&self, topic: &str, repartition: impl FnOnce() -> Self) -> Self {
+        let key = (self.node, topic.to_owned());
+        let known = self.graph().repartitions.get(&key).copied();
+        let source = known.unwrap_or_else(|| repartition().node);
+        self.graph().repartitions.insert(key, source);
+        self.at_source(source)
+    }
+
+    /// Writes an internal topic, partitioned by whole keys, and reads it back.
+    pub fn through<K: Serde, V: Serde>(
+        &self,
+        [sink, topic, source]: [&str; 3],
+        partitions: Option<i32>,
+    ) -> Self {
+        let mut produced = Produced::<K, V>::from(topic);
+        produced.window_bytes = 0;
+        self.then(sink, produced.into_sink()).read_back::<K, V>(source, topic, partitions)
+    }
+
+    /// Reads the internal topic that this sink writes.
+    pub fn read_back<K: Serde, V: Serde>(&self, name: &str, topic: &str, partitions: Option<i32>) -> Self {
+        let mut consumed = Consumed::<K, V>::from(topic);
+        consumed.window_size_ms = self.window_size_ms;
+        let source = self.add(name, NodeKind::Source(consumed.into_source()), &[]);
+        self.topology().repartition_topics.push((topic.to_owned(), partitions));
+        self.graph().writers.insert(source, self.node);
+        self.at_source(source)
+    }
+
+    /// The place where records are partitioned by their keys: this one, or behind a repartition.
+    pub fn by_key<K: Serde, V: Serde>(&self, prefix: &str) -> Self {
+        if self.needs_repartition { self.repartition::<K, V>(prefix, None) } else { self.at(self.node) }
+    }
+
+    /// The same for a join. One without a name shares the topic of the join before it.
+    pub fn for_join<K: Serde, V: Serde>(&self, prefix: Option<String>) -> Self {
+        let prefix = prefix.or_else(|| self.graph().join_prefixes.get(&self.node).cloned());
+        let prefix = prefix.unwrap_or_else(|| self.topology().nodes[self.node].name.clone());
+        self.graph().join_prefixes.insert(self.node, prefix.clone());
+        self.by_key::<K, V>(&prefix)
+    }
+}

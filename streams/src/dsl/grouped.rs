@@ -1,0 +1,222 @@
+//! Streams that are grouped by key, alone or together, and their aggregations.
+
+use std::marker::PhantomData;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::aggregate::{Add, Aggregate, Fixed, Fold, Initial, Merge, Unwindowed, Windows};
+use super::change::Change;
+use super::graph::OldValues;
+use super::{KTable, Materialized, Place, SessionWindows};
+use crate::state::Layout;
+use crate::topology::{NodeKind, StoreId};
+use crate::{Record, Serde, Session, Shared};
+
+const AGGREGATE: &str = "KSTREAM-AGGREGATE";
+const COGROUP: &str = "COGROUPKSTREAM-AGGREGATE";
+
+/// A stream that is ready to be aggregated by key, and by the windows `W`.
+///
+/// Records with a null key are skipped, and so are records for windows that have closed.
+#[derive(Clone)]
+pub struct KGroupedStream<K, V, W = Unwindowed> {
+    place: Place,
+    /// The user's name for the repartition topic.
+    topic: Option<String>,
+    windows: W,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: Serde, V: Serde> KGroupedStream<K, V> {
+    pub(super) fn new(place: Place, topic: Option<String>) -> Self {
+        Self { place, topic, windows: Unwindowed, types: PhantomData }
+    }
+
+    /// Takes [`TimeWindows`](super::TimeWindows) or [`SlidingWindows`](super::SlidingWindows), for
+    /// [`Windowed`](crate::Windowed) keys, or [`SessionWindows`], for [`Session`] keys.
+    pub fn windowed_by<W: Windows>(&self, windows: W) -> KGroupedStream<K, V, W> {
+        KGroupedStream { place: self.place.clone(), topic: self.topic.clone(), windows, types: PhantomData }
+    }
+}
+
+impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
+    /// Names the aggregation.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Self {
+        Self { place: self.place.named(name), ..self.clone() }
+    }
+
+    /// Chooses the aggregation's store.
+    #[must_use]
+    pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
+        Self { place: self.place.materialized(store.into()), ..self.clone() }
+    }
+
+    pub fn count(&self) -> KTable<W::Key<K>, i64> {
+        self.table(
+            AGGREGATE,
+            Arc::new(|| Some(0)),
+            adding(|_, _, count| count + 1),
+            Some(Arc::new(|_, a, b| a + b)),
+        )
+    }
+
+    /// Combines the value so far with each next one.
+    pub fn reduce(&self, reducer: impl Fn(V, V) -> V + Shared) -> KTable<W::Key<K>, V> {
+        let merge = Arc::new(move |_: &K, so_far, next| reducer(so_far, next));
+        let reducer = merge.clone();
+        let add: Add<K, V, V> = Arc::new(move |key, next, so_far| {
+            Some(so_far.map_or_else(|| next.clone(), |so_far| reducer(key, so_far, next.clone())))
+        });
+        self.table("KSTREAM-REDUCE", Arc::new(|| None), add, Some(merge))
+    }
+
+    /// Begins an aggregate that other streams add to as well, in this stream's windows.
+    pub fn cogroup<A: Serde>(&self, add: impl Fn(&K, &V, A) -> A + Shared) -> CogroupedKStream<K, A, W> {
+        let members = vec![self.member(self.windows, adding(add))];
+        CogroupedKStream { place: self.place.clone(), windows: self.windows, members }
+    }
+
+    fn table<A: Serde>(
+        &self,
+        prefix: &str,
+        initial: Initial<A>,
+        add: Add<K, V, A>,
+        merge: Merge<K, A>,
+    ) -> KTable<W::Key<K>, A> {
+        let (store, name) = (declare(&self.place, prefix, self.windows), self.place.name(prefix));
+        let (parent, step) = self.member(self.windows, add)(Aggregate { store, initial, merge });
+        KTable::stored(windowed(parent.then(&name, step).using(&[store]), self.windows), store)
+    }
+
+    fn member<A: Serde>(&self, windows: impl Windows, add: Add<K, V, A>) -> Member<K, A> {
+        let (place, topic) = (self.place.clone(), self.topic.clone());
+        Rc::new(move |aggregate| {
+            let topic =
+                topic.clone().unwrap_or_else(|| place.topology().stores[aggregate.store].name.clone());
+            let add = add.clone();
+            let step = NodeKind::step(move |cx, record: Record<K, V>| match record.key.is_null() {
+                true => Ok(()),
+                false => windows.fold(cx, &Fold { aggregate: &aggregate, add: &add, record: &record }),
+            });
+            (place.by_key::<K, V>(&topic), step)
+        })
+    }
+}
+
+impl<K: Serde, V: Serde, W: Fixed> KGroupedStream<K, V, W> {
+    pub fn aggregate<A: Serde>(
+        &self,
+        initial: impl Fn() -> A + Shared,
+        add: impl Fn(&K, &V, A) -> A + Shared,
+    ) -> KTable<W::Key<K>, A> {
+        self.table(AGGREGATE, Arc::new(move || Some(initial())), adding(add), None)
+    }
+}
+
+impl<K: Serde, V: Serde> KGroupedStream<K, V, SessionWindows> {
+    /// `merge` combines the aggregates of sessions that a record connects.
+    pub fn aggregate<A: Serde>(
+        &self,
+        initial: impl Fn() -> A + Shared,
+        add: impl Fn(&K, &V, A) -> A + Shared,
+        merge: impl Fn(&K, A, A) -> A + Shared,
+    ) -> KTable<Session<K>, A> {
+        self.table(AGGREGATE, Arc::new(move || Some(initial())), adding(add), Some(Arc::new(merge)))
+    }
+}
+
+/// Partitions one stream by key, and gives the node that adds its records to an aggregate.
+type Member<K, A> = Rc<dyn Fn(Aggregate<K, A>) -> (Place, NodeKind)>;
+
+/// Streams with values of any types that add to one aggregate, in one store (KIP-150).
+#[derive(Clone)]
+pub struct CogroupedKStream<K, A, W = Unwindowed> {
+    place: Place,
+    windows: W,
+    members: Vec<Member<K, A>>,
+}
+
+impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
+    #[must_use]
+    pub fn cogroup<V: Serde>(
+        mut self,
+        other: &KGroupedStream<K, V>,
+        add: impl Fn(&K, &V, A) -> A + Shared,
+    ) -> Self {
+        self.members.push(other.member(self.windows, adding(add)));
+        self
+    }
+
+    /// Names the aggregation.
+    #[must_use]
+    pub fn named(self, name: &str) -> Self {
+        Self { place: self.place.named(name), ..self }
+    }
+
+    /// Chooses the aggregation's store.
+    #[must_use]
+    pub fn materialized(self, store: impl Into<Materialized>) -> Self {
+        Self { place: self.place.materialized(store.into()), ..self }
+    }
+
+    fn table(&self, initial: Initial<A>, merge: Merge<K, A>) -> KTable<W::Key<K>, A> {
+        let store = declare(&self.place, COGROUP, self.windows);
+        let aggregate = Aggregate { store, initial, merge };
+        let members: Vec<_> = self.members.iter().map(|member| member(aggregate.clone())).collect();
+        let (mut all, mut nodes) = (members[0].0.clone(), Vec::new());
+        for (index, (parent, step)) in members.into_iter().enumerate() {
+            let name = self.place.part(&format!("-cogroup-agg-{index}"), COGROUP);
+            nodes.push(parent.then(&name, step).using(&[store]).node);
+            all = all.copartitioned(&parent);
+        }
+        let name = self.place.part("-cogroup-merge", "COGROUPKSTREAM-MERGE");
+        let merged = all.at(all.add(&name, NodeKind::pass_through::<W::Key<K>, Change<A>>(), &nodes));
+        KTable::stored(windowed(merged.with_old_values(OldValues::Parents), self.windows), store)
+    }
+}
+
+impl<K: Serde, A: Serde, W: Fixed> CogroupedKStream<K, A, W> {
+    pub fn aggregate(&self, initial: impl Fn() -> A + Shared) -> KTable<W::Key<K>, A> {
+        self.table(Arc::new(move || Some(initial())), None)
+    }
+}
+
+impl<K: Serde, A: Serde> CogroupedKStream<K, A, SessionWindows> {
+    /// `merge` combines the aggregates of sessions that a record connects.
+    pub fn aggregate(
+        &self,
+        initial: impl Fn() -> A + Shared,
+        merge: impl Fn(&K, A, A) -> A + Shared,
+    ) -> KTable<Session<K>, A> {
+        self.table(Arc::new(move || Some(initial())), Some(Arc::new(merge)))
+    }
+}
+
+fn adding<K, V, A>(add: impl Fn(&K, &V, A) -> A + Shared) -> Add<K, V, A> {
+    Arc::new(move |key, value, so_far| Some(add(key, value, so_far?)))
+}
+
+fn declare(place: &Place, prefix: &str, windows: impl Windows) -> StoreId {
+    let mut store = place.store(prefix);
+    if let Some(times) = windows.times() {
+        if !times.is_valid {
+            place.topology().refuse("Windows last at least 1 ms, and advance by 1 ms up to their size.");
+        }
+        let retention_ms = times.retention.max(place.materialized.as_ref().map_or(0, |it| it.retention_ms));
+        (store.layout, store.window_size_ms) = match times.size {
+            Some(size) => (Layout::Window { retention_ms, has_duplicates: false }, size),
+            None => (Layout::Session { retention_ms }, 0),
+        };
+    }
+    place.topology().declare(store)
+}
+
+fn windowed(place: Place, windows: impl Windows) -> Place {
+    match windows.times() {
+        Some(times) => {
+            Place { window_size_ms: times.size.unwrap_or(0), grace_ms: Some(times.grace), ..place }
+        }
+        None => place,
+    }
+}

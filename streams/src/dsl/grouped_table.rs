@@ -1,0 +1,119 @@
+//! A table's rows under new keys. A changed row leaves one aggregate and enters another.
+
+use std::marker::PhantomData;
+
+use super::change::Change;
+use super::{KTable, Materialized, Place};
+use crate::topology::NodeKind;
+use crate::{Context, Record, Serde, Shared};
+
+const AGGREGATE: &str = "KTABLE-AGGREGATE";
+
+/// A table that is ready to be aggregated by new keys.
+#[derive(Clone)]
+pub struct KGroupedTable<K, V> {
+    place: Place,
+    /// The user's name for the repartition topic.
+    topic: Option<String>,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: Serde, V: Serde> KTable<K, V> {
+    pub fn group_by<K2: Serde, V2: Serde>(
+        &self,
+        selector: impl Fn(&K, &V) -> (K2, V2) + Shared,
+    ) -> KGroupedTable<K2, V2> {
+        let step = NodeKind::step(move |cx, record: Record<K, Change<V>>| {
+            let select = |value: &Option<V>| {
+                Some(selector(&record.key, value.as_ref()?))
+                    .filter(|(key, value)| !key.is_null() && !value.is_null())
+            };
+            let mut forward = |key: K2, new, old| cx.forward(record.with(key, Change::<V2> { new, old }));
+            match (select(&record.value.new), select(&record.value.old)) {
+                // One record for both, so that no aggregate is seen without the row.
+                (Some((key, new)), Some((before, old))) if key.serialize()? == before.serialize()? => {
+                    forward(key, Some(new), Some(old))
+                }
+                (new, old) => {
+                    old.map_or(Ok(()), |(key, old)| forward(key, None, Some(old)))?;
+                    new.map_or(Ok(()), |(key, new)| forward(key, Some(new), None))
+                }
+            }
+        });
+        self.place.send_old_values(true);
+        KGroupedTable {
+            place: self.place.stateless("KTABLE-SELECT", step),
+            topic: self.place.name.clone(),
+            types: PhantomData,
+        }
+    }
+}
+
+impl<K: Serde, V: Serde> KGroupedTable<K, V> {
+    /// Names the aggregation.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Self {
+        Self { place: self.place.named(name), ..self.clone() }
+    }
+
+    /// Chooses the aggregation's store.
+    #[must_use]
+    pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
+        Self { place: self.place.materialized(store.into()), ..self.clone() }
+    }
+
+    pub fn count(&self) -> KTable<K, i64> {
+        self.aggregate(|| 0, |_, _, count| count + 1, |_, _, count| count - 1)
+    }
+
+    /// Both functions take the value so far first.
+    pub fn reduce(
+        &self,
+        add: impl Fn(V, V) -> V + Shared,
+        subtract: impl Fn(V, V) -> V + Shared,
+    ) -> KTable<K, V> {
+        let add = move |_: &K, new: &V, so_far: Option<V>| {
+            so_far.map_or_else(|| new.clone(), |it| add(it, new.clone()))
+        };
+        self.table("KTABLE-REDUCE", add, move |_, old, so_far| subtract(so_far, old.clone()))
+    }
+
+    pub fn aggregate<A: Serde>(
+        &self,
+        initial: impl Fn() -> A + Shared,
+        add: impl Fn(&K, &V, A) -> A + Shared,
+        subtract: impl Fn(&K, &V, A) -> A + Shared,
+    ) -> KTable<K, A> {
+        self.table(
+            AGGREGATE,
+            move |key, new, so_far| add(key, new, so_far.unwrap_or_else(&initial)),
+            subtract,
+        )
+    }
+
+    fn table<A: Serde>(
+        &self,
+        prefix: &str,
+        add: impl Fn(&K, &V, Option<A>) -> A + Shared,
+        subtract: impl Fn(&K, &V, A) -> A + Shared,
+    ) -> KTable<K, A> {
+        let (place, store) = (&self.place, self.place.store(AGGREGATE));
+        let (sink, source) = (place.part("-sink", "KSTREAM-SINK"), place.part("-source", "KSTREAM-SOURCE"));
+        let topic = format!("{}-repartition", self.topic.as_ref().unwrap_or(&store.name));
+        let store = place.topology().declare(store);
+        let step = NodeKind::step(move |cx: &mut Context<'_, K, Change<A>>, record: Record<K, Change<V>>| {
+            let (mut so_far, its_time) = cx.task.reader(store).get::<A>(&record.key)?.unzip();
+            let before = so_far.as_ref().filter(|_| cx.needs_old_value(store)).cloned();
+            if let Some(old) = &record.value.old {
+                so_far = so_far.map(|so_far| subtract(&record.key, old, so_far)).filter(|it| !it.is_null());
+            }
+            if let Some(new) = &record.value.new {
+                so_far = Some(add(&record.key, new, so_far));
+            }
+            let timestamp = record.timestamp.max(its_time.unwrap_or(0));
+            cx.update(Some(store), record.with_value(Change::new(so_far, before)).with_timestamp(timestamp))
+        });
+        let parent = place.once(&topic, || place.through::<K, Change<V>>([&sink, &topic, &source], None));
+        KTable::stored(parent.then(&place.name(prefix), step).using(&[store]), store)
+    }
+}

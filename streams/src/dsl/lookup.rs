@@ -1,0 +1,92 @@
+//! Joins of a stream with a table: each record looks up the table's present row.
+
+use super::table::View;
+use super::{GlobalKTable, JoinKind, KStream, KTable, Place};
+use crate::task::Task;
+use crate::topology::NodeKind;
+use crate::{Data, Record, Result, Serde, Shared};
+
+impl<K: Serde, V: Serde> KStream<K, V> {
+    /// Drops the records whose key the table does not have.
+    pub fn join_table<T: Serde, R: Data>(
+        &self,
+        table: &KTable<K, T>,
+        joiner: impl Fn(&V, &T) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.with_table(table, JoinKind::Inner, move |value, row| Some(joiner(value, row?)))
+    }
+
+    pub fn left_join_table<T: Serde, R: Data>(
+        &self,
+        table: &KTable<K, T>,
+        joiner: impl Fn(&V, Option<&T>) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.with_table(table, JoinKind::Left, move |value, row| Some(joiner(value, row)))
+    }
+
+    /// Looks up any key of the table; drops the records that find no row.
+    pub fn join_global<G: Serde, T: Serde, R: Data>(
+        &self,
+        table: &GlobalKTable<G, T>,
+        key: impl Fn(&K, &V) -> Option<G> + Shared,
+        joiner: impl Fn(&V, &T) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.with_global(table, JoinKind::Inner, key, move |value, row| Some(joiner(value, row?)))
+    }
+
+    pub fn left_join_global<G: Serde, T: Serde, R: Data>(
+        &self,
+        table: &GlobalKTable<G, T>,
+        key: impl Fn(&K, &V) -> Option<G> + Shared,
+        joiner: impl Fn(&V, Option<&T>) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.with_global(table, JoinKind::Left, key, move |value, row| Some(joiner(value, row)))
+    }
+
+    fn with_table<T: Serde, R: Data>(
+        &self,
+        table: &KTable<K, T>,
+        kind: JoinKind,
+        joiner: impl Fn(&V, Option<&T>) -> Option<R> + Shared,
+    ) -> KStream<K, R> {
+        let both = self.place.for_join::<K, V>(self.place.name.clone()).copartitioned(&table.place);
+        let name = self.place.name(if kind == JoinKind::Left { "KSTREAM-LEFTJOIN" } else { "KSTREAM-JOIN" });
+        self.place.refuse_store(&name);
+        let view = table.view.clone();
+        let step = step(move |task, key: &K, _| Ok(view.get(task, key)?.0), joiner);
+        joined(both.then(&name, step).using(&table.view.stores), kind)
+    }
+
+    fn with_global<G: Serde, T: Serde, R: Data>(
+        &self,
+        table: &GlobalKTable<G, T>,
+        kind: JoinKind,
+        its_key: impl Fn(&K, &V) -> Option<G> + Shared,
+        joiner: impl Fn(&V, Option<&T>) -> Option<R> + Shared,
+    ) -> KStream<K, R> {
+        let view = View::of(table.0);
+        let step = step(move |task, key, value| Ok(view.get(task, &its_key(key, value))?.0), joiner);
+        // Java has this prefix for inner joins too.
+        joined(self.place.stateless("KSTREAM-LEFTJOIN", step), kind)
+    }
+}
+
+fn step<K: Serde, V: Serde, T, R: Data>(
+    find: impl Fn(&Task, &K, &V) -> Result<Option<T>> + Shared,
+    joiner: impl Fn(&V, Option<&T>) -> Option<R> + Shared,
+) -> NodeKind {
+    NodeKind::step(move |cx, record: Record<K, V>| {
+        if record.value.is_null() {
+            return Ok(());
+        }
+        let row = find(cx.task, &record.key, &record.value)?;
+        joiner(&record.value, row.as_ref()).map_or(Ok(()), |value| cx.forward(record.with_value(value)))
+    })
+}
+
+pub(super) fn joined<K: Data, V: Data>(place: Place, kind: JoinKind) -> KStream<K, V> {
+    if kind != JoinKind::Inner {
+        place.keep_null_keys();
+    }
+    KStream::at(place)
+}

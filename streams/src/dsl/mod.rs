@@ -1,0 +1,160 @@
+//! The DSL: streams and tables, whose operations add nodes to a topology.
+//!
+//! Nodes, stores and topics get Java's names. These hold a running number, so the order in which
+//! an operation draws its names is part of its contract.
+
+mod aggregate;
+mod change;
+mod foreign_key;
+mod graph;
+mod grouped;
+mod grouped_table;
+mod lookup;
+mod sliding;
+mod stream;
+mod stream_join;
+mod suppress;
+mod table;
+mod table_join;
+mod windows;
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+pub(crate) use self::aggregate::Fold;
+use self::graph::Place;
+pub use self::grouped::{CogroupedKStream, KGroupedStream};
+pub use self::grouped_table::KGroupedTable;
+pub use self::stream::{BranchedKStream, KStream};
+pub use self::suppress::Suppressed;
+pub use self::table::KTable;
+pub use self::windows::{JoinWindows, SessionWindows, SlidingWindows, TimeWindows};
+use crate::topology::{NodeKind, Source, StoreId};
+use crate::{Consumed, Serde, StoreBuilder, Topology, millis};
+
+/// Begins streams and tables, and collects their operations into a [`Topology`].
+#[derive(Clone, Default)]
+pub struct StreamsBuilder(Place);
+
+/// A table that every instance holds whole, so that a join with it needs no repartition.
+pub struct GlobalKTable<K, V>(StoreId, PhantomData<fn(K) -> V>);
+
+impl StreamsBuilder {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Names the next source.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Self {
+        Self(self.0.named(name))
+    }
+
+    /// Chooses the store of the next table.
+    #[must_use]
+    pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
+        Self(self.0.materialized(store.into()))
+    }
+
+    pub fn stream<K: Serde, V: Serde>(&self, from: impl Into<Consumed<K, V>>) -> KStream<K, V> {
+        let (from, name) = (from.into(), self.0.name("KSTREAM-SOURCE"));
+        let (window_size_ms, source) = (from.window_size_ms, from.into_source());
+        let is_same = |other: &Source| {
+            let is_plain = !(source.has_extractor || other.has_extractor || other.skips_null_keys);
+            is_plain && (other.types, &other.topics) == (source.types, &source.topics)
+        };
+        let known = self.0.topology().nodes.iter().position(|node| node.source().is_some_and(is_same));
+        let node = known.unwrap_or_else(|| self.0.add(&name, NodeKind::Source(source), &[]));
+        KStream::at(Place { window_size_ms, ..self.0.at_source(node) })
+    }
+
+    /// The latest value of each key; a null value deletes its key.
+    pub fn table<K: Serde, V: Serde>(&self, from: impl Into<Consumed<K, Option<V>>>) -> KTable<K, V> {
+        let (source, name, store) = self.table_source(from.into());
+        KTable::of_updates(&source, &name, store, self.0.materialized.is_some(), |value: Option<V>| value)
+    }
+
+    pub fn global_table<K: Serde, V: Serde>(&self, topic: &str) -> GlobalKTable<K, V> {
+        let (source, name, store) = self.table_source(Consumed::<K, Option<V>>::from(topic));
+        let store = self.0.topology().declare(StoreBuilder { is_global: true, ..store.without_logging() });
+        source.then(&name, NodeKind::Global(store));
+        GlobalKTable(store, PhantomData)
+    }
+
+    fn table_source<K: Serde, V: Serde>(&self, from: Consumed<K, V>) -> (Place, String, StoreBuilder) {
+        let (window_size_ms, source) =
+            (from.window_size_ms, Source { skips_null_keys: true, ..from.into_source() });
+        let store = StoreBuilder { window_size_ms, ..self.0.store(&source.topics.join("-")) };
+        let node = self.0.add(&self.0.part("-source", "KSTREAM-SOURCE"), NodeKind::Source(source), &[]);
+        (Place { window_size_ms, ..self.0.at_source(node) }, self.0.name("KTABLE-SOURCE"), store)
+    }
+
+    /// Adds a store, ahead of the [`KStream::process`] that names it.
+    pub fn add_store(&self, store: StoreBuilder) {
+        self.0.topology().add_store(store);
+    }
+
+    pub fn build(&self) -> Topology {
+        self.0.topology().clone()
+    }
+}
+
+/// The store of a table, which queries find by its name. A name converts into it.
+#[derive(Clone)]
+pub struct Materialized {
+    store: StoreBuilder,
+    retention_ms: i64,
+}
+
+impl From<&str> for Materialized {
+    fn from(name: &str) -> Self {
+        Self { store: StoreBuilder::key_value(name).with_caching(), retention_ms: 0 }
+    }
+}
+
+impl Materialized {
+    #[must_use]
+    pub fn in_memory(self) -> Self {
+        Self { store: self.store.in_memory(), ..self }
+    }
+
+    /// Forwards every update, not only the last one of each key before a commit.
+    #[must_use]
+    pub fn without_caching(mut self) -> Self {
+        self.store.is_cached = false;
+        self
+    }
+
+    #[must_use]
+    pub fn without_logging(self) -> Self {
+        Self { store: self.store.without_logging(), ..self }
+    }
+
+    /// A setting of the changelog topic.
+    #[must_use]
+    pub fn topic_config(self, key: &str, value: &str) -> Self {
+        Self { store: self.store.topic_config(key, value), ..self }
+    }
+
+    /// Keeps windows for queries this long, and at least until they close.
+    #[must_use]
+    pub fn retention(self, retention: Duration) -> Self {
+        Self { retention_ms: millis(retention), ..self }
+    }
+}
+
+/// The sides of a join that give a result without a partner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JoinKind {
+    Inner,
+    Left,
+    Outer,
+}
+
+/// Gives no result where a side that the join needs is missing.
+type Joiner<L, R, V> = std::sync::Arc<dyn Fn(Option<&L>, Option<&R>) -> Option<V> + Send + Sync>;
+
+fn mirrored<L: 'static, R: 'static, V: 'static>(joiner: &Joiner<L, R, V>) -> Joiner<R, L, V> {
+    let joiner = joiner.clone();
+    std::sync::Arc::new(move |right, left| joiner(left, right))
+}

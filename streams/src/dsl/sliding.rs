@@ -1,0 +1,111 @@
+//! Sliding windows (KIP-450). A record defines two: one ends with it, one begins right after it.
+//!
+//! The second exists only once it holds a record. A new window takes its aggregate from the
+//! neighbour that holds the same records, and a window's timestamp is that of its latest record.
+
+use super::SlidingWindows;
+use super::aggregate::{Fixed, Fold, Times, Windows};
+use super::change::Change;
+use crate::{Context, Result, Serde, Windowed};
+
+/// A window's start and its timestamp.
+type Known = (i64, i64);
+
+/// One write: a window's start, and the index of the known window whose aggregate it builds on.
+enum Write {
+    Add(i64, Option<usize>),
+    /// The window after the record, which does not hold it.
+    Copy(usize),
+}
+
+impl Fixed for SlidingWindows {}
+
+impl Windows for SlidingWindows {
+    type Key<K: Serde> = Windowed<K>;
+
+    fn times(self) -> Option<Times> {
+        let retention = self.size_ms.saturating_mul(2).saturating_add(self.grace_ms);
+        Some(Times { is_valid: self.size_ms > 0, size: Some(self.size_ms), grace: self.grace_ms, retention })
+    }
+
+    fn fold<K: Serde, V: Serde, A: Serde>(
+        self,
+        cx: &mut Context<'_, Windowed<K>, Change<A>>,
+        fold: &Fold<'_, K, V, A>,
+    ) -> Result {
+        let (record, store, size) = (fold.record, fold.aggregate.store, self.size_ms);
+        let Some(after) = record.timestamp.checked_add(1).filter(|_| !record.value.is_null()) else {
+            return Ok(());
+        };
+        let time = record.timestamp;
+        let open_from = (cx.task.observe(cx.node, time) - self.grace_ms).saturating_sub(size);
+        if time < open_from {
+            return Ok(());
+        }
+        let stored = cx.task.reader(store).windows::<Windowed<()>, A>(
+            &record.key,
+            time - size.saturating_mul(2),
+            after,
+        )?;
+        let known: Vec<Known> = stored.iter().map(|(window, _, latest)| (window.start, *latest)).collect();
+        let window =
+            |start: i64| Windowed { key: record.key.clone(), start, end: start.saturating_add(size) };
+        let contents = |index: usize| (stored[index].1.clone(), stored[index].2);
+        for write in if time < size { early_writes(&known, time) } else { writes(&known, time, size) } {
+            match write {
+                Write::Add(start, _) if start < open_from => {}
+                Write::Add(start, base) => fold.onto(cx, window(start), base.map(contents))?,
+                Write::Copy(base) => {
+                    let (value, latest) = contents(base);
+                    let copy = record.with(window(after), Change::new(Some(value), None));
+                    cx.update(Some(store), copy.with_timestamp(latest))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The writes for a record, in Java's order. `known` is sorted.
+fn writes(known: &[Known], time: i64, size: i64) -> Vec<Write> {
+    let own_start = time - size;
+    let holding = known.partition_point(|it| it.0 < own_start)..known.partition_point(|it| it.0 <= time);
+    let mut writes: Vec<_> =
+        holding.clone().rev().map(|index| Write::Add(known[index].0, Some(index))).collect();
+    let own = known.get(holding.start).filter(|it| it.0 == own_start);
+    if own.is_some_and(|(_, latest)| *latest >= time) {
+        // A record of the same time has made all windows.
+        return writes;
+    }
+    let earlier = holding.start.checked_sub(1);
+    let previous = earlier.map(|index| &known[index]).or(own).map(|(_, latest)| *latest);
+    let after_previous = previous.map(|it| it + 1).filter(|start| *start >= own_start && !has(known, *start));
+    writes.extend(after_previous.map(|start| Write::Add(start, None)));
+    if own.is_none() {
+        writes.push(Write::Add(own_start, earlier.filter(|_| previous >= Some(own_start))));
+    }
+    writes.extend(window_after(known, time));
+    writes
+}
+
+/// No window begins before 0, so the records of the first moments share the one that begins there.
+fn early_writes(known: &[Known], time: i64) -> Vec<Write> {
+    let holding = known.iter().enumerate().filter(|(_, it)| (1..=time).contains(&it.0));
+    let mut writes: Vec<_> = holding.map(|(index, it)| Write::Add(it.0, Some(index))).collect();
+    writes.extend(window_after(known, time));
+    let shared = known.first().filter(|it| it.0 == 0);
+    let after_previous = shared.map(|it| it.1 + 1).filter(|start| *start <= time && !has(known, *start));
+    writes.extend(after_previous.map(|start| Write::Add(start, None)));
+    writes.push(Write::Add(0, shared.map(|_| 0)));
+    writes
+}
+
+/// A record that comes out of order may have later ones in the window after it.
+fn window_after(known: &[Known], time: i64) -> Option<Write> {
+    let last = known.iter().rposition(|it| it.0 <= time)?;
+    (known[last].1 > time && !has(known, time + 1)).then_some(Write::Copy(last))
+}
+
+fn has(known: &[Known], start: i64) -> bool {
+    known.iter().any(|it| it.0 == start)
+}

@@ -1,0 +1,236 @@
+//! [`KStream`] and its operations without state.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use super::{KGroupedStream, KTable, Materialized, Place};
+use crate::topology::NodeKind;
+use crate::{Context, Data, Error, Processor, Produced, Record, Result, Serde, Shared};
+
+/// Records that each stand for themselves.
+///
+/// After an operation that may change keys, the next join or aggregation repartitions.
+#[derive(Clone)]
+pub struct KStream<K, V> {
+    pub(super) place: Place,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: Data, V: Data> KStream<K, V> {
+    pub(super) fn at(place: Place) -> Self {
+        Self { place, types: PhantomData }
+    }
+
+    /// Names the next operation with its topics: Java's `Named`, `Grouped`, `Joined` and the like.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Self {
+        Self::at(self.place.named(name))
+    }
+
+    /// Chooses the store of the next operation: [`Self::to_table`], or a join of streams.
+    #[must_use]
+    pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
+        Self::at(self.place.materialized(store.into()))
+    }
+
+    pub fn filter(&self, keeps: impl Fn(&K, &V) -> bool + Shared) -> Self {
+        self.step(
+            "KSTREAM-FILTER",
+            move |cx, it| if keeps(&it.key, &it.value) { cx.forward(it) } else { Ok(()) },
+        )
+    }
+
+    pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
+        self.filter(move |key, value| !drops(key, value))
+    }
+
+    pub fn map<K2: Data, V2: Data>(&self, mapper: impl Fn(K, V) -> (K2, V2) + Shared) -> KStream<K2, V2> {
+        self.step("KSTREAM-MAP", move |cx, record| cx.forward(record.map(&mapper))).with_new_keys()
+    }
+
+    pub fn map_values<V2: Data>(&self, mapper: impl Fn(&K, V) -> V2 + Shared) -> KStream<K, V2> {
+        self.try_map_values(move |key, value| Ok::<_, Error>(mapper(key, value)))
+    }
+
+    /// An error goes to `processing.exception.handler`.
+    pub fn try_map_values<V2: Data, E: std::fmt::Display>(
+        &self,
+        mapper: impl Fn(&K, V) -> Result<V2, E> + Shared,
+    ) -> KStream<K, V2> {
+        self.step("KSTREAM-MAPVALUES", move |cx, Record { key, value, timestamp, headers }| {
+            let value = mapper(&key, value).map_err(Error::processing)?;
+            cx.forward(Record { key, value, timestamp, headers })
+        })
+    }
+
+    pub fn select_key<K2: Data>(&self, selector: impl Fn(&K, &V) -> K2 + Shared) -> KStream<K2, V> {
+        let selected = move |key, value| (selector(&key, &value), value);
+        self.step("KSTREAM-KEY-SELECT", move |cx, record| cx.forward(record.map(&selected))).with_new_keys()
+    }
+
+    pub fn flat_map<K2: Data, V2: Data, I: IntoIterator<Item = (K2, V2)>>(
+        &self,
+        mapper: impl Fn(K, V) -> I + Shared,
+    ) -> KStream<K2, V2> {
+        let mapped = self.step("KSTREAM-FLATMAP", move |cx, Record { key, value, timestamp, headers }| {
+            let forward =
+                |(key, value)| cx.forward(Record { key, value, timestamp, headers: headers.clone() });
+            mapper(key, value).into_iter().try_for_each(forward)
+        });
+        mapped.with_new_keys()
+    }
+
+    pub fn flat_map_values<I: IntoIterator<Item: Data>>(
+        &self,
+        mapper: impl Fn(&K, V) -> I + Shared,
+    ) -> KStream<K, I::Item> {
+        self.step("KSTREAM-FLATMAPVALUES", move |cx, Record { key, value, timestamp, headers }| {
+            let forward =
+                |value| cx.forward(Record { key: key.clone(), value, timestamp, headers: headers.clone() });
+            mapper(&key, value).into_iter().try_for_each(forward)
+        })
+    }
+
+    pub fn peek(&self, action: impl Fn(&K, &V) + Shared) -> Self {
+        self.step("KSTREAM-PEEK", move |cx, record| {
+            action(&record.key, &record.value);
+            cx.forward(record)
+        })
+    }
+
+    pub fn for_each(&self, action: impl Fn(K, V) + Shared) {
+        self.step::<(), ()>("KSTREAM-FOREACH", move |_, record| {
+            action(record.key, record.value);
+            Ok(())
+        });
+    }
+
+    pub fn merge(&self, other: &Self) -> Self {
+        let (both, parents) = (self.place.beside(&other.place), [self.place.node, other.place.node]);
+        both.refuse_store("merge");
+        Self::at(both.at(both.add(&both.name("KSTREAM-MERGE"), NodeKind::pass_through::<K, V>(), &parents)))
+    }
+
+    /// Sends each record to the first branch that takes it.
+    pub fn split(&self) -> BranchedKStream<K, V> {
+        let place = self.place.stateless("KSTREAM-BRANCH", NodeKind::pass_through::<K, V>());
+        BranchedKStream { place, predicates: Vec::new() }
+    }
+
+    /// Runs a processor with the named stores.
+    pub fn process<K2: Data, V2: Data, P: Processor<K, V, K2, V2>>(
+        &self,
+        supplier: impl Fn() -> P + Shared,
+        stores: &[&str],
+    ) -> KStream<K2, V2> {
+        self.processor("KSTREAM-PROCESSOR", NodeKind::processor(supplier), stores).with_new_keys()
+    }
+
+    /// The same for a processor that promises to keep keys as they are: no repartition follows.
+    pub fn process_values<V2: Data, P: Processor<K, V, K, V2>>(
+        &self,
+        supplier: impl Fn() -> P + Shared,
+        stores: &[&str],
+    ) -> KStream<K, V2> {
+        self.processor("KSTREAM-PROCESSVALUES", NodeKind::processor(supplier), stores)
+    }
+
+    fn processor<K2: Data, V2: Data>(
+        &self,
+        prefix: &str,
+        kind: NodeKind,
+        stores: &[&str],
+    ) -> KStream<K2, V2> {
+        let name = self.place.name.clone().unwrap_or_else(|| self.place.numbered(prefix));
+        self.place.refuse_store(&name);
+        let place = self.place.then(&name, kind);
+        place.topology().connect_named(place.node, stores);
+        KStream::at(place)
+    }
+
+    pub fn group_by<K2: Serde>(&self, selector: impl Fn(&K, &V) -> K2 + Shared) -> KGroupedStream<K2, V>
+    where
+        V: Serde,
+    {
+        KGroupedStream::new(self.select_key(selector).place, self.place.name.clone())
+    }
+
+    fn step<K2: Data, V2: Data>(
+        &self,
+        prefix: &str,
+        step: impl Fn(&mut Context<'_, K2, V2>, Record<K, V>) -> Result + Shared,
+    ) -> KStream<K2, V2> {
+        KStream::at(self.place.stateless(prefix, NodeKind::step(step)))
+    }
+
+    fn with_new_keys(self) -> Self {
+        Self::at(Place { needs_repartition: true, ..self.place })
+    }
+}
+
+impl<K: Serde, V: Serde> KStream<K, V> {
+    pub fn to(&self, topic: impl Into<Produced<K, V>>) {
+        self.place.stateless("KSTREAM-SINK", topic.into().into_sink());
+    }
+
+    /// Partitions by key now, through a topic of so many partitions or as many as the input has.
+    pub fn repartition(&self, partitions: Option<i32>) -> Self {
+        if partitions.is_some_and(|count| count < 1) {
+            self.place.topology().refuse("A repartition topic needs at least one partition.");
+        }
+        let name = self.place.name.clone().unwrap_or_else(|| self.place.numbered("KSTREAM-REPARTITION"));
+        self.place.refuse_store(&name);
+        Self::at(self.place.repartition::<K, V>(&name, partitions))
+    }
+
+    pub fn group_by_key(&self) -> KGroupedStream<K, V> {
+        self.place.refuse_store("group_by_key");
+        KGroupedStream::new(self.place.at(self.place.node), self.place.name.clone())
+    }
+
+    /// Takes each record as the new value of its key; a null value deletes the key.
+    pub fn to_table(&self) -> KTable<K, V> {
+        let (name, store) = (self.place.name("KSTREAM-TOTABLE"), self.place.store("KSTREAM-TOTABLE"));
+        let parent = self.place.by_key::<K, V>(&name);
+        KTable::of_updates(&parent, &name, store, self.place.materialized.is_some(), Some)
+    }
+}
+
+/// A stream that is being split.
+pub struct BranchedKStream<K, V> {
+    place: Place,
+    predicates: Vec<Arc<dyn Fn(&K, &V) -> bool + Send + Sync>>,
+}
+
+impl<K: Data, V: Data> BranchedKStream<K, V> {
+    /// Names the next branch.
+    pub fn named(&mut self, name: &str) -> &mut Self {
+        self.place = self.place.named(name);
+        self
+    }
+
+    /// The records that match, and that no earlier branch has taken.
+    pub fn branch(&mut self, takes: impl Fn(&K, &V) -> bool + Shared) -> KStream<K, V> {
+        self.predicates.push(Arc::new(takes));
+        self.child(self.predicates.len())
+    }
+
+    /// The records that no branch has taken.
+    pub fn default_branch(mut self) -> KStream<K, V> {
+        self.predicates.push(Arc::new(|_, _| true));
+        self.child(0)
+    }
+
+    fn child(&mut self, index: usize) -> KStream<K, V> {
+        let (predicates, place) = (self.predicates.clone(), &mut self.place);
+        place.topology().nodes[place.node].kind = NodeKind::step(move |cx, record: Record<K, V>| {
+            let first = predicates.iter().position(|takes| takes(&record.key, &record.value));
+            first.map_or(Ok(()), |child| cx.forward_to_nth(child, record))
+        });
+        let suffix = place.name.take().unwrap_or_else(|| index.to_string());
+        let name = format!("{}{suffix}", place.topology().nodes[place.node].name);
+        // Java draws a number for each branch, and does not use it.
+        place.numbered(&name);
+        KStream::at(place.then(&name, NodeKind::pass_through::<K, V>()))
+    }
+}

@@ -1,0 +1,188 @@
+//! Joins of two streams: records of one key whose timestamps are close.
+
+mod unmatched;
+
+use std::sync::Arc;
+
+use self::unmatched::Unmatched;
+use super::lookup::joined;
+use super::{JoinKind, JoinWindows, Joiner, KStream, Materialized, Place, mirrored};
+use crate::state::{Layout, read};
+use crate::topology::{NodeId, NodeKind, StoreId};
+use crate::{Context, Data, Record, Result, Serde, Shared, StoreBuilder, Windowed};
+
+impl<K: Serde, V: Serde> KStream<K, V> {
+    /// A result for each pair of records within the window.
+    pub fn join<V2: Serde, R: Data>(
+        &self,
+        other: &KStream<K, V2>,
+        windows: JoinWindows,
+        joiner: impl Fn(&V, &V2) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.joined(other, windows, JoinKind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
+    }
+
+    /// Also a result for each record of this stream whose window closes without a partner.
+    pub fn left_join<V2: Serde, R: Data>(
+        &self,
+        other: &KStream<K, V2>,
+        windows: JoinWindows,
+        joiner: impl Fn(&V, Option<&V2>) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.joined(other, windows, JoinKind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
+    }
+
+    /// The same for the records of both streams.
+    pub fn outer_join<V2: Serde, R: Data>(
+        &self,
+        other: &KStream<K, V2>,
+        windows: JoinWindows,
+        joiner: impl Fn(Option<&V>, Option<&V2>) -> R + Shared,
+    ) -> KStream<K, R> {
+        self.joined(other, windows, JoinKind::Outer, Arc::new(move |left, right| Some(joiner(left, right))))
+    }
+
+    fn joined<V2: Serde, R: Data>(
+        &self,
+        other: &KStream<K, V2>,
+        windows: JoinWindows,
+        kind: JoinKind,
+        joiner: Joiner<V, V2, R>,
+    ) -> KStream<K, R> {
+        let naming = &self.place;
+        let left = self.place.for_join::<K, V>(naming.suffixed("-left"));
+        let right = other.place.for_join::<K, V2>(naming.suffixed("-right"));
+        let both = left.copartitioned(&right);
+        let keepers =
+            ["-this-windowed", "-other-windowed"].map(|suffix| naming.part(suffix, "KSTREAM-WINDOWED"));
+        let ([(this, left_store), (that, right_store)], unmatched) = declare(naming, windows, kind);
+        let left = left.then(&keepers[0], keeper::<K, V>(left_store)).using(&[left_store]);
+        let right = right.then(&keepers[1], keeper::<K, V2>(right_store)).using(&[right_store]);
+        let join = Join { kind, windows, unmatched, clock: left.node };
+        let mirror = Side { join, is_left: false, partners: left_store, joiner: mirrored(&joiner) };
+        let side = Side { join, is_left: true, partners: right_store, joiner };
+        let sides = [side.add::<K>(&left, &this), mirror.add::<K>(&right, &that)];
+        let merge =
+            both.add(&naming.part("-merge", "KSTREAM-MERGE"), NodeKind::pass_through::<K, R>(), &sides);
+        joined(both.at(merge), kind)
+    }
+}
+
+/// The name and the store of each side, and the store of the records without a partner.
+fn declare(
+    naming: &Place,
+    windows: JoinWindows,
+    kind: JoinKind,
+) -> ([(String, StoreId); 2], Option<Unmatched>) {
+    let store = |suffix: &str, generated: &str| match naming.materialized.clone() {
+        Some(Materialized { store, .. }) => {
+            StoreBuilder { name: format!("{}{suffix}-store", store.name), is_cached: false, ..store }
+        }
+        None => StoreBuilder::key_value(&format!("{generated}-store")),
+    };
+    let sides =
+        [("this", kind == JoinKind::Outer), ("other", kind != JoinKind::Inner)].map(|(side, is_optional)| {
+            let (outer, word) = if is_optional { ("-outer", "OUTER") } else { ("", "JOIN") };
+            (
+                format!("{outer}-{side}-join"),
+                naming.numbered(&format!("KSTREAM-{word}{}", side.to_uppercase())),
+            )
+        });
+    let unmatched = (kind != JoinKind::Inner).then(|| {
+        let number = sides[0].1.rsplit('-').next().unwrap_or_default();
+        let suffix = if kind == JoinKind::Outer { "-outer-shared-join" } else { "-left-shared-join" };
+        let store = naming.topology().declare(store(suffix, &format!("KSTREAM-OUTERSHARED-{number}")));
+        Unmatched { store, windows }
+    });
+    let window_size_ms = windows.before_ms.saturating_add(windows.after_ms);
+    let layout = Layout::Window {
+        retention_ms: window_size_ms.saturating_add(windows.grace_ms),
+        has_duplicates: true,
+    };
+    let sides = sides.map(|(suffix, generated)| {
+        // No key of the changelog comes twice, so compaction would find nothing.
+        let store = store(&suffix, &generated).topic_config("cleanup.policy", "delete");
+        let store = naming.topology().declare(StoreBuilder { layout, window_size_ms, ..store });
+        (naming.suffixed(&suffix).unwrap_or(generated), store)
+    });
+    (sides, unmatched)
+}
+
+/// Keeps a side's records for the partners that are yet to come.
+fn keeper<K: Serde, V: Serde>(store: StoreId) -> NodeKind {
+    NodeKind::step(move |cx, record: Record<K, V>| {
+        cx.forward(record.clone())?;
+        let Record { key, value, timestamp, headers } = record;
+        if key.is_null() {
+            return Ok(());
+        }
+        cx.task.put(store, &Windowed { key, start: timestamp, end: timestamp }, &value, timestamp, &headers)
+    })
+}
+
+#[derive(Clone, Copy)]
+struct Join {
+    kind: JoinKind,
+    windows: JoinWindows,
+    unmatched: Option<Unmatched>,
+    /// The node under which both sides keep their common stream time.
+    clock: NodeId,
+}
+
+struct Side<V, V2, R> {
+    join: Join,
+    is_left: bool,
+    partners: StoreId,
+    joiner: Joiner<V, V2, R>,
+}
+
+impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
+    fn add<K: Serde>(self, keeper: &Place, name: &str) -> NodeId {
+        let stores: Vec<_> =
+            [self.partners].into_iter().chain(self.join.unmatched.map(|it| it.store)).collect();
+        let window_size_ms = keeper.window_size_ms;
+        let step = NodeKind::step(move |cx, record| self.process::<K>(cx, &record, window_size_ms));
+        keeper.then(name, step).using(&stores).node
+    }
+
+    fn process<K: Serde>(
+        &self,
+        cx: &mut Context<'_, K, R>,
+        record: &Record<K, V>,
+        window_size_ms: i64,
+    ) -> Result {
+        let (Join { kind, windows, unmatched, clock }, timestamp) = (self.join, record.timestamp);
+        let stream_time = cx.task.observe(clock, timestamp);
+        let emit = |cx: &mut Context<'_, K, R>, key: &K, own: Option<&V>, partner: Option<&V2>, timestamp| {
+            let result = (self.joiner)(own, partner).map(|value| record.with(key.clone(), value));
+            result.map_or(Ok(()), |result| cx.forward(result.with_timestamp(timestamp)))
+        };
+        if record.value.is_null() {
+            return Ok(());
+        }
+        let Some(key) = record.key.serialize()? else {
+            return emit(cx, &record.key, Some(&record.value), None, timestamp);
+        };
+        if let Some(unmatched) = unmatched.filter(|_| timestamp == stream_time) {
+            for (slot, value) in unmatched.take_closed(cx.task, self.is_left, stream_time)? {
+                let key = read::<K>(&slot.key)?.with_window_size(window_size_ms);
+                match slot.is_left == self.is_left {
+                    true => emit(cx, &key, Some(&read(&value)?), None, slot.timestamp)?,
+                    false => emit(cx, &key, None, Some(&read(&value)?), slot.timestamp)?,
+                }
+            }
+        }
+        let from = timestamp - windows.reach_ms(!self.is_left);
+        let to = timestamp.saturating_add(windows.reach_ms(self.is_left));
+        let partners = cx.task.reader(self.partners).windows::<Windowed<()>, V2>(&key, from, to)?;
+        for (Windowed { start, .. }, partner, _) in &partners {
+            unmatched.map_or(Ok(()), |it| it.remove(cx.task, *start, !self.is_left, &key))?;
+            emit(cx, &record.key, Some(&record.value), Some(partner), timestamp.max(*start))?;
+        }
+        match unmatched.filter(|_| partners.is_empty() && (self.is_left || kind == JoinKind::Outer)) {
+            None => Ok(()),
+            Some(_) if to < stream_time => emit(cx, &record.key, Some(&record.value), None, timestamp),
+            Some(unmatched) => unmatched.add(cx.task, timestamp, self.is_left, &key, &record.value),
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The records of a left or outer join that wait for a partner, in Java's bytes.
+
+use std::ops::Bound::{Included, Unbounded};
+
+use bytes::Bytes;
+
+use crate::serdes::{bytes_of, not_null, put_sized, take, take_sized};
+use crate::state::{Depth, read};
+use crate::task::Task;
+use crate::topology::StoreId;
+use crate::{Headers, JoinWindows, Result, Serde};
+
+/// The first byte of a list whose elements each have their length in front.
+const VARIABLE_SIZE: u8 = 1;
+
+#[derive(Clone, Copy)]
+pub struct Unmatched {
+    pub store: StoreId,
+    pub windows: JoinWindows,
+}
+
+/// The store's key, which sorts by time.
+#[derive(Clone)]
+pub struct Slot {
+    pub timestamp: i64,
+    pub is_left: bool,
+    pub key: Bytes,
+}
+
+/// The store's value. Each element is a byte for the side, then a record's value.
+#[derive(Clone, Default)]
+struct List(Vec<Bytes>);
+
+/// Both begin at 0, since a restored store may hold any time.
+#[derive(Default)]
+struct Scans {
+    /// The next scan waits for the window of this time to close.
+    awaited: i64,
+    /// No slot is older, so a scan need not pass over deleted ones.
+    oldest: i64,
+}
+
+impl Unmatched {
+    pub fn add(
+        self,
+        task: &mut Task,
+        timestamp: i64,
+        is_left: bool,
+        key: &Bytes,
+        value: &impl Serde,
+    ) -> Result {
+        let scans: &mut Scans = task.notes(self.store);
+        (scans.awaited, scans.oldest) = (scans.awaited.min(timestamp), scans.oldest.min(timestamp));
+        let slot = Slot { timestamp, is_left, key: key.clone() };
+        let (mut list, _) = task.reader(self.store).get::<List>(&slot)?.unwrap_or_default();
+        list.0.push([&[u8::from(is_left)][..], &bytes_of(value)?].concat().into());
+        task.put(self.store, &slot, &list, timestamp, &Headers::new())
+    }
+
+    pub fn remove(self, task: &mut Task, timestamp: i64, is_left: bool, key: &Bytes) -> Result {
+        let slot = Slot { timestamp, is_left, key: key.clone() };
+        match task.reader(self.store).get::<()>(&slot)? {
+            Some(_) => task.put(self.store, &slot, &(), timestamp, &Headers::new()),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the records whose windows have closed, at the moments at which Java does.
+    pub fn take_closed(self, task: &mut Task, by_left: bool, stream_time: i64) -> Result<Vec<(Slot, Bytes)>> {
+        let is_open = |timestamp: i64, is_left| {
+            timestamp.saturating_add(self.windows.reach_ms(is_left)) >= stream_time - self.windows.grace_ms
+        };
+        let Scans { awaited, oldest } = *task.notes(self.store);
+        // The first scan of a task learns the times in its store.
+        if awaited > 0 && is_open(awaited, by_left) {
+            return Ok(Vec::new());
+        }
+        let mut next = Scans { awaited: i64::MAX, oldest: i64::MAX };
+        let (mut closed, mut has_open) = (Vec::new(), [false; 2]);
+        'scan: for entry in
+            task.stores[&self.store].range((Included(bytes_of(&oldest)?), Unbounded), Depth::Pending)
+        {
+            let (key, list) = entry?;
+            let slot: Slot = read(&key)?;
+            next.awaited = slot.timestamp;
+            for value in read::<List>(list.value())?.0 {
+                if has_open == [true; 2] {
+                    break 'scan;
+                } else if is_open(slot.timestamp, slot.is_left) {
+                    has_open[usize::from(slot.is_left)] = true;
+                    next.oldest = next.oldest.min(slot.timestamp);
+                } else {
+                    closed.push((slot.clone(), value.slice(value.len().min(1)..)));
+                }
+            }
+        }
+        *task.notes(self.store) = next;
+        closed.iter().try_for_each(|(slot, _)| self.remove(task, slot.timestamp, slot.is_left, &slot.key))?;
+        Ok(closed)
+    }
+}
+
+impl Serde for Slot {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        Ok(Some([&self.timestamp.to_be_bytes()[..], &[self.is_left.into()], &self.key].concat().into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let rest = &mut not_null(bytes)?;
+        let (timestamp, is_left) = (i64::from_be_bytes(take(rest)?), take(rest)? == [1]);
+        Ok(Self { timestamp, is_left, key: Bytes::copy_from_slice(rest) })
+    }
+}
+
+impl Serde for List {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        let mut bytes = vec![VARIABLE_SIZE];
+        bytes.extend((self.0.len() as i32).to_be_bytes());
+        self.0.iter().for_each(|element| put_sized(&mut bytes, Some(element)));
+        Ok(Some(bytes.into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let rest = &mut not_null(bytes)?;
+        take::<1>(rest)?;
+        let count = i32::from_be_bytes(take(rest)?);
+        (0..count).map(|_| Bytes::deserialize(take_sized(rest)?)).collect::<Result<_>>().map(Self)
+    }
+}

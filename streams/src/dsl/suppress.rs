@@ -1,0 +1,156 @@
+//! Holds a table's changes back, and forwards only the last one of each key (KIP-328).
+
+mod held;
+
+use std::collections::BTreeSet;
+use std::ops::Bound::Unbounded;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use self::held::Held;
+use super::KTable;
+use super::change::{Change, forward_stored};
+use super::graph::OldValues;
+use super::table::View;
+use crate::serdes::bytes_of;
+use crate::state::{Depth, Layout, read};
+use crate::topology::{NodeKind, StoreId};
+use crate::{
+    Context, Error, Headers, Processor, Record, Result, Serde, Session, StoreBuilder, Windowed, millis,
+};
+
+/// The moment at which a change is let go. Time is stream time: it passes only with records.
+#[derive(Clone, Debug)]
+pub struct Suppressed<K> {
+    window_end: Option<fn(&K) -> i64>,
+    wait_ms: i64,
+    records_max: usize,
+}
+
+/// A key with a window.
+pub trait HasWindow {
+    fn end(&self) -> i64;
+}
+
+impl<K> HasWindow for Windowed<K> {
+    fn end(&self) -> i64 {
+        self.end
+    }
+}
+
+impl<K> HasWindow for Session<K> {
+    fn end(&self) -> i64 {
+        self.end
+    }
+}
+
+impl<K> Suppressed<K> {
+    /// Only the final result of each window, once its grace is over.
+    pub fn until_window_closes() -> Self
+    where
+        K: HasWindow,
+    {
+        Self { window_end: Some(K::end), wait_ms: 0, records_max: usize::MAX }
+    }
+
+    /// At most one change of each key in this time.
+    pub fn until_time_limit(limit: Duration) -> Self {
+        Self { window_end: None, wait_ms: millis(limit), records_max: usize::MAX }
+    }
+
+    /// With more keys in a task, the oldest leaves early. A final result cannot: the task fails.
+    #[must_use]
+    pub fn max_records(self, records_max: usize) -> Self {
+        Self { records_max, ..self }
+    }
+}
+
+impl<K: Serde, V: Serde> KTable<K, V> {
+    pub fn suppress(&self, mut rule: Suppressed<K>) -> Self {
+        let place = &self.place;
+        match (rule.window_end, place.grace_ms) {
+            (None, _) => {}
+            (Some(_), Some(grace_ms)) => rule.wait_ms = grace_ms,
+            (Some(_), None) => {
+                place.topology().refuse("until_window_closes needs a windowed aggregation upstream.");
+            }
+        }
+        let name = place.name.clone().unwrap_or_else(|| place.numbered("KTABLE-SUPPRESS"));
+        let store = place.suffixed("-store").unwrap_or_else(|| place.numbered("KTABLE-SUPPRESS-STATE-STORE"));
+        let store = place.topology().declare(StoreBuilder::new(&store, Layout::Buffer).with_caching());
+        place.refuse_store(&name);
+        place.send_old_values(true);
+        let (window_size_ms, parent) = (place.window_size_ms, self.view.clone());
+        let buffer = move || Buffer { rule: rule.clone(), store, window_size_ms, by_time: BTreeSet::new() };
+        let place = place.then(&name, NodeKind::processor::<K, Change<V>, K, Change<V>, _>(buffer));
+        // A join sees the value that was forwarded last.
+        let view = View::new([&[store], &parent.stores[..]].concat(), move |task, key| {
+            let (value, timestamp) = match task.reader(store).get::<Held>(key)? {
+                Some((held, _)) => (held.prior.as_deref().map(read).transpose()?, -1),
+                None => parent.get(task, key)?,
+            };
+            Ok(value.map(|value| (value, timestamp)))
+        });
+        Self { place: place.using(&[store]).with_old_values(OldValues::Parent), view }
+    }
+}
+
+struct Buffer<K> {
+    rule: Suppressed<K>,
+    store: StoreId,
+    window_size_ms: i64,
+    /// The store's keys by the time from which they wait.
+    by_time: BTreeSet<(i64, Bytes)>,
+}
+
+impl<K: Serde, V: Serde> Processor<K, Change<V>> for Buffer<K> {
+    fn init(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
+        for entry in cx.task.store(self.store).range((Unbounded, Unbounded), Depth::Cache) {
+            let (key, held) = entry?;
+            self.by_time.insert((read::<Held>(held.value())?.since, key));
+        }
+        Ok(())
+    }
+
+    fn process(&mut self, cx: &mut Context<'_, K, Change<V>>, record: Record<K, Change<V>>) -> Result {
+        let Record { key: typed, value, timestamp, headers } = record;
+        let (key, new, old) = (bytes_of(&typed)?, value.new.serialize()?, value.old.serialize()?);
+        let (since, prior) = match cx.task.reader(self.store).get::<Held>(&key)? {
+            Some((held, _)) => (held.since, held.prior),
+            None => (self.rule.window_end.map_or(timestamp, |end| end(&typed)), old.clone()),
+        };
+        let held = Held { timestamp, metadata: cx.task.metadata.clone(), headers, prior, old, new, since };
+        cx.task.put(self.store, &key, &held, timestamp, &Held::version())?;
+        self.by_time.insert((since, key));
+        let due = cx.task.observe(cx.node, timestamp) - self.rule.wait_ms;
+        while let Some((since, _)) = self.by_time.first()
+            && (*since <= due || self.by_time.len() > self.rule.records_max)
+        {
+            if *since > due && self.rule.window_end.is_some() {
+                return Err(Error::state(format!(
+                    "suppress holds more than {} open windows",
+                    self.rule.records_max
+                )));
+            }
+            self.release_first(cx)?;
+        }
+        Ok(())
+    }
+}
+
+impl<K: Serde> Buffer<K> {
+    fn release_first<V: Serde>(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
+        let Some((_, key)) = self.by_time.pop_first() else { return Ok(()) };
+        let Some((held, _)) = cx.task.reader(self.store).get::<Held>(&key)? else { return Ok(()) };
+        let Held { timestamp, metadata, headers, old, new, .. } = held;
+        // A window that was never forwarded needs no deletion.
+        if new.is_some() || self.rule.window_end.is_none() {
+            let record = Record { key: &*key, value: [new.as_deref(), old.as_deref()], timestamp, headers };
+            let current = (std::mem::replace(&mut cx.task.metadata, metadata), cx.task.input.take());
+            forward_stored::<K, V>(cx.task, cx.node, self.window_size_ms, record)?;
+            (cx.task.metadata, cx.task.input) = current;
+        }
+        cx.task.put(self.store, &key, &(), timestamp, &Headers::new())
+    }
+}

@@ -1,0 +1,69 @@
+//! A change that is held back, in version 3 of Java's format.
+
+use bytes::Bytes;
+
+use crate::serdes::{not_null, put_sized, take, take_sized};
+use crate::{Headers, RecordMetadata, Result, Serde};
+
+/// In the place of the old value's length: it equals the prior value.
+const SAME_AS_PRIOR: [u8; 4] = (-2_i32).to_be_bytes();
+
+#[derive(Clone)]
+pub struct Held {
+    pub timestamp: i64,
+    pub metadata: Option<RecordMetadata>,
+    pub headers: Headers,
+    /// The value before the first change that was held back.
+    pub prior: Option<Bytes>,
+    pub old: Option<Bytes>,
+    pub new: Option<Bytes>,
+    /// The time from which it waits.
+    pub since: i64,
+}
+
+impl Held {
+    /// The header of its record in the changelog.
+    pub fn version() -> Headers {
+        vec![("v".into(), Some(Bytes::from_static(&[3])))]
+    }
+}
+
+impl Serde for Held {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        let (topic, partition, offset) =
+            self.metadata.as_ref().map_or(("", -1, -1), |it| (&it.topic, it.partition, it.offset));
+        let mut bytes = [self.timestamp.to_be_bytes(), offset.to_be_bytes()].concat();
+        put_sized(&mut bytes, Some(topic.as_bytes()));
+        bytes.extend(partition.to_be_bytes());
+        bytes.extend((self.headers.len() as i32).to_be_bytes());
+        for (name, value) in &self.headers {
+            put_sized(&mut bytes, Some(name));
+            put_sized(&mut bytes, value.as_deref());
+        }
+        put_sized(&mut bytes, self.prior.as_deref());
+        match self.old.is_some() && self.old == self.prior {
+            true => bytes.extend(SAME_AS_PRIOR),
+            false => put_sized(&mut bytes, self.old.as_deref()),
+        }
+        put_sized(&mut bytes, self.new.as_deref());
+        bytes.extend(self.since.to_be_bytes());
+        Ok(Some(bytes.into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let rest = &mut not_null(bytes)?;
+        let (timestamp, offset) = (i64::from_be_bytes(take(rest)?), i64::from_be_bytes(take(rest)?));
+        let (topic, partition) = (field::<String>(rest)?.into(), i32::from_be_bytes(take(rest)?));
+        let count = i32::from_be_bytes(take(rest)?);
+        let headers = (0..count).map(|_| Ok((field(rest)?, field(rest)?))).collect::<Result<_>>()?;
+        let prior: Option<Bytes> = field(rest)?;
+        let same = prior.clone().filter(|_| rest.starts_with(&SAME_AS_PRIOR));
+        let (old, new) = (same.or(field(rest)?), field(rest)?);
+        let metadata = (offset >= 0).then_some(RecordMetadata { topic, partition, offset });
+        Ok(Self { timestamp, metadata, headers, prior, old, new, since: i64::from_be_bytes(take(rest)?) })
+    }
+}
+
+fn field<T: Serde>(rest: &mut &[u8]) -> Result<T> {
+    T::deserialize(take_sized(rest)?)
+}

@@ -1,0 +1,156 @@
+//! [`KTable`] and its operations on single rows.
+
+use std::sync::Arc;
+
+use super::change::{Change, forward_stored};
+use super::graph::OldValues;
+use super::{KStream, Materialized, Place};
+use crate::task::Task;
+use crate::topology::{NodeKind, StoreId};
+use crate::{Context, Data, Record, Result, Serde, Shared, StoreBuilder};
+
+/// The latest value of each key.
+///
+/// A table with a store forwards only the last change of each key before a commit, unless
+/// `statestore.cache.max.bytes` is 0 or the store is without caching.
+#[derive(Clone)]
+pub struct KTable<K, V> {
+    pub(super) place: Place,
+    pub(super) view: View<K, V>,
+}
+
+/// Looks up a table's value and its timestamp: in its store, or computed from those upstream.
+#[derive(Clone)]
+pub(super) struct View<K, V> {
+    get: Arc<dyn Fn(&Task, &K) -> Result<Option<(V, i64)>> + Send + Sync>,
+    pub stores: Vec<StoreId>,
+}
+
+impl<K: Serde, V: Serde> View<K, V> {
+    pub fn new(stores: Vec<StoreId>, get: impl Fn(&Task, &K) -> Result<Option<(V, i64)>> + Shared) -> Self {
+        Self { get: Arc::new(get), stores }
+    }
+
+    pub fn of(store: StoreId) -> Self {
+        Self::new(vec![store], move |task, key| task.reader(store).get(key))
+    }
+
+    /// The timestamp of a missing value is −1.
+    pub fn get(&self, task: &Task, key: &K) -> Result<(Option<V>, i64)> {
+        let (value, timestamp) = (self.get)(task, key)?.filter(|(value, _)| !value.is_null()).unzip();
+        Ok((value, timestamp.unwrap_or(-1)))
+    }
+}
+
+impl<K: Serde, V: Serde> KTable<K, V> {
+    /// The table that a node keeps in a store.
+    pub(super) fn stored(place: Place, store: StoreId) -> Self {
+        place.topology().stores[store].table = Some((place.node, forward_stored::<K, V>));
+        Self { place, view: View::of(store) }
+    }
+
+    /// The table of a stream of updates. It has its store if `is_queried`, or once a join needs it.
+    pub(super) fn of_updates<U: Data>(
+        parent: &Place,
+        name: &str,
+        store: StoreBuilder,
+        is_queried: bool,
+        value: fn(U) -> Option<V>,
+    ) -> Self {
+        let store = parent.topology().declare(store);
+        let step = NodeKind::step(move |cx: &mut Context<'_, K, Change<V>>, record: Record<K, U>| {
+            if record.key.is_null() {
+                return Ok(());
+            }
+            let old = if cx.needs_old_value(store) { cx.stored(store, &record.key)? } else { None };
+            let store = cx.task.stores.contains_key(&store).then_some(store);
+            cx.update(store, record.map(|key, update| (key, Change::new(value(update), old))))
+        });
+        let place = parent.then(name, step).with_old_values(OldValues::Optional(store));
+        Self::stored(place.using(is_queried.then_some(store).as_slice()), store)
+    }
+
+    /// Names the next operation with its topics.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Self {
+        Self { place: self.place.named(name), view: self.view.clone() }
+    }
+
+    /// Gives the result of the next operation a store.
+    #[must_use]
+    pub fn materialized(&self, store: impl Into<Materialized>) -> Self {
+        Self { place: self.place.materialized(store.into()), view: self.view.clone() }
+    }
+
+    /// The table's changes; `None` is a deletion.
+    pub fn to_stream(&self) -> KStream<K, Option<V>> {
+        let step = NodeKind::step(|cx, it: Record<K, Change<V>>| {
+            cx.forward(it.map(|key, change| (key, change.new)))
+        });
+        KStream::at(self.place.stateless("KTABLE-TOSTREAM", step))
+    }
+
+    /// A row that no longer matches is deleted.
+    pub fn filter(&self, keeps: impl Fn(&K, &V) -> bool + Shared) -> Self {
+        let table = self.derive(
+            "KTABLE-FILTER",
+            true,
+            Arc::new(move |key, value| keeps(key, &value).then_some(value)),
+        );
+        if self.place.send_old_values(false) {
+            table.place.send_old_values(false);
+        }
+        table
+    }
+
+    pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
+        self.filter(move |key, value| !drops(key, value))
+    }
+
+    pub fn map_values<V2: Serde>(&self, mapper: impl Fn(&K, V) -> V2 + Shared) -> KTable<K, V2> {
+        self.derive("KTABLE-MAPVALUES", false, Arc::new(move |key, value| Some(mapper(key, value))))
+    }
+
+    /// The store that the user has chosen for the next operation.
+    pub(super) fn chosen_store(&self) -> Option<StoreId> {
+        let chosen = self.place.materialized.clone()?.store;
+        Some(
+            self.place
+                .topology()
+                .declare(StoreBuilder { window_size_ms: self.place.window_size_ms, ..chosen }),
+        )
+    }
+
+    /// With `is_quiet`, a row that is known to be missing is not deleted again.
+    fn derive<V2: Serde>(
+        &self,
+        prefix: &str,
+        is_quiet: bool,
+        compute: Arc<dyn Fn(&K, V) -> Option<V2> + Send + Sync>,
+    ) -> KTable<K, V2> {
+        let (store, parent, recompute) = (self.chosen_store(), self.view.clone(), compute.clone());
+        let step =
+            NodeKind::step(move |cx: &mut Context<'_, K, Change<V2>>, mut record: Record<K, Change<V>>| {
+                let new = record.value.new.take().and_then(|value| compute(&record.key, value));
+                let old = match store {
+                    _ if !cx.sends_old_values() => None,
+                    Some(store) => cx.stored(store, &record.key)?,
+                    None => record.value.old.take().and_then(|value| compute(&record.key, value)),
+                };
+                let change = Change::new(new, old);
+                if is_quiet && cx.sends_old_values() && change.is_empty() {
+                    return Ok(());
+                }
+                cx.update(store, record.with_value(change))
+            });
+        let place = self.place.then(&self.place.name(prefix), step);
+        if let Some(store) = store {
+            return KTable::stored(place.using(&[store]), store);
+        }
+        let view = View::new(parent.stores.clone(), move |task, key| {
+            let (value, timestamp) = parent.get(task, key)?;
+            Ok(value.and_then(|value| Some((recompute(key, value)?, timestamp))))
+        });
+        KTable { place: place.with_old_values(OldValues::Parent), view }
+    }
+}

@@ -1,0 +1,105 @@
+//! Joins of two tables by their keys.
+
+use std::sync::Arc;
+
+use super::change::Change;
+use super::graph::OldValues;
+use super::table::View;
+use super::{JoinKind, Joiner, KTable, mirrored};
+use crate::topology::{NodeId, NodeKind};
+use crate::{Context, Record, Serde, Shared};
+
+impl<K: Serde, V: Serde> KTable<K, V> {
+    /// A row for each key that both tables have.
+    pub fn join<V2: Serde, R: Serde>(
+        &self,
+        other: &KTable<K, V2>,
+        joiner: impl Fn(&V, &V2) -> R + Shared,
+    ) -> KTable<K, R> {
+        self.joined(other, JoinKind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
+    }
+
+    /// A row for each key of this table.
+    pub fn left_join<V2: Serde, R: Serde>(
+        &self,
+        other: &KTable<K, V2>,
+        joiner: impl Fn(&V, Option<&V2>) -> R + Shared,
+    ) -> KTable<K, R> {
+        self.joined(other, JoinKind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
+    }
+
+    /// A row for each key of either table.
+    pub fn outer_join<V2: Serde, R: Serde>(
+        &self,
+        other: &KTable<K, V2>,
+        joiner: impl Fn(Option<&V>, Option<&V2>) -> R + Shared,
+    ) -> KTable<K, R> {
+        let joiner: Joiner<V, V2, R> =
+            Arc::new(move |left, right| (left.is_some() || right.is_some()).then(|| joiner(left, right)));
+        self.joined(other, JoinKind::Outer, joiner)
+    }
+
+    fn joined<V2: Serde, R: Serde>(
+        &self,
+        other: &KTable<K, V2>,
+        kind: JoinKind,
+        joiner: Joiner<V, V2, R>,
+    ) -> KTable<K, R> {
+        let (both, store) = (self.place.copartitioned(&other.place), self.chosen_store());
+        let name = both.name("KTABLE-MERGE");
+        let sides = [
+            self.side(
+                &both.part("-join-this", "KTABLE-JOINTHIS"),
+                other,
+                kind != JoinKind::Inner,
+                joiner.clone(),
+            ),
+            other.side(
+                &both.part("-join-other", "KTABLE-JOINOTHER"),
+                self,
+                kind == JoinKind::Outer,
+                mirrored(&joiner),
+            ),
+        ];
+        let merge =
+            NodeKind::step(move |cx: &mut Context<'_, K, Change<R>>, record| cx.update(store, record));
+        let place = both.at(both.add(&name, merge, &sides)).with_old_values(OldValues::Parents);
+        if let Some(store) = store {
+            return KTable::stored(place.using(&[store]), store);
+        }
+        let (left, right) = (self.view.clone(), other.view.clone());
+        let view = View::new([&left.stores[..], &right.stores].concat(), move |task, key| {
+            let ((left, left_time), (right, right_time)) = (left.get(task, key)?, right.get(task, key)?);
+            Ok(joiner(left.as_ref(), right.as_ref()).map(|value| (value, left_time.max(right_time))))
+        });
+        KTable { place, view }
+    }
+
+    /// The node that joins this table's changes with the other's rows.
+    fn side<V2: Serde, R: Serde>(
+        &self,
+        name: &str,
+        other: &KTable<K, V2>,
+        stands_alone: bool,
+        joiner: Joiner<V, V2, R>,
+    ) -> NodeId {
+        if stands_alone {
+            self.place.send_old_values(true);
+        }
+        let view = other.view.clone();
+        let step = NodeKind::step(move |cx: &mut Context<'_, K, Change<R>>, record: Record<K, Change<V>>| {
+            let (partner, its_time) = view.get(cx.task, &record.key)?;
+            if partner.is_none() && (!stands_alone || record.value.is_empty()) {
+                return Ok(());
+            }
+            let join = |own: &Option<V>| joiner(own.as_ref(), partner.as_ref());
+            let change = Change::new(
+                join(&record.value.new),
+                cx.sends_old_values().then(|| join(&record.value.old)).flatten(),
+            );
+            let timestamp = record.timestamp.max(its_time);
+            cx.forward(record.with_value(change).with_timestamp(timestamp))
+        });
+        self.place.then(name, step).using(&other.view.stores).with_old_values(OldValues::Parent).node
+    }
+}

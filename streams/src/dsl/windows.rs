@@ -1,0 +1,100 @@
+//! The kinds of windows. Each takes records for its grace after it ends; the default is none.
+
+use std::time::Duration;
+
+use crate::millis;
+
+/// Windows of one size that begin at multiples of their advance, and exclude their end.
+#[derive(Clone, Copy, Debug)]
+pub struct TimeWindows {
+    pub(super) size_ms: i64,
+    pub(super) advance_ms: i64,
+    pub(super) grace_ms: i64,
+}
+
+impl TimeWindows {
+    /// Each record is in one window.
+    pub fn tumbling(size: Duration) -> Self {
+        Self::hopping(size, size)
+    }
+
+    /// Windows overlap.
+    pub fn hopping(size: Duration, advance: Duration) -> Self {
+        Self { size_ms: millis(size), advance_ms: millis(advance), grace_ms: 0 }
+    }
+
+    #[must_use]
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace_ms: millis(grace), ..self }
+    }
+}
+
+/// A window for each distinct set of records that lie within a time of each other (KIP-450).
+#[derive(Clone, Copy, Debug)]
+pub struct SlidingWindows {
+    pub(super) size_ms: i64,
+    pub(super) grace_ms: i64,
+}
+
+impl SlidingWindows {
+    pub fn of_time_difference(difference: Duration) -> Self {
+        Self { size_ms: millis(difference), grace_ms: 0 }
+    }
+
+    #[must_use]
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace_ms: millis(grace), ..self }
+    }
+}
+
+/// A key's records belong together until a pause is longer than the gap.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionWindows {
+    pub(super) gap_ms: i64,
+    pub(super) grace_ms: i64,
+}
+
+impl SessionWindows {
+    pub fn of_inactivity_gap(gap: Duration) -> Self {
+        Self { gap_ms: millis(gap), grace_ms: 0 }
+    }
+
+    #[must_use]
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace_ms: millis(grace), ..self }
+    }
+}
+
+/// The times around a record of the left stream at which its partners lie.
+#[derive(Clone, Copy, Debug)]
+pub struct JoinWindows {
+    pub(super) before_ms: i64,
+    pub(super) after_ms: i64,
+    pub(super) grace_ms: i64,
+}
+
+impl JoinWindows {
+    pub fn of_time_difference(difference: Duration) -> Self {
+        Self { before_ms: millis(difference), after_ms: millis(difference), grace_ms: 0 }
+    }
+
+    #[must_use]
+    pub fn before(self, before: Duration) -> Self {
+        Self { before_ms: millis(before), ..self }
+    }
+
+    #[must_use]
+    pub fn after(self, after: Duration) -> Self {
+        Self { after_ms: millis(after), ..self }
+    }
+
+    #[must_use]
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace_ms: millis(grace), ..self }
+    }
+
+    /// The time after a record of one side in which partners may follow.
+    pub(super) fn reach_ms(self, is_left: bool) -> i64 {
+        if is_left { self.after_ms } else { self.before_ms }
+    }
+}

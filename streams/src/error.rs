@@ -1,0 +1,73 @@
+//! The errors of an application, by the rule that handles them.
+
+use std::fmt::{self, Display};
+
+pub type Result<T = (), E = Error> = std::result::Result<T, E>;
+
+/// A kind and a sentence.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Error {
+    kind: ErrorKind,
+    message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// A setting is missing or wrong.
+    Config,
+    /// The topology cannot run, or does not fit its topics.
+    Topology,
+    /// An input cannot be read; handled by `deserialization.exception.handler`.
+    Deserialization,
+    /// A processor has failed; handled by `processing.exception.handler`.
+    Processing,
+    /// An output cannot be written; handled by `production.exception.handler`.
+    Production,
+    /// A store cannot be read or written.
+    State,
+    /// A store is being restored or is at another instance. A later query may succeed.
+    Unavailable,
+    /// The cluster has refused the application for good.
+    Cluster,
+}
+
+impl ErrorKind {
+    /// An error of this kind.
+    pub fn because(self, cause: impl Display) -> Error {
+        Error { kind: self, message: cause.to_string() }
+    }
+}
+
+impl Error {
+    /// The error of a processor: `text.parse().map_err(Error::processing)?`.
+    pub fn processing(cause: impl Display) -> Self {
+        ErrorKind::Processing.because(cause)
+    }
+
+    pub(crate) fn state(cause: impl Display) -> Self {
+        ErrorKind::State.because(cause)
+    }
+
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    pub(crate) fn at(self, place: impl Display) -> Self {
+        self.kind.because(format_args!("{place}: {self}"))
+    }
+}
+
+impl Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+// A `main` that fails prints this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {self}", self.kind)
+    }
+}
+
+impl std::error::Error for Error {}

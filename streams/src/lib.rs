@@ -1,0 +1,84 @@
+//! Kafka Streams in Rust: a typed DSL and the Processor API, with Kafka's names and bytes.
+//!
+//! ```
+//! use ottla_streams::{StreamsBuilder, TopologyTest};
+//!
+//! let builder = StreamsBuilder::new();
+//! builder.stream::<(), String>("words").group_by(|_, word| word.clone()).count().to_stream().to("counts");
+//!
+//! let mut test = TopologyTest::new(builder.build())?;
+//! test.pipe("words", (), "kafka".to_owned())?;
+//! assert_eq!(test.read("counts")?, [("kafka".to_owned(), 1_i64)]);
+//! # Ok::<(), ottla_streams::Error>(())
+//! ```
+//!
+//! A [`Topology`] runs in a [`TopologyTest`], or against a cluster in [`runtime::StreamThread`],
+//! which has no IO. `KafkaStreams` gives that threads, sockets and files. The manual is
+//! `docs/streams.md`.
+
+#![forbid(unsafe_code)]
+
+mod config;
+mod dsl;
+mod error;
+#[cfg(feature = "native")]
+mod native;
+mod processor;
+pub mod quickstart;
+mod record;
+pub mod runtime;
+mod serdes;
+pub mod state;
+mod task;
+mod testing;
+mod topology;
+
+pub use bytes::Bytes;
+
+pub use self::config::StreamsConfig;
+pub use self::dsl::{
+    BranchedKStream, CogroupedKStream, GlobalKTable, JoinWindows, KGroupedStream, KGroupedTable, KStream,
+    KTable, Materialized, SessionWindows, SlidingWindows, StreamsBuilder, Suppressed, TimeWindows,
+};
+pub use self::error::{Error, ErrorKind, Result};
+#[cfg(feature = "native")]
+pub use self::native::KafkaStreams;
+pub use self::processor::{Context, Processor};
+pub use self::record::{Headers, Record, RecordMetadata};
+pub use self::runtime::{Event, KeyHosts, Role, State};
+pub use self::serdes::{Data, Json, Serde, Session, Windowed, not_null};
+pub use self::state::StoreBuilder;
+pub use self::task::{Punctuation, PunctuationType, TaskId};
+pub use self::testing::TopologyTest;
+pub use self::topology::{Consumed, Node, Produced, Topology};
+
+/// A function that all threads of an application may call.
+pub trait Shared: Send + Sync + 'static {}
+
+impl<T: Send + Sync + 'static> Shared for T {}
+
+fn millis(duration: std::time::Duration) -> i64 {
+    duration.as_millis().try_into().unwrap_or(i64::MAX)
+}
+
+/// `Debug` by the name alone, for types that hold closures or passwords.
+macro_rules! opaque {
+    ($([$($parameter:ident),*] $type:ty;)*) => {$(
+        impl<$($parameter),*> std::fmt::Debug for $type {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(std::any::type_name::<Self>())
+            }
+        }
+    )*};
+}
+
+opaque! {
+    [] StreamsConfig; [] StreamsBuilder; [] Materialized; [] StoreBuilder; [] Topology; [] TopologyTest;
+    [K, V] KStream<K, V>; [K, V] KTable<K, V>; [K, V] GlobalKTable<K, V>; [K, V] BranchedKStream<K, V>;
+    [K, V, W] KGroupedStream<K, V, W>; [K, A, W] CogroupedKStream<K, A, W>; [K, V] KGroupedTable<K, V>;
+    [K, V] Consumed<K, V>; [K, V] Produced<K, V>; [K, V] Node<K, V>; [K, V] Context<'_, K, V>;
+    [] state::InMemory; [] state::Stores<'_>; [] state::ReadOnly<'_>; [] state::Writable<'_>;
+    [] runtime::StreamThread; [K, V, A] dsl::Fold<'_, K, V, A>;
+}
+#[cfg(feature = "native")]
+opaque! { [] KafkaStreams; }

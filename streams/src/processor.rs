@@ -1,0 +1,165 @@
+//! The Processor API: code that sees one record at a time, with stores and a schedule.
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use crate::state::{KeyValueStore, SessionStore, WindowStore, Writable};
+use crate::task::{Punctuation, PunctuationType, Task, TaskId};
+use crate::topology::NodeId;
+use crate::{Data, ErrorKind, Record, RecordMetadata, Result, Serde, millis};
+
+/// Takes records of `K` and `V`, and forwards records of `KOut` and `VOut`.
+///
+/// Each task has an instance of its own, which is dropped when the task moves or is rolled back.
+/// Only the contents of stores outlive it.
+pub trait Processor<K, V, KOut = K, VOut = V>: Send + 'static {
+    /// Runs once the task's stores are restored.
+    fn init(&mut self, _cx: &mut Context<'_, KOut, VOut>) -> Result {
+        Ok(())
+    }
+
+    fn process(&mut self, cx: &mut Context<'_, KOut, VOut>, record: Record<K, V>) -> Result;
+
+    /// Runs when a punctuation of [`Context::schedule`] is due.
+    fn punctuate(
+        &mut self,
+        _cx: &mut Context<'_, KOut, VOut>,
+        _which: Punctuation,
+        _timestamp: i64,
+    ) -> Result {
+        Ok(())
+    }
+}
+
+/// A processor's view of its task.
+pub struct Context<'a, K, V> {
+    pub(crate) task: &'a mut Task,
+    pub(crate) node: NodeId,
+    output: PhantomData<fn(K, V)>,
+}
+
+impl<'a, K: Data, V: Data> Context<'a, K, V> {
+    pub(crate) fn new(task: &'a mut Task, node: NodeId) -> Self {
+        Self { task, node, output: PhantomData }
+    }
+
+    /// Hands a record to all children, and returns when they have processed it.
+    pub fn forward(&mut self, record: Record<K, V>) -> Result {
+        let Some(last) = self.children().len().checked_sub(1) else { return Ok(()) };
+        for index in 0..last {
+            self.forward_to_nth(index, record.clone())?;
+        }
+        self.forward_to_nth(last, record)
+    }
+
+    /// Hands a record to the child of this name.
+    pub fn forward_to(&mut self, child: &str, record: Record<K, V>) -> Result {
+        let nodes = &self.task.plan.topology.nodes;
+        match self.children().iter().position(|id| nodes[*id].name == child) {
+            Some(index) => self.forward_to_nth(index, record),
+            None => {
+                Err(ErrorKind::Topology.because(format!("{} has no child {child}", nodes[self.node].name)))
+            }
+        }
+    }
+
+    pub(crate) fn forward_to_nth(&mut self, index: usize, record: Record<K, V>) -> Result {
+        self.task.deliver(self.children()[index], record.timestamp, &mut Some(record))
+    }
+
+    fn children(&self) -> &[NodeId] {
+        &self.task.plan.topology.nodes[self.node].children
+    }
+
+    pub fn key_value_store<SK: Serde, SV: Serde>(
+        &mut self,
+        name: &str,
+    ) -> Result<KeyValueStore<SK, SV, Writable<'_>>> {
+        KeyValueStore::new(Writable::named(self.task, self.node, name)?)
+    }
+
+    pub fn window_store<SK: Serde, SV: Serde>(
+        &mut self,
+        name: &str,
+    ) -> Result<WindowStore<SK, SV, Writable<'_>>> {
+        WindowStore::new(Writable::named(self.task, self.node, name)?)
+    }
+
+    pub fn session_store<SK: Serde, SV: Serde>(
+        &mut self,
+        name: &str,
+    ) -> Result<SessionStore<SK, SV, Writable<'_>>> {
+        SessionStore::new(Writable::named(self.task, self.node, name)?)
+    }
+
+    /// Has [`Processor::punctuate`] called at this interval. Missed intervals are skipped.
+    pub fn schedule(&mut self, interval: Duration, clock: PunctuationType) -> Punctuation {
+        self.task.schedule.add(self.node, millis(interval), clock, self.task.wall_clock)
+    }
+
+    pub fn cancel(&mut self, punctuation: Punctuation) {
+        self.task.schedule.cancel(punctuation);
+    }
+
+    /// Asks for a commit soon, ahead of `commit.interval.ms`.
+    pub fn commit(&mut self) {
+        self.task.wants_commit = true;
+    }
+
+    /// `None` in a punctuation.
+    pub fn record_metadata(&self) -> Option<&RecordMetadata> {
+        self.task.metadata.as_ref()
+    }
+
+    pub fn task_id(&self) -> TaskId {
+        self.task.id
+    }
+
+    /// The highest timestamp that the task has seen; −1 before its first record.
+    pub fn stream_time(&self) -> i64 {
+        self.task.inputs.stream_time()
+    }
+
+    /// ms since 1970.
+    pub fn wall_clock_time(&self) -> i64 {
+        self.task.wall_clock
+    }
+}
+
+/// A call of a node, whose types the task does not know.
+pub(crate) enum Call<'a> {
+    Init,
+    /// Holds an `Option<Record<K, V>>`, so that a record moves on without an allocation.
+    Process(&'a mut dyn Any),
+    Punctuate(Punctuation, i64),
+}
+
+pub(crate) type Instance = Box<dyn FnMut(&mut Task, NodeId, Call<'_>) -> Result + Send>;
+
+pub(crate) fn instance<K: Data, V: Data, KOut: Data, VOut: Data>(
+    mut processor: impl Processor<K, V, KOut, VOut>,
+) -> Instance {
+    Box::new(move |task, node, call| {
+        let cx = &mut Context::new(task, node);
+        match call {
+            Call::Init => processor.init(cx),
+            Call::Punctuate(which, timestamp) => processor.punctuate(cx, which, timestamp),
+            Call::Process(slot) => match slot.downcast_mut().and_then(Option::take) {
+                Some(record) => processor.process(cx, record),
+                None => Err(ErrorKind::Topology.because("a node's parent forwards records of other types")),
+            },
+        }
+    })
+}
+
+/// A processor without fields, which all tasks share.
+pub(crate) struct Step<K, V, KOut, VOut>(
+    pub std::sync::Arc<dyn Fn(&mut Context<'_, KOut, VOut>, Record<K, V>) -> Result + Send + Sync>,
+);
+
+impl<K: Data, V: Data, KOut: Data, VOut: Data> Processor<K, V, KOut, VOut> for Step<K, V, KOut, VOut> {
+    fn process(&mut self, cx: &mut Context<'_, KOut, VOut>, record: Record<K, V>) -> Result {
+        (self.0)(cx, record)
+    }
+}

@@ -1,0 +1,111 @@
+//! The programs of Kafka's quickstart and tutorial, with their topics, settings and topologies.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::{Bytes, Consumed, Json, Record, StreamsBuilder, StreamsConfig, TimeWindows, Topology};
+
+const LINES: &str = "streams-plaintext-input";
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Classes without their packages, the `application.id`, and the topology.
+const PROGRAMS: [(&[&str], &str, fn(&StreamsBuilder)); 6] = [
+    (&["WordCountDemo"], "streams-wordcount", word_count),
+    (&["PipeDemo", "Pipe"], "streams-pipe", pipe),
+    (&["LineSplit"], "streams-linesplit", line_split),
+    (&["TemperatureDemo"], "streams-temperature", temperature),
+    (&["PageViewTypedDemo"], "streams-pageview-typed", |builder| page_views(builder, true)),
+    (&["PageViewUntypedDemo"], "streams-pageview-untyped", |builder| page_views(builder, false)),
+];
+
+/// The program of a Java class, such as `WordCountDemo` in any package.
+pub fn program(class: &str) -> Option<(Topology, StreamsConfig)> {
+    let name = class.rsplit('.').next()?;
+    let (_, id, build) = PROGRAMS.iter().find(|(names, ..)| names.contains(&name))?;
+    let builder = StreamsBuilder::new();
+    build(&builder);
+    Some((builder.build(), StreamsConfig::new(id, "localhost:9092").set("statestore.cache.max.bytes", 0)))
+}
+
+fn pipe(builder: &StreamsBuilder) {
+    builder.stream::<Option<Bytes>, Option<Bytes>>(LINES).to("streams-pipe-output");
+}
+
+fn line_split(builder: &StreamsBuilder) {
+    builder
+        .stream::<Option<Bytes>, String>(LINES)
+        .flat_map_values(|_, line| words(&line))
+        .to("streams-linesplit-output");
+}
+
+fn word_count(builder: &StreamsBuilder) {
+    let words = builder.stream::<(), String>(LINES).flat_map_values(|_, line| words(&line.to_lowercase()));
+    words.group_by(|_, word| word.clone()).count().to_stream().to("streams-wordcount-output");
+}
+
+/// Java's `split("\\W+")`: an empty first word is kept, unless the line has only separators.
+fn words(line: &str) -> Vec<String> {
+    let parts = line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').enumerate();
+    let words: Vec<String> =
+        parts.filter(|(at, word)| *at == 0 || !word.is_empty()).map(|(_, word)| word.into()).collect();
+    if words == [""] && !line.is_empty() { Vec::new() } else { words }
+}
+
+/// The highest reading of every five seconds, if it is above 20.
+fn temperature(builder: &StreamsBuilder) {
+    let degrees = |reading: &str| reading.parse::<i32>().ok();
+    builder
+        .stream::<(), String>("iot-temperature")
+        .select_key(|_, _| "temp".to_owned())
+        .group_by_key()
+        .windowed_by(TimeWindows::tumbling(Duration::from_secs(5)).grace(DAY))
+        .reduce(move |highest, next| if degrees(&highest) > degrees(&next) { highest } else { next })
+        .to_stream()
+        .filter(move |_, highest| highest.as_deref().and_then(degrees) > Some(20))
+        .to("iot-temperature-max");
+}
+
+/// The views of the last week by region, for every second. Typed objects name their type in `_t`.
+fn page_views(builder: &StreamsBuilder, is_typed: bool) {
+    let time = |value: &Json<Value>| value["timestamp"].as_i64().unwrap_or(-1);
+    let views = Consumed::from("streams-pageview-input")
+        .timestamps(move |it: &Record<Option<String>, _>| time(&it.value));
+    let users = Consumed::from("streams-userprofile-input")
+        .timestamps(move |it: &Record<_, Option<_>>| it.value.as_ref().map_or(it.timestamp, time));
+    let (views, users) = (builder.stream(views), builder.table(users));
+    let users =
+        if is_typed { users } else { users.map_values(|_, user| Json(json!({ "region": user["region"] }))) };
+    views
+        .left_join_table(&users, |view, user| {
+            let region = user.and_then(|user| user["region"].as_str()).unwrap_or("UNKNOWN");
+            (
+                region.to_owned(),
+                Json(json!({ "_t": "pvbr", "user": view["user"], "page": view["page"], "region": region })),
+            )
+        })
+        .map(|_, by_region| by_region)
+        .group_by_key()
+        .windowed_by(TimeWindows::hopping(7 * DAY, Duration::from_secs(1)).grace(DAY))
+        .count()
+        .to_stream()
+        .map(move |window, count| {
+            // Text keeps Java's order of the fields, on which a key's partition depends.
+            let (start, region, count) = (window.start, json!(window.key), json!(count));
+            match is_typed {
+                true => (
+                    format!(r#"{{"_t":"wpvbr","windowStart":{start},"region":{region}}}"#),
+                    format!(r#"{{"_t":"rc","count":{count},"region":{region}}}"#),
+                ),
+                false => (
+                    format!(r#"{{"window-start":{start},"region":{region}}}"#),
+                    format!(r#"{{"count":{count}}}"#),
+                ),
+            }
+        })
+        .to(if is_typed {
+            "streams-pageviewstats-typed-output"
+        } else {
+            "streams-pageviewstats-untyped-output"
+        });
+}

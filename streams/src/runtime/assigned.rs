@@ -1,0 +1,193 @@
+//! A task's life in a thread: from its assignment through restoring to its first record.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_base::time::Instant;
+use ottla_client::AutoOffsetReset;
+use ottla_protocol::Str;
+
+use super::admin::{Admin, Ask};
+use super::offsets::{self, Marks};
+use super::restorer::{EARLIEST, LATEST, Restorer};
+use super::{Event, Role, StreamThread, Trouble};
+use crate::state::{Memory, Storage, Store};
+use crate::task::Task;
+use crate::topology::Plan;
+use crate::{ErrorKind, Result, StoreBuilder, TaskId};
+
+pub(super) struct Assigned {
+    pub task: Task,
+    phase: Phase,
+    /// Metadata up to this epoch is older than the assignment.
+    metadata_epoch: u64,
+    /// Since then an input has been empty while another has records.
+    pub idle_since: Option<Instant>,
+}
+
+enum Phase {
+    Standby,
+    /// The group tells its offsets only when the last owner's transaction has ended. The ends of
+    /// the changelogs are asked for after that.
+    Offsets(Ask),
+    Restoring(Marks),
+    Running,
+}
+
+impl Assigned {
+    pub fn role(&self) -> Role {
+        if matches!(self.phase, Phase::Standby) { Role::Standby } else { Role::Active }
+    }
+
+    pub fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    /// Takes the next steps; true if the task can start.
+    fn prepare(
+        &mut self,
+        restorer: &mut Restorer,
+        admin: &mut Admin,
+        events: &mut Vec<Event>,
+    ) -> Result<bool> {
+        let task = &mut self.task;
+        if let Phase::Offsets(ask) = &mut self.phase {
+            let topics = inputs(task, admin)?;
+            if topics.is_empty() {
+                admin.session.refresh_after_backoff(admin.now);
+                return Ok(false);
+            }
+            task.inputs.queues.retain(|queue| topics.contains(&queue.partition.0));
+            let Some(marks) = offsets::fetch(admin, ask, task)? else { return Ok(false) };
+            self.phase = Phase::Restoring(marks);
+        }
+        let marks = if let Phase::Restoring(marks) = &self.phase { Some(marks) } else { None };
+        let mut is_restored = marks.is_some();
+        for (id, store) in &mut task.stores {
+            let Some(topic) = &task.plan.changelogs[*id] else { continue };
+            let partition = (topic.clone(), task.id.partition);
+            restorer.follow(admin, &partition, store, |store, record| store.restore(&record))?;
+            if let Some(marks) = marks {
+                is_restored &=
+                    restorer.has_caught_up(admin, &partition, marks.changelog_end(store), events)?;
+            }
+        }
+        Ok(is_restored)
+    }
+
+    fn stop_restoring(&self, restorer: &mut Restorer) {
+        let topics = self.task.stores.keys().filter_map(|id| self.task.plan.changelogs[*id].clone());
+        topics.for_each(|topic| restorer.stop(&(topic, self.task.id.partition)));
+    }
+}
+
+impl StreamThread {
+    /// Whether the group wants a task back that is running.
+    pub(super) fn is_revoking(&self) -> bool {
+        self.tasks
+            .iter()
+            .any(|(id, task)| task.is_running() && self.member.target.get(id) != Some(&Role::Active))
+    }
+
+    /// Opens and closes tasks. A running task goes only when all is committed.
+    pub(super) fn follow_assignment(&mut self) -> Result {
+        for (id, role) in self.tasks() {
+            let wanted = self.member.target.get(&id).copied();
+            if wanted != Some(role)
+                && (!self.tasks[&id].is_running() || self.commit.is_idle() && !self.is_dirty())
+            {
+                self.reassign(id, wanted);
+                self.has_work = true;
+            }
+        }
+        let new: Vec<_> =
+            self.member.target.keys().filter(|id| !self.tasks.contains_key(id)).copied().collect();
+        for id in new {
+            let stores = self.plan.subtopologies[&id.subtopology].stores.iter().map(|&store| {
+                Ok(open(&self.plan.topology.stores[store], &*self.storage, &id.to_string())?
+                    .map(|it| (store, it)))
+            });
+            if let Some(stores) = stores.collect::<Result<Option<_>>>()? {
+                self.assign(id, self.member.target[&id], stores);
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes a task. With a role it begins anew, from the committed state of its stores.
+    pub(super) fn reassign(&mut self, id: TaskId, role: Option<Role>) {
+        let Some(old) = self.tasks.remove(&id) else { return };
+        old.stop_restoring(&mut self.restorer);
+        old.task.inputs.queues.iter().for_each(|queue| self.consumer.remove_partition(&queue.partition));
+        if let Some(role) = role {
+            self.assign(
+                id,
+                role,
+                old.task.stores.iter().map(|(id, store)| (*id, store.committed())).collect(),
+            );
+        }
+    }
+
+    fn assign(&mut self, id: TaskId, role: Role, mut stores: BTreeMap<usize, Store>) {
+        stores.extend(self.globals.stores.iter().map(|(id, store)| (*id, store.committed())));
+        let task = Task::new(&self.plan, id, &self.plan.subtopologies[&id.subtopology], stores);
+        let phase = if role == Role::Active { Phase::Offsets(Ask::default()) } else { Phase::Standby };
+        self.tasks
+            .insert(id, Assigned { task, phase, metadata_epoch: self.admin.refresh(), idle_since: None });
+    }
+
+    pub(super) fn prepare_tasks(&mut self) -> Result<(), Trouble> {
+        let epoch = self.admin.session.metadata_epoch();
+        let may_start = self.globals.are_loaded && self.commit.is_idle() && self.writer.has_room();
+        for (id, it) in self.tasks.iter_mut().filter(|(_, it)| it.metadata_epoch < epoch) {
+            if it.is_running() {
+                it.metadata_epoch = epoch;
+                if inputs(&it.task, &self.admin)?.len() > it.task.inputs.queues.len() {
+                    return Err(Trouble::Setback(format!("task {id} has a new partition")));
+                }
+            } else if it.prepare(&mut self.restorer, &mut self.admin, &mut self.events)? && may_start {
+                it.stop_restoring(&mut self.restorer);
+                for queue in &it.task.inputs.queues {
+                    let from =
+                        queue.committed.map_or_else(|| reset_offset(&self.plan, &queue.partition), Ok)?;
+                    self.consumer.add_partition(self.now.monotonic, queue.partition.clone(), from);
+                }
+                it.phase = Phase::Running;
+                it.task.start(&self.plan.subtopologies[&id.subtopology].nodes, self.now.wall)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The topics that have the task's partition; none while one of them is unknown.
+fn inputs(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
+    let mut topics = Vec::new();
+    for topic in task.plan.subtopologies[&task.id.subtopology].sources.keys() {
+        match admin.partitions(topic)? {
+            0 => return Ok(Vec::new()),
+            count => topics.extend((task.id.partition < count).then(|| topic.clone())),
+        }
+    }
+    Ok(topics)
+}
+
+/// The place to begin in an input without a valid offset.
+pub(super) fn reset_offset(plan: &Plan, (topic, partition): &(Str, i32)) -> Result<i64> {
+    match plan.settings.auto_offset_reset {
+        _ if plan.repartition_topics.contains_key(topic) => Ok(EARLIEST),
+        AutoOffsetReset::Earliest => Ok(EARLIEST),
+        AutoOffsetReset::Latest => Ok(LATEST),
+        AutoOffsetReset::None => Err(ErrorKind::Config
+            .because(format!("{topic}-{partition} has no valid offset, and auto.offset.reset is none"))),
+    }
+}
+
+/// `None` while another thread still has the store.
+pub(super) fn open(declared: &StoreBuilder, storage: &dyn Storage, owner: &str) -> Result<Option<Store>> {
+    let backend = match declared.is_persistent {
+        true => storage.open(&format!("{owner}.{}", declared.name))?,
+        false => Some(Arc::new(Memory::default()) as _),
+    };
+    backend.map(|backend| Store::open(declared.layout, backend)).transpose()
+}

@@ -1,0 +1,201 @@
+//! A commit: outputs and changelogs first, then the offsets, then the local stores.
+//!
+//! With exactly once the first two are one transaction. No record is processed meanwhile.
+
+use ottla_base::ids::{TopicPartition, grouped};
+use ottla_client::producer::GroupOffsets;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+
+use super::admin::{Admin, Ask};
+use super::member::Member;
+use super::{StreamThread, Trouble, error_of, offsets};
+use crate::Result;
+use crate::state::Store;
+use crate::task::{Queue, Task};
+
+/// A thread commits early when its stores hold this many uncommitted bytes.
+const PENDING_BYTES_MAX: usize = 32 << 20;
+
+pub(super) enum Commit {
+    Idle,
+    Flushing,
+    Transaction,
+    Offsets(Ask),
+}
+
+impl Commit {
+    pub fn is_idle(&self) -> bool {
+        matches!(self, Self::Idle)
+    }
+}
+
+impl StreamThread {
+    /// The offset of an input's next record to process.
+    fn position(&self, queue: &Queue) -> Option<i64> {
+        queue.records.front().map(|record| record.offset).or_else(|| self.consumer.position(&queue.partition))
+    }
+
+    pub(super) fn is_dirty(&self) -> bool {
+        let has_moved =
+            |queue: &Queue| self.position(queue).is_some_and(|offset| Some(offset) != queue.committed);
+        let has_written = |task: &Task| {
+            !task.output.is_empty() || task.stores.values().any(|it| it.cache_bytes + it.pending_bytes > 0)
+        };
+        self.writer.is_dirty
+            || self.running().any(|task| has_written(task) || task.inputs.queues.iter().any(has_moved))
+    }
+
+    pub(super) fn maybe_commit(&mut self) -> Result<(), Trouble> {
+        let pending: usize =
+            self.running().flat_map(|task| task.stores.values()).map(|store| store.pending_bytes).sum();
+        let is_urgent =
+            pending > PENDING_BYTES_MAX || self.is_revoking() || self.running().any(|task| task.wants_commit);
+        if self.commit.is_idle() && (is_urgent || self.next_commit <= self.now.monotonic) && self.is_dirty() {
+            self.take_output(true)?;
+            self.commit = Commit::Flushing;
+            self.advance_commit()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn advance_commit(&mut self) -> Result<(), Trouble> {
+        if matches!(self.commit, Commit::Flushing) && self.writer.flush() {
+            self.note_changelog_ends();
+            self.commit = match self.plan.settings.is_exactly_once {
+                true => {
+                    self.writer.commit(self.offsets());
+                    Commit::Transaction
+                }
+                false => Commit::Offsets(Ask::default()),
+            };
+        }
+        let is_done = match self.commit {
+            Commit::Idle | Commit::Flushing => false,
+            Commit::Transaction => self.writer.has_committed()?,
+            Commit::Offsets(mut ask) => {
+                let is_done = commit_offsets(&self.offsets(), &self.member, &mut self.admin, &mut ask)?;
+                self.commit = Commit::Offsets(ask);
+                is_done
+            }
+        };
+        if is_done {
+            self.complete_commit()?;
+        }
+        Ok(())
+    }
+
+    fn note_changelog_ends(&mut self) {
+        for (id, it) in self.tasks.iter_mut().filter(|(_, it)| it.is_running()) {
+            for (store_id, store) in &mut it.task.stores {
+                let partition = self.plan.changelogs[*store_id].clone().map(|topic| (topic, id.partition));
+                let end = partition.and_then(|partition| self.writer.ends.remove(&partition));
+                store.checkpoint.offsets.extend(end.map(|end| (id.partition, end)));
+            }
+        }
+    }
+
+    /// The offsets of all running tasks, even if they have not moved: with them the group fences
+    /// a transaction that holds only the output of punctuations.
+    fn offsets(&self) -> GroupOffsets {
+        let (mut offsets, mut metadata) = (Vec::new(), Vec::new());
+        for task in self.running() {
+            for queue in &task.inputs.queues {
+                let (topic, partition) = queue.partition.clone();
+                offsets
+                    .extend(self.position(queue).map(|offset| (TopicPartition { topic, partition }, offset)));
+            }
+            metadata.resize(offsets.len(), offsets::metadata(task));
+        }
+        let member = Some((self.member.id.clone(), self.member.epoch));
+        GroupOffsets { group_id: self.admin.group_id.clone(), member, offsets, metadata }
+    }
+
+    fn complete_commit(&mut self) -> Result {
+        let positions: Vec<_> =
+            self.running().flat_map(|task| &task.inputs.queues).map(|it| self.position(it)).collect();
+        let mut positions = positions.into_iter();
+        for it in self.tasks.values_mut().filter(|it| it.is_running()) {
+            it.task
+                .inputs
+                .queues
+                .iter_mut()
+                .zip(&mut positions)
+                .for_each(|(queue, offset)| queue.committed = offset);
+            it.task.stores.values_mut().try_for_each(Store::commit)?;
+            it.task.wants_commit = false;
+        }
+        (self.commit, self.writer.is_dirty) = (Commit::Idle, false);
+        self.next_commit = self.now.monotonic.plus_ms(self.plan.settings.commit_interval_ms);
+        if self.next_purge <= self.now.monotonic {
+            self.next_purge = self.now.monotonic.plus_ms(self.plan.settings.purge_interval_ms);
+            self.purge();
+        }
+        Ok(())
+    }
+
+    /// Deletes the committed records of repartition topics. The next purge makes up for a failure.
+    fn purge(&mut self) {
+        for queue in self.tasks.values().flat_map(|it| &it.task.inputs.queues) {
+            let (name, partition_index) = queue.partition.clone();
+            if let (Some(offset @ 1..), Some(leader)) = (queue.committed, self.admin.leader(&queue.partition))
+                && self.plan.repartition_topics.contains_key(&name)
+            {
+                let topics = vec![DeleteRecordsTopic {
+                    name,
+                    partitions: vec![DeleteRecordsPartition { partition_index, offset }],
+                }];
+                self.admin.session.send(
+                    self.now.monotonic,
+                    &leader,
+                    (0, 2),
+                    DeleteRecordsRequest { topics, timeout_ms: 0 },
+                );
+            }
+        }
+    }
+}
+
+/// Commits without a transaction; true when the group has the offsets.
+fn commit_offsets(
+    all: &GroupOffsets,
+    member: &Member,
+    admin: &mut Admin,
+    ask: &mut Ask,
+) -> Result<bool, Trouble> {
+    let partitions = all.offsets.iter().zip(&all.metadata).map(|((at, offset), metadata)| {
+        let partition = OffsetCommitRequestPartition {
+            partition_index: at.partition,
+            committed_offset: *offset,
+            committed_metadata: Some(metadata.clone()),
+            ..Default::default()
+        };
+        (at.topic.clone(), partition)
+    });
+    let answer = admin.poll_group(ask, 9, |group_id| OffsetCommitRequest {
+        group_id,
+        member_id: member.id.clone(),
+        generation_id_or_member_epoch: member.epoch,
+        topics: grouped(partitions)
+            .map(|(name, partitions)| OffsetCommitRequestTopic { name, partitions, ..Default::default() })
+            .collect(),
+        ..Default::default()
+    })?;
+    let Some(answer) = answer else { return Ok(false) };
+    let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+    match error_of(codes.find(|code| *code != 0).unwrap_or(0)) {
+        error @ (ErrorCode::StaleMemberEpoch
+        | ErrorCode::FencedMemberEpoch
+        | ErrorCode::UnknownMemberId
+        | ErrorCode::GroupIdNotFound
+        | ErrorCode::UnknownTopicOrPartition) => {
+            Err(Trouble::Setback(format!("the commit was refused with {}", error.name())))
+        }
+        error => Ok(admin.is_accepted(error)?),
+    }
+}

@@ -1,0 +1,69 @@
+//! The news that a thread has for its application.
+
+use std::fmt;
+
+use ottla_protocol::Str;
+
+use crate::Error;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// Tasks are being assigned or restored. The others go on meanwhile.
+    Rebalancing,
+    Running,
+    Closing,
+    Closed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Follows the task's changelogs, to take over quickly.
+    Standby,
+    Active,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    StateChanged(State),
+    /// The thread cannot go on yet, for this reason.
+    Waiting(String),
+    /// A store has come from `start` to `offset` in its changelog; at `end` it is restored.
+    Restoring {
+        topic: Str,
+        partition: i32,
+        start: i64,
+        offset: i64,
+        end: i64,
+    },
+    /// A rule has said to continue after this error.
+    Skipped(Error),
+    /// The work since the last commit is done again, for this reason.
+    RolledBack(String),
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::StateChanged(state) => write!(f, "{state:?}"),
+            Self::Waiting(reason) => write!(f, "Waiting: {reason}"),
+            Self::Restoring { topic, partition, offset, end, .. } => {
+                write!(f, "Restored {topic}-{partition} up to offset {offset} of {end}")
+            }
+            Self::Skipped(error) => write!(f, "Skipped {error}"),
+            Self::RolledBack(reason) => write!(f, "Going back to the last commit: {reason}"),
+        }
+    }
+}
+
+/// A reason to wait, which is told only when it changes.
+#[derive(Default)]
+pub(super) struct Obstacle(pub Option<String>);
+
+impl Obstacle {
+    pub fn set(&mut self, reason: Option<String>, events: &mut Vec<Event>) {
+        if self.0 != reason {
+            events.extend(reason.clone().map(Event::Waiting));
+            self.0 = reason;
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! A thread's copies of the global tables. No task starts before they are loaded.
+
+use std::collections::BTreeMap;
+
+use ottla_client::ConsumerRecord;
+
+use super::Event;
+use super::admin::Admin;
+use super::assigned::open;
+use super::events::Obstacle;
+use super::restorer::Restorer;
+use crate::state::{Storage, Store};
+use crate::topology::{Global, Plan, StoreId};
+use crate::{Error, RecordMetadata, Result};
+
+pub(super) struct Globals {
+    pub stores: BTreeMap<StoreId, Store>,
+    pub are_loaded: bool,
+    obstacle: Obstacle,
+}
+
+impl Globals {
+    pub fn open(plan: &Plan, storage: &dyn Storage, thread: usize) -> Result<Self> {
+        let stores = plan.globals.iter().map(|global| {
+            let store = open(&plan.topology.stores[global.store], storage, &format!("global_{thread}"))?;
+            Ok((global.store, store.ok_or_else(|| Error::state("another instance uses this storage"))?))
+        });
+        Ok(Self { stores: stores.collect::<Result<_>>()?, are_loaded: false, obstacle: Obstacle::default() })
+    }
+
+    pub fn advance(
+        &mut self,
+        plan: &Plan,
+        restorer: &mut Restorer,
+        admin: &mut Admin,
+        events: &mut Vec<Event>,
+    ) -> Result {
+        let (mut are_loaded, mut missing) = (true, None);
+        for global in &plan.globals {
+            let count = admin.partitions(&global.topic)?;
+            let Some(store) = self.stores.get_mut(&global.store).filter(|_| count > 0) else {
+                missing = Some(format!("the global table's topic {} is missing", global.topic));
+                continue;
+            };
+            for partition in (0..count).map(|index| (global.topic.clone(), index)) {
+                restorer.follow(admin, &partition, store, |store, record| {
+                    update_global(plan, global, store, record)
+                        .map(|skipped| events.extend(skipped.map(Event::Skipped)))
+                })?;
+                are_loaded &= self.are_loaded || restorer.has_caught_up(admin, &partition, 0, events)?;
+            }
+        }
+        self.are_loaded |= are_loaded && missing.is_none();
+        self.obstacle.set(missing.filter(|_| admin.session.is_ready()), events);
+        Ok(())
+    }
+}
+
+/// Stores a record if its types can read it; else returns the error, if its rule skips it.
+pub(crate) fn update_global(
+    plan: &Plan,
+    global: &Global,
+    store: &mut Store,
+    record: ConsumerRecord,
+) -> Result<Option<Error>> {
+    let Some(source) = plan.topology.nodes[global.source].source().filter(|_| record.key.is_some()) else {
+        return Ok(None);
+    };
+    match source.reader.timestamp(&record).map_err(|error| error.at(RecordMetadata::of(&record))) {
+        Ok(_) => store.restore(&record).map(|()| None),
+        Err(error) if plan.settings.skipped.contains(&error.kind()) => Ok(Some(error)),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,249 @@
+//! A thread's membership in its streams group (KIP-1071).
+
+use std::collections::BTreeMap;
+
+use ottla_base::ids::grouped;
+use ottla_protocol::messages::streams_group_heartbeat_request::{Endpoint, TaskIds};
+use ottla_protocol::messages::streams_group_heartbeat_response::EndpointToPartitions;
+use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use super::admin::{Admin, Ask};
+use super::events::Obstacle;
+use super::{Event, Role, Trouble, error_of};
+use crate::topology::Plan;
+use crate::{ErrorKind, Result, TaskId};
+
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
+/// The statuses that waiting does not mend.
+const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+const SHUTDOWN_APPLICATION: i8 = 4;
+/// The longest pause of a member that waits for tasks.
+const WAITING_INTERVAL_MS: i32 = 500;
+
+type Tasks = BTreeMap<TaskId, Role>;
+
+#[derive(Default)]
+pub(super) struct Member {
+    pub id: Str,
+    process_id: Str,
+    pub epoch: i32,
+    course: Course,
+    /// The tasks that the thread is to have.
+    pub target: Tasks,
+    /// The tasks in the last heartbeat.
+    reported: Tasks,
+    ask: Ask,
+    obstacle: Obstacle,
+    pub endpoints: Vec<EndpointToPartitions>,
+    endpoints_epoch: i32,
+}
+
+/// A member joins and leaves only without active tasks.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Course {
+    #[default]
+    Join,
+    Stay,
+    Leave,
+    Left,
+}
+
+impl Member {
+    pub fn new(id: Uuid, process_id: Uuid) -> Self {
+        Self {
+            id: id.to_string().into(),
+            process_id: process_id.to_string().into(),
+            endpoints_epoch: -1,
+            ..Self::default()
+        }
+    }
+
+    pub fn leave(&mut self) {
+        if self.course != Course::Left {
+            (self.course, self.target) = (Course::Leave, Tasks::new());
+        }
+    }
+
+    pub fn is_joining(&self) -> bool {
+        self.course == Course::Join
+    }
+
+    pub fn has_left(&self) -> bool {
+        self.course == Course::Left
+    }
+
+    pub fn is_content(&self, owned: &Tasks) -> bool {
+        self.course == Course::Stay && self.obstacle.0.is_none() && self.target == *owned
+    }
+
+    pub fn tick(
+        &mut self,
+        plan: &Plan,
+        admin: &mut Admin,
+        mut held: Tasks,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Trouble> {
+        if plan.subtopologies.is_empty() || self.has_left() {
+            // Global tables alone need no group.
+            self.course =
+                if matches!(self.course, Course::Join | Course::Stay) { Course::Stay } else { Course::Left };
+            return Ok(());
+        }
+        let is_active = held.values().any(|role| *role == Role::Active);
+        match self.course {
+            Course::Leave if !is_active => return Ok(self.say_goodbye(admin)?),
+            Course::Join if !is_active => self.epoch = JOIN_EPOCH,
+            Course::Join | Course::Leave if !self.ask.is_under_way() => return Ok(()),
+            _ => {}
+        }
+        // A task that is about to start counts as held, or the group could give it away meanwhile.
+        for (id, role) in &self.target {
+            held.entry(*id).and_modify(|its| *its = (*its).max(*role)).or_insert(*role);
+        }
+        held.retain(|_, _| self.epoch != JOIN_EPOCH);
+        let mut ask = self.ask;
+        if held != self.reported && !ask.is_under_way() {
+            (ask.not_before, self.reported) = (admin.now, held);
+        }
+        let answer = admin.poll_group(&mut ask, 0, |group_id| self.heartbeat(plan, group_id))?;
+        self.ask = ask;
+        let Some(answer) = answer else { return Ok(()) };
+        let error = error_of(answer.error_code);
+        let sentence = answer.error_message.as_deref().unwrap_or(error.message()).to_owned();
+        match error {
+            ErrorCode::None => self.accept(plan, admin, answer, events)?,
+            ErrorCode::GroupIdNotFound if self.epoch == JOIN_EPOCH => {
+                self.obstacle.set(
+                    Some(format!("the group still has members of another protocol: {sentence}")),
+                    events,
+                );
+            }
+            ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
+                self.rejoin();
+                return Err(Trouble::Setback(sentence));
+            }
+            error if error.is_retriable() => self.ask.was_lost |= !admin.is_accepted(error)?,
+            error => return Err(ErrorKind::Cluster.because(sentence).at(error.name()).into()),
+        }
+        Ok(())
+    }
+
+    /// The stores stay until the new assignment is known.
+    fn rejoin(&mut self) {
+        if self.course == Course::Stay {
+            self.course = Course::Join;
+            self.target.values_mut().for_each(|role| *role = Role::Standby);
+        }
+    }
+
+    /// One attempt: without it the session times out.
+    fn say_goodbye(&mut self, admin: &mut Admin) -> Result {
+        if std::mem::replace(&mut self.epoch, LEAVE_EPOCH) != LEAVE_EPOCH {
+            self.ask = Ask::default();
+        }
+        let (member_id, member_epoch) = (self.id.clone(), LEAVE_EPOCH);
+        let leave = |group_id| StreamsGroupHeartbeatRequest {
+            group_id,
+            member_id,
+            member_epoch,
+            ..Default::default()
+        };
+        if admin.coordinator.is_none()
+            || admin.poll_group(&mut self.ask, 0, leave)?.is_some()
+            || !self.ask.is_under_way()
+        {
+            self.course = Course::Left;
+        }
+        Ok(())
+    }
+
+    fn heartbeat(&self, plan: &Plan, group_id: Str) -> StreamsGroupHeartbeatRequest {
+        let tasks = |role| {
+            let ids = self
+                .reported
+                .iter()
+                .filter(|(_, its)| **its == role)
+                .map(|(id, _)| (id.subtopology, id.partition));
+            Some(
+                grouped(ids)
+                    .map(|(id, partitions)| TaskIds { subtopology_id: id.to_string().into(), partitions })
+                    .collect(),
+            )
+        };
+        let joins = self.epoch == JOIN_EPOCH;
+        StreamsGroupHeartbeatRequest {
+            group_id,
+            member_id: self.id.clone(),
+            member_epoch: self.epoch,
+            endpoint_information_epoch: self.endpoints_epoch,
+            rebalance_timeout_ms: if joins { plan.settings.rebalance_timeout_ms } else { -1 },
+            topology: joins.then(|| plan.for_coordinator()),
+            process_id: joins.then(|| self.process_id.clone()),
+            client_tags: joins.then(Vec::new),
+            user_endpoint: plan.settings.endpoint.clone().map(|it| Endpoint { host: it.host, port: it.port }),
+            active_tasks: tasks(Role::Active),
+            standby_tasks: tasks(Role::Standby),
+            warmup_tasks: Some(Vec::new()),
+            ..Default::default()
+        }
+    }
+
+    fn accept(
+        &mut self,
+        plan: &Plan,
+        admin: &Admin,
+        answer: StreamsGroupHeartbeatResponse,
+        events: &mut Vec<Event>,
+    ) -> Result {
+        self.epoch = answer.member_epoch;
+        if self.course == Course::Leave {
+            return Ok(());
+        }
+        let statuses = answer.status.as_deref().unwrap_or_default();
+        for status in statuses {
+            match status.status_code {
+                INCORRECTLY_PARTITIONED_TOPICS => {
+                    return Err(ErrorKind::Topology.because(&status.status_detail));
+                }
+                SHUTDOWN_APPLICATION => return Err(ErrorKind::Cluster.because(&status.status_detail)),
+                _ => {}
+            }
+        }
+        self.obstacle.set(
+            statuses.iter().min_by_key(|it| it.status_code).map(|it| it.status_detail.to_string()),
+            events,
+        );
+        let was_lost = std::mem::take(&mut self.ask.was_lost);
+        if answer.active_tasks.is_some() || self.course == Course::Join {
+            (self.course, self.target) = (Course::Stay, assignment(plan, &answer)?);
+        } else if was_lost {
+            // Apache Kafka tells of an assignment once, and that may have been the lost answer.
+            self.rejoin();
+            return Ok(());
+        }
+        if let Some(endpoints) = answer.partitions_by_user_endpoint {
+            (self.endpoints, self.endpoints_epoch) = (endpoints, answer.endpoint_information_epoch);
+        }
+        let longest_ms =
+            if self.target.is_empty() || self.obstacle.0.is_some() { WAITING_INTERVAL_MS } else { i32::MAX };
+        self.ask.not_before = admin.now.plus_ms(answer.heartbeat_interval_ms.min(longest_ms).into());
+        Ok(())
+    }
+}
+
+fn assignment(plan: &Plan, answer: &StreamsGroupHeartbeatResponse) -> Result<Tasks> {
+    let mut tasks = Tasks::new();
+    for (role, lists) in [(Role::Standby, &answer.standby_tasks), (Role::Active, &answer.active_tasks)] {
+        for list in lists.iter().flatten() {
+            let id = &list.subtopology_id;
+            let known = id.parse().ok().filter(|id| plan.subtopologies.contains_key(id));
+            let subtopology = known.ok_or_else(|| {
+                ErrorKind::Topology.because(format!("the group has another subtopology {id}"))
+            })?;
+            tasks.extend(list.partitions.iter().map(|&partition| (TaskId { subtopology, partition }, role)));
+        }
+    }
+    Ok(tasks)
+}

@@ -1,0 +1,290 @@
+//! [`StreamThread`]: one member of an application's group, without IO.
+
+mod admin;
+mod assigned;
+mod commit;
+mod events;
+mod globals;
+mod member;
+mod offsets;
+mod processing;
+mod queries;
+mod restorer;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::{Consumer, LinkEffect, LinkEvent, LinkId, Session};
+use ottla_log::record::Compressors;
+use ottla_protocol::{ErrorCode, Uuid};
+
+use self::admin::Admin;
+use self::assigned::Assigned;
+use self::commit::Commit;
+pub use self::events::{Event, Role, State};
+use self::globals::Globals;
+pub(crate) use self::globals::update_global;
+use self::member::Member;
+use self::processing::Pace;
+pub use self::queries::KeyHosts;
+use self::restorer::Restorer;
+use self::writer::Writer;
+use crate::state::Storage;
+use crate::topology::Plan;
+use crate::{Error, ErrorKind, Result, StreamsConfig, TaskId, Topology};
+
+/// The longest pause between two ticks. Heartbeats and retries need no timers of their own.
+const POLL_MS: i64 = 100;
+/// The time in which a thread that closes has to commit and leave.
+const CLOSE_TIMEOUT_MS: i64 = 30_000;
+/// The bits of a link's id above these say which of the thread's clients it belongs to.
+const LINK_BITS: u32 = 32;
+/// The number of the first producer; those of the other clients are lower.
+const PRODUCER: u64 = 3;
+
+/// Runs the tasks that the group assigns to it.
+///
+/// A shell passes on the events of links with [`receive`](Self::receive), and calls
+/// [`tick`](Self::tick) after them and at the [`deadline`](Self::deadline). Then it carries out
+/// [`take_effects`](Self::take_effects), until there is an [`outcome`](Self::outcome).
+pub struct StreamThread {
+    plan: Arc<Plan>,
+    storage: Arc<dyn Storage>,
+    admin: Admin,
+    member: Member,
+    consumer: Consumer,
+    restorer: Restorer,
+    writer: Writer,
+    globals: Globals,
+    tasks: BTreeMap<TaskId, Assigned>,
+    commit: Commit,
+    next_commit: Instant,
+    next_purge: Instant,
+    pace: Pace,
+    state: State,
+    close_by: Option<Instant>,
+    failure: Option<Error>,
+    now: Now,
+    /// The last tick has left work that waits for nothing.
+    has_work: bool,
+    effects: Vec<LinkEffect>,
+    events: Vec<Event>,
+}
+
+enum Trouble {
+    /// The work since the last commit is lost, and is done again.
+    Setback(String),
+    Fatal(Error),
+}
+
+impl StreamThread {
+    /// The `num.stream.threads` threads of one instance.
+    ///
+    /// With the `process_id` of its last run, an instance aborts that run's transactions at once.
+    pub fn of_instance(
+        topology: Topology,
+        config: &StreamsConfig,
+        process_id: Uuid,
+        storage: Arc<dyn Storage>,
+        rng: &mut Rng,
+    ) -> Result<Vec<Self>> {
+        Self::all(&Plan::new(topology, config)?, process_id, &storage, rng)
+    }
+
+    pub(crate) fn all(
+        plan: &Arc<Plan>,
+        process_id: Uuid,
+        storage: &Arc<dyn Storage>,
+        rng: &mut Rng,
+    ) -> Result<Vec<Self>> {
+        let thread = |number| {
+            let transactional_id = format!("{}-{process_id}-{number}", plan.settings.application_id);
+            Ok(Self {
+                plan: plan.clone(),
+                storage: storage.clone(),
+                admin: Admin::new(plan),
+                member: Member::new(rng.uuid(), process_id),
+                consumer: Consumer::assign(plan.settings.consumer.clone(), Vec::new()),
+                restorer: Restorer::new(&plan.settings.consumer),
+                writer: Writer::new(plan, transactional_id.into(), rng.fork()),
+                globals: Globals::open(plan, &**storage, number)?,
+                tasks: BTreeMap::new(),
+                commit: Commit::Idle,
+                next_commit: Instant(0),
+                next_purge: Instant(0),
+                pace: Pace::default(),
+                state: State::Rebalancing,
+                close_by: None,
+                failure: None,
+                now: Now::default(),
+                has_work: true,
+                effects: Vec::new(),
+                events: Vec::new(),
+            })
+        };
+        (1..=plan.settings.threads).map(thread).collect()
+    }
+
+    pub fn receive(&mut self, mut event: LinkEvent) {
+        let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
+            &mut event;
+        let client = link.0 >> LINK_BITS;
+        link.0 -= client << LINK_BITS;
+        if let Some((_, session)) = self.sessions().into_iter().find(|(number, _)| *number == client) {
+            session.network().handle(event);
+        }
+    }
+
+    /// Does a bounded amount of the work that is due.
+    pub fn tick(&mut self, now: Now, compressors: &Compressors) {
+        if self.state == State::Closed {
+            return;
+        }
+        self.pace.adapt(now.monotonic.ms_since(self.now.monotonic));
+        (self.now, self.has_work) = (now, false);
+        match self.work(compressors) {
+            Ok(()) => {}
+            Err(Trouble::Fatal(error)) => self.fail(error),
+            Err(Trouble::Setback(reason)) => {
+                self.events.push(Event::RolledBack(reason));
+                self.roll_back();
+            }
+        }
+        self.update_state();
+    }
+
+    fn work(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
+        self.admin.tick(self.now.monotonic, &mut self.events);
+        self.writer.tick(self.now, compressors, &mut self.events)?;
+        self.advance_commit()?;
+        let owned = self.tasks();
+        self.member.tick(&self.plan, &mut self.admin, owned, &mut self.events)?;
+        self.follow_assignment()?;
+        if self.close_by.is_none() {
+            self.restorer.tick(self.now, compressors)?;
+            self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;
+            self.prepare_tasks()?;
+            self.process(compressors)?;
+        }
+        self.maybe_commit()?;
+        self.writer.tick(self.now, compressors, &mut self.events)
+    }
+
+    /// Returns to the last commit. The new producer aborts the old one's transaction, or learns of
+    /// its commit; either way the group's offsets and the changelogs say where to go on.
+    fn roll_back(&mut self) {
+        self.writer.producer.session().network().close();
+        self.effects = self.take_effects();
+        self.writer.replace();
+        self.commit = Commit::Idle;
+        self.tasks().into_keys().for_each(|id| self.reassign(id, Some(Role::Standby)));
+    }
+
+    /// Commits and leaves the group, in the ticks that follow.
+    pub fn close(&mut self) {
+        self.close_by.get_or_insert(self.now.monotonic.plus_ms(CLOSE_TIMEOUT_MS));
+        self.member.leave();
+        self.has_work = true;
+    }
+
+    /// Leaves the group without a commit, and ends with this error.
+    pub fn fail(&mut self, error: Error) {
+        if self.failure.is_some() {
+            self.close_by = Some(self.now.monotonic);
+            return;
+        }
+        self.failure = Some(error);
+        self.roll_back();
+        self.close();
+    }
+
+    fn update_state(&mut self) {
+        let is_settled = self.tasks.values().all(|task| task.role() == Role::Standby || task.is_running());
+        let state = match self.close_by {
+            Some(_) if self.member.has_left() && !self.writer.is_aborting => State::Closed,
+            Some(by) if by <= self.now.monotonic => State::Closed,
+            Some(_) => State::Closing,
+            None if is_settled && self.globals.are_loaded && self.member.is_content(&self.tasks()) => {
+                State::Running
+            }
+            None => State::Rebalancing,
+        };
+        if state == State::Closed {
+            if self.tasks.values().any(Assigned::is_running) {
+                self.failure.get_or_insert(ErrorKind::Cluster.because("the last commit has timed out"));
+            }
+            self.tasks.clear();
+            self.sessions().into_iter().for_each(|(_, session)| session.network().close());
+        }
+        if std::mem::replace(&mut self.state, state) != state {
+            self.events.push(Event::StateChanged(state));
+        }
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let now = self.now.monotonic;
+        let punctuations = self.tasks.values().filter_map(|it| it.task.schedule.next_wall_clock_time());
+        let timers = punctuations.map(|wall| now.plus_ms(wall - self.now.wall));
+        let timers = timers.chain([self.next_commit]).chain(self.writer.producer.deadline());
+        let next = timers.filter(|at| *at > now).fold(now.plus_ms(POLL_MS), Instant::min);
+        (self.state != State::Closed).then_some(if self.has_work { now } else { next })
+    }
+
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        let mut effects = std::mem::take(&mut self.effects);
+        for (client, session) in self.sessions() {
+            for mut effect in session.take_effects() {
+                let (LinkEffect::Open { link, .. }
+                | LinkEffect::Send { link, .. }
+                | LinkEffect::Close { link }) = &mut effect;
+                *link = LinkId(client << LINK_BITS | link.0);
+                effects.push(effect);
+            }
+        }
+        effects
+    }
+
+    fn sessions(&mut self) -> [(u64, &mut Session); 4] {
+        [
+            (0, &mut self.admin.session),
+            (1, self.consumer.session()),
+            (2, self.restorer.consumer.session()),
+            (PRODUCER + self.writer.generation, self.writer.producer.session()),
+        ]
+    }
+
+    pub fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
+    }
+
+    pub fn state(&self) -> State {
+        self.state
+    }
+
+    pub fn tasks(&self) -> BTreeMap<TaskId, Role> {
+        self.tasks.iter().map(|(id, task)| (*id, task.role())).collect()
+    }
+
+    /// `None` until it has closed.
+    pub fn outcome(&self) -> Option<Result> {
+        (self.state == State::Closed).then(|| self.failure.clone().map_or(Ok(()), Err))
+    }
+}
+
+impl From<Error> for Trouble {
+    fn from(error: Error) -> Self {
+        Self::Fatal(error)
+    }
+}
+
+/// The cluster has refused a request about `subject` for good.
+fn refused(subject: impl std::fmt::Display, error: ErrorCode) -> Error {
+    ErrorKind::Cluster.because(error.message()).at(error.name()).at(subject)
+}
+
+fn error_of(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}

@@ -1,0 +1,83 @@
+//! Interactive queries: a thread's shares of the stores, and the instances that have the others.
+
+use ottla_client::Target;
+use ottla_client::partitioner::partition_for_key;
+use ottla_protocol::messages::streams_group_heartbeat_response::{EndpointToPartitions, TopicPartition};
+
+use super::{Role, StreamThread};
+use crate::serdes::bytes_of;
+use crate::state::{Depth, Store, Stores, Visit};
+use crate::topology::StoreId;
+use crate::{ErrorKind, Result, Serde};
+
+/// The instances that hold a key, each by its `application.server`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyHosts {
+    pub partition: i32,
+    /// `None` while the task moves.
+    pub active: Option<Target>,
+    pub standbys: Vec<Target>,
+}
+
+impl StreamThread {
+    pub fn stores(&self) -> Stores<'_> {
+        Stores::new(&self.plan, self)
+    }
+
+    /// As of the last heartbeat. The key of a window or session store is given without its window.
+    pub fn hosts_of(&self, store: &str, key: &impl Serde) -> Result<KeyHosts> {
+        let id = self.plan.store_named(store)?;
+        let owner = self.plan.subtopologies.values().find(|it| it.stores.contains(&id));
+        let sources =
+            &owner.ok_or_else(|| ErrorKind::Topology.because(format!("{store} belongs to no task")))?.sources;
+        let counts = sources.keys().map(|topic| self.admin.session.cluster().partition_count(topic));
+        let Some(count @ 1..) = counts.max() else {
+            return Err(ErrorKind::Unavailable.because(format!("the topics of {store} are not known yet")));
+        };
+        let partition = partition_for_key(&bytes_of(key)?, count);
+        let hosts = |topics: fn(&EndpointToPartitions) -> &[TopicPartition]| {
+            let is_it = move |it: &TopicPartition| {
+                sources.contains_key(&it.topic) && it.partitions.contains(&partition)
+            };
+            let holders = self.member.endpoints.iter().filter(move |it| topics(it).iter().any(is_it));
+            holders.map(|it| Target { host: it.user_endpoint.host.detached(), port: it.user_endpoint.port })
+        };
+        Ok(KeyHosts {
+            partition,
+            active: hosts(|it| &it.active_partitions).next(),
+            standbys: hosts(|it| &it.standby_partitions).collect(),
+        })
+    }
+}
+
+impl Visit for StreamThread {
+    fn visit(
+        &self,
+        id: StoreId,
+        takes_stale: bool,
+        visitor: &mut dyn FnMut(&Store, Depth) -> Result,
+    ) -> Result {
+        let restoring = || Err(ErrorKind::Unavailable.because("it is being restored"));
+        if let Some(store) = self.globals.stores.get(&id) {
+            return if takes_stale || self.globals.are_loaded {
+                visitor(store, Depth::Committed)
+            } else {
+                restoring()
+            };
+        }
+        // With exactly once, a query never sees a value that is rolled back later.
+        let depth = if self.plan.settings.is_exactly_once { Depth::Committed } else { Depth::Cache };
+        for (task, it) in &self.tasks {
+            match it.task.stores.get(&id) {
+                Some(store) if takes_stale || it.is_running() => visitor(store, depth)?,
+                Some(_)
+                    if self.member.is_joining() || self.member.target.get(task) == Some(&Role::Active) =>
+                {
+                    return restoring();
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,194 @@
+//! Reads changelogs into stores: for tasks that start, for standbys and for global tables.
+
+use std::collections::BTreeMap;
+
+use ottla_base::time::{Instant, Now};
+use ottla_client::{Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord};
+use ottla_log::record::Compressors;
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::admin::{Admin, Ask};
+use super::{Event, error_of, refused};
+use crate::state::Store;
+use crate::{ErrorKind, Result};
+
+pub(super) const EARLIEST: i64 = -2;
+pub(super) const LATEST: i64 = -1;
+/// A changelog that stays shorter than its last commit for this long has lost records.
+const SHORT_CHANGELOG_MS: i64 = 120_000;
+
+type Partition = (Str, i32);
+
+pub(super) struct Restorer {
+    pub consumer: Consumer,
+    changelogs: BTreeMap<Partition, Changelog>,
+}
+
+#[derive(Default)]
+struct Changelog {
+    fetched: Vec<ConsumerRecord>,
+    is_out_of_range: bool,
+    /// The store's offset when reading began, now, and in the last event.
+    start: i64,
+    offset: Option<i64>,
+    told: Option<i64>,
+    end: Option<i64>,
+    ask: Ask,
+    short_since: Option<Instant>,
+}
+
+impl Restorer {
+    pub fn new(config: &ConsumerConfig) -> Self {
+        // An earlier run may have had transactions, even if this one has none.
+        let config = ConsumerConfig { read_committed: true, ..config.clone() };
+        Self { consumer: Consumer::assign(config, Vec::new()), changelogs: BTreeMap::new() }
+    }
+
+    pub fn tick(&mut self, now: Now, compressors: &Compressors) -> Result {
+        self.consumer.tick(now, compressors);
+        for partition in out_of_range(&mut self.consumer)? {
+            self.changelogs.entry(partition).and_modify(|changelog| changelog.is_out_of_range = true);
+        }
+        by_partition(self.consumer.poll(usize::MAX), |partition, records| {
+            self.changelogs.entry(partition).and_modify(|changelog| changelog.fetched.extend(records));
+        });
+        self.consumer.tick(now, compressors);
+        Ok(())
+    }
+
+    /// Applies and commits the records that have come for a store. The first call begins to read.
+    pub fn follow(
+        &mut self,
+        admin: &Admin,
+        partition: &Partition,
+        store: &mut Store,
+        mut apply: impl FnMut(&mut Store, ConsumerRecord) -> Result,
+    ) -> Result {
+        if admin.partitions(&partition.0)? == 0 {
+            return Ok(());
+        }
+        let topic_id = admin.session.cluster().topics[&partition.0].id.as_u128();
+        if store.checkpoint.topic_id != topic_id
+            || self.changelogs.get(partition).is_some_and(|it| it.is_out_of_range)
+        {
+            store.clear()?;
+            store.checkpoint.topic_id = topic_id;
+            self.stop(partition);
+        }
+        let offset = store.checkpoint.offsets.get(&partition.1).copied();
+        // The offsets differ if another partition of a global table has cleared the store.
+        let Some(changelog) = self.changelogs.get_mut(partition).filter(|it| it.offset == offset) else {
+            self.consumer.add_partition(admin.now, partition.clone(), offset.unwrap_or(EARLIEST));
+            self.changelogs.insert(
+                partition.clone(),
+                Changelog { start: offset.unwrap_or(0), offset, ..Changelog::default() },
+            );
+            return Ok(());
+        };
+        std::mem::take(&mut changelog.fetched).into_iter().try_for_each(|record| apply(store, record))?;
+        changelog.offset = self.consumer.position(partition);
+        store.checkpoint.offsets.extend(changelog.offset.map(|offset| (partition.1, offset)));
+        store.commit()
+    }
+
+    /// Whether a store has all that its changelog held at the first call.
+    ///
+    /// A leader that is cut off may not know that it was replaced, and would name an old end.
+    /// So an end below `committed_end` is asked for again.
+    pub fn has_caught_up(
+        &mut self,
+        admin: &mut Admin,
+        partition: &Partition,
+        committed_end: i64,
+        events: &mut Vec<Event>,
+    ) -> Result<bool> {
+        let Some(it) = self.changelogs.get_mut(partition) else { return Ok(false) };
+        let (topic, index) = partition.clone();
+        if it.end.is_none() {
+            it.end = high_watermark(admin, &mut it.ask, partition)?;
+            if it.end.is_some_and(|end| end < committed_end) {
+                let since = *it.short_since.get_or_insert_with(|| {
+                    events.push(Event::Waiting(format!("{topic}-{index} ends before its last commit")));
+                    admin.now
+                });
+                it.end.take_if(|_| admin.now.ms_since(since) < SHORT_CHANGELOG_MS);
+                admin.session.refresh_after_backoff(admin.now);
+            }
+        }
+        let (Some(offset), Some(end)) = (it.offset, it.end) else { return Ok(false) };
+        if it.start < end && it.told.replace(offset.min(end)) != it.told {
+            events.push(Event::Restoring {
+                topic,
+                partition: index,
+                start: it.start,
+                offset: offset.min(end),
+                end,
+            });
+        }
+        // Only a fetch shows whether an offset beyond the end is in the log.
+        Ok(offset == end || offset > end && self.consumer.lag(partition).is_some())
+    }
+
+    pub fn stop(&mut self, partition: &Partition) {
+        self.changelogs.remove(partition);
+        self.consumer.remove_partition(partition);
+    }
+}
+
+/// Not the last stable offset: committed records may lie behind a zombie's open transaction.
+fn high_watermark(
+    admin: &mut Admin,
+    ask: &mut Ask,
+    partition @ (topic, index): &Partition,
+) -> Result<Option<i64>> {
+    let current_leader_epoch = admin.session.cluster().leader_epoch(topic, *index);
+    let answer = admin.poll(ask, admin.leader(partition), (5, 9), || {
+        let partitions = vec![ListOffsetsPartition {
+            partition_index: *index,
+            current_leader_epoch,
+            timestamp: LATEST,
+            ..Default::default()
+        }];
+        ListOffsetsRequest {
+            replica_id: -1,
+            topics: vec![ListOffsetsTopic { name: topic.clone(), partitions }],
+            ..Default::default()
+        }
+    })?;
+    let Some(found) = answer.and_then(|mut it| it.topics.pop()?.partitions.pop()) else { return Ok(None) };
+    match error_of(found.error_code) {
+        ErrorCode::None => return Ok(Some(found.offset)),
+        error if error.is_retriable() => admin.session.refresh_after_backoff(admin.now),
+        error => return Err(refused(topic, error)),
+    }
+    Ok(None)
+}
+
+/// The partitions whose offsets have left their logs. A consumer's other complaints are fatal.
+pub(super) fn out_of_range(consumer: &mut Consumer) -> Result<Vec<Partition>> {
+    let partitions = consumer.take_events().into_iter().filter_map(|event| match event {
+        ConsumerEvent::NoOffset(partition) => Some(Ok(partition)),
+        ConsumerEvent::TopicError(topic, error) => Some(Err(refused(topic, error))),
+        ConsumerEvent::Corrupt((topic, index), reason) => {
+            Some(Err(ErrorKind::Cluster.because(format!("{topic}-{index} has a corrupt batch: {reason}"))))
+        }
+        _ => None,
+    });
+    partitions.collect()
+}
+
+/// Hands out each run of records of one partition.
+pub(super) fn by_partition(
+    records: Vec<ConsumerRecord>,
+    mut take: impl FnMut(Partition, &mut dyn Iterator<Item = ConsumerRecord>),
+) {
+    let mut records = records.into_iter().peekable();
+    while let Some((topic, index)) = records.peek().map(|first| (first.topic.clone(), first.partition)) {
+        let mut run = std::iter::from_fn(|| records.next_if(|it| it.partition == index && it.topic == topic));
+        take((topic.clone(), index), &mut run);
+        run.for_each(drop);
+    }
+}

@@ -1,0 +1,244 @@
+//! A thread's producer, with the records that wait for it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::producer::{GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus};
+use ottla_client::{DeliveryError, Producer, Topics};
+use ottla_log::record::Compressors;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Event, Trouble, refused};
+use crate::ErrorKind;
+use crate::task::{Outgoing, dead_letter};
+use crate::topology::Plan;
+
+/// No input is processed while about this many bytes are unacknowledged.
+const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
+/// The memory of a record besides its key and value.
+const RECORD_BYTES: usize = 64;
+
+pub(super) struct Writer {
+    plan: Arc<Plan>,
+    transactional_id: Str,
+    rng: Rng,
+    pub producer: Producer,
+    /// Counts the producers before this one.
+    pub generation: u64,
+    /// The producer before this one may have left a transaction open.
+    pub is_aborting: bool,
+    outbox: VecDeque<Outgoing>,
+    /// Since then the first record has waited for its topic's count of partitions.
+    blocked_since: Option<Instant>,
+    unacknowledged: usize,
+    unacknowledged_bytes: usize,
+    /// The offset after the last acknowledged record of each partition.
+    pub ends: BTreeMap<(Str, i32), i64>,
+    /// A record was sent since the last commit.
+    pub is_dirty: bool,
+}
+
+impl Writer {
+    pub fn new(plan: &Arc<Plan>, transactional_id: Str, mut rng: Rng) -> Self {
+        let (config, timeout_ms) = (plan.settings.producer.clone(), plan.settings.transaction_timeout_ms);
+        let transactions =
+            TransactionConfig { transactional_id: transactional_id.clone(), timeout_ms, uses_kip_890: true };
+        Self {
+            producer: match plan.settings.is_exactly_once {
+                true => Producer::transactional(config, transactions, rng.fork()),
+                false => Producer::new(config, rng.fork()),
+            },
+            plan: plan.clone(),
+            transactional_id,
+            rng,
+            generation: 0,
+            is_aborting: false,
+            outbox: VecDeque::new(),
+            blocked_since: None,
+            unacknowledged: 0,
+            unacknowledged_bytes: 0,
+            ends: BTreeMap::new(),
+            is_dirty: false,
+        }
+    }
+
+    /// Gives up the producer with all of its records.
+    pub fn replace(&mut self) {
+        *self = Self {
+            generation: self.generation + 1,
+            is_aborting: self.is_aborting || self.is_dirty,
+            ..Self::new(&self.plan, self.transactional_id.clone(), self.rng.fork())
+        };
+    }
+
+    fn is_ready(&self) -> bool {
+        matches!(
+            self.producer.transaction_status(),
+            None | Some(TransactionStatus::Ready(_) | TransactionStatus::Open)
+        )
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.is_ready() && self.unacknowledged_bytes < UNACKNOWLEDGED_BYTES_MAX
+    }
+
+    pub fn send(&mut self, records: impl IntoIterator<Item = Outgoing>) {
+        for outgoing in records {
+            let parts = outgoing.record.key.iter().chain(&outgoing.record.value);
+            self.unacknowledged_bytes += RECORD_BYTES + parts.map(bytes::Bytes::len).sum::<usize>();
+            self.unacknowledged += 1;
+            self.is_dirty = true;
+            self.outbox.push_back(outgoing);
+        }
+    }
+
+    /// Sends without lingering; true when all records are acknowledged.
+    pub fn flush(&mut self) -> bool {
+        self.producer.flush();
+        self.unacknowledged == 0 && self.is_ready()
+    }
+
+    pub fn commit(&mut self, offsets: GroupOffsets) {
+        self.is_dirty = true;
+        self.producer.begin_transaction();
+        if !offsets.offsets.is_empty() {
+            self.producer.send_offsets(offsets);
+        }
+        self.producer.commit_transaction();
+    }
+
+    pub fn has_committed(&self) -> Result<bool, Trouble> {
+        match self.producer.transaction_status() {
+            Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(cause)))) => Err(trouble(
+                "the transaction",
+                &cause.unwrap_or(DeliveryError::Refused(ErrorCode::TransactionAbortable)),
+            )),
+            status => Ok(matches!(status, Some(TransactionStatus::Ready(_)))),
+        }
+    }
+
+    pub fn tick(
+        &mut self,
+        now: Now,
+        compressors: &Compressors,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Trouble> {
+        if self.is_ready() {
+            self.is_aborting = false;
+            self.hand_over(now)?;
+        }
+        self.producer.tick(now, compressors);
+        if let Some(TransactionStatus::Failed(error)) = self.producer.transaction_status() {
+            return Err(trouble(&self.transactional_id, &DeliveryError::Refused(error)));
+        }
+        let deliveries = self.producer.take_deliveries();
+        if !deliveries.is_empty() {
+            let mean = self.unacknowledged_bytes / self.unacknowledged;
+            self.unacknowledged -= deliveries.len();
+            self.unacknowledged_bytes = mean * self.unacknowledged;
+        }
+        let batches = deliveries.chunk_by(|a, b| {
+            matches!((&a.outcome, &b.outcome), (Ok(x), Ok(y)) if x.partition == y.partition)
+                && a.topic == b.topic
+        });
+        for last in batches.filter_map(<[_]>::last) {
+            match &last.outcome {
+                Ok(at) if at.offset < 0 => {}
+                Ok(at) => _ = self.ends.insert((last.topic.clone(), at.partition), at.offset + 1),
+                Err(error) => self.apply_rule(&last.topic, error, events)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn hand_over(&mut self, now: Now) -> Result<(), Trouble> {
+        if !self.outbox.is_empty() {
+            self.producer.begin_transaction();
+        }
+        while let Some(Outgoing { mut record, spread }) = self.outbox.pop_front() {
+            if let Some(number) = spread {
+                let Some(count) = self.partitions(now.monotonic, &record.topic)? else {
+                    self.outbox.push_front(Outgoing { record, spread });
+                    break;
+                };
+                record.partition = Some((number % count).cast_signed());
+            }
+            self.producer.send(now, record);
+        }
+        Ok(())
+    }
+
+    /// The count of a topic's partitions; `None` while it is asked for.
+    fn partitions(&mut self, now: Instant, topic: &Str) -> Result<Option<u32>, Trouble> {
+        let session = self.producer.session();
+        if let count @ 1.. = session.cluster().partition_count(topic) {
+            self.blocked_since = None;
+            return Ok(Some(count.cast_unsigned()));
+        }
+        if let Topics::Named(known) = session.topics()
+            && !known.contains(topic)
+        {
+            session.want_topics(now, Topics::Named(known.iter().chain([topic]).cloned().collect()), true);
+        }
+        let waited_ms = now.ms_since(*self.blocked_since.get_or_insert(now));
+        match session.cluster().topics.get(topic).and_then(|it| it.error) {
+            Some(error) if !error.is_retriable() => Err(refused(topic, error).into()),
+            _ if waited_ms > self.plan.settings.producer.max_block_ms => {
+                Err(trouble(topic, &DeliveryError::TimedOut))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// A refused record cannot be skipped in a transaction, a changelog or the dead letter topic.
+    fn apply_rule(
+        &mut self,
+        topic: &Str,
+        error: &DeliveryError,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Trouble> {
+        let Plan { settings, changelogs, .. } = &*self.plan;
+        let is_needed = settings.is_exactly_once
+            || changelogs.iter().flatten().chain(&settings.dead_letter_topic).any(|it| it == topic);
+        match trouble(topic, error) {
+            Trouble::Fatal(error) if !is_needed && settings.skipped.contains(&error.kind()) => {
+                self.send(dead_letter(settings, &error, None, None));
+                events.push(Event::Skipped(error));
+                Ok(())
+            }
+            trouble => Err(trouble),
+        }
+    }
+}
+
+/// A failure is fatal if the same records would meet it again.
+fn trouble(subject: &str, error: &DeliveryError) -> Trouble {
+    use ErrorCode as E;
+    match *error {
+        DeliveryError::TooLarge { bytes, max } => ErrorKind::Production
+            .because(format!("{subject}: a record of {bytes} bytes exceeds max.request.size of {max}"))
+            .into(),
+        DeliveryError::Refused(
+            code @ (E::MessageTooLarge
+            | E::RecordListTooLarge
+            | E::InvalidRecord
+            | E::InvalidTimestamp
+            | E::InvalidTopicException),
+        ) => ErrorKind::Production.because(refused(subject, code)).into(),
+        DeliveryError::Refused(
+            code @ (E::TopicAuthorizationFailed
+            | E::GroupAuthorizationFailed
+            | E::ClusterAuthorizationFailed
+            | E::TransactionalIdAuthorizationFailed
+            | E::InvalidTransactionTimeout
+            | E::OffsetMetadataTooLarge
+            | E::UnsupportedVersion),
+        ) => refused(subject, code).into(),
+        DeliveryError::Refused(code) => Trouble::Setback(format!("{subject}: {}", code.name())),
+        DeliveryError::TimedOut | DeliveryError::Network(_) => {
+            Trouble::Setback(format!("{subject} is missing, or has not taken a record in time"))
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Keys and values as bytes. The type chooses the format, which is that of Java's `Serdes`.
+
+use bytes::Bytes;
+
+use crate::{ErrorKind, Result};
+
+/// Any type that flows between processors.
+pub trait Data: Clone + Send + 'static {}
+
+impl<T: Clone + Send + 'static> Data for T {}
+
+/// A type that topics and stores can hold. `None` is Kafka's null.
+pub trait Serde: Data {
+    /// Bytes at the end of a key that hold its window. Sinks partition by the bytes before them.
+    const WINDOW_BYTES: usize = 0;
+
+    fn serialize(&self) -> Result<Option<Bytes>>;
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self>;
+
+    /// Whether it is written as null. Joins and aggregations skip null keys and values.
+    fn is_null(&self) -> bool {
+        false
+    }
+
+    /// Completes a key that was just read: the bytes of a time window lack its end.
+    #[must_use]
+    fn with_window_size(self, _size_ms: i64) -> Self {
+        self
+    }
+}
+
+/// Refuses a null, for types that have none.
+pub fn not_null(bytes: Option<&[u8]>) -> Result<&[u8]> {
+    bytes.ok_or_else(|| unreadable("it is null, which only an Option or () can hold"))
+}
+
+pub(crate) fn unreadable(cause: impl std::fmt::Display) -> crate::Error {
+    ErrorKind::Deserialization.because(cause)
+}
+
+/// The bytes of a part of a key or value, where a null has no form of its own.
+pub(crate) fn bytes_of(part: &impl Serde) -> Result<Bytes> {
+    Ok(part.serialize()?.unwrap_or_default())
+}
+
+/// Takes a field of `N` bytes off the front.
+pub(crate) fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
+    let (field, after) = rest.split_first_chunk().ok_or_else(|| unreadable("it is too short"))?;
+    *rest = after;
+    Ok(*field)
+}
+
+/// Takes a field of `N` bytes off the end.
+pub(crate) fn take_last<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
+    let (before, field) = rest.split_last_chunk().ok_or_else(|| unreadable("it is too short"))?;
+    *rest = before;
+    Ok(*field)
+}
+
+/// Takes a field that has its length in front; a negative length is a null.
+pub(crate) fn take_sized<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>> {
+    let Ok(length) = usize::try_from(i32::from_be_bytes(take(rest)?)) else { return Ok(None) };
+    rest.split_off(..length).map(Some).ok_or_else(|| unreadable("it is too short"))
+}
+
+pub(crate) fn put_sized(bytes: &mut Vec<u8>, field: Option<&[u8]>) {
+    bytes.extend(field.map_or(-1, |field| field.len() as i32).to_be_bytes());
+    bytes.extend_from_slice(field.unwrap_or_default());
+}
+
+impl<T: Serde> Serde for Option<T> {
+    const WINDOW_BYTES: usize = T::WINDOW_BYTES;
+
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        self.as_ref().map_or(Ok(None), T::serialize)
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        bytes.map(|bytes| T::deserialize(Some(bytes))).transpose()
+    }
+
+    fn is_null(&self) -> bool {
+        self.as_ref().is_none_or(T::is_null)
+    }
+
+    fn with_window_size(self, size_ms: i64) -> Self {
+        self.map(|key| key.with_window_size(size_ms))
+    }
+}
+
+/// Ignores the bytes that it reads, and writes a null.
+impl Serde for () {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        Ok(None)
+    }
+
+    fn deserialize(_bytes: Option<&[u8]>) -> Result<Self> {
+        Ok(())
+    }
+
+    fn is_null(&self) -> bool {
+        true
+    }
+}
+
+/// UTF-8. As in Java, other bytes are read as U+FFFD.
+impl Serde for String {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        Ok(Some(Bytes::copy_from_slice(self.as_bytes())))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        Ok(Self::from_utf8_lossy(not_null(bytes)?).into_owned())
+    }
+}
+
+impl Serde for Bytes {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        Ok(Some(self.clone()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        not_null(bytes).map(Self::copy_from_slice)
+    }
+}
+
+impl Serde for Vec<u8> {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        Ok(Some(Bytes::copy_from_slice(self)))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        not_null(bytes).map(Self::from)
+    }
+}
+
+macro_rules! big_endian {
+    ($($number:ty),*) => {$(
+        impl Serde for $number {
+            fn serialize(&self) -> Result<Option<Bytes>> {
+                Ok(Some(Bytes::copy_from_slice(&self.to_be_bytes())))
+            }
+
+            fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+                let bytes = not_null(bytes)?;
+                let misfit = |_| unreadable(format!("{} bytes are no {}", bytes.len(), stringify!($number)));
+                bytes.try_into().map(Self::from_be_bytes).map_err(misfit)
+            }
+        }
+    )*};
+}
+
+big_endian!(i16, i32, i64, u16, u32, u64, f32, f64);
+
+/// Any type of the crate `serde`, as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Json<T>(pub T);
+
+impl<T: serde::Serialize + serde::de::DeserializeOwned + Data> Serde for Json<T> {
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        let text = serde_json::to_vec(&self.0).map_err(|cause| ErrorKind::Production.because(cause))?;
+        Ok(Some(text.into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        serde_json::from_slice(not_null(bytes)?).map(Self).map_err(unreadable)
+    }
+}
+
+impl<T> std::ops::Deref for Json<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+/// A key in a tumbling, hopping or sliding window; times in ms.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Windowed<K> {
+    pub key: K,
+    pub start: i64,
+    /// Is not written: a topic's reader sets it by [`Consumed::window_size`](crate::Consumed).
+    pub end: i64,
+}
+
+impl<K: Serde> Serde for Windowed<K> {
+    const WINDOW_BYTES: usize = 8;
+
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        Ok(Some([&bytes_of(&self.key)?[..], &self.start.to_be_bytes()].concat().into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let mut rest = not_null(bytes)?;
+        let start = i64::from_be_bytes(take_last(&mut rest)?);
+        Ok(Self { key: K::deserialize(Some(rest))?, start, end: start })
+    }
+
+    fn with_window_size(self, size_ms: i64) -> Self {
+        Self { end: self.start.saturating_add(size_ms), ..self }
+    }
+}
+
+/// A key in a session: the timestamps of its first and last records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Session<K> {
+    pub key: K,
+    pub start: i64,
+    pub end: i64,
+}
+
+impl<K: Serde> Serde for Session<K> {
+    const WINDOW_BYTES: usize = 16;
+
+    fn serialize(&self) -> Result<Option<Bytes>> {
+        let key = bytes_of(&self.key)?;
+        Ok(Some([&key[..], &self.end.to_be_bytes(), &self.start.to_be_bytes()].concat().into()))
+    }
+
+    fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+        let mut rest = not_null(bytes)?;
+        let start = i64::from_be_bytes(take_last(&mut rest)?);
+        let end = i64::from_be_bytes(take_last(&mut rest)?);
+        Ok(Self { key: K::deserialize(Some(rest))?, start, end })
+    }
+}

@@ -1,0 +1,171 @@
+//! The two ways to a store: a processor's own share, and a query over all shares of an instance.
+
+use super::{Depth, KeyValueStore, SessionStore, Stamped, Store, StoreBuilder, WindowStore};
+use crate::task::Task;
+use crate::topology::{NodeId, Plan, StoreId};
+use crate::{Error, ErrorKind, Headers, Result, Serde};
+
+type Visitor<'a> = &'a mut dyn FnMut(&Store, Depth) -> Result;
+
+/// A holder of tasks.
+pub(crate) trait Visit {
+    /// Shows each local share of a store. Fails if one is being restored, unless `takes_stale`.
+    fn visit(&self, store: StoreId, takes_stale: bool, visitor: Visitor<'_>) -> Result;
+}
+
+/// The stores of an instance, for queries.
+#[derive(Clone, Copy)]
+pub struct Stores<'a> {
+    plan: &'a Plan,
+    tasks: &'a dyn Visit,
+    takes_stale: bool,
+}
+
+impl<'a> Stores<'a> {
+    pub(crate) fn new(plan: &'a Plan, tasks: &'a dyn Visit) -> Self {
+        Self { plan, tasks, takes_stale: false }
+    }
+
+    /// Also answers from standbys and from stores that are being restored, which may be behind.
+    #[must_use]
+    pub fn stale(self) -> Self {
+        Self { takes_stale: true, ..self }
+    }
+
+    pub fn key_value<K: Serde, V: Serde>(self, name: &str) -> Result<KeyValueStore<K, V, ReadOnly<'a>>> {
+        KeyValueStore::new(ReadOnly(self, self.plan.store_named(name)?))
+    }
+
+    pub fn window<K: Serde, V: Serde>(self, name: &str) -> Result<WindowStore<K, V, ReadOnly<'a>>> {
+        WindowStore::new(ReadOnly(self, self.plan.store_named(name)?))
+    }
+
+    pub fn session<K: Serde, V: Serde>(self, name: &str) -> Result<SessionStore<K, V, ReadOnly<'a>>> {
+        SessionStore::new(ReadOnly(self, self.plan.store_named(name)?))
+    }
+}
+
+impl Plan {
+    pub fn store_named(&self, name: &str) -> Result<StoreId> {
+        let unknown = || ErrorKind::Topology.because(format!("the topology has no store {name}"));
+        self.topology.store_named(name).ok_or_else(unknown)
+    }
+}
+
+/// A query's access to a store. It stays valid while tasks come and go.
+#[derive(Clone, Copy)]
+pub struct ReadOnly<'a>(Stores<'a>, StoreId);
+
+/// A processor's access to a store.
+pub struct Writable<'a>(&'a mut Task, StoreId);
+
+/// Every access can read.
+pub trait Access {
+    fn reader(&self) -> ReadOnly<'_>;
+}
+
+impl Access for ReadOnly<'_> {
+    fn reader(&self) -> ReadOnly<'_> {
+        *self
+    }
+}
+
+impl Access for Writable<'_> {
+    fn reader(&self) -> ReadOnly<'_> {
+        self.0.reader(self.1)
+    }
+}
+
+impl Task {
+    pub fn reader(&self, store: StoreId) -> ReadOnly<'_> {
+        ReadOnly(Stores::new(&self.plan, self), store)
+    }
+}
+
+impl Visit for Task {
+    fn visit(&self, store: StoreId, _takes_stale: bool, visitor: Visitor<'_>) -> Result {
+        self.stores.get(&store).map_or(Ok(()), |store| visitor(store, Depth::Cache))
+    }
+}
+
+impl<'a> ReadOnly<'a> {
+    pub(super) fn declared(self) -> &'a StoreBuilder {
+        &self.0.plan.topology.stores[self.1]
+    }
+
+    fn visit(self, visitor: Visitor<'_>) -> Result {
+        let mut is_here = false;
+        let visited = self.0.tasks.visit(self.1, self.0.takes_stale, &mut |store, depth| {
+            is_here = true;
+            visitor(store, depth)
+        });
+        let absent = || ErrorKind::Unavailable.because("this instance runs none of its tasks");
+        let outcome = visited.and_then(|()| is_here.then_some(()).ok_or_else(absent));
+        outcome.map_err(|error| error.at(format_args!("store {}", self.declared().name)))
+    }
+
+    /// A value and its timestamp.
+    pub(crate) fn get<V: Serde>(self, key: &impl Serde) -> Result<Option<(V, i64)>> {
+        let Some(key) = key.serialize()? else { return Ok(None) };
+        let (key, mut found) = (self.declared().layout.local_of_serialized(key, 0)?, None);
+        self.visit(&mut |store, depth| {
+            if found.is_none()
+                && let Some(it) = store.get(&key, depth)?
+            {
+                found = Some((read(it.value())?, it.timestamp()));
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// The entries that `select` finds in all shares, ordered by time and then by key.
+    pub(crate) fn entries<K: Serde, V: Serde>(
+        self,
+        select: impl Fn(&Store, Depth) -> Result<Vec<(bytes::Bytes, Stamped)>>,
+    ) -> Result<Vec<(K, V, i64)>> {
+        let (StoreBuilder { layout, window_size_ms, .. }, mut entries) = (self.declared(), Vec::new());
+        self.visit(&mut |store, depth| select(store, depth).map(|found| entries.extend(found)))?;
+        entries.sort_by(|(a, _), (b, _)| (layout.time(a), a).cmp(&(layout.time(b), b)));
+        let typed = entries.iter().map(|(key, it)| {
+            let key = read::<K>(layout.serialized(key))?.with_window_size(*window_size_ms);
+            Ok((key, read(it.value())?, it.timestamp()))
+        });
+        typed.collect()
+    }
+
+    /// The windows of a key that start, or its sessions that end, from one time to another.
+    pub(crate) fn windows<W: Serde, V: Serde>(
+        self,
+        key: &impl Serde,
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<(W, V, i64)>> {
+        let Some(key) = key.serialize()? else { return Ok(Vec::new()) };
+        self.entries(|store, depth| store.windows(Some(&key), from, to, depth))
+    }
+}
+
+impl<'a> Writable<'a> {
+    pub(crate) fn named(task: &'a mut Task, node: NodeId, name: &str) -> Result<Self> {
+        let (store, node) = (task.plan.store_named(name)?, &task.plan.topology.nodes[node]);
+        if !node.stores.contains(&store) && !task.plan.topology.stores[store].is_global {
+            return Err(ErrorKind::Topology.because(format!("{} was not given the store {name}", node.name)));
+        }
+        Ok(Self(task, store))
+    }
+
+    pub(super) fn put(&mut self, key: &impl Serde, value: &impl Serde) -> Result {
+        let declared = self.reader().declared();
+        if declared.is_global || declared.table.is_some() {
+            let sentence = format!("{} holds a table: a processor can only read it", declared.name);
+            return Err(ErrorKind::Topology.because(sentence));
+        }
+        self.0.put(self.1, key, value, self.0.timestamp, &Headers::new())
+    }
+}
+
+/// Reads bytes of a store. No rule skips this error: the state would be wrong from then on.
+pub(crate) fn read<T: Serde>(bytes: &[u8]) -> Result<T> {
+    T::deserialize(Some(bytes)).map_err(Error::state)
+}

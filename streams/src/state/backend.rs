@@ -1,0 +1,100 @@
+//! The only seam to files: ordered maps of bytes that hold committed state.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+use crate::Result;
+
+pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
+/// Keys and values, in the order of the keys.
+pub type Entries<'a, K = Bytes, V = Bytes> = Box<dyn Iterator<Item = Result<(K, V)>> + 'a>;
+/// `None` deletes a key.
+pub type Writes = BTreeMap<Bytes, Option<Bytes>>;
+
+/// The place of an instance's persistent stores.
+pub trait Storage: Send + Sync {
+    /// Opens or creates a map; `None` while another thread still holds it.
+    fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>>;
+}
+
+/// The committed contents of one store of one task.
+pub trait Backend: Send + Sync {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
+
+    fn range(&self, range: KeyRange) -> Entries<'_>;
+
+    /// Applies all writes with their checkpoint, or none. A crash may lose the latest calls.
+    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result;
+
+    /// The checkpoint of the last write.
+    fn checkpoint(&self) -> Result<Option<Bytes>>;
+
+    /// Forgets all entries and the checkpoint.
+    fn clear(&self) -> Result;
+}
+
+/// A storage without files. Its maps last as long as it does.
+#[derive(Default)]
+pub struct InMemory(Mutex<BTreeMap<String, Arc<Memory>>>);
+
+impl Storage for InMemory {
+    fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>> {
+        let mut maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let map = maps.entry(name.to_owned()).or_default();
+        Ok((Arc::strong_count(map) == 1).then(|| map.clone() as _))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Memory(Mutex<Contents>);
+
+#[derive(Default)]
+struct Contents {
+    entries: BTreeMap<Bytes, Bytes>,
+    checkpoint: Option<Bytes>,
+}
+
+impl Memory {
+    fn contents(&self) -> MutexGuard<'_, Contents> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Backend for Memory {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        Ok(self.contents().entries.get(key).cloned())
+    }
+
+    fn range(&self, (mut from, to): KeyRange) -> Entries<'_> {
+        Box::new(std::iter::from_fn(move || {
+            let contents = self.contents();
+            let (key, value) = contents.entries.range::<Bytes, _>((from.as_ref(), to.as_ref())).next()?;
+            from = Bound::Excluded(key.clone());
+            Some(Ok((key.clone(), value.clone())))
+        }))
+    }
+
+    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
+        let mut contents = self.contents();
+        for (key, value) in writes {
+            match value {
+                Some(value) => contents.entries.insert(key, value),
+                None => contents.entries.remove(&key),
+            };
+        }
+        contents.checkpoint = Some(checkpoint);
+        Ok(())
+    }
+
+    fn checkpoint(&self) -> Result<Option<Bytes>> {
+        Ok(self.contents().checkpoint.clone())
+    }
+
+    fn clear(&self) -> Result {
+        *self.contents() = Contents::default();
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! The keys of a store, in its changelog and in its backend.
+//!
+//! | layout | key in the changelog, as in Java |
+//! |---|---|
+//! | window | key, start (8 bytes), sequence (4) |
+//! | session | key, end (8), start (8) |
+//!
+//! The backend's key has a segment of time (8) and the key's length (4) in front of that. So the
+//! windows of a key are one range in each segment, and expired windows are the first keys.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::KeyRange;
+use crate::{Error, Result};
+
+const PREFIX_BYTES: usize = 12;
+const SEGMENT_MS_MIN: i64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    KeyValue,
+    /// The changes that `suppress` holds back, by key.
+    Buffer,
+    Window {
+        retention_ms: i64,
+        has_duplicates: bool,
+    },
+    Session {
+        retention_ms: i64,
+    },
+}
+
+impl Layout {
+    pub fn retention_ms(self) -> Option<i64> {
+        match self {
+            Self::KeyValue | Self::Buffer => None,
+            Self::Window { retention_ms, .. } | Self::Session { retention_ms } => Some(retention_ms),
+        }
+    }
+
+    /// The bytes after the user's key. The first eight are the time by which the entry expires.
+    fn suffix_bytes(self) -> usize {
+        match self {
+            Self::KeyValue | Self::Buffer => 0,
+            Self::Window { .. } => 12,
+            Self::Session { .. } => 16,
+        }
+    }
+
+    /// The time in a key of the changelog or of the backend.
+    pub fn time(self, key: &[u8]) -> Option<i64> {
+        let suffix = &key[key.len().checked_sub(self.suffix_bytes())?..];
+        suffix.first_chunk().copied().map(i64::from_be_bytes)
+    }
+
+    pub fn segment(self, time: i64) -> i64 {
+        time.max(0) / (self.retention_ms().unwrap_or(0) / 2).max(SEGMENT_MS_MIN)
+    }
+
+    /// The backend's key for a key of the changelog.
+    pub fn local(self, logged: &[u8]) -> Result<Bytes> {
+        if self.suffix_bytes() == 0 {
+            return Ok(Bytes::copy_from_slice(logged));
+        }
+        let time = self.time(logged).ok_or_else(|| Error::state("a key has no window"))?;
+        let (key, suffix) = logged.split_at(logged.len() - self.suffix_bytes());
+        Ok(prefixed(self.segment(time), key, suffix))
+    }
+
+    /// The backend's key for a serialised key, [`Windowed`](crate::Windowed) or session.
+    pub fn local_of_serialized(self, key: Bytes, sequence: u32) -> Result<Bytes> {
+        match self {
+            Self::KeyValue | Self::Buffer => Ok(key),
+            Self::Window { .. } => self.local(&[&key[..], &sequence.to_be_bytes()].concat()),
+            Self::Session { .. } => self.local(&key),
+        }
+    }
+
+    pub fn logged(self, local: &Bytes) -> Bytes {
+        local.slice(if self.suffix_bytes() == 0 { 0 } else { PREFIX_BYTES }..)
+    }
+
+    pub fn serialized(self, local: &[u8]) -> &[u8] {
+        match self {
+            Self::KeyValue | Self::Buffer => local,
+            Self::Window { .. } => &local[PREFIX_BYTES..local.len() - 4],
+            Self::Session { .. } => &local[PREFIX_BYTES..],
+        }
+    }
+
+    /// The entries of a segment: those of one key between two times, or all.
+    pub fn range(segment: i64, key: Option<&[u8]>, from: i64, to: i64) -> KeyRange {
+        let (from, to) = match key {
+            Some(key) => (
+                prefixed(segment, key, &from.to_be_bytes()),
+                prefixed(segment, key, &(to.cast_unsigned() + 1).to_be_bytes()),
+            ),
+            None => (Self::first_key(segment), Self::first_key(segment + 1)),
+        };
+        (Bound::Included(from), Bound::Excluded(to))
+    }
+
+    pub fn first_key(segment: i64) -> Bytes {
+        Bytes::copy_from_slice(&segment.to_be_bytes())
+    }
+}
+
+fn prefixed(segment: i64, key: &[u8], suffix: &[u8]) -> Bytes {
+    [&segment.to_be_bytes()[..], &(key.len() as u32).to_be_bytes(), key, suffix].concat().into()
+}

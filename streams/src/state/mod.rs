@@ -1,0 +1,94 @@
+//! State stores: their declarations, their bytes, and typed access for processors and queries.
+
+mod access;
+mod backend;
+mod layout;
+mod store;
+mod typed;
+
+use std::time::Duration;
+
+pub use self::access::{ReadOnly, Stores, Writable};
+pub(crate) use self::access::{Visit, read};
+pub(crate) use self::backend::Memory;
+pub use self::backend::{Backend, Entries, InMemory, KeyRange, Storage, Writes};
+pub(crate) use self::layout::Layout;
+pub(crate) use self::store::{Cached, Depth, Stamped, Store};
+pub use self::typed::{KeyValueStore, SessionStore, WindowStore};
+use crate::task::Task;
+use crate::topology::NodeId;
+use crate::{Record, Result, millis};
+
+/// Forwards a cached write downstream: the serialised key, then the new and the old value.
+pub(crate) type Listener = fn(&mut Task, NodeId, i64, Record<&[u8], [Option<&[u8]>; 2]>) -> Result;
+
+/// The declaration of a store. It is on disk and has a changelog, unless it is told otherwise.
+#[derive(Clone)]
+pub struct StoreBuilder {
+    pub(crate) name: String,
+    pub(crate) layout: Layout,
+    pub(crate) is_persistent: bool,
+    pub(crate) is_logged: bool,
+    pub(crate) is_cached: bool,
+    pub(crate) is_global: bool,
+    pub(crate) topic_configs: Vec<(String, String)>,
+    /// The size of the windows in its keys.
+    pub(crate) window_size_ms: i64,
+    /// The node of the table that it holds.
+    pub(crate) table: Option<(NodeId, Listener)>,
+}
+
+impl StoreBuilder {
+    pub fn key_value(name: &str) -> Self {
+        Self::new(name, Layout::KeyValue)
+    }
+
+    /// A window is forgotten once another one begins `retention` after it.
+    pub fn window(name: &str, size: Duration, retention: Duration) -> Self {
+        let layout = Layout::Window { retention_ms: millis(retention.max(size)), has_duplicates: false };
+        Self { window_size_ms: millis(size), ..Self::new(name, layout) }
+    }
+
+    /// A session is forgotten once another one ends `retention` after it.
+    pub fn session(name: &str, retention: Duration) -> Self {
+        Self::new(name, Layout::Session { retention_ms: millis(retention) })
+    }
+
+    pub(crate) fn new(name: &str, layout: Layout) -> Self {
+        Self {
+            name: name.to_owned(),
+            layout,
+            is_persistent: true,
+            is_logged: true,
+            is_cached: false,
+            is_global: false,
+            topic_configs: Vec::new(),
+            window_size_ms: 0,
+            table: None,
+        }
+    }
+
+    #[must_use]
+    pub fn in_memory(self) -> Self {
+        Self { is_persistent: false, ..self }
+    }
+
+    /// Without a changelog, the contents stay behind when the task moves.
+    #[must_use]
+    pub fn without_logging(self) -> Self {
+        Self { is_logged: false, ..self }
+    }
+
+    /// Logs only the last value of each key between two commits.
+    #[must_use]
+    pub fn with_caching(self) -> Self {
+        Self { is_cached: true, ..self }
+    }
+
+    /// A setting of the changelog topic.
+    #[must_use]
+    pub fn topic_config(mut self, key: &str, value: &str) -> Self {
+        self.topic_configs.push((key.to_owned(), value.to_owned()));
+        self
+    }
+}

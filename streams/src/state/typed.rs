@@ -1,0 +1,145 @@
+//! Stores by key, by window and by session. `A` is the access: [`Writable`] or read-only.
+
+use std::marker::PhantomData;
+use std::ops::{Bound, RangeBounds};
+
+use super::access::Access;
+use super::{Layout, Writable};
+use crate::serdes::bytes_of;
+use crate::{ErrorKind, Result, Serde, Session, Windowed};
+
+#[derive(Debug)]
+pub struct KeyValueStore<K, V, A>(A, PhantomData<fn(K) -> V>);
+
+impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
+    pub(crate) fn new(access: A) -> Result<Self> {
+        Ok(Self(of_kind(access, "key-value", |it| it == Layout::KeyValue)?, PhantomData))
+    }
+
+    pub fn get(&self, key: &K) -> Result<Option<V>> {
+        Ok(self.get_timestamped(key)?.map(|(value, _)| value))
+    }
+
+    /// With the timestamp of the value's record.
+    pub fn get_timestamped(&self, key: &K) -> Result<Option<(V, i64)>> {
+        self.0.reader().get(key)
+    }
+
+    /// Keys are ordered by their bytes; `..` is the whole store.
+    pub fn range(&self, keys: impl RangeBounds<K>) -> Result<Vec<(K, V)>> {
+        self.page(keys, usize::MAX)
+    }
+
+    /// The first `count` entries of a range, for stores that do not fit into memory.
+    pub fn page(&self, keys: impl RangeBounds<K>, count: usize) -> Result<Vec<(K, V)>> {
+        let serialized = |bound: Bound<&K>| match bound {
+            Bound::Included(key) => bytes_of(key).map(Bound::Included),
+            Bound::Excluded(key) => bytes_of(key).map(Bound::Excluded),
+            Bound::Unbounded => Ok(Bound::Unbounded),
+        };
+        let range = (serialized(keys.start_bound())?, serialized(keys.end_bound())?);
+        let mut entries = self
+            .0
+            .reader()
+            .entries(|store, depth| store.range(range.clone(), depth).take(count).collect())?;
+        entries.truncate(count);
+        Ok(pairs(entries))
+    }
+}
+
+impl<K: Serde, V: Serde> KeyValueStore<K, V, Writable<'_>> {
+    pub fn put(&mut self, key: &K, value: &V) -> Result {
+        self.0.put(key, value)
+    }
+
+    pub fn delete(&mut self, key: &K) -> Result {
+        self.0.put(key, &())
+    }
+}
+
+#[derive(Debug)]
+pub struct WindowStore<K, V, A>(A, PhantomData<fn(K) -> V>);
+
+impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
+    pub(crate) fn new(access: A) -> Result<Self> {
+        Ok(Self(of_kind(access, "window", |it| matches!(it, Layout::Window { .. }))?, PhantomData))
+    }
+
+    pub fn get(&self, key: &K, start: i64) -> Result<Option<V>> {
+        Ok(self.0.reader().get(&window(key, start))?.map(|(value, _)| value))
+    }
+
+    /// The windows of a key that start within these times, oldest first.
+    pub fn fetch(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
+        let (from, to) = inclusive(&starts);
+        self.0.reader().windows(key, from, to).map(pairs)
+    }
+
+    /// The same for all keys.
+    pub fn fetch_all(&self, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
+        let (from, to) = inclusive(&starts);
+        self.0.reader().entries(|store, depth| store.windows(None, from, to, depth)).map(pairs)
+    }
+}
+
+impl<K: Serde, V: Serde> WindowStore<K, V, Writable<'_>> {
+    pub fn put(&mut self, key: &K, start: i64, value: &V) -> Result {
+        self.0.put(&window(key, start), value)
+    }
+
+    pub fn delete(&mut self, key: &K, start: i64) -> Result {
+        self.0.put(&window(key, start), &())
+    }
+}
+
+#[derive(Debug)]
+pub struct SessionStore<K, V, A>(A, PhantomData<fn(K) -> V>);
+
+impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
+    pub(crate) fn new(access: A) -> Result<Self> {
+        Ok(Self(of_kind(access, "session", |it| matches!(it, Layout::Session { .. }))?, PhantomData))
+    }
+
+    /// The sessions of a key that overlap these times, by their ends.
+    pub fn fetch(&self, key: &K, times: impl RangeBounds<i64>) -> Result<Vec<(Session<K>, V)>> {
+        let (from, to) = inclusive(&times);
+        let mut sessions = self.0.reader().windows::<Session<K>, V>(key, from, i64::MAX)?;
+        sessions.retain(|(session, ..)| session.start <= to);
+        Ok(pairs(sessions))
+    }
+}
+
+impl<K: Serde, V: Serde> SessionStore<K, V, Writable<'_>> {
+    pub fn put(&mut self, session: &Session<K>, value: &V) -> Result {
+        self.0.put(session, value)
+    }
+
+    pub fn delete(&mut self, session: &Session<K>) -> Result {
+        self.0.put(session, &())
+    }
+}
+
+fn of_kind<A: Access>(access: A, kind: &str, fits: fn(Layout) -> bool) -> Result<A> {
+    let declared = access.reader().declared();
+    match fits(declared.layout) {
+        true => Ok(access),
+        false => Err(ErrorKind::Topology.because(format!("{} is no {kind} store", declared.name))),
+    }
+}
+
+fn window<K: Clone>(key: &K, start: i64) -> Windowed<K> {
+    Windowed { key: key.clone(), start, end: start }
+}
+
+fn pairs<K, V>(entries: Vec<(K, V, i64)>) -> Vec<(K, V)> {
+    entries.into_iter().map(|(key, value, _)| (key, value)).collect()
+}
+
+fn inclusive(times: &impl RangeBounds<i64>) -> (i64, i64) {
+    let time = |bound: Bound<&i64>, inward, open| match bound {
+        Bound::Included(time) => *time,
+        Bound::Excluded(time) => time.saturating_add(inward),
+        Bound::Unbounded => open,
+    };
+    (time(times.start_bound(), 1, 0), time(times.end_bound(), -1, i64::MAX))
+}

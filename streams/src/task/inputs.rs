@@ -1,0 +1,80 @@
+//! A task's queued records, taken in the order of their timestamps.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ottla_client::ConsumerRecord;
+use ottla_protocol::Str;
+
+use crate::topology::NodeId;
+
+pub(crate) struct Inputs {
+    pub queues: Vec<Queue>,
+    /// A heap of the queues that hold records, by their first timestamps. It is kept by hand so
+    /// that equal timestamps are taken in Java's order.
+    heap: Vec<(i64, usize)>,
+    stream_time: i64,
+}
+
+pub(crate) struct Queue {
+    pub partition: (Str, i32),
+    pub source: NodeId,
+    pub records: VecDeque<ConsumerRecord>,
+    /// The group's offset.
+    pub committed: Option<i64>,
+}
+
+impl Inputs {
+    pub fn new(sources: &BTreeMap<Str, NodeId>, partition: i32) -> Self {
+        let queues = sources.iter().map(|(topic, &source)| Queue {
+            partition: (topic.clone(), partition),
+            source,
+            records: VecDeque::new(),
+            committed: None,
+        });
+        Self { queues: queues.collect(), heap: Vec::new(), stream_time: -1 }
+    }
+
+    pub fn stream_time(&self) -> i64 {
+        self.stream_time
+    }
+
+    pub fn advance(&mut self, timestamp: i64) {
+        self.stream_time = self.stream_time.max(timestamp);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.heap.is_empty()
+    }
+
+    pub fn push(&mut self, queue: usize, record: ConsumerRecord) {
+        self.queues[queue].records.push_back(record);
+        if self.queues[queue].records.len() == 1 {
+            self.offer(queue);
+        }
+    }
+
+    pub fn pop(&mut self) -> Option<(NodeId, ConsumerRecord)> {
+        let (_, queue) = *self.heap.first()?;
+        self.heap.swap_remove(0);
+        let (heap, mut at) = (&mut self.heap, 0);
+        while let Some(child) = (2 * at + 1..heap.len()).take(2).min_by_key(|child| heap[*child].0)
+            && heap[child].0 < heap[at].0
+        {
+            heap.swap(at, child);
+            at = child;
+        }
+        let record = self.queues[queue].records.pop_front()?;
+        self.offer(queue);
+        Some((self.queues[queue].source, record))
+    }
+
+    fn offer(&mut self, queue: usize) {
+        let Some(first) = self.queues[queue].records.front() else { return };
+        let mut at = self.heap.len();
+        self.heap.push((first.timestamp, queue));
+        while at > 0 && first.timestamp < self.heap[(at - 1) / 2].0 {
+            self.heap.swap(at, (at - 1) / 2);
+            at = (at - 1) / 2;
+        }
+    }
+}

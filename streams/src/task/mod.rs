@@ -1,0 +1,201 @@
+//! [`Task`]: a subtopology at work on one partition of each of its topics.
+//!
+//! Its owner enqueues records, calls [`Task::process_next`] and takes the output. Before a commit
+//! it calls [`Task::flush`], and after it commits the stores.
+
+mod errors;
+mod inputs;
+mod schedule;
+mod writes;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_client::{ConsumerRecord, ProducerRecord};
+
+pub(crate) use self::errors::dead_letter;
+pub(crate) use self::inputs::{Inputs, Queue};
+use self::schedule::Schedule;
+pub use self::schedule::{Punctuation, PunctuationType};
+use crate::processor::{Call, Instance};
+use crate::state::Store;
+use crate::topology::{NodeId, NodeKind, Plan, StoreId, Subtopology};
+use crate::{Error, ErrorKind, RecordMetadata, Result};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TaskId {
+    pub subtopology: u32,
+    pub partition: i32,
+}
+
+impl std::fmt::Display for TaskId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}_{}", self.subtopology, self.partition)
+    }
+}
+
+/// A record for a sink's topic, a changelog or the dead letter topic.
+pub(crate) struct Outgoing {
+    pub record: ProducerRecord,
+    /// Its partition is this number modulo the topic's count.
+    pub spread: Option<u32>,
+}
+
+pub(crate) struct Task {
+    pub id: TaskId,
+    pub plan: Arc<Plan>,
+    /// By node. An instance is taken out while it runs.
+    instances: Vec<Option<Instance>>,
+    /// Its own stores, and the global ones.
+    pub stores: BTreeMap<StoreId, Store>,
+    flush_order: Vec<StoreId>,
+    pub inputs: Inputs,
+    pub schedule: Schedule,
+    /// The highest timestamp that a node has seen. These are committed with the offsets, so that a
+    /// closed window stays closed when the task moves.
+    pub node_times: BTreeMap<NodeId, i64>,
+    /// Notes that the users of a store share.
+    notes: BTreeMap<StoreId, Box<dyn Any + Send>>,
+    pub wall_clock: i64,
+    /// The input that is being processed, and the timestamp of the record at the running node.
+    pub input: Option<ConsumerRecord>,
+    pub metadata: Option<RecordMetadata>,
+    pub timestamp: i64,
+    pub output: Vec<Outgoing>,
+    /// The errors that a rule has skipped.
+    pub skipped: Vec<Error>,
+    pub wants_commit: bool,
+}
+
+impl Task {
+    pub fn new(
+        plan: &Arc<Plan>,
+        id: TaskId,
+        subtopology: &Subtopology,
+        stores: BTreeMap<StoreId, Store>,
+    ) -> Self {
+        Self {
+            id,
+            plan: plan.clone(),
+            instances: plan.topology.nodes.iter().map(|_| None).collect(),
+            stores,
+            flush_order: subtopology.stores.clone(),
+            inputs: Inputs::new(&subtopology.sources, id.partition),
+            schedule: Schedule::default(),
+            node_times: BTreeMap::new(),
+            notes: BTreeMap::new(),
+            wall_clock: 0,
+            input: None,
+            metadata: None,
+            timestamp: 0,
+            output: Vec::new(),
+            skipped: Vec::new(),
+            wants_commit: false,
+        }
+    }
+
+    /// Makes the processors, once the stores are restored.
+    pub fn start(&mut self, nodes: &[NodeId], wall_clock: i64) -> Result {
+        (self.wall_clock, self.timestamp) = (wall_clock, wall_clock);
+        // Children come first, since a processor may forward from its `init`.
+        for &node in nodes.iter().rev() {
+            if let NodeKind::Processor(supplier) | NodeKind::Sink(supplier, _) =
+                &self.plan.topology.nodes[node].kind
+            {
+                self.instances[node] = Some(supplier());
+                self.call(node, Call::Init)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues a record; false if the task does not read its topic.
+    pub fn enqueue(&mut self, mut record: ConsumerRecord) -> bool {
+        let Some(queue) = self.inputs.queues.iter().position(|it| it.partition.0 == record.topic) else {
+            return false;
+        };
+        let Some(source) = self.plan.topology.nodes[self.inputs.queues[queue].source].source() else {
+            return false;
+        };
+        if source.has_extractor {
+            match source.reader.timestamp(&record) {
+                Ok(..0) => return true,
+                Ok(timestamp) => record.timestamp = timestamp,
+                // The error comes again in the record's turn, and meets its rule then.
+                Err(_) => {}
+            }
+        }
+        self.inputs.push(queue, record);
+        true
+    }
+
+    /// Processes the queued record with the lowest timestamp; false if there is none.
+    pub fn process_next(&mut self) -> Result<bool> {
+        let Some((node, record)) = self.inputs.pop() else { return Ok(false) };
+        let plan = self.plan.clone();
+        let (has_key, timestamp) = (record.key.is_some(), record.timestamp);
+        self.metadata = Some(RecordMetadata::of(&record));
+        (self.timestamp, self.input) = (timestamp, Some(record));
+        let outcome = match plan.topology.nodes[node].source() {
+            _ if timestamp < 0 => Err(ErrorKind::Deserialization.because("it has no timestamp")),
+            Some(source) if has_key || !source.skips_null_keys => source.reader.forward(self, node),
+            _ => {
+                self.inputs.advance(timestamp);
+                Ok(())
+            }
+        };
+        self.apply_rule(outcome).map_err(|error| self.located(error))?;
+        (self.input, self.metadata) = (None, None);
+        self.punctuate(PunctuationType::StreamTime)?;
+        Ok(true)
+    }
+
+    /// Runs the punctuations that are due.
+    pub fn punctuate(&mut self, clock: PunctuationType) -> Result {
+        let now = match clock {
+            PunctuationType::StreamTime => self.inputs.stream_time(),
+            PunctuationType::WallClockTime => self.wall_clock,
+        };
+        while let Some((node, which)) = self.schedule.take_due(clock, now) {
+            self.timestamp = now;
+            let outcome = self.call(node, Call::Punctuate(which, now));
+            self.apply_rule(outcome)?;
+        }
+        Ok(())
+    }
+
+    /// Hands a record to a node. An error that is skipped there does not reach the node's siblings.
+    pub fn deliver(&mut self, node: NodeId, timestamp: i64, record: &mut dyn Any) -> Result {
+        if timestamp < 0 {
+            return Err(Error::processing(format!("a record was forwarded with the timestamp {timestamp}")));
+        }
+        let before = std::mem::replace(&mut self.timestamp, timestamp);
+        let outcome = self.call(node, Call::Process(record));
+        self.timestamp = before;
+        self.apply_rule(outcome)
+    }
+
+    fn call(&mut self, node: NodeId, call: Call<'_>) -> Result {
+        let mut instance = self.instances[node].take().expect("a topology has no cycle");
+        let outcome = instance(self, node, call);
+        self.instances[node] = Some(instance);
+        outcome
+    }
+
+    /// Advances a node's own stream time, and returns it.
+    pub fn observe(&mut self, node: NodeId, timestamp: i64) -> i64 {
+        *self.node_times.entry(node).and_modify(|time| *time = timestamp.max(*time)).or_insert(timestamp)
+    }
+
+    pub fn notes<T: Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
+        let notes = self.notes.entry(store).or_insert_with(|| Box::new(T::default()));
+        notes.downcast_mut().expect("the users of a store agree on its notes")
+    }
+}
+
+impl RecordMetadata {
+    pub(crate) fn of(record: &ConsumerRecord) -> Self {
+        Self { topic: record.topic.clone(), partition: record.partition, offset: record.offset }
+    }
+}

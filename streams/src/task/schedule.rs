@@ -1,0 +1,65 @@
+//! The punctuations of a task.
+
+use crate::topology::NodeId;
+
+/// The clock of a punctuation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PunctuationType {
+    /// Advances only with the timestamps of records. The first record is followed by a call.
+    StreamTime,
+    WallClockTime,
+}
+
+/// Names a punctuation that a processor has scheduled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Punctuation(u64);
+
+#[derive(Default)]
+pub(crate) struct Schedule {
+    entries: Vec<Entry>,
+    count: u64,
+}
+
+struct Entry {
+    id: Punctuation,
+    node: NodeId,
+    clock: PunctuationType,
+    interval_ms: i64,
+    /// Wider than a timestamp, so that it can lie after the greatest one.
+    due: i128,
+}
+
+impl Schedule {
+    pub fn add(
+        &mut self,
+        node: NodeId,
+        interval_ms: i64,
+        clock: PunctuationType,
+        wall_clock: i64,
+    ) -> Punctuation {
+        self.count += 1;
+        let (id, interval_ms) = (Punctuation(self.count), interval_ms.max(1));
+        let due =
+            if clock == PunctuationType::StreamTime { 0 } else { wall_clock.saturating_add(interval_ms) };
+        self.entries.push(Entry { id, node, clock, interval_ms, due: due.into() });
+        id
+    }
+
+    pub fn cancel(&mut self, id: Punctuation) {
+        self.entries.retain(|entry| entry.id != id);
+    }
+
+    pub fn next_wall_clock_time(&self) -> Option<i64> {
+        let entries = self.entries.iter().filter(|entry| entry.clock == PunctuationType::WallClockTime);
+        entries.map(|entry| entry.due).min()?.try_into().ok()
+    }
+
+    pub fn take_due(&mut self, clock: PunctuationType, now: i64) -> Option<(NodeId, Punctuation)> {
+        let now = i128::from(now);
+        let due = self.entries.iter_mut().filter(|entry| entry.clock == clock && entry.due <= now);
+        let entry = due.min_by_key(|entry| (entry.due, entry.node))?;
+        let interval = i128::from(entry.interval_ms);
+        entry.due += ((now - entry.due) / interval + 1) * interval;
+        Some((entry.node, entry.id))
+    }
+}

@@ -1,0 +1,135 @@
+//! [`TopologyTest`]: a topology without a cluster, for unit tests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::{ConsumerRecord, ProducerRecord};
+use ottla_protocol::Str;
+
+use crate::runtime::update_global;
+use crate::state::{Memory, Store, Stores};
+use crate::task::{Outgoing, Task};
+use crate::topology::Plan;
+use crate::{ErrorKind, PunctuationType, Record, Result, Serde, StreamsConfig, TaskId, Topology, millis};
+
+/// Runs a topology as Java's `TopologyTestDriver` does: every topic has one partition, and every
+/// record is processed to its end and committed. The wall clock begins at 0 and moves when told.
+pub struct TopologyTest {
+    task: Task,
+    next_offsets: BTreeMap<Str, i64>,
+    unread: BTreeMap<Str, Vec<ProducerRecord>>,
+}
+
+impl TopologyTest {
+    /// With the `application.id` "test".
+    pub fn new(topology: Topology) -> Result<Self> {
+        Self::with_config(topology, &StreamsConfig::new("test", "unused:9092"))
+    }
+
+    pub fn with_config(topology: Topology, config: &StreamsConfig) -> Result<Self> {
+        let plan = Plan::new(topology, config)?;
+        let mut nodes: Vec<_> = plan.subtopologies.values().flat_map(|it| it.nodes.clone()).collect();
+        nodes.sort_unstable();
+        let whole = plan.subtopology(nodes);
+        let stores = whole.stores.iter().chain(plan.globals.iter().map(|global| &global.store));
+        let open = |&id: &usize| {
+            Ok((id, Store::open(plan.topology.stores[id].layout, Arc::new(Memory::default()))?))
+        };
+        let mut task = Task::new(&plan, TaskId::default(), &whole, stores.map(open).collect::<Result<_>>()?);
+        task.start(&whole.nodes, 0)?;
+        let mut test = Self { task, next_offsets: BTreeMap::new(), unread: BTreeMap::new() };
+        test.settle()?;
+        Ok(test)
+    }
+
+    /// Processes a record whose timestamp is the wall clock's.
+    pub fn pipe(&mut self, topic: &str, key: impl Serde, value: impl Serde) -> Result {
+        self.pipe_record(topic, Record::new(key, value, self.task.wall_clock))
+    }
+
+    pub fn pipe_record(&mut self, topic: &str, record: Record<impl Serde, impl Serde>) -> Result {
+        let record = ProducerRecord {
+            topic: topic.into(),
+            partition: None,
+            timestamp: Some(record.timestamp),
+            key: record.key.serialize()?,
+            value: record.value.serialize()?,
+            headers: record.headers,
+        };
+        if !self.append(record)? {
+            return Err(ErrorKind::Topology.because(format!("the topology does not read {topic}")));
+        }
+        self.settle()
+    }
+
+    /// Moves the wall clock, and runs the punctuations that become due.
+    pub fn advance_wall_clock(&mut self, by: Duration) -> Result {
+        self.task.wall_clock = self.task.wall_clock.saturating_add(millis(by));
+        self.task.punctuate(PunctuationType::WallClockTime)?;
+        self.settle()
+    }
+
+    /// The keys and values written to a topic since it was last read.
+    pub fn read<K: Serde, V: Serde>(&mut self, topic: &str) -> Result<Vec<(K, V)>> {
+        Ok(self.read_records(topic)?.into_iter().map(|record| (record.key, record.value)).collect())
+    }
+
+    /// The same with timestamps and headers.
+    pub fn read_records<K: Serde, V: Serde>(&mut self, topic: &str) -> Result<Vec<Record<K, V>>> {
+        let records = self.unread.remove(topic).unwrap_or_default().into_iter().map(|record| {
+            let (key, value) =
+                (K::deserialize(record.key.as_deref())?, V::deserialize(record.value.as_deref())?);
+            Ok(Record { key, value, timestamp: record.timestamp.unwrap_or(-1), headers: record.headers })
+        });
+        records.collect()
+    }
+
+    /// The topics with unread records, internal ones too.
+    pub fn unread_topics(&self) -> Vec<String> {
+        self.unread.keys().map(Str::to_string).collect()
+    }
+
+    pub fn stores(&self) -> Stores<'_> {
+        Stores::new(&self.task.plan, &self.task)
+    }
+
+    /// False if the topology does not read the record's topic.
+    fn append(
+        &mut self,
+        ProducerRecord { topic, timestamp, key, value, headers, .. }: ProducerRecord,
+    ) -> Result<bool> {
+        let offset = *self.next_offsets.entry(topic.clone()).and_modify(|offset| *offset += 1).or_default();
+        let timestamp = timestamp.unwrap_or(self.task.wall_clock);
+        let record = ConsumerRecord {
+            topic,
+            partition: 0,
+            offset,
+            timestamp,
+            log_append_time: false,
+            key,
+            value,
+            headers,
+            leader_epoch: -1,
+        };
+        let plan = self.task.plan.clone();
+        match plan.globals.iter().find(|global| global.topic == record.topic) {
+            Some(global) => update_global(&plan, global, self.task.store(global.store), record).map(|_| true),
+            None => Ok(self.task.enqueue(record)),
+        }
+    }
+
+    fn settle(&mut self) -> Result {
+        loop {
+            self.task.flush()?;
+            self.task.stores.values_mut().try_for_each(Store::commit)?;
+            for Outgoing { record, .. } in std::mem::take(&mut self.task.output) {
+                self.unread.entry(record.topic.clone()).or_default().push(record.clone());
+                self.append(record)?;
+            }
+            if !self.task.process_next()? {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! A topology as text, which tools for Java's descriptions can draw.
+
+use std::cmp::Ordering;
+
+use super::java_order::{TreeSet, hash, hashed};
+use super::{NodeId, NodeKind, Topology};
+
+struct Description<'a> {
+    topology: &'a Topology,
+    /// The count of paths that begin at each node; nodes are listed by it.
+    sizes: Vec<u64>,
+    parents: Vec<TreeSet>,
+    children: Vec<TreeSet>,
+}
+
+impl Topology {
+    /// The text of Java's `Topology.describe()`.
+    pub fn describe(&self) -> String {
+        let sets = vec![TreeSet::default(); self.nodes.len()];
+        let mut description =
+            Description { topology: self, sizes: vec![1; sets.len()], parents: sets.clone(), children: sets };
+        let mut text = "Topologies:\n ".to_owned();
+        for (id, mut nodes) in self.groups().into_iter().enumerate() {
+            description.link(&nodes);
+            nodes.sort_by(|a, b| self.order(&description.sizes, *a, *b));
+            let lines: String = nodes.iter().map(|node| description.of(*node)).collect();
+            text += &match nodes.iter().any(|node| matches!(self.nodes[*node].kind, NodeKind::Global(_))) {
+                true => format!("  Sub-topology: {id} for global store (will not generate tasks)\n{lines}"),
+                false => format!("  Sub-topology: {id}\n{lines}\n"),
+            };
+        }
+        text
+    }
+
+    fn order(&self, sizes: &[u64], a: NodeId, b: NodeId) -> Ordering {
+        sizes[b].cmp(&sizes[a]).then_with(|| self.nodes[a].name.cmp(&self.nodes[b].name))
+    }
+}
+
+impl Description<'_> {
+    fn link(&mut self, nodes: &[NodeId]) {
+        let topology = self.topology;
+        for node in hashed(nodes.iter().copied(), |node| hash(&topology.nodes[*node].name)) {
+            for &parent in &topology.nodes[node].parents {
+                let order = |a, b| topology.order(&self.sizes, a, b);
+                self.parents[node].insert(parent, &order);
+                self.children[parent].insert(node, &order);
+                self.grow(parent, self.sizes[node]);
+            }
+        }
+    }
+
+    fn grow(&mut self, node: NodeId, paths: u64) {
+        self.sizes[node] += paths;
+        self.parents[node].elements().into_iter().for_each(|parent| self.grow(parent, paths));
+    }
+
+    fn of(&self, id: NodeId) -> String {
+        let (node, stores) = (&self.topology.nodes[id], &self.topology.stores);
+        let (to, from) = (self.edges("-->", &self.children[id]), self.edges("<--", &self.parents[id]));
+        let name = &node.name;
+        let processor = |ids: &[usize]| {
+            let names = set(ids.iter().map(|store| &stores[*store].name));
+            format!("    Processor: {name} (stores: [{names}])\n{to}{from}")
+        };
+        match &node.kind {
+            NodeKind::Source(it) => format!("    Source: {name} (topics: [{}])\n{to}", set(it.topics.iter())),
+            NodeKind::Processor(_) => processor(&node.stores),
+            NodeKind::Global(store) => processor(&[*store]),
+            NodeKind::Sink(_, Some(topic)) => format!("    Sink: {name} (topic: {topic})\n{from}"),
+            NodeKind::Sink(_, None) => format!("    Sink: {name} (extractor class: closure)\n{from}"),
+        }
+    }
+
+    fn edges(&self, arrow: &str, nodes: &TreeSet) -> String {
+        let names: Vec<&str> =
+            nodes.elements().iter().map(|node| &*self.topology.nodes[*node].name).collect();
+        format!("      {arrow} {}\n", if names.is_empty() { "none".to_owned() } else { names.join(", ") })
+    }
+}
+
+fn set<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    hashed(names.map(String::as_str), |name| hash(name)).join(", ")
+}

@@ -1,0 +1,80 @@
+//! The order of Java's sets, where it shows: in descriptions and in a group's topology.
+
+use std::cmp::Ordering;
+
+/// `String.hashCode`
+pub fn hash(text: &str) -> u32 {
+    text.encode_utf16().fold(0, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
+}
+
+/// The order of a `HashSet` that was given these elements one by one.
+pub fn hashed<T>(elements: impl IntoIterator<Item = T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
+    let mut elements: Vec<T> = elements.into_iter().collect();
+    let buckets = (elements.len() * 4).div_ceil(3).next_power_of_two().max(16);
+    elements.sort_by_cached_key(|element| (hash(element) ^ hash(element) >> 16) as usize % buckets);
+    elements
+}
+
+/// A red-black tree. Java sorts a node's neighbours by sizes that are still growing, so their
+/// order depends on the shape of the tree at each insertion.
+#[derive(Clone, Default)]
+pub struct TreeSet(Option<Box<Branch>>);
+
+#[derive(Clone)]
+struct Branch {
+    element: usize,
+    is_red: bool,
+    sides: [TreeSet; 2],
+}
+
+impl TreeSet {
+    pub fn insert(&mut self, element: usize, order: &impl Fn(usize, usize) -> Ordering) {
+        self.descend(element, order);
+        self.paint(false);
+    }
+
+    pub fn elements(&self) -> Vec<usize> {
+        let Some(branch) = &self.0 else { return Vec::new() };
+        [branch.sides[0].elements(), vec![branch.element], branch.sides[1].elements()].concat()
+    }
+
+    fn descend(&mut self, element: usize, order: &impl Fn(usize, usize) -> Ordering) {
+        let Some(top) = &mut self.0 else {
+            self.0 = Some(Box::new(Branch { element, is_red: true, sides: Default::default() }));
+            return;
+        };
+        let side = usize::from(order(element, top.element).is_gt());
+        top.sides[side].descend(element, order);
+        let below =
+            top.sides[side].red().and_then(|child| child.sides.iter().position(|it| it.red().is_some()));
+        let Some(below) = below else { return };
+        top.is_red = true;
+        if top.sides[1 - side].red().is_some() {
+            return top.sides.iter_mut().for_each(|child| child.paint(false));
+        }
+        if below != side {
+            top.sides[side].lift(below);
+        }
+        self.lift(side);
+        self.paint(false);
+    }
+
+    /// Rotates the child of one side to the top.
+    fn lift(&mut self, side: usize) {
+        let Some(mut top) = self.0.take() else { return };
+        let mut child = top.sides[side].0.take().expect("only a red child is lifted");
+        top.sides[side] = std::mem::take(&mut child.sides[1 - side]);
+        child.sides[1 - side] = Self(Some(top));
+        self.0 = Some(child);
+    }
+
+    fn red(&self) -> Option<&Branch> {
+        self.0.as_deref().filter(|branch| branch.is_red)
+    }
+
+    fn paint(&mut self, is_red: bool) {
+        if let Some(branch) = &mut self.0 {
+            branch.is_red = is_red;
+        }
+    }
+}

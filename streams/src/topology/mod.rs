@@ -1,0 +1,225 @@
+//! [`Topology`]: sources, processors, sinks and stores, before any of them runs.
+
+mod describe;
+mod java_order;
+mod plan;
+mod sink;
+mod source;
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+pub(crate) use self::plan::{Global, Plan, Subtopology};
+pub use self::sink::Produced;
+pub use self::source::Consumed;
+pub(crate) use self::source::Source;
+use crate::config::{LEGAL_NAME, is_legal_name};
+use crate::processor::{Instance, Step, instance};
+use crate::state::StoreBuilder;
+use crate::{Context, Data, Processor, Record, Result, Serde, Shared};
+
+pub(crate) type NodeId = usize;
+pub(crate) type StoreId = usize;
+pub(crate) type Supplier = Arc<dyn Fn() -> Instance + Send + Sync>;
+
+/// A graph of processors. A mistake in it is reported when an application or a test starts.
+#[derive(Clone, Default)]
+pub struct Topology {
+    /// Parents come before their children.
+    pub(crate) nodes: Vec<NodeSpec>,
+    pub(crate) stores: Vec<StoreBuilder>,
+    /// Names without the application's id, and the number of partitions if it is fixed.
+    pub(crate) repartition_topics: Vec<(String, Option<i32>)>,
+    /// Sets of sources whose topics need equally many partitions.
+    pub(crate) copartitioned: Vec<Vec<NodeId>>,
+    mistakes: Vec<String>,
+}
+
+/// A source or processor that forwards records of `K` and `V`.
+pub struct Node<K, V>(NodeId, PhantomData<fn() -> (K, V)>);
+
+#[derive(Clone)]
+pub(crate) struct NodeSpec {
+    pub name: String,
+    pub kind: NodeKind,
+    pub parents: Vec<NodeId>,
+    pub children: Vec<NodeId>,
+    pub stores: Vec<StoreId>,
+    /// The changes of this table carry the values that they replace.
+    pub sends_old_values: bool,
+    /// A left or outer join lies downstream, so a repartition must not drop null keys.
+    pub keeps_null_keys: bool,
+}
+
+#[derive(Clone)]
+pub(crate) enum NodeKind {
+    Source(Source),
+    Processor(Supplier),
+    /// With its topic, unless each record has its own.
+    Sink(Supplier, Option<String>),
+    /// Fills a global store from its parent's topic.
+    Global(StoreId),
+}
+
+impl Topology {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    pub fn add_source<K: Serde, V: Serde>(
+        &mut self,
+        name: &str,
+        from: impl Into<Consumed<K, V>>,
+    ) -> Node<K, V> {
+        Node(self.add(name, NodeKind::Source(from.into().into_source()), &[]), PhantomData)
+    }
+
+    /// Adds a store, ahead of the processors that name it.
+    pub fn add_store(&mut self, store: StoreBuilder) {
+        self.declare(store);
+    }
+
+    /// Adds a processor that may use the named stores; `supplier` makes one for each task.
+    pub fn add_processor<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>>(
+        &mut self,
+        name: &str,
+        supplier: impl Fn() -> P + Shared,
+        parents: &[&Node<K, V>],
+        stores: &[&str],
+    ) -> Node<KOut, VOut> {
+        let node = self.add(name, NodeKind::processor(supplier), &ids(parents));
+        self.connect_named(node, stores);
+        Node(node, PhantomData)
+    }
+
+    pub fn add_sink<K: Serde, V: Serde>(
+        &mut self,
+        name: &str,
+        to: impl Into<Produced<K, V>>,
+        parents: &[&Node<K, V>],
+    ) {
+        self.add(name, to.into().into_sink(), &ids(parents));
+    }
+
+    pub(crate) fn add(&mut self, name: &str, kind: NodeKind, parents: &[NodeId]) -> NodeId {
+        let id = self.nodes.len();
+        if self.nodes.iter().any(|node| node.name == name) {
+            self.refuse(format!("Processor {name} is already added."));
+        }
+        let mut known = Vec::new();
+        for &parent in parents {
+            if parent < id && !known.contains(&parent) {
+                self.nodes[parent].children.push(id);
+                known.push(parent);
+            }
+        }
+        match &kind {
+            NodeKind::Source(source) => self.check_source(name, source),
+            _ if known.is_empty() => self.refuse(format!("{name} has no parent in this topology.")),
+            _ => {}
+        }
+        self.nodes.push(NodeSpec {
+            name: name.to_owned(),
+            kind,
+            parents: known,
+            children: Vec::new(),
+            stores: Vec::new(),
+            sends_old_values: false,
+            keeps_null_keys: false,
+        });
+        id
+    }
+
+    fn check_source(&mut self, name: &str, source: &Source) {
+        let is_read = |topic: &&String| self.nodes.iter().any(|node| node.topics().contains(topic));
+        if let Some(topic) = source.topics.iter().find(is_read) {
+            self.refuse(format!("Topic {topic} has already been registered by another source."));
+        } else if source.topics.is_empty() {
+            self.refuse(format!("{name} has no topic."));
+        }
+    }
+
+    /// A store exists only once a node is connected to it.
+    pub(crate) fn declare(&mut self, store: StoreBuilder) -> StoreId {
+        if self.store_named(&store.name).is_some() {
+            self.refuse(format!("A different store has already been added with the name {}.", store.name));
+        } else if !is_legal_name(&store.name) {
+            self.refuse(format!("Store '{}': {LEGAL_NAME}.", store.name));
+        }
+        self.stores.push(store);
+        self.stores.len() - 1
+    }
+
+    pub(crate) fn connect(&mut self, node: NodeId, store: StoreId) {
+        if !self.nodes[node].stores.contains(&store) && !self.stores[store].is_global {
+            self.nodes[node].stores.push(store);
+        }
+    }
+
+    pub(crate) fn connect_named(&mut self, node: NodeId, stores: &[&str]) {
+        for name in stores {
+            match self.store_named(name) {
+                Some(store) => self.connect(node, store),
+                None => self.refuse(format!("Store {name} is not added yet.")),
+            }
+        }
+    }
+
+    pub(crate) fn store_named(&self, name: &str) -> Option<StoreId> {
+        self.stores.iter().position(|store| store.name == name)
+    }
+
+    pub(crate) fn refuse(&mut self, mistake: impl Into<String>) {
+        self.mistakes.push(mistake.into());
+    }
+
+    /// The nodes of each subtopology: those that edges or stores connect.
+    fn groups(&self) -> Vec<Vec<NodeId>> {
+        let mut first: Vec<NodeId> = (0..self.nodes.len()).collect();
+        for (id, node) in self.nodes.iter().enumerate() {
+            let user = |store| self.nodes.iter().position(|other| other.stores.contains(store));
+            for other in node.parents.iter().copied().chain(node.stores.iter().filter_map(user)) {
+                let (low, high) = (first[id].min(first[other]), first[id].max(first[other]));
+                first.iter_mut().filter(|it| **it == high).for_each(|it| *it = low);
+            }
+        }
+        ottla_base::ids::grouped(first.into_iter().zip(0..)).map(|(_, nodes)| nodes).collect()
+    }
+}
+
+impl NodeSpec {
+    /// The topics of a source.
+    pub fn topics(&self) -> &[String] {
+        self.source().map_or(&[], |source| &source.topics)
+    }
+
+    pub fn source(&self) -> Option<&Source> {
+        if let NodeKind::Source(source) = &self.kind { Some(source) } else { None }
+    }
+}
+
+impl NodeKind {
+    pub fn processor<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>>(
+        supplier: impl Fn() -> P + Shared,
+    ) -> Self {
+        Self::Processor(Arc::new(move || instance(supplier())))
+    }
+
+    pub fn step<K: Data, V: Data, KOut: Data, VOut: Data>(
+        step: impl Fn(&mut Context<'_, KOut, VOut>, Record<K, V>) -> Result + Shared,
+    ) -> Self {
+        Self::Processor(supplier(Step(Arc::new(step))))
+    }
+
+    pub fn pass_through<K: Data, V: Data>() -> Self {
+        Self::step::<K, V, K, V>(|cx, record| cx.forward(record))
+    }
+}
+
+fn supplier<K: Data, V: Data, KOut: Data, VOut: Data>(step: Step<K, V, KOut, VOut>) -> Supplier {
+    Arc::new(move || instance(Step(step.0.clone())))
+}
+
+fn ids<K, V>(nodes: &[&Node<K, V>]) -> Vec<NodeId> {
+    nodes.iter().map(|node| node.0).collect()
+}

@@ -1,0 +1,194 @@
+//! [`Plan`]: a topology with an application's settings, cut into subtopologies.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_protocol::Str;
+use ottla_protocol::messages::streams_group_heartbeat_request as wire;
+
+use super::java_order::{hash, hashed};
+use super::{NodeId, NodeKind, StoreId, Topology};
+use crate::config::Settings;
+use crate::state::Layout;
+use crate::{ErrorKind, Result, StreamsConfig};
+
+pub(crate) struct Plan {
+    pub topology: Topology,
+    pub settings: Settings,
+    /// By Java's numbers, which skip those of global tables.
+    pub subtopologies: BTreeMap<u32, Subtopology>,
+    pub globals: Vec<Global>,
+    /// By node; empty for a node that is no sink of a fixed topic.
+    pub sink_topics: Vec<Str>,
+    /// By store.
+    pub changelogs: Vec<Option<Str>>,
+    /// The number of partitions, if it is fixed.
+    pub repartition_topics: BTreeMap<Str, Option<i32>>,
+}
+
+/// The nodes that one task runs.
+#[derive(Default)]
+pub(crate) struct Subtopology {
+    pub nodes: Vec<NodeId>,
+    /// Upstream stores come first, so that one pass flushes all caches.
+    pub stores: Vec<StoreId>,
+    pub sources: BTreeMap<Str, NodeId>,
+}
+
+pub(crate) struct Global {
+    pub store: StoreId,
+    pub source: NodeId,
+    pub topic: Str,
+}
+
+impl Plan {
+    pub fn new(mut topology: Topology, config: &StreamsConfig) -> Result<Arc<Self>> {
+        let settings = Settings::read(&config.0).map_err(|sentence| ErrorKind::Config.because(sentence))?;
+        let empty = topology.nodes.is_empty().then_some("It has no source.");
+        if let Some(mistake) = topology.mistakes.first().map(String::as_str).or(empty) {
+            return Err(ErrorKind::Topology.because(mistake).at("Invalid topology"));
+        }
+        for store in topology.stores.iter_mut().filter(|store| store.layout != Layout::Buffer) {
+            store.is_cached &= settings.cache_bytes_max > 0;
+        }
+        let own = |name: &str| Str::from(format!("{}-{name}", settings.application_id));
+        let changelogs =
+            topology.stores.iter().map(|it| it.is_logged.then(|| own(&format!("{}-changelog", it.name))));
+        let mut plan = Self {
+            changelogs: changelogs.collect(),
+            repartition_topics: topology
+                .repartition_topics
+                .iter()
+                .map(|(name, size)| (own(name), *size))
+                .collect(),
+            sink_topics: vec![Str::default(); topology.nodes.len()],
+            subtopologies: BTreeMap::new(),
+            globals: Vec::new(),
+            topology,
+            settings,
+        };
+        for (id, node) in plan.topology.nodes.iter().enumerate() {
+            if let NodeKind::Sink(_, Some(topic)) = &node.kind {
+                plan.sink_topics[id] = plan.topic(topic);
+            }
+        }
+        for (id, nodes) in (0..).zip(plan.topology.groups()) {
+            if let [source, node] = nodes[..]
+                && let NodeKind::Global(store) = plan.topology.nodes[node].kind
+            {
+                let topics = plan.topology.nodes[source].topics().iter();
+                plan.globals.extend(topics.map(|topic| Global { store, source, topic: topic.into() }));
+            } else {
+                plan.subtopologies.insert(id, plan.subtopology(nodes));
+            }
+        }
+        Ok(Arc::new(plan))
+    }
+
+    /// A topic's name in the cluster.
+    fn topic(&self, name: &str) -> Str {
+        let own = format!("{}-{name}", self.settings.application_id);
+        if self.repartition_topics.contains_key(&*own) { own.into() } else { name.into() }
+    }
+
+    pub fn subtopology(&self, nodes: Vec<NodeId>) -> Subtopology {
+        let mut it = Subtopology { nodes, ..Subtopology::default() };
+        for &id in &it.nodes {
+            let node = &self.topology.nodes[id];
+            it.sources.extend(node.topics().iter().map(|topic| (self.topic(topic), id)));
+            node.stores.iter().for_each(|store| push_new(&mut it.stores, *store));
+        }
+        it
+    }
+
+    /// The topology of the group. A Java member brings the same one, so either may join the other.
+    pub fn for_coordinator(&self) -> wire::Topology {
+        let groups = self.copartition_groups();
+        let mut subtopologies: Vec<_> =
+            self.subtopologies.iter().map(|(id, it)| self.declared(*id, it, &groups)).collect();
+        subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        wire::Topology { epoch: 0, subtopologies }
+    }
+
+    fn declared(&self, id: u32, it: &Subtopology, groups: &[Vec<Str>]) -> wire::Subtopology {
+        let is_internal = |topic: &Str| self.repartition_topics.contains_key(topic);
+        let (internal, external): (Vec<Str>, _) = it.sources.keys().cloned().partition(is_internal);
+        let is_written = |topic: &&Str| it.nodes.iter().any(|node| self.sink_topics[*node] == **topic);
+        let mut changelogs: Vec<_> = it.stores.iter().filter_map(|store| self.changelog(*store)).collect();
+        changelogs.sort_by(|a, b| a.name.cmp(&b.name));
+        let indexes = |group: &[Str], among: &[Str]| {
+            group.iter().filter_map(|topic| among.binary_search(topic).ok()?.try_into().ok()).collect()
+        };
+        let groups = groups.iter().filter(|group| group.iter().all(|topic| it.sources.contains_key(topic)));
+        let groups = groups.map(|group| wire::CopartitionGroup {
+            source_topics: indexes(group, &external),
+            source_topic_regex: Vec::new(),
+            repartition_source_topics: indexes(group, &internal),
+        });
+        wire::Subtopology {
+            subtopology_id: id.to_string().into(),
+            copartition_groups: groups.collect(),
+            repartition_sink_topics: self.repartition_topics.keys().filter(is_written).cloned().collect(),
+            repartition_source_topics: internal.iter().map(|name| self.repartition_topic(name)).collect(),
+            state_changelog_topics: changelogs,
+            source_topics: external,
+            source_topic_regex: Vec::new(),
+        }
+    }
+
+    /// Sets that share a topic become one.
+    fn copartition_groups(&self) -> Vec<Vec<Str>> {
+        let mut groups: Vec<Vec<Str>> = Vec::new();
+        for sources in &self.topology.copartitioned {
+            let sources = hashed(sources.iter().map(|id| &self.topology.nodes[*id]), |node| hash(&node.name));
+            let topics: Vec<Str> =
+                sources.iter().flat_map(|it| it.topics()).map(|it| self.topic(it)).collect();
+            let overlapping = groups.extract_if(.., |group| group.iter().any(|topic| topics.contains(topic)));
+            let mut group: Vec<Str> = overlapping.flatten().collect();
+            topics.into_iter().for_each(|topic| push_new(&mut group, topic));
+            groups.push(hashed(group, |topic| hash(topic)));
+        }
+        hashed(groups, |group| group.iter().map(|topic| hash(topic)).fold(0, u32::wrapping_add))
+    }
+
+    fn repartition_topic(&self, name: &Str) -> wire::TopicInfo {
+        let defaults = [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("segment.bytes", "52428800")];
+        let partitions = self.repartition_topics[name].unwrap_or(0);
+        wire::TopicInfo { partitions, ..self.internal_topic(name, &defaults, &[]) }
+    }
+
+    fn changelog(&self, id: StoreId) -> Option<wire::TopicInfo> {
+        let store = &self.topology.stores[id];
+        let retention_ms =
+            store.layout.retention_ms().map(|ms| ms.saturating_add(self.settings.additional_retention_ms));
+        let policy = if retention_ms.is_some() { "compact,delete" } else { "compact" };
+        let retention = retention_ms.map(|ms| ("retention.ms".to_owned(), ms.to_string()));
+        let own: Vec<_> = retention.into_iter().chain(store.topic_configs.clone()).collect();
+        Some(self.internal_topic(self.changelogs[id].as_ref()?, &[("cleanup.policy", policy)], &own))
+    }
+
+    fn internal_topic(
+        &self,
+        name: &Str,
+        defaults: &[(&str, &str)],
+        own: &[(String, String)],
+    ) -> wire::TopicInfo {
+        let mut configs = BTreeMap::from([("message.timestamp.type", "CreateTime")]);
+        configs.extend(defaults.iter().copied());
+        configs.extend(self.settings.topic_configs.iter().chain(own).map(|(key, value)| (&**key, &**value)));
+        let configs =
+            configs.into_iter().map(|(key, value)| wire::KeyValue { key: key.into(), value: value.into() });
+        wire::TopicInfo {
+            name: name.clone(),
+            partitions: 0,
+            replication_factor: self.settings.replication_factor,
+            topic_configs: configs.collect(),
+        }
+    }
+}
+
+fn push_new<T: PartialEq>(list: &mut Vec<T>, element: T) {
+    if !list.contains(&element) {
+        list.push(element);
+    }
+}

@@ -1,0 +1,96 @@
+//! Sources: records of topics become typed.
+
+use std::any::TypeId;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::ConsumerRecord;
+
+use super::NodeId;
+use crate::task::Task;
+use crate::{Context, Record, Result, Serde, Shared, millis};
+
+/// The topics of a source, and how they are read. A topic's name converts into it.
+pub struct Consumed<K, V> {
+    topics: Vec<String>,
+    timestamps: Option<Box<dyn Fn(&Record<K, V>) -> i64 + Send + Sync>>,
+    pub(crate) window_size_ms: i64,
+}
+
+impl<K: Serde, V: Serde> Consumed<K, V> {
+    pub fn topics(topics: &[&str]) -> Self {
+        let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
+        Self { topics, timestamps: None, window_size_ms: 0 }
+    }
+
+    /// Takes each record's time from its contents. A record with a negative time is skipped.
+    #[must_use]
+    pub fn timestamps(self, extractor: impl Fn(&Record<K, V>) -> i64 + Shared) -> Self {
+        Self { timestamps: Some(Box::new(extractor)), ..self }
+    }
+
+    /// The size of the windows in [`Windowed`](crate::Windowed) keys.
+    #[must_use]
+    pub fn window_size(self, size: Duration) -> Self {
+        Self { window_size_ms: millis(size), ..self }
+    }
+
+    pub(crate) fn into_source(self) -> Source {
+        let (has_extractor, types) = (self.timestamps.is_some(), TypeId::of::<(K, V)>());
+        Source {
+            topics: self.topics.clone(),
+            has_extractor,
+            skips_null_keys: false,
+            types,
+            reader: Arc::new(self),
+        }
+    }
+
+    fn typed(&self, raw: &ConsumerRecord) -> Result<Record<K, V>> {
+        let key = K::deserialize(raw.key.as_deref()).map_err(|error| error.at("the key"))?;
+        Ok(Record {
+            key: key.with_window_size(self.window_size_ms),
+            value: V::deserialize(raw.value.as_deref()).map_err(|error| error.at("the value"))?,
+            timestamp: raw.timestamp,
+            headers: raw.headers.clone(),
+        })
+    }
+}
+
+impl<K: Serde, V: Serde> From<&str> for Consumed<K, V> {
+    fn from(topic: &str) -> Self {
+        Self::topics(&[topic])
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Source {
+    pub topics: Vec<String>,
+    pub has_extractor: bool,
+    /// The source of a table, which has no row for a null key.
+    pub skips_null_keys: bool,
+    pub types: TypeId,
+    pub reader: Arc<dyn Reader>,
+}
+
+pub(crate) trait Reader: Send + Sync {
+    /// Reads a record only for its time.
+    fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64>;
+
+    /// Reads the task's current input and forwards it.
+    fn forward(&self, task: &mut Task, node: NodeId) -> Result;
+}
+
+impl<K: Serde, V: Serde> Reader for Consumed<K, V> {
+    fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64> {
+        let record = self.typed(raw)?;
+        Ok(self.timestamps.as_ref().map_or(raw.timestamp, |extract| extract(&record)))
+    }
+
+    fn forward(&self, task: &mut Task, node: NodeId) -> Result {
+        let Some(raw) = &task.input else { return Ok(()) };
+        let record = self.typed(raw)?;
+        task.inputs.advance(record.timestamp);
+        Context::new(task, node).forward(record)
+    }
+}

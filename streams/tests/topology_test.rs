@@ -1,0 +1,71 @@
+//! Behaviour that the comparison with Java does not reach: queries, refusals, the quickstart.
+
+use std::time::Duration;
+
+use ottla_streams::*;
+
+#[test]
+fn the_manual_begins_with_an_example() {
+    assert!(include_str!("../../docs/streams.md").contains(include_str!("../examples/word_count.rs")));
+}
+
+#[test]
+fn windows_and_sessions_are_queried() -> Result {
+    let (builder, ten) = (StreamsBuilder::new(), Duration::from_millis(10));
+    let grouped = builder.stream::<i32, i32>("in").group_by_key();
+    grouped.windowed_by(TimeWindows::tumbling(ten).grace(ten * 9)).materialized("w").count();
+    grouped.windowed_by(SessionWindows::of_inactivity_gap(ten).grace(ten * 9)).materialized("s").count();
+    let mut test = TopologyTest::new(builder.build())?;
+    for (key, timestamp) in [(1, 3), (1, 8), (2, 9), (1, 35)] {
+        test.pipe_record("in", Record::new(key, 0, timestamp))?;
+    }
+    let (windows, sessions) =
+        (test.stores().window::<i32, i64>("w")?, test.stores().session::<i32, i64>("s")?);
+    assert_eq!(windows.fetch(&1, ..30)?, [(Windowed { key: 1, start: 0, end: 10 }, 2)]);
+    assert_eq!(windows.fetch_all(..)?.len(), 3);
+    assert_eq!(sessions.fetch(&1, 5..=20)?, [(Session { key: 1, start: 3, end: 8 }, 2)]);
+    assert!(test.stores().key_value::<i32, i64>("w").is_err());
+    Ok(())
+}
+
+#[test]
+fn mistakes_are_named() -> Result {
+    let builder = StreamsBuilder::new();
+    let stream = builder.stream::<(), i64>("in");
+    let unread = TopologyTest::new(builder.build())?.pipe("in", (), 1_i32).unwrap_err();
+    assert_eq!(unread.to_string(), "in-0 at offset 0: the value: 4 bytes are no i64");
+    let classic = StreamsConfig::new("app", "unused:1").set("group.protocol", "classic");
+    assert_eq!(TopologyTest::with_config(builder.build(), &classic).unwrap_err().kind(), ErrorKind::Config);
+    stream.materialized("misplaced").to("out");
+    assert!(TopologyTest::new(builder.build()).unwrap_err().to_string().contains("misplaced"));
+    Ok(())
+}
+
+fn program(class: &str) -> Result<TopologyTest> {
+    let (topology, config) = quickstart::program(class).unwrap();
+    TopologyTest::with_config(topology, &config)
+}
+
+#[test]
+fn the_temperature_demo_tells_high_readings() -> Result {
+    let mut test = program("TemperatureDemo")?;
+    ["15", "22", "9"].into_iter().try_for_each(|it| test.pipe("iot-temperature", (), it.to_owned()))?;
+    assert_eq!(test.read("iot-temperature-max")?, [((), Json(22)), ((), Json(22))]);
+    Ok(())
+}
+
+#[test]
+fn the_page_view_demos_count_by_region() -> Result {
+    for (kind, count) in [("Typed", r#"{"_t":"rc","count":1,"region":"eu"}"#), ("Untyped", r#"{"count":1}"#)]
+    {
+        let mut test = program(&format!("PageView{kind}Demo"))?;
+        let mut pipe = |topic, json: &str| test.pipe(topic, "ann".to_owned(), json.to_owned());
+        pipe("streams-userprofile-input", r#"{"region":"eu","timestamp":1}"#)?;
+        pipe("streams-pageview-input", r#"{"user":"ann","page":"/","timestamp":1500}"#)?;
+        let read =
+            test.read::<String, String>(&format!("streams-pageviewstats-{}-output", kind.to_lowercase()))?;
+        assert_eq!(read.len(), 2);
+        assert!(read.iter().all(|(key, value)| key.contains(r#""region":"eu""#) && value == count));
+    }
+    Ok(())
+}
