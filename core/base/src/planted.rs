@@ -144,8 +144,6 @@ pub enum Mutation {
     LateEndTxnAccepted,
     /// A transaction is complete although a marker has failed.
     MarkerNotRepeated,
-    /// A leader appends a transaction's records without asking the coordinator.
-    WriteNotVerified,
     /// A transaction whose producer is gone stays open.
     TransactionNeverTimesOut,
     /// A share consumer hears that its acknowledgement counts before the coordinator has it.
@@ -242,12 +240,8 @@ impl Mutation {
     pub const SHARES: [Self; 2] = [Self::AcknowledgedBeforeSaved, Self::LockNeverEnds];
 
     /// Those that transactions show.
-    pub const TRANSACTIONS: [Self; 4] = [
-        Self::LateEndTxnAccepted,
-        Self::MarkerNotRepeated,
-        Self::WriteNotVerified,
-        Self::TransactionNeverTimesOut,
-    ];
+    pub const TRANSACTIONS: [Self; 3] =
+        [Self::LateEndTxnAccepted, Self::MarkerNotRepeated, Self::TransactionNeverTimesOut];
 
     /// Those that clusters with consumer groups show.
     pub const GROUPS: [Self; 1] = [Self::AssignedBeforeRevoked];

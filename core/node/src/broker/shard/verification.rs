@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 
 use ottla_base::ids::{ConnectionId, TopicIdPartition, TopicPartition};
-use ottla_base::planted::Mutation;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_log::record::BatchHeader;
@@ -120,7 +119,7 @@ impl<S: LogStore> Shard<S> {
         let Some(Queue { mut writes, asked }) = self.verifications.queues.remove(&producer_id) else {
             return;
         };
-        if let Some(write) = writes.pop_front_if(|write| self.unverified(cx, write).is_subset(&asked)) {
+        if let Some(write) = writes.pop_front_if(|write| self.unverified(write).is_subset(&asked)) {
             self.append_transactional(cx, write, &errors);
         }
         self.work_off(cx, writes);
@@ -128,11 +127,11 @@ impl<S: LogStore> Shard<S> {
 
     /// Appends writes up to the first that needs the coordinator's word, and asks for that.
     fn work_off(&mut self, cx: &mut Cx<'_, S>, mut writes: VecDeque<TransactionalWrite>) {
-        while let Some(write) = writes.pop_front_if(|write| self.unverified(cx, write).is_empty()) {
+        while let Some(write) = writes.pop_front_if(|write| self.unverified(write).is_empty()) {
             self.append_transactional(cx, write, &PartitionErrors::new());
         }
         let Some(write) = writes.front() else { return };
-        let asked = self.unverified(cx, write);
+        let asked = self.unverified(write);
         let add = AddPartitions {
             producer: write.producer,
             partitions: asked.iter().filter_map(|(id, _)| self.name_of(*id).cloned()).collect(),
@@ -159,10 +158,8 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// The partitions in which a write would open a transaction, with their leader epochs.
-    fn unverified(&self, cx: &Cx<'_, S>, write: &TransactionalWrite) -> BTreeSet<(TopicIdPartition, i32)> {
-        let verifies = self.in_force.transaction_partition_verification_enable
-            && !cx.traces.planted().is(Mutation::WriteNotVerified);
-        if write.dialect != Dialect::Implicit && !verifies {
+    fn unverified(&self, write: &TransactionalWrite) -> BTreeSet<(TopicIdPartition, i32)> {
+        if write.dialect != Dialect::Implicit && !self.in_force.transaction_partition_verification_enable {
             return BTreeSet::new();
         }
         let opens = |id| {
