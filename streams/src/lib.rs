@@ -4,7 +4,8 @@
 //! use ottla_streams::{StreamsBuilder, TopologyTest};
 //!
 //! let builder = StreamsBuilder::new();
-//! builder.stream::<(), String>("words").group_by(|_, word| word.clone()).count().to_stream().to("counts");
+//! let words = builder.stream::<(), String>("words");
+//! words.group_by(|_, word| word.clone()).count().to_stream().to("counts");
 //!
 //! let mut test = TopologyTest::new(builder.build())?;
 //! test.pipe("words", (), "kafka".to_owned())?;

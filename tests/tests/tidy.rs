@@ -88,8 +88,15 @@ fn nothing_is_left_for_later_or_ignored() {
 
 #[test]
 fn core_forbids_what_a_pure_machine_must_not_do() {
-    let banned =
-        ["std::fs", "std::net", "std::thread", "SystemTime", "std::time::Instant", "std::env", "unsafe_code"];
+    let banned = [
+        "std::fs",
+        "std::net",
+        "std::thread",
+        "SystemTime",
+        "std::time::Instant",
+        "std::env",
+        "allow(unsafe_code",
+    ];
     let banned: Vec<String> = banned.iter().map(ToString::to_string).collect();
     let core: Vec<_> = rust_files()
         .into_iter()

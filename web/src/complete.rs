@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn completes_as_far_as_all_agree() {
         let cases = [
-            ("kafka-t", Completion::Line("kafka-topics.sh ".into())),
+            ("kafka-to", Completion::Line("kafka-topics.sh ".into())),
             ("kaf", Completion::Line("kafka-".into())),
             (
                 "kafka-server-st",

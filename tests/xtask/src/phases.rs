@@ -48,7 +48,7 @@ const GATE: &[Phase] = &[
         budget_s: 320,
         about: "cargo test in every package",
         advice: "run `cargo test -p PACKAGE NAME` for the test that failed",
-        run: |given| cargo(&format!("test {WHOLE}"), given),
+        run: |given| cargo(&format!("test {WHOLE} --no-fail-fast"), given),
     },
     Phase {
         name: "sim",

@@ -11,8 +11,8 @@
 //! 12  partition_leader_epoch  i32     rewritten by the leader
 //! 16  magic                   i8      2 (0 and 1: `legacy`; the magic is at byte 16 there too)
 //! 17  crc                     u32     CRC-32C of everything from byte 21 to the end
-//! 21  attributes              i16     bits 0–2 compression, 3 timestamp type, 4 transactional, 5 control,
-//!                                     6 base_timestamp is a delete horizon (KIP-534)
+//! 21  attributes              i16     bits 0–2 compression, 3 timestamp type, 4 transactional,
+//!                                     5 control, 6 base_timestamp is a delete horizon (KIP-534)
 //! 23  last_offset_delta       i32
 //! 27  base_timestamp          i64   ms
 //! 35  max_timestamp           i64   ms
@@ -22,7 +22,8 @@
 //! 57  records_count           i32
 //! 61  records                 …       compressed as one block unless the attributes say none
 //!
-//! record: length, attributes i8, timestamp delta, offset delta, key, value, headers count, (key, value)…
+//! record: length, attributes i8, timestamp delta, offset delta, key, value,
+//!         headers count, (key, value)…
 //! ```
 //!
 //! The bytes in this module come from sockets and disks, so nothing here panics on them: indexing

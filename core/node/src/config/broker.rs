@@ -456,6 +456,7 @@ mod tests {
             "controller.listener.names",
             "controller.quorum.bootstrap.servers",
             "controller.quorum.voters",
+            "group.coordinator.rebalance.protocols",
             "inter.broker.listener.name",
             "listener.security.protocol.map",
             "listeners",
