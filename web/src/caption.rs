@@ -3,7 +3,7 @@
 use crate::clients;
 use crate::draw::shorten;
 use crate::i18n::{Lang, Text};
-use crate::playground::{Event, Moment, MomentKind, PartitionView, TopicView, View};
+use crate::playground::{Event, Fate, Moment, MomentKind, PartitionView, TopicView, View};
 use crate::quorum;
 
 /// An event is told for so long before a lesser one takes its place, virtual µs.
@@ -141,8 +141,8 @@ fn of_event(lang: Lang, view: &View, event: &Event) -> (String, String) {
 }
 
 fn of_topics(lang: Lang, view: &View) -> (String, String) {
-    if let Some(reading) = of_reader(lang, view) {
-        return reading;
+    if let Some(sentences) = of_transaction(lang, view).or_else(|| of_reader(lang, view)) {
+        return sentences;
     }
     let is_used =
         |topic: &&TopicView| view.clients.iter().any(|client| client.topic.as_ref() == Some(&topic.name));
@@ -153,6 +153,22 @@ fn of_topics(lang: Lang, view: &View) -> (String, String) {
     let start = start.filter(|start| *start > 0).map(|start| lang.fill(Text::BeginsAt, &[&start]));
     let text = if written(topic) == 0 { Text::StillEmpty } else { Text::Holds };
     (lang.fill(text, &[&shorten(&topic.name, 24), &written(topic)]), start.unwrap_or_default())
+}
+
+/// A log that ends with a transaction. Its offsets count markers too, so no records are counted.
+fn of_transaction(lang: Lang, view: &View) -> Option<(String, String)> {
+    partitions(view).filter_map(|(_, partition)| partition.led()).find_map(|log| {
+        let state = match log.fate(log.cells.last()?)? {
+            _ if log.last_stable_offset < log.high_watermark => Text::StillOpen,
+            Fate::Open => Text::StillOpen,
+            Fate::Committed => Text::WasCommitted,
+            Fate::Aborted => Text::WasAborted,
+        };
+        Some((
+            lang.fill(Text::WaitsAt, &[&log.last_stable_offset]),
+            format!("transaction {}", lang.text(state)),
+        ))
+    })
 }
 
 /// A consumer of one partition without a group shows that reading removes nothing.

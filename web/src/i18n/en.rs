@@ -201,6 +201,7 @@ pub fn text(key: Text) -> &'static str {
         Text::StillOpen => "open",
         Text::WasCommitted => "committed",
         Text::WasAborted => "aborted",
+        Text::WaitsAt => "read_committed waits at offset {0}",
         Text::LostRecord => "lost record",
         Text::LostCount => "lost: {0}",
         Text::RecordsLost => "records lost: {0}",

@@ -197,6 +197,7 @@ pub fn text(key: Text) -> &'static str {
         Text::StillOpen => "아직 열림",
         Text::WasCommitted => "commit됨",
         Text::WasAborted => "중단됨",
+        Text::WaitsAt => "read_committed는 offset {0}에서 기다립니다",
         Text::LostRecord => "잃은 레코드",
         Text::LostCount => "유실 {0}",
         Text::RecordsLost => "잃은 레코드 {0}",

@@ -266,6 +266,7 @@ pub enum Text {
     StillOpen,
     WasCommitted,
     WasAborted,
+    WaitsAt,
     LostCount,
     RecordsLost,
     Offline,
