@@ -111,15 +111,6 @@ struct Shared {
     metadata_epoch: u64,
 }
 
-/// The assignment that a leader has taken over from its predecessor.
-#[derive(Clone, Debug)]
-enum Inherited {
-    /// It is the only member, so its own partitions have to be all there are.
-    Alone,
-    /// The group's topics, each with its number of partitions when it was first seen.
-    Among(BTreeMap<Str, Option<i32>>),
-}
-
 /// One consumer's membership.
 #[derive(Clone, Debug)]
 pub struct Membership {
@@ -135,8 +126,6 @@ pub struct Membership {
     is_held: bool,
     /// What the leader has shared out: the partitions of each topic that a member wants.
     shared: Option<Shared>,
-    /// A static leader that returns assigns nothing, but has to notice new partitions (KIP-814).
-    inherited: Option<Inherited>,
     coordinator: Option<Target>,
     member_id: Str,
     generation_id: i32,
@@ -158,7 +147,6 @@ impl Membership {
             needs_join: true,
             is_held: false,
             shared: None,
-            inherited: None,
             coordinator: None,
             member_id: Str::default(),
             generation_id: -1,
@@ -215,9 +203,6 @@ impl Membership {
     pub fn metadata_topics(&self) -> Vec<Str> {
         let of_group = self.shared.iter().flat_map(|shared| &shared.counts).map(|(topic, _)| topic);
         let mut topics: Vec<Str> = self.topics.iter().chain(of_group).cloned().collect();
-        if let Some(Inherited::Among(counts)) = &self.inherited {
-            topics.extend(counts.keys().cloned());
-        }
         topics.sort_unstable();
         topics.dedup();
         topics
@@ -272,28 +257,13 @@ impl Membership {
         if self.joined_topics != self.topics {
             return true;
         }
-        let Some(shared) = &mut self.shared else { return self.has_outgrown_inherited(session) };
+        let Some(shared) = &mut self.shared else { return false };
         if shared.metadata_epoch == session.metadata_epoch() {
             return false;
         }
         shared.metadata_epoch = session.metadata_epoch();
         let cluster = session.cluster();
         shared.counts.iter().any(|(topic, count)| cluster.partition_count(topic) != *count)
-    }
-
-    fn has_outgrown_inherited(&mut self, session: &Session) -> bool {
-        let cluster = session.cluster();
-        match &mut self.inherited {
-            None => false,
-            Some(Inherited::Alone) => {
-                let known = self.topics.iter().filter_map(|topic| cluster.topics.get(topic));
-                known.map(|topic| topic.partitions.len()).sum::<usize>() > self.owned.len()
-            }
-            Some(Inherited::Among(counts)) => counts.iter_mut().any(|(topic, first)| {
-                let count = cluster.partition_count(topic);
-                cluster.topics.contains_key(topic) && count > *first.get_or_insert(count)
-            }),
-        }
     }
 
     /// Runs the work that is due by `now`.
@@ -491,13 +461,6 @@ impl Membership {
         self.generation_id = answer.generation_id;
         let protocol = answer.protocol_name.as_deref().and_then(Assignor::by_name);
         self.protocol = protocol;
-        self.inherited = answer.skip_assignment.then(|| match &answer.members[..] {
-            [_] => Inherited::Alone,
-            members => {
-                let topics = members.iter().flat_map(|member| subscription_of(&member.metadata).topics);
-                Inherited::Among(topics.map(|topic| (topic, None)).collect())
-            }
-        });
         if answer.leader != self.member_id || answer.skip_assignment {
             return self.sync(now, session, Vec::new());
         }

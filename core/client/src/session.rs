@@ -299,7 +299,10 @@ impl Session {
                         ErrorCode::from_code(code)
                             .is_some_and(|error| error != ErrorCode::None && error.is_retriable())
                     };
+                    // A broker that is behind may name leaders that the client knows to be gone.
+                    let known = topic.name.as_ref().and_then(|name| self.cluster.topics.get(name));
                     passing(topic.error_code)
+                        || known.is_some_and(|known| known.partitions.values().any(|it| it.leader < 0))
                         || topic.partitions.iter().any(|partition| passing(partition.error_code))
                 });
                 let wait =
