@@ -5,13 +5,11 @@
 mod security;
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, Hasher as _};
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
 
-use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_client::LinkEvent;
 use ottla_link::process::{now, wait_for_interrupts};
@@ -77,7 +75,6 @@ pub fn run(name: &str, arguments: &[String]) -> ExitCode {
 
 /// Runs a tool that talks to a cluster: by this dialer, or as its arguments say.
 pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -> ExitCode {
-    let seed = std::collections::hash_map::RandomState::new().build_hasher().finish();
     let mut environment = match environment(arguments) {
         Ok(environment) => environment,
         Err(sentence) => return crate::cli::refuse(&sentence),
@@ -89,7 +86,7 @@ pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -
     if !dialer.is_plain() {
         environment.secure_links();
     }
-    match ottla_tools::start(name, arguments, &environment, &mut Rng::from_seed(seed)) {
+    match ottla_tools::start(name, arguments, &environment, &mut ottla_link::process::rng()) {
         Some(Ok(tool)) => exit_code(drive(tool, dialer)),
         Some(Err(exit)) => end(exit),
         None => end(Exit::not_found(name)),

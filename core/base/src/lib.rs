@@ -1,5 +1,7 @@
 //! The vocabulary that every part of Ottla shares: ids, time, randomness, maps and traces.
 
+#![forbid(unsafe_code)]
+
 pub mod feed;
 pub mod ids;
 pub mod json;

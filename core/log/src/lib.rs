@@ -5,6 +5,7 @@
 //! [`LogStore`]. All files are byte for byte those of Apache Kafka. Nothing here panics on what it
 //! reads from a disk.
 
+#![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used, clippy::expect_used)]
 
 mod append;

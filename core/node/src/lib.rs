@@ -2,6 +2,8 @@
 //!
 //! [`broker::Node`] builds them, and [`machine`] says how a shell drives them.
 
+#![forbid(unsafe_code)]
+
 pub mod broker;
 pub mod config;
 pub mod controller;

@@ -32,6 +32,11 @@ impl ErrorCode {
         generated::from_code(code)
     }
 
+    /// A number without a name is `UnknownServerError`, as in Java's clients.
+    pub fn of(code: i16) -> Self {
+        Self::from_code(code).unwrap_or(Self::UnknownServerError)
+    }
+
     /// Kafka's name, such as `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn name(self) -> &'static str {
         generated::facts(self).name

@@ -4,6 +4,8 @@
 //! every fault is drawn from the world's generator. The same seed and inputs give the same
 //! [`World::trace_hash`] on every target, and a world can be cloned and goes on the same way twice.
 
+#![forbid(unsafe_code)]
+
 mod admin;
 pub mod checkers;
 pub mod checks;

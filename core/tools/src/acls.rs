@@ -19,7 +19,6 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{Manual, OptionSpec, Options, flag, value};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -158,7 +157,7 @@ fn complaint(refusal: &Refusal) -> String {
 }
 
 fn checked(error_code: i16, message: Option<&str>) -> Result<(), Refusal> {
-    match error_of(error_code) {
+    match ErrorCode::of(error_code) {
         ErrorCode::None => Ok(()),
         error => Err(refusal(error, message)),
     }

@@ -14,7 +14,7 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec};
-use super::partitions::{ask_metadata, error_of};
+use super::partitions::ask_metadata;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, ToolCx};
 
@@ -64,7 +64,7 @@ impl Steps for BrokerApiVersions {
             let answer: ApiVersionsResponse = reply.decode()?;
             let MetadataResponseBroker { node_id, host, port, rack } = broker;
             let rack = rack.as_ref().map_or("null", |rack| rack);
-            let versions = match error_of(answer.error_code) {
+            let versions = match ErrorCode::of(answer.error_code) {
                 ErrorCode::None => format!("(\n\t{}\n)", versions(&answer.api_keys).join(",\n\t")),
                 error => format!("ERROR: {}", refusal(error, None)),
             };

@@ -12,7 +12,6 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{OptionSpec, flag, value};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};
 use super::{Environment, Exit, Output, ToolCx};
@@ -129,7 +128,7 @@ impl Steps for ClusterTool {
             }),
             (_, None) => return Ok(Next::Again),
             (Self::Unregister(id), Some(reply)) => match reply.decode::<UnregisterBrokerResponse>() {
-                Ok(answer) => match error_of(answer.error_code) {
+                Ok(answer) => match ErrorCode::of(answer.error_code) {
                     ErrorCode::None => out.push_str(&format!("Broker {id} is no longer registered.\n")),
                     error if error.is_retriable() => return Ok(Next::Again),
                     error => return Err(refusal(error, answer.error_message.as_deref())),
@@ -141,7 +140,7 @@ impl Steps for ClusterTool {
             },
             (Self::Endpoints { controllers, .. }, Some(reply)) => {
                 let mut answer: DescribeClusterResponse = reply.decode()?;
-                match error_of(answer.error_code) {
+                match ErrorCode::of(answer.error_code) {
                     ErrorCode::None => {}
                     error => return Err(refusal(error, answer.error_message.as_deref())),
                 }

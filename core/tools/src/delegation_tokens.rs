@@ -154,7 +154,7 @@ impl Steps for Action {
     fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         let Some(reply) = replies.first() else { return Ok(Next::Again) };
         let (error_code, said) = self.read(reply)?;
-        match ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::of(error_code) {
             ErrorCode::None => cx.output.stdout.push_str(&said),
             ErrorCode::NotController => return Ok(Next::Again),
             error => return Err(refusal(error, None)),

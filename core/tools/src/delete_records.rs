@@ -14,7 +14,7 @@ use super::client_config::admin_session;
 use super::decode_json::{self, field, number, text as text_of};
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, value};
-use super::partitions::{ByLeader, TopicPartition, ask_metadata, by_leader, error_of};
+use super::partitions::{ByLeader, TopicPartition, ask_metadata, by_leader};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -120,7 +120,7 @@ impl Steps for DeleteRecords {
             for topic in &answer.topics {
                 for partition in &topic.partitions {
                     let place = format!("{}-{}", topic.name, partition.partition_index);
-                    lines.push(match error_of(partition.error_code) {
+                    lines.push(match ErrorCode::of(partition.error_code) {
                         ErrorCode::None => {
                             format!("partition: {place}\tlow_watermark: {}\n", partition.low_watermark)
                         }

@@ -14,7 +14,6 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{OptionSpec, Options, flag, value};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};
 use super::{Environment, Exit, Output, ToolCx};
@@ -282,7 +281,7 @@ impl Steps for Features {
         match self {
             Self::Describe { .. } => {
                 let answer: ApiVersionsResponse = reply.decode()?;
-                match error_of(answer.error_code) {
+                match ErrorCode::of(answer.error_code) {
                     ErrorCode::None => cx.output.stdout.push_str(&description(&answer)),
                     error => return Err(refusal(error, None)),
                 }
@@ -327,7 +326,7 @@ fn description(answer: &ApiVersionsResponse) -> String {
 
 impl Update {
     fn done(&self, output: &mut Output, answer: &UpdateFeaturesResponse) -> Result<Next, Refusal> {
-        let overall = error_of(answer.error_code);
+        let overall = ErrorCode::of(answer.error_code);
         if overall.is_retriable() {
             return Ok(Next::Again);
         }
@@ -335,7 +334,7 @@ impl Update {
         for (feature, level) in &self.levels {
             let of_feature = answer.results.iter().find(|result| *result.feature == **feature);
             let (error, message) = match (overall, of_feature) {
-                (ErrorCode::None, Some(result)) => (error_of(result.error_code), &result.error_message),
+                (ErrorCode::None, Some(result)) => (ErrorCode::of(result.error_code), &result.error_message),
                 _ => (overall, &answer.error_message),
             };
             let name = self.name;

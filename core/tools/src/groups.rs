@@ -9,7 +9,6 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, flag, value};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::table::capitalized;
 use super::{Environment, Exit, Output, ToolCx};
@@ -87,7 +86,7 @@ pub fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
     let mut groups = Vec::new();
     for reply in replies {
         let answer: ListGroupsResponse = reply.decode()?;
-        match error_of(answer.error_code) {
+        match ErrorCode::of(answer.error_code) {
             ErrorCode::None => {}
             ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress => return Ok(None),
             error => return Err(refusal(error, None)),
@@ -103,7 +102,7 @@ pub fn listed(replies: &[Reply]) -> Result<Option<Vec<[Str; 4]>>, Refusal> {
 /// The address and node id of a group's coordinator. `None` while there is none.
 pub fn coordinator(answer: &FindCoordinatorResponse) -> Result<Option<(Target, i32)>, Refusal> {
     let found = |port| (Target { host: answer.host.detached(), port }, answer.node_id);
-    match error_of(answer.error_code) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => Ok(u16::try_from(answer.port).ok().map(found)),
         error if error.is_retriable() => Ok(None),
         error => Err(refusal(error, answer.error_message.as_deref())),

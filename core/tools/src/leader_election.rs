@@ -13,7 +13,7 @@ use super::client_config::admin_session;
 use super::decode_json::{self, array, field, number, object, text};
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, Options, ZOOKEEPER, flag, value};
-use super::partitions::{TopicPartition, error_of};
+use super::partitions::TopicPartition;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -181,7 +181,7 @@ impl Steps for LeaderElection {
     fn answered(&mut self, cx: &mut ToolCx<'_>, _admin: &Admin, replies: &[Reply]) -> Result<Next, Refusal> {
         let Some(reply) = replies.first() else { return Ok(Next::Again) };
         let answer: ElectLeadersResponse = reply.decode()?;
-        match error_of(answer.error_code) {
+        match ErrorCode::of(answer.error_code) {
             ErrorCode::None => {}
             ErrorCode::NotController => return Ok(Next::Again),
             error => return Err(refusal(error, None)),
@@ -191,7 +191,7 @@ impl Steps for LeaderElection {
         for topic in &answer.replica_election_results {
             for result in &topic.partition_result {
                 let place = format!("{}-{}", topic.topic, result.partition_id);
-                match error_of(result.error_code) {
+                match ErrorCode::of(result.error_code) {
                     ErrorCode::None => elected.push(place),
                     ErrorCode::ElectionNotNeeded => needless.push(place),
                     error => failures.push((place, refusal(error, result.error_message.as_deref()))),

@@ -4,6 +4,8 @@
 //! A shell starts a tool with [`start`], carries its links, hands it lines that are typed, and
 //! prints what it says until it has an exit code.
 
+#![forbid(unsafe_code)]
+
 mod acls;
 pub mod admin;
 mod api_versions;

@@ -11,7 +11,6 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, class, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, flag, value};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, ToolCx};
 
@@ -72,7 +71,7 @@ impl LogDirs {
                 ));
             }
         }
-        let error = match error_of(directory.error_code) {
+        let error = match ErrorCode::of(directory.error_code) {
             ErrorCode::None => "null".to_owned(),
             error => quoted(&Refusal::new(&class(error), "").class),
         };
@@ -112,7 +111,7 @@ impl Steps for LogDirs {
         let mut brokers = Vec::new();
         for (id, reply) in self.brokers.iter().zip(replies) {
             let answer: DescribeLogDirsResponse = reply.decode()?;
-            match error_of(answer.error_code) {
+            match ErrorCode::of(answer.error_code) {
                 ErrorCode::None => {}
                 error => return Err(refusal(error, None)),
             }

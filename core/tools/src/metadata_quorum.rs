@@ -16,7 +16,6 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
 use super::options::{Options, flag, parsed_id, value};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::subcommands::{CLUSTER, Command, Grammar, Typed};
 use super::table::tabbed;
@@ -298,7 +297,7 @@ impl Steps for MetadataQuorum {
 }
 
 fn accepted(code: i16, message: Option<&str>) -> Result<(), Refusal> {
-    match error_of(code) {
+    match ErrorCode::of(code) {
         ErrorCode::None => Ok(()),
         error => Err(refusal(error, message)),
     }

@@ -31,11 +31,6 @@ pub fn ask_metadata(now: Instant, admin: &mut Admin, topics: Option<&mut dyn Ite
     admin.ask(now, &Destination::Any, (4, 13), request);
 }
 
-/// Decodes a topic's or partition's error code. An unknown code becomes `UnknownServerError`.
-pub fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}
-
 /// Partitions by their leaders.
 pub type ByLeader = BTreeMap<i32, Vec<TopicPartition>>;
 
@@ -84,7 +79,7 @@ pub fn offsets(replies: &[Reply]) -> Result<BTreeMap<TopicPartition, Result<i64,
         for topic in answer.topics {
             let name = topic.name.detached();
             for partition in topic.partitions {
-                let offset = match error_of(partition.error_code) {
+                let offset = match ErrorCode::of(partition.error_code) {
                     ErrorCode::None => Ok(partition.offset),
                     error => Err(error),
                 };

@@ -1,10 +1,12 @@
 //! The clocks, randomness, signals and warnings of the process that holds links.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use ottla_base::rng::Rng;
 use ottla_base::time::{self, Now};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -20,6 +22,11 @@ pub fn now(started: Instant) -> Now {
 /// The wall clock.
 pub fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+}
+
+/// Randomness for a client's choices, and not for secrets.
+pub fn rng() -> Rng {
+    Rng::from_seed(RandomState::new().hash_one(()))
 }
 
 /// 144 bits from the system, as letters, digits, `-` and `_`.

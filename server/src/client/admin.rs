@@ -7,7 +7,6 @@ use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest};
 use ottla_protocol::{ErrorCode, Request, Str};
 use ottla_tools::failure::Refusal;
-use ottla_tools::partitions::error_of;
 
 use super::worker::{Driven, Turn, Worker};
 use super::{CLIENT_ID, Config, Error};
@@ -100,7 +99,7 @@ impl Driven for Asking {
 }
 
 fn check(code: i16, message: Option<Str>) -> Result<(), Error> {
-    match (error_of(code), message) {
+    match (ErrorCode::of(code), message) {
         (ErrorCode::None, _) => Ok(()),
         (code, Some(message)) => Err(Error::Refused(code, message.into())),
         (code, None) => Err(code.into()),

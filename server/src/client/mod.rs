@@ -9,11 +9,10 @@ mod producer;
 mod worker;
 
 use std::fmt;
-use std::hash::{BuildHasher as _, RandomState};
 
-use ottla_base::rng::Rng;
 use ottla_client::Target;
 pub use ottla_client::{ConsumerRecord, ProducerRecord, RecordMetadata};
+use ottla_link::process::rng;
 use ottla_node::security::Keys;
 pub use ottla_protocol::ErrorCode;
 use ottla_tools::client_config::Properties;
@@ -82,7 +81,3 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
-
-fn rng() -> Rng {
-    Rng::from_seed(RandomState::new().hash_one(()))
-}

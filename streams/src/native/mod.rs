@@ -4,13 +4,11 @@ mod disk;
 mod worker;
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use ottla_base::rng::Rng;
 use ottla_link::link::Dialer;
-use ottla_link::process::wait_for_interrupts;
+use ottla_link::process::{rng, wait_for_interrupts};
 
 use self::disk::Disk;
 use self::worker::{Closer, Worker};
@@ -51,7 +49,7 @@ impl KafkaStreams {
     ) -> Result<Self> {
         let plan = Plan::new(topology, config)?;
         let dialer = Dialer::of_program(&config.0).map_err(|sentence| ErrorKind::Config.because(sentence))?;
-        let mut rng = Rng::from_seed(RandomState::new().hash_one(0));
+        let mut rng = rng();
         let (disk, process_id) = Disk::open(config, &plan.settings.application_id, rng.uuid())?;
         let threads = StreamThread::all(&plan, process_id, &(Arc::new(disk) as _), &mut rng)?;
         let (workers, inboxes): (Vec<_>, Vec<_>) = threads.into_iter().map(Worker::new).unzip();

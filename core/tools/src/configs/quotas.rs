@@ -23,7 +23,6 @@ use ottla_protocol::{Bytes, ErrorCode, Str};
 use super::options::{CLIENTS, Changes, Command, IPS, USERS};
 use crate::admin::Admin;
 use crate::failure::{Refusal, class, refusal};
-use crate::partitions::error_of;
 
 /// Limits of users and clients.
 const CLIENT_LIMITS: [&str; 4] =
@@ -144,7 +143,7 @@ type Limits = Vec<(Vec<(Str, Option<Str>)>, Vec<(Str, f64)>)>;
 /// The limits that were asked for.
 pub fn limits(reply: &Reply) -> Result<Limits, Refusal> {
     let answer: DescribeClientQuotasResponse = reply.decode()?;
-    match error_of(answer.error_code) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
         error => return Err(refusal(error, answer.error_message.as_deref())),
     }
@@ -240,7 +239,7 @@ pub fn ask_alter_limits(now: Instant, admin: &mut Admin, command: &Command, limi
 pub fn limits_altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: AlterClientQuotasResponse = reply.decode()?;
     for entry in &answer.entries {
-        match error_of(entry.error_code) {
+        match ErrorCode::of(entry.error_code) {
             ErrorCode::None => {}
             ErrorCode::NotController => return Ok(false),
             error => return Err(refusal(error, entry.error_message.as_deref())),
@@ -258,7 +257,7 @@ pub fn ask_credentials(now: Instant, admin: &mut Admin, users: &[Str]) {
 /// A line for each user that has some.
 pub fn credentials_shown(reply: &Reply) -> Result<String, Refusal> {
     let answer: DescribeUserScramCredentialsResponse = reply.decode()?;
-    match error_of(answer.error_code) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
         error => return Err(refusal(error, answer.error_message.as_deref())),
     }
@@ -270,7 +269,7 @@ pub fn credentials_shown(reply: &Reply) -> Result<String, Refusal> {
             format!("{}=iterations={}", known.map_or("UNKNOWN", |(name, ..)| name), info.iterations)
         });
         let infos = infos.collect::<Vec<_>>().join(", ");
-        text.push_str(&match error_of(result.error_code) {
+        text.push_str(&match ErrorCode::of(result.error_code) {
             ErrorCode::None => {
                 format!("SCRAM credential configs for user-principal '{user}' are {infos}\n")
             }
@@ -331,7 +330,7 @@ impl Credentials {
 pub fn credentials_altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: AlterUserScramCredentialsResponse = reply.decode()?;
     for result in &answer.results {
-        match error_of(result.error_code) {
+        match ErrorCode::of(result.error_code) {
             ErrorCode::None => {}
             ErrorCode::NotController => return Ok(false),
             error => return Err(refusal(error, result.error_message.as_deref())),

@@ -14,7 +14,6 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::error_of;
 
 /// Numbers of the kinds of resources.
 pub const TOPIC: i8 = 2;
@@ -73,7 +72,7 @@ pub fn described(reply: &Reply) -> Result<Vec<Setting>, Refusal> {
     let answer: DescribeConfigsResponse = reply.decode()?;
     let mut settings = Vec::new();
     for resource in &answer.results {
-        match error_of(resource.error_code) {
+        match ErrorCode::of(resource.error_code) {
             ErrorCode::None => {}
             error => return Err(refusal(error, resource.error_message.as_deref())),
         }
@@ -113,7 +112,7 @@ pub fn ask_alter(now: Instant, admin: &mut Admin, kind: i8, name: &str, settings
 pub fn altered(reply: &Reply) -> Result<bool, Refusal> {
     let answer: IncrementalAlterConfigsResponse = reply.decode()?;
     for resource in &answer.responses {
-        match error_of(resource.error_code) {
+        match ErrorCode::of(resource.error_code) {
             ErrorCode::None => {}
             ErrorCode::NotController | ErrorCode::RequestTimedOut => return Ok(false),
             error => return Err(refusal(error, resource.error_message.as_deref())),
@@ -133,7 +132,7 @@ pub fn ask_resources(now: Instant, admin: &mut Admin, kind: i8) {
 /// Their names.
 pub fn resources(reply: &Reply) -> Result<Vec<Str>, Refusal> {
     let answer: ListConfigResourcesResponse = reply.decode()?;
-    match error_of(answer.error_code) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
         error => return Err(refusal(error, None)),
     }

@@ -15,7 +15,7 @@ use super::scope::Scope;
 use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::{TopicPartition, ask_metadata, error_of};
+use crate::partitions::{TopicPartition, ask_metadata};
 use crate::table::{Column, columns};
 
 /// What has been learned so far.
@@ -64,7 +64,7 @@ impl Deletion {
             let answer: MetadataResponse = reply.decode()?;
             for topic in &answer.topics {
                 let Some(name) = topic.name.as_ref().map(Str::detached) else { continue };
-                match error_of(topic.error_code) {
+                match ErrorCode::of(topic.error_code) {
                     ErrorCode::None => {
                         let all = topic.partitions.iter();
                         let all = all.map(|partition| (name.clone(), partition.partition_index));
@@ -78,14 +78,14 @@ impl Deletion {
             return Ok(After::Proceed);
         }
         let answer: OffsetDeleteResponse = reply.decode()?;
-        let mut overall = error_of(answer.error_code);
+        let mut overall = ErrorCode::of(answer.error_code);
         if matches!(overall, ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable) {
             return Ok(After::Again);
         }
         let is_of_group = overall != ErrorCode::None;
         for topic in &answer.topics {
             for partition in &topic.partitions {
-                let error = error_of(partition.error_code);
+                let error = ErrorCode::of(partition.error_code);
                 self.partitions.insert((topic.name.detached(), partition.partition_index), error);
                 if overall == ErrorCode::None {
                     overall = error;

@@ -129,7 +129,7 @@ impl Description {
     }
 
     fn committed_known(&mut self, answer: &OffsetFetchResponse) -> Result<(), Refusal> {
-        match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::of(answer.error_code) {
             ErrorCode::None => {}
             error => return Err(refusal(error, None)),
         }

@@ -11,7 +11,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::{TopicPartition, error_of};
+use crate::partitions::TopicPartition;
 
 /// A classic group has no epochs and no targets.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +65,7 @@ pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
     if let Some(group) =
         as_consumer.decode::<ConsumerGroupDescribeResponse>().unwrap_or_default().groups.pop()
     {
-        match error_of(group.error_code) {
+        match ErrorCode::of(group.error_code) {
             ErrorCode::None => return Ok(Found::Group(of_consumer(group))),
             ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion | ErrorCode::InvalidGroupId => {
                 why = group.error_message;
@@ -77,7 +77,7 @@ pub fn found(id: &Str, replies: &[Reply]) -> Result<Found, Refusal> {
     let Some(group) = as_classic.decode::<DescribeGroupsResponse>()?.groups.pop() else {
         return Ok(Found::Later);
     };
-    match error_of(group.error_code) {
+    match ErrorCode::of(group.error_code) {
         ErrorCode::None if group.group_state != "Dead" => Ok(Found::Group(of_classic(group))),
         ErrorCode::None | ErrorCode::GroupIdNotFound => {
             let why = why.unwrap_or_else(|| format!("Group {id} not found.").into());

@@ -223,7 +223,7 @@ impl ConsumerGroups {
 
     fn group_deleted(&mut self, answer: &DeleteGroupsResponse) -> Result<After, Refusal> {
         for result in &answer.results {
-            match ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            match ErrorCode::of(result.error_code) {
                 ErrorCode::None => self.deleted.push(result.group_id.detached()),
                 ErrorCode::NotCoordinator
                 | ErrorCode::CoordinatorLoadInProgress

@@ -20,7 +20,7 @@ use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
 use crate::partitions::{
-    ByLeader, EARLIEST, LATEST, TopicPartition, ask_metadata, ask_offsets, by_leader, error_of, offsets,
+    ByLeader, EARLIEST, LATEST, TopicPartition, ask_metadata, ask_offsets, by_leader, offsets,
 };
 
 /// What has been learned so far.
@@ -127,7 +127,7 @@ impl Reset {
             Stage::State => self.state_known(cx, command, replies),
             Stage::Committed => {
                 let answer: OffsetFetchResponse = reply.decode()?;
-                match error_of(answer.error_code) {
+                match ErrorCode::of(answer.error_code) {
                     ErrorCode::None => {}
                     error if error.is_retriable() => return Ok(After::Again),
                     error => return Err(refusal(error, None)),
@@ -216,7 +216,7 @@ impl Reset {
         };
         for topic in &answer.topics {
             let Some(name) = topic.name.as_ref().map(Str::detached) else { continue };
-            match error_of(topic.error_code) {
+            match ErrorCode::of(topic.error_code) {
                 ErrorCode::None => {}
                 ErrorCode::LeaderNotAvailable => return Ok(After::Again),
                 error if whole.contains(&name) => return Err(refusal(error, None)),
@@ -372,7 +372,7 @@ fn usage(message: &str) -> Refusal {
 
 fn committed(answer: &OffsetCommitResponse) -> Result<After, Refusal> {
     for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-        match error_of(partition.error_code) {
+        match ErrorCode::of(partition.error_code) {
             ErrorCode::None => {}
             ErrorCode::CoordinatorLoadInProgress => return Ok(After::Again),
             error => return Err(refusal(error, None)),

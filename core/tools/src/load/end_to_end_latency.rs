@@ -6,9 +6,9 @@ use ottla_client::{
     Consumer, ConsumerConfig, ConsumerEvent, Destination, LinkEffect, Producer, ProducerConfig,
     ProducerRecord, RequestId, Session, Topics,
 };
-use ottla_protocol::Str;
 use ottla_protocol::messages::CreateTopicsResponse;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::{ErrorCode, Str};
 
 use super::missing_file;
 use super::sized_record::{Sizes, fault};
@@ -17,7 +17,6 @@ use crate::client_config::Properties;
 use crate::failure::{Refusal, refusal, undelivered};
 use crate::machine::Machine;
 use crate::options::{BOOTSTRAP, Manual, OptionSpec, Options, Takes, value};
-use crate::partitions::error_of;
 use crate::{Environment, Exit, ToolCx, ToolEvent, addresses};
 
 /// How long a record may take, in ms.
@@ -194,7 +193,7 @@ impl EndToEndLatency {
             if *asked == Some(reply.id) {
                 let answer: CreateTopicsResponse = reply.decode()?;
                 if let Some(created) = answer.topics.iter().find(|created| created.error_code != 0) {
-                    let error = error_of(created.error_code);
+                    let error = ErrorCode::of(created.error_code);
                     cx.output.stdout.push_str(&format!("Creation of topic {topic} failed\n"));
                     let cause = refusal(error, created.error_message.as_deref()).executed();
                     return Err(Refusal::new("RuntimeException", cause.to_string()));

@@ -16,7 +16,6 @@ use super::{ReassignPartitions, Stage};
 use crate::ToolCx;
 use crate::admin::Admin;
 use crate::failure::{Refusal, refusal};
-use crate::partitions::error_of;
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
@@ -67,7 +66,7 @@ impl ReassignPartitions {
         }
         for topic in &answer.topics {
             let name = topic.name.as_ref().map(Str::detached).unwrap_or_default();
-            match error_of(topic.error_code) {
+            match ErrorCode::of(topic.error_code) {
                 ErrorCode::None => {}
                 ErrorCode::UnknownTopicOrPartition if verifies => continue,
                 error @ ErrorCode::UnknownTopicOrPartition => {
@@ -197,7 +196,7 @@ impl ReassignPartitions {
         let mut failures = Vec::new();
         for topic in &answer.responses {
             for partition in topic.partitions.iter().filter(|partition| partition.error_code != 0) {
-                let why = refusal(error_of(partition.error_code), partition.error_message.as_deref());
+                let why = refusal(ErrorCode::of(partition.error_code), partition.error_message.as_deref());
                 failures.push(((topic.name.detached(), partition.partition_index), why.message));
             }
         }
@@ -239,7 +238,7 @@ impl ReassignPartitions {
             for topic in &answer.results {
                 for partition in &topic.partitions {
                     let place = (broker, topic.topic_name.detached(), partition.partition_index);
-                    match error_of(partition.error_code) {
+                    match ErrorCode::of(partition.error_code) {
                         ErrorCode::None => {
                             let Some(path) = self.moving.remove(&place) else { continue };
                             let (_, topic, partition) = place;

@@ -23,7 +23,7 @@ use super::admin::Admin;
 use super::client_config::admin_session;
 use super::configs::resources::{BROKER, TOPIC, altered, ask_alter};
 use super::failure::{Refusal, refusal};
-use super::partitions::{TopicPartition, ask_metadata, error_of};
+use super::partitions::{TopicPartition, ask_metadata};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -237,7 +237,7 @@ impl Steps for ReassignPartitions {
             }
             Stage::Reassign => {
                 let answer: AlterPartitionReassignmentsResponse = first()?.decode()?;
-                match error_of(answer.error_code) {
+                match ErrorCode::of(answer.error_code) {
                     ErrorCode::None => self.reassigned(&answer, &mut cx.output.stdout)?,
                     ErrorCode::NotController => return Ok(Next::Again),
                     error => return Err(refusal(error, answer.error_message.as_deref())),

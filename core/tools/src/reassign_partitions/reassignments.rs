@@ -7,7 +7,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::plan::{Assignment, Plan, Replica, ids, named, named_replica};
 use crate::failure::{Refusal, refusal};
-use crate::partitions::{TopicPartition, error_of};
+use crate::partitions::TopicPartition;
 
 /// A reassignment that is under way.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Ongoing {
 /// All that are under way; `None` where another controller has to be asked.
 pub fn ongoing(reply: &Reply) -> Result<Option<BTreeMap<TopicPartition, Ongoing>>, Refusal> {
     let answer: ListPartitionReassignmentsResponse = reply.decode()?;
-    match error_of(answer.error_code) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
         ErrorCode::NotController => return Ok(None),
         error => return Err(refusal(error, answer.error_message.as_deref())),
@@ -85,7 +85,7 @@ pub struct Directories {
 /// Where the replicas of a broker are, as it tells.
 pub fn directories(broker: i32, reply: &Reply) -> Result<BTreeMap<Replica, Directories>, Refusal> {
     let answer: DescribeLogDirsResponse = reply.decode()?;
-    match error_of(answer.error_code) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => {}
         error => return Err(refusal(error, None)),
     }

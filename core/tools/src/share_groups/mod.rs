@@ -28,7 +28,6 @@ use super::consumer_groups::scope::{Action, Command, Scope, View};
 use super::consumer_groups::{After, Reset, summary};
 use super::failure::{Refusal, refusal};
 use super::groups::{ask_groups, coordinator, listed};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -232,7 +231,7 @@ impl ShareGroups {
 
     fn described(&mut self, output: &mut Output, group: &DescribedGroup) -> Result<After, Setback> {
         let (id, Command { action, view, verbose, .. }) = (&self.id, &self.command);
-        let is_missing = error_of(group.error_code) == ErrorCode::GroupIdNotFound;
+        let is_missing = ErrorCode::of(group.error_code) == ErrorCode::GroupIdNotFound;
         if !is_missing || *action == Action::Describe {
             check(group.error_code, group.error_message.as_deref())?;
         }
@@ -283,7 +282,7 @@ impl ShareGroups {
 }
 
 fn check(code: i16, message: Option<&str>) -> Result<(), Setback> {
-    match error_of(code) {
+    match ErrorCode::of(code) {
         ErrorCode::None => Ok(()),
         ErrorCode::NotCoordinator
         | ErrorCode::CoordinatorLoadInProgress

@@ -2,14 +2,14 @@
 
 use ottla_base::tree::BTreeMap;
 use ottla_client::Target;
-use ottla_protocol::Str;
 use ottla_protocol::messages::DeleteShareGroupOffsetsResponse;
 use ottla_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
 use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
+use ottla_protocol::{ErrorCode, Str};
 
 use crate::consumer_groups::describe::assignment;
 use crate::failure::refusal;
-use crate::partitions::{TopicPartition, error_of};
+use crate::partitions::TopicPartition;
 use crate::table::Column::{AtLeast, Fixed, Last};
 use crate::table::{columns, of_group, or_dash};
 
@@ -91,7 +91,7 @@ pub fn members(group: &DescribedGroup, verbose: bool) -> String {
 /// The outcome of `--delete-offsets`. A refusal of the group stands above, and beside every topic.
 pub fn deleted_offsets(topics: &[Str], answer: &DeleteShareGroupOffsetsResponse) -> String {
     let complaint = |code, message: &Option<Str>| {
-        (code != 0).then(|| format!("Error: {}", refusal(error_of(code), message.as_deref()).message))
+        (code != 0).then(|| format!("Error: {}", refusal(ErrorCode::of(code), message.as_deref()).message))
     };
     let of_all = complaint(answer.error_code, &answer.error_message);
     let mut rows = vec![vec!["TOPIC".to_owned(), "STATUS".to_owned()]];

@@ -18,7 +18,7 @@ use crate::consumer_groups::{After, Reset};
 use crate::failure::{Refusal, refusal};
 use crate::groups::coordinator;
 use crate::options::{BOOTSTRAP, Manual, OptionSpec, flag, value};
-use crate::partitions::{ask_metadata, error_of};
+use crate::partitions::ask_metadata;
 use crate::runner::{Next, Runner, Steps};
 use crate::{Environment, Exit, Output, ToolCx};
 
@@ -265,7 +265,7 @@ fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Re
     // An older broker has no streams groups.
     let mut streams = streams.decode::<StreamsGroupDescribeResponse>().unwrap_or_default();
     let streams = streams.groups.pop().unwrap_or_default();
-    for error in [classic.error_code, streams.error_code].map(error_of) {
+    for error in [classic.error_code, streams.error_code].map(ErrorCode::of) {
         match error {
             ErrorCode::None | ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {}
             error if error.is_retriable() => return Ok(None),
@@ -280,7 +280,7 @@ fn members(classic: &Reply, streams: &Reply) -> Result<Option<[Vec<Str>; 2]>, Re
 
 fn check_deleted(reply: &Reply) -> Result<(), Refusal> {
     match reply.decode::<DeleteTopicsResponse>()?.responses.iter().find(|topic| topic.error_code != 0) {
-        Some(topic) => Err(refusal(error_of(topic.error_code), topic.error_message.as_deref())),
+        Some(topic) => Err(refusal(ErrorCode::of(topic.error_code), topic.error_message.as_deref())),
         None => Ok(()),
     }
 }

@@ -28,9 +28,7 @@ use super::consumer_groups::summary::listing;
 use super::consumer_groups::{After, Deletion, Reset};
 use super::failure::{Refusal, refusal};
 use super::groups::{ask_groups, coordinator, listed};
-use super::partitions::{
-    ByLeader, EARLIEST, LATEST, ask_metadata, ask_offsets, by_leader, error_of, offsets,
-};
+use super::partitions::{ByLeader, EARLIEST, LATEST, ask_metadata, ask_offsets, by_leader, offsets};
 use super::runner::{Next, Runner, Steps};
 use super::{Environment, Exit, Output, ToolCx};
 
@@ -213,7 +211,7 @@ impl StreamsGroups {
         let Some(described) = answer.groups.pop() else { return Ok(After::Again) };
         let needs_topology =
             self.command.action == Action::Describe || matches!(self.command.scope, Scope::AllTopics);
-        for error in [described.error_code, offsets.error_code].map(error_of) {
+        for error in [described.error_code, offsets.error_code].map(ErrorCode::of) {
             match error {
                 ErrorCode::None => {}
                 ErrorCode::GroupIdNotFound if !needs_topology => {}
@@ -307,8 +305,11 @@ impl StreamsGroups {
     }
 
     fn deleted(&mut self, out: &mut String, answer: &DeleteGroupsResponse) -> After {
-        let error =
-            answer.results.iter().map(|result| error_of(result.error_code)).find(|error| !error.is_none());
+        let error = answer
+            .results
+            .iter()
+            .map(|result| ErrorCode::of(result.error_code))
+            .find(|error| !error.is_none());
         if error.is_some_and(ErrorCode::is_retriable) {
             return self.begin_again();
         }
@@ -327,8 +328,9 @@ impl StreamsGroups {
             let names = failed.clone().filter_map(|topic| topic.name.as_ref());
             out.extend(names.map(|name| format!("Failed to delete internal topic: {name}\n")));
         }
-        let why =
-            failed.next().map(|topic| refusal(error_of(topic.error_code), topic.error_message.as_deref()));
+        let why = failed
+            .next()
+            .map(|topic| refusal(ErrorCode::of(topic.error_code), topic.error_message.as_deref()));
         self.summary.internal_topics.insert(self.id.clone(), why);
         After::Group
     }

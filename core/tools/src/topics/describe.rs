@@ -172,7 +172,7 @@ impl Description {
     ) -> Result<(), Refusal> {
         for topic in &answer.topics {
             let Some(name) = &topic.name else { continue };
-            match ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            match ErrorCode::of(topic.error_code) {
                 ErrorCode::None => {}
                 ErrorCode::UnknownTopicOrPartition if command.if_exists => continue,
                 error => return Err(refusal(error, None)),
@@ -218,7 +218,7 @@ impl Description {
 
     fn configs_known(&mut self, answer: &DescribeConfigsResponse) -> Result<(), Refusal> {
         for topic in &answer.results {
-            match ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            match ErrorCode::of(topic.error_code) {
                 ErrorCode::None => {}
                 ErrorCode::UnknownTopicOrPartition => continue,
                 error => return Err(refusal(error, topic.error_message.as_deref())),

@@ -244,7 +244,7 @@ fn settle(
     tolerated: Option<ErrorCode>,
 ) -> Result<Next, Refusal> {
     for (code, message) in results {
-        let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+        let error = ErrorCode::of(code);
         match error {
             ErrorCode::None => {}
             error if Some(error) == tolerated => {}

@@ -18,7 +18,6 @@ use self::options::GRAMMAR;
 use super::admin::Admin;
 use super::client_config::admin_session;
 use super::failure::{Refusal, refusal};
-use super::partitions::error_of;
 use super::runner::{Next, Runner, Steps};
 use super::table::tabbed;
 use super::{Environment, Exit, Output, ToolCx};
@@ -193,7 +192,7 @@ fn described(
 
 /// False if the request is to be repeated.
 fn is_answered(code: i16, sentence: impl FnOnce(ErrorCode) -> String) -> Result<bool, Refusal> {
-    match error_of(code) {
+    match ErrorCode::of(code) {
         ErrorCode::None => Ok(true),
         error if error.is_retriable() && error != ErrorCode::UnknownTopicOrPartition => Ok(false),
         error => Err(refusal(error, Some(&sentence(error)))),

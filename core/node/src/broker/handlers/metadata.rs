@@ -248,7 +248,7 @@ pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContex
 pub fn created(traces: &mut Traces, request: u64, response: &ControllerResponse) {
     let ControllerResponse::CreateTopics(response) = response else { return };
     for topic in response.topics.iter().filter(|_| request == NOBODY) {
-        let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let error = ErrorCode::of(topic.error_code);
         if !matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists) {
             let reason = topic.error_message.as_ref().map(Str::detached).unwrap_or_default();
             let (topic, error) = (topic.name.detached(), error.name().into());

@@ -214,7 +214,7 @@ fn outcome(reply: &Reply) -> Result<Produced, ProduceError> {
         log_append_time: answer.log_append_time_ms,
         log_start_offset: answer.log_start_offset,
     };
-    match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+    match ErrorCode::of(answer.error_code) {
         ErrorCode::None => Ok(produced),
         code => Err(ProduceError {
             code,

@@ -412,7 +412,7 @@ impl<S: LogStore> Shard<S> {
         if !is_there {
             return fetcher.changed(id);
         }
-        match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::of(data.error_code) {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => return fetcher.ask_latest(id),
             // The metadata that says who leads is on its way to this broker.

@@ -113,7 +113,7 @@ impl Answer {
 
 /// The error of a code; one that is not known is unexpected.
 pub fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+    ErrorCode::of(code)
 }
 
 impl QuorumConfig {
