@@ -24,7 +24,7 @@ use self::commits::LastCommit;
 use super::assignor::TopicPartition;
 use super::membership::{GroupProtocol, Membership, MembershipConfig, MembershipEvent};
 use super::session::{Destination, Session, SessionConfig, Topics};
-use crate::network::{Failure, Lane, LinkEvent, Reply, RequestId};
+use crate::network::{Lane, LinkEvent, Reply, RequestId};
 
 /// Fetch by name, without sessions of its own: a fetch names all partitions of its broker.
 const FETCH_VERSIONS: (i16, i16) = (4, 12);
@@ -345,7 +345,8 @@ impl Consumer {
         }
         let count = max.min(self.buffered.len());
         let records: Vec<_> = self.buffered.drain(..count).collect();
-        for record in &records {
+        let runs = records.chunk_by(|one, next| one.partition == next.partition && one.topic == next.topic);
+        for record in runs.filter_map(<[_]>::last) {
             if let Some(position) = self.positions.get_mut(&(record.topic.clone(), record.partition)) {
                 (position.consumed, position.consumed_epoch) = (Some(record.offset + 1), record.leader_epoch);
             }
@@ -709,7 +710,7 @@ impl Consumer {
                 self.fetching.remove(&leader);
                 match reply.decode::<FetchResponse>() {
                     Ok(answer) => self.fetched(now, compressors, &partitions, &answer),
-                    Err(failure) => self.fetch_failed(now, &partitions, &failure),
+                    Err(_) => partitions.iter().for_each(|(partition, _)| self.back_off(now, partition)),
                 }
             }
             Some(Asked::ListOffsets(partitions)) => self.positions_found(now, &partitions, reply),
@@ -728,12 +729,6 @@ impl Consumer {
             position.not_before = until;
         }
         self.session.refresh_after_backoff(now);
-    }
-
-    fn fetch_failed(&mut self, now: Instant, partitions: &[(TopicPartition, i64)], _failure: &Failure) {
-        for (partition, _) in partitions {
-            self.back_off(now, partition);
-        }
     }
 
     fn fetched(
@@ -755,7 +750,7 @@ impl Consumer {
                 if from.is_none() || from != current.and_then(|position| position.fetch) {
                     continue;
                 }
-                match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+                match ErrorCode::of(data.error_code) {
                     ErrorCode::None => {
                         if let Some(position) = self.positions.get_mut(&partition) {
                             position.readable_end = Some(match self.config.read_committed {
@@ -838,10 +833,14 @@ impl Consumer {
                 }
             };
             for record in records {
-                let Ok(record) = record else { break };
-                if record.offset < from {
-                    continue;
-                }
+                let record = match record {
+                    Ok(record) if record.offset < from => continue,
+                    Ok(record) => record,
+                    Err(reason) => {
+                        self.events.push(ConsumerEvent::Corrupt(partition.clone(), reason.to_string()));
+                        break;
+                    }
+                };
                 self.buffered.push_back(ConsumerRecord::read((&partition.0, partition.1), &header, record));
             }
         }

@@ -5,6 +5,8 @@
 //! and matches responses to requests. [`Session`] adds the cluster's metadata; the clients above it
 //! take its responses and send further requests.
 
+#![forbid(unsafe_code)]
+
 pub mod assignor;
 pub mod cluster;
 pub mod consumer;

@@ -92,7 +92,8 @@ enum State {
     /// This member leads and has to know the partitions of all topics first.
     AwaitingMetadata {
         members: BTreeMap<Str, Subscription>,
-        protocol: Assignor,
+        /// `None` for a static leader that returns: it only watches the partitions (KIP-814).
+        protocol: Option<Assignor>,
         epoch: u64,
     },
     SyncSent(RequestId),
@@ -447,7 +448,7 @@ impl Membership {
 
     fn joined(&mut self, now: Instant, session: &mut Session, reply: &Reply) {
         let Ok(answer) = reply.decode::<JoinGroupResponse>() else { return self.lose_coordinator(now) };
-        let error = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let error = ErrorCode::of(answer.error_code);
         match error {
             ErrorCode::None => {}
             ErrorCode::MemberIdRequired => {
@@ -461,7 +462,7 @@ impl Membership {
         self.generation_id = answer.generation_id;
         let protocol = answer.protocol_name.as_deref().and_then(Assignor::by_name);
         self.protocol = protocol;
-        if answer.leader != self.member_id || answer.skip_assignment {
+        if answer.leader != self.member_id {
             return self.sync(now, session, Vec::new());
         }
         let Some(protocol) = protocol else {
@@ -480,6 +481,7 @@ impl Membership {
             session.want_topics(now, Topics::Named(topics), true);
         }
         session.refresh_soon(now);
+        let protocol = (!answer.skip_assignment).then_some(protocol);
         self.state = State::AwaitingMetadata { members, protocol, epoch };
     }
 
@@ -493,7 +495,7 @@ impl Membership {
         let known = counts.iter().map(|(topic, count)| (topic.clone(), *count)).collect();
         self.shared = Some(Shared { counts: known, metadata_epoch: session.metadata_epoch() });
         counts.retain(|_, count| *count > 0);
-        let shares = protocol.assign(&counts, members);
+        let shares = protocol.map(|it| it.assign(&counts, members)).unwrap_or_default();
         let assignments = shares
             .into_iter()
             .map(|(member_id, partitions)| SyncGroupRequestAssignment {
@@ -523,7 +525,7 @@ impl Membership {
 
     fn synced(&mut self, now: Instant, session: &mut Session, reply: &Reply) {
         let Ok(answer) = reply.decode::<SyncGroupResponse>() else { return self.lose_coordinator(now) };
-        match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::of(answer.error_code) {
             ErrorCode::None => {}
             error => return self.refused(now, session, error),
         }
@@ -542,7 +544,7 @@ impl Membership {
 
     fn heartbeat_answered(&mut self, now: Instant, reply: &Reply) {
         let Ok(answer) = reply.decode::<HeartbeatResponse>() else { return self.lose_coordinator(now) };
-        match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        match ErrorCode::of(answer.error_code) {
             ErrorCode::None => {
                 if let State::Stable { heartbeat, last_answer, .. } = &mut self.state {
                     (*heartbeat, *last_answer) = (None, now);

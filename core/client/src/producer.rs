@@ -580,7 +580,7 @@ impl Producer {
         let mut unanswered = places;
         for topic in &answer.responses {
             for part in &topic.partition_responses {
-                let error = ErrorCode::from_code(part.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                let error = ErrorCode::of(part.error_code);
                 let outcome = match error {
                     ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(()),
                     error => Err(DeliveryError::Refused(error)),
@@ -611,8 +611,24 @@ impl Producer {
             }
             // A broker from before idempotence.
             Err(Failure::UnsupportedVersion { .. }) => Identity::Nobody,
+            Ok(answer) if !ErrorCode::of(answer.error_code).is_retriable() => {
+                self.refuse_unsent(ErrorCode::of(answer.error_code));
+                Identity::Unknown { not_before: backoff }
+            }
             _ => Identity::Unknown { not_before: backoff },
         };
+    }
+
+    /// Fails the batches that wait for a producer id. Later ones may get one, after a new ACL.
+    fn refuse_unsent(&mut self, error: ErrorCode) {
+        let mut refused = Vec::new();
+        for ((topic, _), queue) in &mut self.queues {
+            let sent = queue.batches.iter().take_while(|batch| batch.sequence.is_some()).count();
+            refused.extend(queue.batches.drain(sent..).flat_map(|it| it.ids).map(|id| (id, topic.clone())));
+        }
+        for (id, topic) in refused {
+            self.fail(id, topic, DeliveryError::Refused(error));
+        }
     }
 
     /// The first batch of a partition came back.

@@ -206,7 +206,3 @@ impl ShareConsumer {
         });
     }
 }
-
-fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}

@@ -135,7 +135,7 @@ impl Consumer {
             Ok(answer) => {
                 let codes = answer.topics.iter().flat_map(|topic| &topic.partitions);
                 let refused = codes.map(|partition| partition.error_code).find(|code| *code != 0);
-                refused.map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError))
+                refused.map(ErrorCode::of)
             }
             Err(Failure::Disconnected(_)) => Some(ErrorCode::NetworkException),
             Err(_) => Some(ErrorCode::RequestTimedOut),

@@ -106,8 +106,7 @@ impl Membership {
             }
             Err(_) => return self.refused(now, session, ErrorCode::CoordinatorNotAvailable),
         };
-        let pause_ms = match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError)
-        {
+        let pause_ms = match ErrorCode::of(answer.error_code) {
             ErrorCode::None => {
                 self.generation_id = answer.member_epoch;
                 way.target = answer.assignment.map(|assignment| {

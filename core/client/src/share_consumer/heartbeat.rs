@@ -7,7 +7,6 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::error_of;
 use crate::{Destination, Failure, Reply, RequestId, Session, Target};
 
 const JOIN_EPOCH: i32 = 0;
@@ -108,7 +107,7 @@ impl Heartbeat {
             if let (0, Ok(port)) = (found.error_code, found.port.try_into()) {
                 (self.coordinator, self.due) = (Some(Target { host: found.host.detached(), port }), None);
             }
-            return Ok(error_of(found.error_code));
+            return Ok(ErrorCode::of(found.error_code));
         }
         let answer: ShareGroupHeartbeatResponse = reply.decode()?;
         if let Some(assignment) = answer.assignment {
@@ -125,6 +124,6 @@ impl Heartbeat {
             self.epoch = answer.member_epoch;
             self.due = Some(now.plus_ms(longest_ms.min(answer.heartbeat_interval_ms.into())));
         }
-        Ok(error_of(answer.error_code))
+        Ok(ErrorCode::of(answer.error_code))
     }
 }

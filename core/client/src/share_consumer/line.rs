@@ -11,7 +11,7 @@ use ottla_protocol::messages::share_fetch_response::PartitionData;
 use ottla_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::{AcknowledgeType, Inbox, Receipt, ShareConsumerConfig, ShareEvent, SharedRecord, error_of};
+use super::{AcknowledgeType, Inbox, Receipt, ShareConsumerConfig, ShareEvent, SharedRecord};
 use crate::{Cluster, ConsumerRecord, Reply, RequestId};
 
 const OPEN_EPOCH: i32 = 0;
@@ -139,21 +139,21 @@ impl Line {
         let lost =
             |_| ShareFetchResponse { error_code: ErrorCode::NetworkException.code(), ..Default::default() };
         let answer = reply.decode::<ShareFetchResponse>().unwrap_or_else(lost);
-        let mut errors = vec![error_of(answer.error_code)];
+        let mut errors = vec![ErrorCode::of(answer.error_code)];
         for topic in &answer.responses {
             let name =
                 cluster.topics.iter().find(|(_, it)| it.id == topic.topic_id).map(|(name, _)| name.clone());
             for data in &topic.partitions {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition: data.partition_index };
                 let settled = self.sent.extract_if(.., |receipt, _| receipt.partition == id);
-                report(inbox, settled, error_of(data.acknowledge_error_code));
-                errors.push(error_of(data.error_code));
+                report(inbox, settled, ErrorCode::of(data.acknowledge_error_code));
+                errors.push(ErrorCode::of(data.error_code));
                 if let Some(name) = &name {
                     self.take_records(id, name, data, compressors, inbox);
                 }
             }
         }
-        match error_of(answer.error_code) {
+        match ErrorCode::of(answer.error_code) {
             ErrorCode::None if self.epoch == CLOSE_EPOCH => self.end(ErrorCode::ShareSessionNotFound, inbox),
             ErrorCode::None => (self.epoch, self.asked) = (self.epoch.checked_add(1).unwrap_or(1), None),
             error => self.end(error, inbox),

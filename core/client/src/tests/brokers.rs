@@ -39,12 +39,20 @@ pub struct Brokers {
     pub leaders: Vec<(i32, i32)>,
     /// Ports that refuse connections.
     pub refused: BTreeSet<u16>,
+    /// The answer to InitProducerId.
+    pub producer_id: InitProducerIdResponse,
     links: Vec<(LinkId, u16)>,
 }
 
 impl Brokers {
     pub fn new(leaders: &[(i32, i32)]) -> Self {
-        Self { now_ms: 1_000, leaders: leaders.to_vec(), refused: BTreeSet::new(), links: Vec::new() }
+        Self {
+            now_ms: 1_000,
+            leaders: leaders.to_vec(),
+            refused: BTreeSet::new(),
+            producer_id: InitProducerIdResponse { producer_id: 7, ..Default::default() },
+            links: Vec::new(),
+        }
     }
 
     pub fn session() -> SessionConfig {
@@ -93,9 +101,7 @@ impl Brokers {
                 Some(asked.with(&ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() }))
             }
             ApiKey::Metadata => Some(asked.with(&self.metadata())),
-            ApiKey::InitProducerId => {
-                Some(asked.with(&InitProducerIdResponse { producer_id: 7, ..Default::default() }))
-            }
+            ApiKey::InitProducerId => Some(asked.with(&self.producer_id)),
             _ => None,
         }
     }

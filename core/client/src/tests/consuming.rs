@@ -1,6 +1,7 @@
 //! The consumer beside brokers of other makers, and after an unclean election.
 
 use bytes::Bytes;
+use ottla_log::crc::{CrcAlgorithm, checksum};
 use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 use ottla_protocol::messages::fetch_response::{
     AbortedTransaction, FetchResponse, FetchableTopicResponse, PartitionData,
@@ -12,7 +13,7 @@ use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 use ottla_protocol::{ApiKey, Message as _, Records};
 
 use super::brokers::{Asked, Brokers};
-use crate::{Consumer, ConsumerConfig};
+use crate::{Consumer, ConsumerConfig, ConsumerEvent};
 
 fn consumer(read_committed: bool) -> Consumer {
     let config = ConsumerConfig { session: Brokers::session(), read_committed, ..ConsumerConfig::default() };
@@ -118,4 +119,20 @@ fn a_position_goes_back_to_where_the_log_of_an_unclean_leader_parts() {
     });
     assert_eq!(asked_for, [(3, 4)]);
     assert_eq!(read(&mut consumer), ["C", "D", "E", "F"]);
+}
+
+#[test]
+fn a_record_that_cannot_be_read_is_not_skipped_in_silence() {
+    let mut log = batch(BatchOptions::default(), &["a", "b"]);
+    // The last value claims to be longer than its record, under a checksum that is right.
+    let length = log.len() - 3;
+    log[length] = 100;
+    let crc = checksum(CrcAlgorithm::Crc32Iscsi, &log[21..]) as u32;
+    log[17..21].copy_from_slice(&crc.to_be_bytes());
+    let (mut brokers, mut consumer) = (Brokers::new(&[(1, 0)]), consumer(false));
+    brokers.pass(&mut consumer, 500, |asked| {
+        (fetch_offset(asked) == 0).then(|| fetched(asked, log.clone(), &[]))
+    });
+    assert_eq!(read(&mut consumer), ["a"]);
+    assert!(matches!(consumer.take_events()[..], [ConsumerEvent::Corrupt(..)]));
 }

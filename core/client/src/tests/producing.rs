@@ -8,7 +8,7 @@ use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Message as _};
 
 use super::brokers::{Asked, Brokers};
-use crate::{Producer, ProducerConfig, ProducerRecord};
+use crate::{DeliveryError, Producer, ProducerConfig, ProducerRecord};
 
 fn producer(retries: u32) -> Producer {
     let config = ProducerConfig { session: Brokers::session(), retries, ..ProducerConfig::default() };
@@ -102,4 +102,17 @@ fn a_single_record_that_is_too_large_is_refused() {
     brokers.pass(&mut producer, 1_000, |asked| log.append(asked));
     let deliveries = producer.take_deliveries();
     assert!(deliveries.len() == 1 && deliveries[0].outcome.is_err(), "{deliveries:?}");
+}
+
+#[test]
+fn records_fail_at_once_while_a_producer_id_is_refused() {
+    let mut brokers = Brokers::new(&[(1, 1)]);
+    let (mut producer, mut log) = (producer(5), Log::new(10));
+    for error in [Some(ErrorCode::ClusterAuthorizationFailed), None] {
+        brokers.producer_id.error_code = error.map_or(0, ErrorCode::code);
+        producer.send(brokers.now(), record("x".into()));
+        brokers.pass(&mut producer, 1_000, |asked| log.append(asked));
+        let errors: Vec<_> = producer.take_deliveries().into_iter().map(|it| it.outcome.err()).collect();
+        assert_eq!(errors, [error.map(DeliveryError::Refused)]);
+    }
 }

@@ -304,8 +304,7 @@ fn decode<R: Response>(reply: &Reply) -> Result<R, ErrorCode> {
 
 /// The first error that is a cause, and not the consequence of another one.
 fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
-    let mut errors =
-        codes.into_iter().map(|code| ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError));
+    let mut errors = codes.into_iter().map(ErrorCode::of);
     errors
         .find(|error| !matches!(error, ErrorCode::None | ErrorCode::OperationNotAttempted))
         .map_or(Ok(()), Err)
