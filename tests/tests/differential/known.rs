@@ -29,4 +29,11 @@ pub const KNOWN: &[Known] = &[
         paths: &["ErrorCode"],
         why: "Apache Kafka falls over it; here it is CORRUPT_MESSAGE",
     },
+    Known {
+        family: "removed-versions",
+        scenario: "backwards",
+        labels: &["plain", "inside", "read back"],
+        paths: &["ErrorCode", "BaseOffset", "Partition", "Records"],
+        why: "Apache Kafka numbers such messages anew; here they are CORRUPT_MESSAGE",
+    },
 ];

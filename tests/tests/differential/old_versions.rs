@@ -26,6 +26,7 @@ use crate::{
 const SCENARIOS: &[(ApiKey, Scenario)] = &[
     (ApiKey::Produce, ("messages", produced)),
     (ApiKey::Produce, ("hostile", hostile)),
+    (ApiKey::Produce, ("backwards", backwards)),
     (ApiKey::Fetch, ("fetched", fetched)),
     (ApiKey::ListOffsets, ("segments", segment_offsets)),
     (ApiKey::OffsetCommit, ("commits", commits)),
@@ -178,10 +179,16 @@ fn hostile(session: &mut Session) {
             ("a value that is longer than its message", lying),
             ("a negative size", [&one[..8], &[0xff; 4], &one[12..]].concat()),
             ("cut off behind one", [&one[..], &one[..20]].concat()),
-            ("backwards", set(magic, &[5, 3, 1])),
-            ("backwards inside", gzip(&set(magic, &[5, 3, 1]))),
         ];
         write_and_read(session, magic, cases);
+    }
+}
+
+fn backwards(session: &mut Session) {
+    for magic in [0, 1] {
+        let falling = set(magic, &[5, 3, 1]);
+        let inside = wrapper(magic, CompressionType::Gzip, &falling);
+        write_and_read(session, magic, vec![("plain", falling), ("inside", inside)]);
     }
 }
 

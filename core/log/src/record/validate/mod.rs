@@ -296,6 +296,10 @@ impl Validation<'_> {
         if set.records.is_empty() {
             return Err(ValidationError::NoBatch);
         }
+        // Clients count up, or give all messages one offset.
+        if !set.records.is_sorted_by_key(|record| record.offset) {
+            return Err(ValidationError::Corrupt);
+        }
         let mut builder = BatchBuilder::new(BatchOptions {
             compression: rules.compression.unwrap_or(set.compression.into()),
             timestamp_type: rules.timestamp_type,
