@@ -13,14 +13,16 @@ use ottla_protocol::{ErrorCode, Str};
 pub use regex::topic_regex;
 
 use super::modern::{
-    Change, CurrentAssignment, Draft, GroupKind, JOIN_EPOCH, Member, ModernGroup, STATIC_LEAVE_EPOCH, Source,
-    Units, assignors, by_topic,
+    Change, CurrentAssignment, Draft, GroupKind, JOIN_EPOCH, Member, MemberState, ModernGroup,
+    STATIC_LEAVE_EPOCH, Source, Units, assignors, by_topic,
 };
 use super::{Cx, Decided, GroupCoordinator, GroupResponse};
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::request::ApiError;
 use crate::request::RequestContext;
+
+const WAITING_INTERVAL_MS_MIN: i32 = 500;
 
 impl GroupCoordinator {
     pub(super) fn consumer_group_heartbeat(
@@ -95,11 +97,22 @@ impl Draft {
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id),
             member_epoch: current.epoch,
-            heartbeat_interval_ms: self.setting("heartbeat.interval.ms"),
+            heartbeat_interval_ms: self.heartbeat_interval_ms(&current),
             assignment: (is_joining || is_full || current.assigned != old.current.assigned)
                 .then(|| Assignment { topic_partitions: by_topic(current.assigned.keys(), entry) }),
             ..Default::default()
         })
+    }
+
+    /// A member that waits for targets, or for another's partitions, returns at the pace of
+    /// assignments. At the usual pace each step of a rebalance would take a whole interval.
+    fn heartbeat_interval_ms(&self, current: &CurrentAssignment) -> i32 {
+        let usual = self.setting("heartbeat.interval.ms");
+        let waits = self.group.needs_targets() || current.state == MemberState::Unreleased;
+        match waits.then(|| self.setting("assignment.interval.ms")) {
+            Some(pace @ 1..) => pace.max(WAITING_INTERVAL_MS_MIN).min(usual),
+            _ => usual,
+        }
     }
 
     fn consumer_leave(

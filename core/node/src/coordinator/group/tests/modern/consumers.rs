@@ -17,6 +17,15 @@ fn revoking() -> House {
 }
 
 #[test]
+fn only_a_member_that_waits_is_asked_back_soon() {
+    let mut house = revoking();
+    let beats: [(_, _, &[_]); 4] = [("b", 2, &[]), ("a", 2, &[0]), ("b", 3, &[]), ("c", 0, &[])];
+    let told =
+        beats.map(|(id, epoch, owned)| house.consumer_heartbeat(id, epoch, owned).heartbeat_interval_ms);
+    assert_eq!(told, [1_000, 5_000, 5_000, 1_000]);
+}
+
+#[test]
 fn a_member_that_does_not_revoke_is_removed_also_by_the_next_coordinator() {
     let first = revoking();
     let next = House::load(first.log.clone(), GroupConfig::default(), 5_000, 1).with_topic(2);

@@ -5,8 +5,8 @@ mod assigning;
 mod consumers;
 mod shares;
 
-use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::harness::{GROUP, House, error, now};
@@ -47,8 +47,13 @@ impl House {
         self.group().members.keys().map(Str::as_str).collect()
     }
 
-    /// A full heartbeat of a consumer of `t`: its epoch and partitions afterwards.
-    fn beat(&mut self, member: &str, member_epoch: i32, owned: &[i32]) -> Result<(i32, Vec<i32>), ErrorCode> {
+    /// A full heartbeat of a consumer of `t`.
+    fn consumer_heartbeat(
+        &mut self,
+        member: &str,
+        member_epoch: i32,
+        owned: &[i32],
+    ) -> ConsumerGroupHeartbeatResponse {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: member.into(),
@@ -63,6 +68,12 @@ impl House {
         else {
             panic!("another answer")
         };
+        answer
+    }
+
+    /// The member's epoch and partitions after such a heartbeat.
+    fn beat(&mut self, member: &str, member_epoch: i32, owned: &[i32]) -> Result<(i32, Vec<i32>), ErrorCode> {
+        let answer = self.consumer_heartbeat(member, member_epoch, owned);
         let topics = answer.assignment.unwrap_or_default().topic_partitions;
         match error(answer.error_code) {
             ErrorCode::None => {
