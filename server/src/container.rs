@@ -29,6 +29,12 @@ const OWN_FILES: [&str; 4] = [
     include_str!("../deploy/config/server.properties"),
     include_str!("../deploy/config/zookeeper.properties"),
 ];
+/// Where the images of apache and bitnami take a broker's own file.
+const MOUNTED: [&str; 3] = [
+    "/mnt/shared/config/server.properties",
+    "/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+];
 /// The properties file generated from the environment variables.
 const FILE: &str = "from-environment.properties";
 /// The data directories of other images. A volume mounted at one is taken as the data directory.
@@ -37,7 +43,7 @@ const DATA: [&str; 5] =
 
 /// Runs a command, the container's own with what its variables say.
 pub fn run(command: &[String]) -> ExitCode {
-    let variables =
+    let mut variables =
         Variables::new(std::env::vars_os().map(|(name, value)| {
             (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
         }));
@@ -50,12 +56,20 @@ pub fn run(command: &[String]) -> ExitCode {
     };
     let file = command.get(1).map(String::as_str).filter(|file| !file.starts_with('-'));
     let own = file.map(text::read).and_then(Result::ok).filter(|text| !OWN_FILES.contains(&text.as_str()));
+    let mounted =
+        MOUNTED.iter().filter(|_| own.is_none() && !is_zookeeper).find(|path| Path::new(path).exists());
+    let own = match mounted.map(|path| (path, text::read(path))) {
+        Some((path, Err(error))) => return refuse(&format!("{path}: {error}")),
+        Some((_, Ok(text))) => Some(text),
+        None => own,
+    };
+    own.iter().for_each(|text| variables.lay_over(text));
     let properties = match is_zookeeper {
         true => variables.zookeeper_properties(data_directory().as_deref()),
         false => variables.broker_properties(own.is_some(), data_directory().as_deref()),
     };
     variables.ignored().iter().for_each(|sentence| eprintln!("{sentence}"));
-    let Some(properties) = properties else {
+    let Some(properties) = properties.or(mounted.map(|_| String::new())) else {
         return if command.is_empty() {
             refuse("USAGE: ottla entrypoint COMMAND...")
         } else {

@@ -206,6 +206,20 @@ const DECIDED_BY_CONTROLLERS: [(&str, &str); 3] = [
     ("delete.topic.enable", "true"),
 ];
 
+/// Says now and then that the broker is not let in yet, and where it asks. It never returns.
+pub async fn tell_of_waiting(config: &BrokerConfig) {
+    let keys = ["zookeeper.connect", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    let named = |key| Some(format!(" at {key}={}", config.settings.text(key).filter(|it| !it.is_empty())?));
+    let place = keys.into_iter().find_map(named).unwrap_or_default();
+    for seconds in [5].into_iter().chain(std::iter::repeat(30)) {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        tracing::warn!(
+            target: "kafka.server",
+            "not serving yet: waiting for the controllers{place}. More than half of them have to run and be reachable"
+        );
+    }
+}
+
 /// Says which settings of a broker's old file have no effect.
 pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
     let is_of_old = config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER);

@@ -125,6 +125,7 @@ async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> 
     if config.process_roles.broker {
         tokio::select! {
             () = driver.let_in() => {}
+            () = joining::tell_of_waiting(&config) => {}
             signal = signals.next() => {
                 tracing::info!(target: "kafka.server", signal, "stopping before the cluster has let the broker in");
                 end_at_once_on_the_next(signals);

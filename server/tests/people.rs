@@ -264,3 +264,23 @@ fn a_topic_that_cannot_be_created_is_in_the_log() {
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(said(directory.path(), "broker").matches(expected).count(), 1);
 }
+
+#[test]
+fn a_broker_without_controllers_says_where_it_looks_for_them() {
+    let (directory, voters) =
+        (tempfile::tempdir().expect("directory"), format!("2@127.0.0.1:{}", free_port()));
+    let mut command = Command::new(OTTLA);
+    command.arg("entrypoint").env("TMPDIR", directory.path()).envs([
+        ("KAFKA_PROCESS_ROLES", "broker"),
+        ("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters),
+        ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_LOG_DIRS", "data"),
+        ("KAFKA_OTTLA_HTTP_LISTENERS", ""),
+    ]);
+    let (_broker, begun) = (spawn(directory.path(), "broker", &mut command), Instant::now());
+    while !said(directory.path(), "broker").contains(&format!("controller.quorum.voters={voters}")) {
+        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said(directory.path(), "broker"));
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use ottla_node::broker::authorizer;
-use ottla_node::config::{Scope, key};
+use ottla_node::config::{Scope, key, parse_properties};
 
 use super::security;
 use crate::providers::property_line;
@@ -50,6 +50,8 @@ const OLD_KEYS: [&str; 6] =
 pub struct Variables {
     all: BTreeMap<String, String>,
     settings: BTreeMap<String, String>,
+    /// The settings of a mounted file.
+    in_file: BTreeMap<String, String>,
     ignored: Vec<String>,
 }
 
@@ -57,7 +59,8 @@ impl Variables {
     /// All that there are.
     pub fn new(all: impl IntoIterator<Item = (String, String)>) -> Self {
         let all: BTreeMap<String, String> = all.into_iter().collect();
-        let mut variables = Self { settings: BTreeMap::new(), ignored: Vec::new(), all };
+        let mut variables =
+            Self { settings: BTreeMap::new(), in_file: BTreeMap::new(), ignored: Vec::new(), all };
         // What Bitnami's image calls KAFKA_CFG_ counts for more than the same without.
         for prefix in ["KAFKA_", "KAFKA_CFG_"] {
             let given =
@@ -144,6 +147,20 @@ impl Variables {
         }
     }
 
+    /// Takes the file that holds beneath them. The server names its faults.
+    pub fn lay_over(&mut self, file: &str) {
+        self.in_file.extend(parse_properties(file).into_iter().flatten().map(|it| (it.key, it.value)));
+        let are_named =
+            ["KAFKA_LISTENERS", "KAFKA_CFG_LISTENERS"].iter().any(|name| self.all.contains_key(*name));
+        if !are_named && self.in_file.contains_key("listeners") {
+            self.settings.remove("listeners");
+        }
+    }
+
+    fn in_force(&self, key: &str) -> &str {
+        self.settings.get(key).or(self.in_file.get(key)).map_or("", |value| value.trim())
+    }
+
     /// Sentences about variables that mean nothing here.
     pub fn ignored(&self) -> &[String] {
         &self.ignored
@@ -187,8 +204,7 @@ impl Variables {
     /// The id of a cluster that keeps its metadata itself; a broker with `zookeeper.connect` learns
     /// it there.
     pub fn cluster_id(&self) -> Option<String> {
-        let is_of_zookeeper = self.settings.contains_key("zookeeper.connect");
-        if is_of_zookeeper && !self.settings.contains_key("process.roles") {
+        if !self.in_force("zookeeper.connect").is_empty() && self.in_force("process.roles").is_empty() {
             return None;
         }
         let named = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
@@ -198,7 +214,7 @@ impl Variables {
 
     /// How a node without `controller.quorum.voters` begins.
     pub fn first_voters(&self) -> Option<&'static str> {
-        let text = |key: &str| self.settings.get(key).map_or("", String::as_str);
+        let text = |key| self.in_force(key);
         let is_controller = text("process.roles").is_empty() || text("process.roles").contains("controller");
         match (text("controller.quorum.voters").is_empty(), is_controller) {
             (false, _) => None,
@@ -241,8 +257,8 @@ impl Variables {
 
     /// Where the broker's own tools find it.
     pub fn own_address(&self) -> String {
-        let controllers = self.settings.get("controller.listener.names").map_or("", String::as_str);
-        let listeners = self.settings.get("listeners").map_or("", String::as_str).split(',');
+        let controllers = self.in_force("controller.listener.names");
+        let listeners = self.in_force("listeners").split(',');
         let mut addresses = listeners.filter_map(|entry| {
             let (name, address) = entry.trim().split_once("://")?;
             let is_of_controller =
@@ -473,5 +489,15 @@ mod tests {
             (all.first_voters(), all.cluster_id().as_deref()),
             (Some("--standalone"), Some(CLUSTER_ID))
         );
+    }
+
+    #[test]
+    fn a_mounted_file_keeps_its_voters_and_listeners() {
+        let mut it = super::Variables::new([("KAFKA_ADVERTISED_LISTENERS".into(), "A://out:29092".into())]);
+        it.lay_over(
+            "listeners=C://:9093,A://:9092\ncontroller.listener.names=C\ncontroller.quorum.voters=1@a:9093",
+        );
+        assert_eq!((it.first_voters(), &*it.own_address()), (None, "localhost:9092"));
+        assert_eq!(it.broker_properties(true, None).unwrap().lines().count(), 1);
     }
 }
