@@ -10,7 +10,7 @@ use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, FindCoordinatorReq
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::wire::{Wire, create_topic};
 
-use crate::{PARTITIONS, RECORD_BYTES, WARM_UP_RECORDS, cpu, median, produce_records};
+use crate::{PARTITIONS, RECORD_BYTES, WARM_UP_RECORDS, compared, cpu, produce_records};
 
 const MEMBERS: usize = 1_000;
 /// The members share so many threads and connections.
@@ -24,14 +24,8 @@ const ROWS: [(&str, usize); 5] = [
 ];
 
 /// Runs `rounds` and gives the rows of their medians.
-pub fn rows(rounds: u64, records: u64) -> String {
-    let measured: Vec<_> =
-        (0..rounds).map(|_| [Kind::Kafka, Kind::Ottla].map(|kind| measure(kind, records))).collect();
-    let row = |(at, (what, digits)): (usize, (&str, usize))| {
-        let [one, other] = [0, 1].map(|side| median(measured.iter().map(|round| round[side][at]).collect()));
-        format!("| {what} | {one:.digits$} | {other:.digits$} | {:.2} |\n", other / one)
-    };
-    ROWS.into_iter().enumerate().map(row).collect()
+pub fn rows(rounds: u64, records: u64, kinds: &[Kind]) -> String {
+    compared(ROWS, rounds, kinds, |kind| measure(kind, records))
 }
 
 fn measure(kind: Kind, records: u64) -> [f64; ROWS.len()] {
@@ -56,9 +50,7 @@ fn measure(kind: Kind, records: u64) -> [f64; ROWS.len()] {
     until(|| wire.call(&FindCoordinatorRequest::default(), 3).expect("an answer").error_code == 0);
     let before = spent();
     let (joined, left) = group(&peer, &mut wire);
-    let figures = [rate, cpu_per_gb, joined, left, spent() - before];
-    println!("{kind:?}: {figures:.2?}");
-    figures
+    [rate, cpu_per_gb, joined, left, spent() - before]
 }
 
 /// Seconds until the group is stable: with all members, and again without the first.
@@ -102,6 +94,9 @@ fn group(peer: &Peer, wire: &mut Wire) -> (f64, f64) {
 fn until(mut holds: impl FnMut() -> bool) -> f64 {
     let began = Instant::now();
     while !holds() {
+        if began.elapsed() > Duration::from_secs(300) {
+            return f64::INFINITY;
+        }
         thread::sleep(Duration::from_millis(50));
     }
     began.elapsed().as_secs_f64()

@@ -2,11 +2,7 @@
 //! ConsumerPerformance against each broker in turn, what the broker spent from `/proc`, and a table
 //! for `docs/measured.md`. `--coordinators` measures only its rows of transactions and groups.
 //!
-//! `cargo xtask bench [--rounds N] [--records N]`; `--partitions N [--ottla-only]` measures a node
-//! with many partitions instead. `--failover [--rounds N] [--only kills|restarts|hangs]
-//! [--ottla-only | --kafka-only]` kills, hangs or restarts one of three nodes. `--replicated
-//! [--rounds N] [--records N]` measures the cost of three replicas, and `--tls [--rounds N]
-//! [--records N]` both brokers with TLS.
+//! `cargo xtask --help` names the other measurements.
 
 mod coordinators;
 mod failover;
@@ -14,6 +10,7 @@ mod load;
 mod partitions;
 mod plain;
 mod replicated;
+mod streams;
 mod tls;
 
 use std::fs;
@@ -37,18 +34,14 @@ fn main() {
     if let [plain::OPTION, port] = arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         return plain::receive_and_write(port);
     }
-    let option = |name: &str, default: u64| {
-        let at = arguments.iter().position(|argument| argument == name);
-        at.map_or(default, |at| arguments[at + 1].parse().expect("a number"))
-    };
+    let value = |name: &str| arguments.iter().skip_while(|it| *it != name).nth(1).map(String::as_str);
+    let option = |name, default: u64| value(name).map_or(default, |it| it.parse().expect("a number"));
     let has = |name: &str| arguments.iter().any(|argument| argument == name);
     let with_kafka = !has("--ottla-only");
     let mut kinds = vec![Kind::Ottla, Kind::Kafka];
     kinds.retain(|kind| !has(if *kind == Kind::Kafka { "--ottla-only" } else { "--kafka-only" }));
     if has("--failover") {
-        let only =
-            arguments.iter().position(|argument| argument == "--only").map(|at| arguments[at + 1].as_str());
-        return failover::measure(option("--rounds", 10), only, &kinds);
+        return failover::measure(option("--rounds", 10), value("--only"), &kinds);
     }
     if has("--replicated") {
         return replicated::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);
@@ -56,28 +49,39 @@ fn main() {
     if has("--tls") {
         return tls::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);
     }
+    if has("--streams") {
+        return streams::measure_all(option("--rounds", 3), option("--records", 4_000_000), &kinds);
+    }
     let partitions = option("--partitions", 0);
     if partitions > 0 {
         return partitions::measure(i32::try_from(partitions).expect("partitions"), with_kafka);
     }
     let (rounds, records) = (option("--rounds", 3), option("--records", 1_000_000));
-    let coordinators = coordinators::rows(rounds, records);
+    let before = value("--before").map(|path| fs::canonicalize(path).expect("an earlier binary"));
+    let coordinators =
+        if before.is_some() { String::new() } else { coordinators::rows(rounds, records, &kinds) };
     if has("--coordinators") {
         return print!("{coordinators}");
     }
+    let other = if before.is_some() { "before" } else { "Apache Kafka 4.3.1" };
     let (mut measured, mut plain) = ([Vec::new(), Vec::new()], Vec::new());
     for round in 1..=rounds {
-        for (kind, into) in [Kind::Kafka, Kind::Ottla].into_iter().zip(&mut measured) {
-            println!("round {round} of {rounds}: {kind:?}, {records} records of {RECORD_BYTES} bytes");
-            let figures = measure(kind, records);
+        for (name, into) in [other, "Ottla"].into_iter().zip(&mut measured) {
+            println!("round {round} of {rounds}: {name}, {records} records of {RECORD_BYTES} bytes");
+            let peer = match &before {
+                _ if name != other => Peer::start(Kind::Ottla, &[]),
+                Some(binary) => Peer::start_binary(binary),
+                None => Peer::start(Kind::Kafka, &[]),
+            };
+            let figures = measure(peer, records);
             println!("  {figures:.3?}");
             into.push(figures);
         }
         plain.push(plain::cpu_per_gb(records));
         println!("  receiving and writing alone: {:.3} CPU-seconds per GB", plain[plain.len() - 1]);
     }
-    let [kafka, ottla] = measured.map(|rounds| Figures::median(&rounds));
-    print_table(&kafka, &ottla, rounds, records);
+    let [theirs, ottla] = measured.map(|rounds| Figures::median(&rounds));
+    print_table((other, &theirs), &ottla, rounds, records);
     print!("{coordinators}");
     let plain = median(plain);
     println!(
@@ -119,15 +123,35 @@ impl Figures {
     }
 }
 
+/// Measures each kind in turn, and gives rows of medians with their ratio. A row is a name and a
+/// count of digits.
+fn compared<const N: usize>(
+    rows: [(&str, usize); N],
+    rounds: u64,
+    kinds: &[Kind],
+    mut measure: impl FnMut(Kind) -> [f64; N],
+) -> String {
+    let mut side = |kind| {
+        let figures = if kinds.contains(&kind) { measure(kind) } else { [f64::NAN; N] };
+        println!("{kind:?}: {figures:.2?}");
+        figures
+    };
+    let measured: Vec<_> = (0..rounds).map(|_| [Kind::Kafka, Kind::Ottla].map(&mut side)).collect();
+    let row = |(at, (what, digits)): (usize, (&str, usize))| {
+        let [one, other] = [0, 1].map(|side| median(measured.iter().map(|round| round[side][at]).collect()));
+        format!("| {what} | {one:.digits$} | {other:.digits$} | {:.2} |\n", other / one)
+    };
+    rows.into_iter().enumerate().map(row).collect()
+}
+
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }
 
-fn measure(kind: Kind, records: u64) -> Figures {
-    let mut peer = Peer::start(kind, &[]);
+fn measure(mut peer: Peer, records: u64) -> Figures {
     // The first start formats; the one that counts comes after an orderly stop.
-    assert!(peer.stop(), "{kind:?} did not stop in time");
+    assert!(peer.stop(), "{:?} did not stop in time", peer.kind());
     peer.restart();
     let first_answer = peer.started_within();
     for topic in ["warm-up", "bench", "small", "paced"] {
@@ -251,13 +275,13 @@ fn memory_kb(pid: u32, name: &str) -> u64 {
     line.split_whitespace().nth(1).and_then(|number| number.parse().ok()).expect("kilobytes")
 }
 
-fn print_table(kafka: &Figures, ottla: &Figures, rounds: u64, records: u64) {
+fn print_table((other, theirs): (&str, &Figures), ottla: &Figures, rounds: u64, records: u64) {
     println!(
         "\n{records} records of {RECORD_BYTES} bytes, {PARTITIONS} partitions, acks=all; the median of {rounds} rounds\n"
     );
-    println!("| | Apache Kafka 4.3.1 | Ottla | Ottla / Kafka |\n|---|---:|---:|---:|");
+    println!("| | {other} | Ottla | ratio |\n|---|---:|---:|---:|");
     let row = |what: &str, field: fn(&Figures) -> f64, digits: usize| {
-        let (one, other) = (field(kafka), field(ottla));
+        let (one, other) = (field(theirs), field(ottla));
         println!("| {what} | {one:.digits$} | {other:.digits$} | {:.2} |", other / one);
     };
     row("produced, records/s", |it| it.produced_per_second, 0);

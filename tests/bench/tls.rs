@@ -5,24 +5,18 @@ use ottla_tests::peer::{Kind, free_ports};
 use ottla_tests::program::{command, run};
 use ottla_tests::wire::create_topic;
 
-use crate::{PARTITIONS, RECORD_BYTES, WARM_UP_RECORDS, consume_records, cpu, median, produce_records};
+use crate::{PARTITIONS, RECORD_BYTES, WARM_UP_RECORDS, compared, consume_records, cpu, produce_records};
 
-const HANDSHAKE_SECONDS: &str = "10";
-const ROWS: [&str; 4] = [
-    "CPU-seconds per GB produced",
-    "CPU-seconds per GB consumed",
-    "handshakes per second, one after another",
-    "CPU-milliseconds per handshake",
+const HANDSHAKE_SECONDS: &str = "5";
+const ROWS: [(&str, usize); 4] = [
+    ("broker CPU-seconds per GB produced", 2),
+    ("broker CPU-seconds per GB consumed", 2),
+    ("handshakes per second, one after another", 0),
+    ("broker CPU-milliseconds per handshake", 2),
 ];
 
 pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
-    for kind in kinds {
-        let measured: Vec<[f64; 4]> = (0..rounds).map(|_| measure(*kind, records)).collect();
-        println!("{kind:?} with TLS, the median of {rounds} rounds:");
-        for (at, row) in ROWS.into_iter().enumerate() {
-            println!("  {:10.2}  {row}", median(measured.iter().map(|figures| figures[at]).collect()));
-        }
-    }
+    print!("{}", compared(ROWS, rounds, kinds, |kind| measure(kind, records)));
 }
 
 fn measure(kind: Kind, records: u64) -> [f64; 4] {

@@ -39,6 +39,8 @@ pub struct Peer {
     /// Apache Kafka's controller listener.
     controller_port: u16,
     overrides: Vec<(String, String)>,
+    /// Another build of Ottla than the one under test.
+    binary: Option<PathBuf>,
     /// A shared peer lives as long as the test's process, which drops nothing at its end.
     shared: bool,
     process: Option<Supervised>,
@@ -62,7 +64,12 @@ const COMMON: &[(&str, &str)] = &[
 impl Peer {
     /// Formats a new data directory, starts the broker and waits for its first answer.
     pub fn start(kind: Kind, overrides: &[(&str, &str)]) -> Self {
-        Self::launch(kind, overrides, false)
+        Self::launch(kind, None, overrides, false)
+    }
+
+    /// The same with another build of Ottla.
+    pub fn start_binary(binary: &Path) -> Self {
+        Self::launch(Kind::Ottla, Some(binary.to_owned()), &[], false)
     }
 
     /// The one broker of this kind that the tests of a process share: each uses topics of its own.
@@ -73,15 +80,15 @@ impl Peer {
             Kind::Kafka => &KAFKA,
             Kind::Ottla => &OTTLA,
         };
-        peer.get_or_init(|| Self::launch(kind, &[], true))
+        peer.get_or_init(|| Self::launch(kind, None, &[], true))
     }
 
     /// One that lives as long as the test's process.
     pub fn start_shared(kind: Kind, overrides: &[(&str, &str)]) -> Self {
-        Self::launch(kind, overrides, true)
+        Self::launch(kind, None, overrides, true)
     }
 
-    fn launch(kind: Kind, overrides: &[(&str, &str)], shared: bool) -> Self {
+    fn launch(kind: Kind, binary: Option<PathBuf>, overrides: &[(&str, &str)], shared: bool) -> Self {
         let [port, controller_port] = free_ports();
         let overrides = with_common(overrides);
         let directory = new_directory();
@@ -91,6 +98,7 @@ impl Peer {
             port,
             controller_port,
             overrides,
+            binary,
             shared,
             process: None,
             started_within: Duration::ZERO,

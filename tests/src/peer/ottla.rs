@@ -30,7 +30,7 @@ pub fn answers_fit(output: &Path) {
 /// The server's command line.
 pub fn command(peer: &Peer) -> Command {
     let listener = format!("PLAINTEXT://127.0.0.1:{}", peer.port);
-    let mut command = Command::new(binary());
+    let mut command = Command::new(peer.binary.clone().unwrap_or_else(binary));
     // The first words of a panic say more than its last.
     command.arg("server").current_dir(&peer.directory).env("RUST_BACKTRACE", "0");
     let place = [

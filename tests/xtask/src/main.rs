@@ -33,6 +33,9 @@ cargo xtask <command>
   cluster N             runs N nodes on this machine, each a broker and a controller, until Ctrl-C; data in ./data-cluster
   bench [--rounds N] [--records N]
                         throughput, CPU and memory beside Apache Kafka, as a table for docs/measured.md
+  bench --before BINARY the same beside an earlier build of Ottla
+  bench --coordinators | --tls | --streams [--rounds N] [--records N] [--ottla-only | --kafka-only]
+                        only transactions and a large group; both brokers with TLS; Streams in Java and in Rust
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]
@@ -91,9 +94,15 @@ fn main() -> ExitCode {
 fn bench(arguments: &[&str]) -> Outcome {
     const BENCH_MAX: Duration = Duration::from_secs(2 * 60 * 60);
     tools::kafka()?;
-    run(command("cargo build --release --package ottla-server".split(' ')), BENCH_MAX)?;
-    let mut bench = command("cargo run --package ottla-tests --example bench --".split(' '));
-    bench.args(arguments);
+    run(
+        command(
+            "cargo build --release --package ottla-server --bin ottla --example streams_bench".split(' '),
+        ),
+        BENCH_MAX,
+    )?;
+    run(command(format!("cargo build {} --example bench", phases::WHOLE).split(' ')), BENCH_MAX)?;
+    let mut bench = command([repository::target().join("debug/examples/bench")]);
+    bench.args(arguments).env("OTTLA_BIN", repository::target().join("release/ottla"));
     run(bench, BENCH_MAX)
 }
 

@@ -1,0 +1,141 @@
+//! Three stream applications in Java with RocksDB and in Rust, on one broker and the same records.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+use std::time::{Instant, SystemTime};
+
+use ottla_core::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_core::rng::Rng;
+use ottla_tests::load::Client;
+use ottla_tests::peer::configured::Folder;
+use ottla_tests::peer::{Kind, Peer, binary};
+use ottla_tests::program::{class_path, command, run};
+
+use crate::{PARTITIONS, compared, cpu, memory_kb};
+
+const WORDS: u64 = 50_000;
+const USERS: u64 = 100_000;
+const BATCH: u64 = 1_000;
+const ROWS: [(&str, usize); 7] = [
+    ("word count: words per CPU-second", 0),
+    ("its peak resident memory, MB", 0),
+    ("windowed sum: records per CPU-second", 0),
+    ("its peak resident memory, MB", 0),
+    ("stream-table join: records per CPU-second", 0),
+    ("its peak resident memory, MB", 0),
+    ("a table is restored, records/s", 0),
+];
+
+pub fn measure_all(rounds: u64, records: u64, kinds: &[Kind]) {
+    let peer = Peer::start(
+        Kind::Ottla,
+        &[
+            ("num.partitions", &PARTITIONS.to_string()),
+            ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.min.heartbeat.interval.ms", "500"),
+            ("group.streams.heartbeat.interval.ms", "500"),
+        ],
+    );
+    let (mut rng, classes) = (Rng::from_seed(1), Folder::create());
+    // As in a language, the rank of a word says how rare it is.
+    let mut word =
+        || format!("word{:.0}", (WORDS as f64).powf(rng.below(1 << 20) as f64 / f64::from(1 << 20)));
+    fill(&peer, "lines", records / 10, |at| (at, [(); 10].map(|()| word()).join(" ")));
+    fill(&peer, "profiles", USERS, |at| (at, format!("{at:0100}")));
+    fill(&peer, "amounts", records, |at| (rng.below(USERS / PARTITIONS as u64), (at % 100).to_string()));
+    run(command(&[
+        "javac",
+        "-proc:none",
+        "-cp",
+        &class_path(),
+        "-d",
+        &classes.path(""),
+        "tests/bench/streams/Application.java",
+    ]))
+    .ok();
+    let mut runs = 0;
+    let rows = compared(ROWS, rounds, kinds, |kind| {
+        runs += 1;
+        let mut rng = Rng::from_seed(2);
+        let changelog = format!("restore{runs}-table-changelog");
+        fill(&peer, &changelog, records / 2, |at| (rng.below(records / 16), format!("{at:0100}")));
+        let [count, sum, join, restore] = ["count", "sum", "join", "restore"].map(|name| {
+            let (mut program, state) = (application(kind, &classes), Folder::create());
+            program.args([
+                name,
+                &format!("{name}{runs}"),
+                &peer.bootstrap(),
+                &state.path(""),
+                &records.to_string(),
+            ]);
+            between_two_lines(program)
+        });
+        // The first half of the records warms up.
+        let half = (records / 2) as f64;
+        [
+            half / count.cpu,
+            count.peak_mb,
+            half / sum.cpu,
+            sum.peak_mb,
+            half / join.cpu,
+            join.peak_mb,
+            half / restore.seconds,
+        ]
+    });
+    print!("{rows}");
+}
+
+/// Writes records whose keys are numbered within their partition. 1,000 of a partition span 100 ms.
+fn fill(peer: &Peer, topic: &str, count: u64, mut record: impl FnMut(u64) -> (u64, String)) {
+    let mut client = Client::new(peer.address());
+    client.create_topic(topic, PARTITIONS, &[]);
+    // Profiles are older than the records that are joined with them.
+    let age = if topic == "profiles" { 7_200 } else { 3_600 };
+    let began = (SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_secs() - age) * 1_000;
+    for first in (0..count.div_ceil(PARTITIONS as u64)).step_by(BATCH as usize) {
+        for partition in 0..PARTITIONS {
+            let mut batch = BatchBuilder::new(BatchOptions::default());
+            for at in first..first + BATCH {
+                let (key, value) = record(at);
+                let key = format!("user-{partition}-{key}");
+                batch.append((began + at / 10) as i64, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+            }
+            client.produce(topic, partition, &batch.build(&Compressors::default()));
+        }
+    }
+}
+
+fn application(kind: Kind, classes: &Folder) -> Command {
+    let jars = format!("{}:{}", classes.path(""), class_path());
+    match kind {
+        Kind::Ottla => Command::new(binary().with_file_name("examples").join("streams_bench")),
+        Kind::Kafka => command(&[
+            "java",
+            "-Xmx1g",
+            "-Dlog4j2.configurationFile=tests/peers/log4j2.properties",
+            "-cp",
+            &jars,
+            "Application",
+        ]),
+    }
+}
+
+struct Spent {
+    cpu: f64,
+    seconds: f64,
+    peak_mb: f64,
+}
+
+/// An application prints a line before the work that counts, and one after it.
+fn between_two_lines(mut program: Command) -> Spent {
+    let mut child = program.stdout(Stdio::piped()).spawn().expect("the application is built");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let [before, after] = [(); 2].map(|()| {
+        lines.next().expect("the application runs").expect("a line");
+        (cpu(child.id()), Instant::now())
+    });
+    let peak_mb = memory_kb(child.id(), "VmHWM:") as f64 / 1e3;
+    child.kill().expect("it runs");
+    child.wait().expect("it ends");
+    Spent { cpu: (after.0 - before.0).as_secs_f64(), seconds: (after.1 - before.1).as_secs_f64(), peak_mb }
+}
