@@ -1,4 +1,4 @@
-<!-- Kafka Streams with its TopologyTestDriver. -->
+<!-- Kafka Streams with its TopologyTestDriver and its smoke test. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla</groupId>
@@ -10,6 +10,12 @@
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams-test-utils</artifactId>
       <version>4.3.1</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>4.3.1</version>
+      <classifier>test</classifier>
     </dependency>
   </dependencies>
 </project>

@@ -96,6 +96,12 @@ impl Site {
         }
     }
 
+    pub fn example(&self, name: &str) -> Command {
+        let mut example = Command::new(ottla_binary().with_file_name("examples").join(name));
+        example.arg(&self.servers).env("TMPDIR", self.directory.path());
+        example
+    }
+
     pub fn config(&self, application_id: &str, instance: &str) -> StreamsConfig {
         let config = StreamsConfig::new(application_id, &self.servers).set("commit.interval.ms", 100);
         config.set("state.dir", self.directory.path().join(instance).display())

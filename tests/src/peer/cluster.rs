@@ -39,7 +39,7 @@ struct Member {
     port: u16,
     /// Of its broker.
     broker_port: u16,
-    is_broker: bool,
+    roles: Roles,
     process: Option<Supervised>,
 }
 
@@ -139,7 +139,7 @@ impl Cluster {
 
     /// Formats and starts a broker: its id.
     pub fn add_broker(&mut self, kind: Kind, overrides: &[(&str, &str)]) -> usize {
-        let voters = self.voters(self.members.len());
+        let voters = self.voters(self.members.iter().take_while(|it| it.roles != Roles::Broker).count());
         let id = self.join(kind, Roles::Broker);
         self.write_properties(id, Roles::Broker, self.quorum, &voters, overrides);
         self.format(id, &[]);
@@ -149,8 +149,7 @@ impl Cluster {
 
     fn join(&mut self, kind: Kind, roles: Roles) -> usize {
         let (port, broker_port) = self.spare.pop().expect("a spare port");
-        let is_broker = roles != Roles::Controllers;
-        self.members.push(Member { kind, port, broker_port, is_broker, process: None });
+        self.members.push(Member { kind, port, broker_port, roles, process: None });
         self.members.len()
     }
 
@@ -334,12 +333,12 @@ impl Cluster {
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Apache Kafka's `kafka-topics.sh` with these arguments.
+    /// `kafka-topics` with these arguments. Ottla's is asked, as a JVM for each look starves nodes.
     pub fn topics(&self, arguments: &[&str]) -> Ended {
         let brokers = self.brokers();
-        let mut all = vec!["--bootstrap-server", &brokers];
-        all.extend(arguments);
-        program::run(program::java("org.apache.kafka.tools.TopicCommand", &all))
+        program::run(super::configured::own(
+            &[&["kafka-topics", "--bootstrap-server", &brokers], arguments].concat(),
+        ))
     }
 
     /// Apache Kafka's `kafka-metadata-quorum.sh` with these arguments.
@@ -392,7 +391,11 @@ impl Cluster {
     #[track_caller]
     pub fn until_brokers_know_each_other(&self) {
         let started = Instant::now();
-        let running = || self.members.iter().filter(|member| member.process.is_some() && member.is_broker);
+        let running = || {
+            self.members
+                .iter()
+                .filter(|member| member.process.is_some() && member.roles != Roles::Controllers)
+        };
         let all = u32::try_from(running().count()).expect("few");
         let knows_all = |member: &Member| {
             crate::wire::brokers_known((std::net::Ipv4Addr::LOCALHOST, member.broker_port).into()) == all
@@ -405,7 +408,8 @@ impl Cluster {
 
     /// [`crate::wire::until_published`] of all brokers that run.
     pub fn until_published(&self) {
-        let running = (1..).zip(&self.members).filter(|(_, it)| it.process.is_some() && it.is_broker);
+        let running =
+            (1..).zip(&self.members).filter(|(_, it)| it.process.is_some() && it.roles != Roles::Controllers);
         let addresses: Vec<SocketAddr> = running.map(|(id, _)| self.broker_address(id)).collect();
         crate::wire::until_published(&addresses);
     }

@@ -71,7 +71,7 @@ impl Node {
         Self { command, process: None, folder }
     }
 
-    /// A server that needs no format.
+    /// A server that needs no format, or a client that runs beside the test.
     pub fn of(command: Command) -> Self {
         Self { command, process: None, folder: Folder::create() }
     }
@@ -85,6 +85,25 @@ impl Node {
 
     pub fn kill(&mut self) {
         self.process = None;
+    }
+
+    /// Sends a signal, by its name with a hyphen.
+    pub fn signal(&self, name: &str) {
+        self.process.iter().for_each(|it| it.signal(name));
+    }
+
+    /// SIGTERM, and its end.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        assert!(self.process.take().is_none_or(|it| it.terminate(START_MAX)), "it does not end");
+    }
+
+    /// Waits until it has printed these words so often.
+    #[track_caller]
+    pub fn until_said(&self, words: &str, times: usize) {
+        self.until(&format!("it says {words:?} {times} times"), || {
+            self.output().matches(words).count() >= times
+        });
     }
 
     pub fn pid(&self) -> u32 {
@@ -106,10 +125,14 @@ impl Node {
     #[track_caller]
     pub fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
         let started = Instant::now();
-        while !is_so() {
+        loop {
+            // Looked at first: its last words may be the event.
             let runs = self.process.as_ref().is_some_and(Supervised::runs);
+            if is_so() {
+                return;
+            }
             assert!(runs && started.elapsed() < START_MAX * 2, "waited in vain until {what}");
-            thread::sleep(Duration::from_millis(10));
+            thread::sleep(Duration::from_millis(50));
         }
     }
 }
@@ -126,6 +149,13 @@ impl Drop for Node {
         }
         ottla::answers_fit(&self.folder.0.join("output.txt"));
     }
+}
+
+/// Starts a program that runs beside the test.
+pub fn beside(command: Command) -> Node {
+    let mut program = Node::of(command);
+    program.start();
+    program
 }
 
 /// Ottla with these arguments.

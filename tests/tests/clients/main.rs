@@ -5,6 +5,7 @@
 
 mod examples;
 mod groups;
+mod histories;
 mod java;
 mod kcat;
 mod node;
@@ -12,6 +13,7 @@ mod old;
 mod python;
 mod quotas;
 mod streams;
+mod system;
 mod tools;
 
 use ottla_tests::peer::{Peer, chosen};

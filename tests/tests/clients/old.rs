@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use ottla_tests::peer::kafka_3::Kafka3;
 use ottla_tests::peer::{Kind, Peer};
-use ottla_tests::program::{command, java_11, run, run_with};
+use ottla_tests::program::{command, java_11, java_with, run, run_with};
 use ottla_tests::tools;
 
 /// Runs a client against both brokers; what it printed.
@@ -51,9 +51,27 @@ fn java_console_tools() {
                     format!("{new} --from-beginning --max-messages 2 --consumer.config {}", group.display());
                 tool("ConsoleConsumer", format!("--bootstrap-server {broker} {reading}"), "")
             });
-            rounds.concat() + &tool("GetOffsetShell", format!("--broker-list {broker} --time -1"), "")
+            let describe = format!("{new} --bootstrap-server {broker} --describe --group {release}");
+            let describe = Vec::from_iter(describe.split_whitespace());
+            let group = run(java_11(&jars, "kafka.admin.ConsumerGroupCommand", &describe)).ok();
+            rounds.concat()
+                + &tool("GetOffsetShell", format!("--broker-list {broker} --time -1"), "")
+                + &group
         });
-        assert_eq!(printed, format!("a\nb\nc\nd\n{release}:0:4\n"));
+        assert!(printed.starts_with(&format!("a\nb\nc\nd\n{release}:0:4\n")), "{printed}");
+    }
+}
+
+/// Before 0.11 Java administered through ZooKeeper.
+#[test]
+fn java_admin_client() {
+    for release in ["0.11.0.3", "1.1.1", "2.0.1"] {
+        let jars = format!("{}/old-clients-{release}/*", tools().display());
+        let printed = alike(|broker| {
+            run(java_with(&jars, "tests/clients/old/Administer.java", &[broker, &format!("admin-{release}")]))
+                .ok()
+        });
+        assert!(printed.contains("TopicExistsException") && printed.ends_with("deleted\n"), "{printed}");
     }
 }
 
@@ -101,7 +119,8 @@ fn librdkafka_without_asking_for_versions_is_served_and_named() {
             kcat(&format!("-P -t kcat -K: -z {codec}"), "k:one\nk:two\n");
             kcat("-X auto.offset.reset=earliest -c 2 -f %o:%k:%s, -G kcat kcat", "")
         });
-        rounds.concat()
+        let listed = kcat("-L -t kcat", "");
+        listed[listed.find("topic \"").expect("a topic")..].to_owned() + &rounds.concat()
     });
     assert!(printed.ends_with("6:k:one,7:k:two,"), "{printed}");
     let metrics = run(command(&["curl", "-s", &format!("{}/metrics", ours().page())])).ok();

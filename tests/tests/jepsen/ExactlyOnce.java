@@ -2,6 +2,7 @@ import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.concurrent.atomic.AtomicLong;
+import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.*;
@@ -26,6 +27,8 @@ public class ExactlyOnce {
         Scanner asked = new Scanner(System.in);
         Thread feeder = new Thread(ExactlyOnce::feed);
         List.of(feeder, new Thread(() -> copy("a")), new Thread(() -> copy("b")), new Thread(ExactlyOnce::read)).forEach(Thread::start);
+        Admin admin = Admin.create(with(Map.of()));
+        java.util.stream.IntStream.range(0, PARTITIONS).forEach(index -> new Thread(() -> watch(admin, new TopicPartition(to, index))).start());
         asked.nextLine();
         for (int s = 0; s < 120 && seen.isEmpty(); s++) Thread.sleep(1_000);
         System.out.println(seen.isEmpty() ? "stuck" : "flowing");
@@ -34,7 +37,7 @@ public class ExactlyOnce {
         feeder.join();
         for (int s = 0; s < 120 && !seen.containsAll(fed); s++) Thread.sleep(1_000);
         fed.removeAll(seen);
-        System.out.printf("%d lost, %s doubled, %s seen after their abort; %d copied, no partition stood still for more than %s ms%n",
+        System.out.printf("%d lost, %s doubled, %s seen after their abort; %d copied, a transaction held a last stable offset for %s ms at most%n",
             fed.size(), doubled, aborted, seen.size(), stoodMs);
         System.exit(0);
     }
@@ -98,15 +101,34 @@ public class ExactlyOnce {
     static void read() {
         var consumer = consumer(Map.of());
         consumer.assign(java.util.stream.IntStream.range(0, PARTITIONS).mapToObj(index -> new TopicPartition(to, index)).toList());
-        Map<Integer, Long> moved = new HashMap<>();
         while (true) {
             for (var record : consumer.poll(Duration.ofMillis(100))) {
                 if (record.value() == DOOMED) aborted.incrementAndGet();
                 else if (!seen.add(record.value())) doubled.incrementAndGet();
-                long now = System.currentTimeMillis();
-                Long before = moved.put(record.partition(), now);
-                if (before != null) stoodMs.accumulateAndGet(now - before, Math::max);
             }
         }
+    }
+
+    /** Measures for how long the last stable offset stays at one place below the high watermark. */
+    static void watch(Admin admin, TopicPartition partition) {
+        for (long held = -1, since = 0; ; ) {
+            try {
+                Thread.sleep(250);
+                long now = System.currentTimeMillis(), end = latest(admin, partition, IsolationLevel.READ_UNCOMMITTED);
+                long stable = latest(admin, partition, IsolationLevel.READ_COMMITTED);
+                if (stable == held) stoodMs.accumulateAndGet(now - since, Math::max);
+                else if (stable < end) {
+                    held = stable;
+                    since = System.currentTimeMillis();
+                }
+            } catch (Exception leaderless) {
+                // The next look goes on counting.
+            }
+        }
+    }
+
+    static long latest(Admin admin, TopicPartition partition, IsolationLevel level) throws Exception {
+        var options = new ListOffsetsOptions(level).timeoutMs(1_000);
+        return admin.listOffsets(Map.of(partition, OffsetSpec.latest()), options).partitionResult(partition).get().offset();
     }
 }

@@ -42,14 +42,14 @@ fn cases(it: &Secured) -> Vec<Case> {
             "wrong",
             &["due to invalid credentials with SASL mechanism SCRAM-SHA-512"],
         ),
-        case(it.sasl, "OAUTHBEARER", &bad, &["invalid_token"]),
+        case(it.sasl, "OAUTHBEARER", &bad, &["invalid_token", "unexpected data in oauth response"]),
         case(it.mutual, "SSL", &it.files.path("bob.client.pem"), &["uthoriz"]),
         case(it.expired, "SSL", &alice, &["xpired", "certificate verify failed"]),
         case(
             it.elsewhere,
             "SSL",
             &alice,
-            &["localhost found", "not valid for", "altnames", "certificate verify failed"],
+            &["localhost found", "not valid for", "not localhost", "altnames", "certificate verify failed"],
         ),
     ]);
     cases
@@ -120,9 +120,15 @@ fn kafka_python() {
 fn kafkajs() {
     hold(|it, cases| {
         // kafkajs ignores the server's complaint about a token, and only sees the connection close.
-        cases.retain(|case| case.expected != ["invalid_token"]);
+        cases.retain(|case| case.expected[0] != "invalid_token");
         program(it, cases, &["node", &format!("{PROGRAMS}/logins.js")])
     });
+}
+
+#[test]
+fn franz_go() {
+    let built = format!("{}/franz.go/debug/client", ottla_tests::tools().display());
+    hold(|it, cases| program(it, cases, &[&built]));
 }
 
 #[test]

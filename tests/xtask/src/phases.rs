@@ -190,6 +190,7 @@ const DEEP: &[Phase] = &[
             tools::python()?;
             tools::npm()?;
             tools::old_clients()?;
+            tools::streams()?;
             live(&["peers", "clients"], given)
         },
     },
@@ -224,6 +225,7 @@ const DEEP: &[Phase] = &[
             tools::kafka()?;
             tools::python()?;
             tools::npm()?;
+            tools::franz_go()?;
             live(&["security"], given)
         },
     },
@@ -395,6 +397,8 @@ fn live(names: &[&str], given: &Given) -> Outcome {
                 .env("OTTLA_CODEC_COUNT", "60")
                 .env("OTTLA_KILL9_ROUNDS", "100")
                 .env("OTTLA_TEST_ACL_SETS", "2000")
+                .env("OTTLA_TEST_STRANGERS", "5000")
+                .env("OTTLA_TEST_WRONG_LOGINS", "60000")
                 .env("OTTLA_JEPSEN_SECONDS", "600");
         }
     })

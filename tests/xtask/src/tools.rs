@@ -224,21 +224,34 @@ pub fn old_clients() -> Outcome {
         &["kafka-python==1.4.7", "pykafka==2.8.0", "faust-streaming==0.11.3", "aiokafka==0.12.0"],
     )?;
     npm_packages("old-node", &["--omit=optional", "kafka-node@5.0.0"])?;
-    debian(&[("curl", "curl"), ("go", "golang-go")])?;
-    let module = "module client\ngo 1.19\nrequire github.com/Shopify/sarama v1.38.1\n";
-    compiled("sarama.go", ("go.mod", module), "go build -mod=mod -buildvcs=false -o debug/client")?;
+    debian(&[("curl", "curl")])?;
+    in_go("tests/clients/old/sarama.go", "github.com/Shopify/sarama v1.38.1")?;
     let manifest = r#"workspace = {}
         package = { name = "client", edition = "2024" }
         bin = [{ name = "client", path = "kafka_crate.rs" }]
         dependencies.kafka = { version = "=0.10.0", default-features = false, features = ["gzip"] }"#;
-    compiled("kafka_crate.rs", ("Cargo.toml", manifest), "cargo build --quiet --target-dir .")?;
+    compiled(
+        "tests/clients/old/kafka_crate.rs",
+        ("Cargo.toml", manifest),
+        "cargo build --quiet --target-dir .",
+    )?;
     java_11()?;
     kafka_3()
 }
 
-/// Builds a program of `tests/clients/old` in a folder of its name.
-fn compiled(source: &str, (file, manifest): (&str, &str), build: &str) -> Outcome {
-    let text = fs::read_to_string(root().join("tests/clients/old").join(source))?;
+pub fn franz_go() -> Outcome {
+    in_go("tests/tests/security/programs/franz.go", "github.com/twmb/franz-go v1.22.3")
+}
+
+fn in_go(path: &str, library: &str) -> Outcome {
+    debian(&[("go", "golang-go")])?;
+    let module = format!("module client\ngo 1.19\nrequire {library}\n");
+    compiled(path, ("go.mod", &module), "go build -mod=mod -buildvcs=false -o debug/client")
+}
+
+/// Builds a program of one file in a folder of its name.
+fn compiled(path: &str, (file, manifest): (&str, &str), build: &str) -> Outcome {
+    let (text, source) = (fs::read_to_string(root().join(path))?, path.rsplit('/').next().unwrap_or(path));
     installed(source, &format!("{manifest}{text}"), |place| {
         fs::write(place.join(source), &text)?;
         fs::write(place.join(file), manifest)?;
