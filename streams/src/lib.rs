@@ -79,7 +79,7 @@ opaque! {
     [K, V, W] KGroupedStream<K, V, W>; [K, A, W] CogroupedKStream<K, A, W>; [K, V] KGroupedTable<K, V>;
     [K, V] Consumed<K, V>; [K, V] Produced<K, V>; [K, V] Node<K, V>; [K, V] Context<'_, K, V>;
     [] state::InMemory; [] state::Stores<'_>; [] state::ReadOnly<'_>; [] state::Writable<'_>;
-    [] runtime::StreamThread; [K, V, A] dsl::Fold<'_, K, V, A>;
+    [] state::Forks; [] runtime::StreamThread; [K, V, A] dsl::Fold<'_, K, V, A>;
 }
 #[cfg(feature = "native")]
 opaque! { [] KafkaStreams; }

@@ -30,6 +30,15 @@ pub trait Processor<K, V, KOut = K, VOut = V>: Send + 'static {
     ) -> Result {
         Ok(())
     }
+
+    /// An independent copy with the same fields. Only a simulation that rewinds asks for one, in
+    /// [`StreamThread::fork`](crate::runtime::StreamThread::fork).
+    fn fork(&self) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        None
+    }
 }
 
 /// A processor's view of its task.
@@ -135,22 +144,41 @@ pub(crate) enum Call<'a> {
     Punctuate(Punctuation, i64),
 }
 
-pub(crate) type Instance = Box<dyn FnMut(&mut Task, NodeId, Call<'_>) -> Result + Send>;
+pub(crate) type Instance = Box<dyn Untyped>;
+
+/// A processor as its task holds it.
+pub(crate) trait Untyped: Send {
+    fn call(&mut self, task: &mut Task, node: NodeId, call: Call<'_>) -> Result;
+
+    fn fork(&self) -> Option<Instance>;
+}
+
+struct Typed<P, Types>(P, PhantomData<Types>);
 
 pub(crate) fn instance<K: Data, V: Data, KOut: Data, VOut: Data>(
-    mut processor: impl Processor<K, V, KOut, VOut>,
+    processor: impl Processor<K, V, KOut, VOut>,
 ) -> Instance {
-    Box::new(move |task, node, call| {
+    Box::new(Typed(processor, PhantomData::<(K, V, KOut, VOut)>))
+}
+
+impl<K: Data, V: Data, KOut: Data, VOut: Data, P: Processor<K, V, KOut, VOut>> Untyped
+    for Typed<P, (K, V, KOut, VOut)>
+{
+    fn call(&mut self, task: &mut Task, node: NodeId, call: Call<'_>) -> Result {
         let cx = &mut Context::new(task, node);
         match call {
-            Call::Init => processor.init(cx),
-            Call::Punctuate(which, timestamp) => processor.punctuate(cx, which, timestamp),
+            Call::Init => self.0.init(cx),
+            Call::Punctuate(which, timestamp) => self.0.punctuate(cx, which, timestamp),
             Call::Process(slot) => match slot.downcast_mut().and_then(Option::take) {
-                Some(record) => processor.process(cx, record),
+                Some(record) => self.0.process(cx, record),
                 None => Err(ErrorKind::Topology.because("a node's parent forwards records of other types")),
             },
         }
-    })
+    }
+
+    fn fork(&self) -> Option<Instance> {
+        self.0.fork().map(instance)
+    }
 }
 
 /// A processor without fields, which all tasks share.
@@ -161,5 +189,9 @@ pub(crate) struct Step<K, V, KOut, VOut>(
 impl<K: Data, V: Data, KOut: Data, VOut: Data> Processor<K, V, KOut, VOut> for Step<K, V, KOut, VOut> {
     fn process(&mut self, cx: &mut Context<'_, KOut, VOut>, record: Record<K, V>) -> Result {
         (self.0)(cx, record)
+    }
+
+    fn fork(&self) -> Option<Self> {
+        Some(Self(self.0.clone()))
     }
 }

@@ -19,6 +19,11 @@ const PROGRAMS: [(&[&str], &str, fn(&StreamsBuilder)); 6] = [
     (&["PageViewUntypedDemo"], "streams-pageview-untyped", |builder| page_views(builder, false)),
 ];
 
+/// The classes of all programs, without their packages.
+pub fn classes() -> impl Iterator<Item = &'static str> {
+    PROGRAMS.iter().map(|(names, ..)| names[0])
+}
+
 /// The program of a Java class, such as `WordCountDemo` in any package.
 pub fn program(class: &str) -> Option<(Topology, StreamsConfig)> {
     let name = class.rsplit('.').next()?;

@@ -96,6 +96,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
     }
 }
 
+#[derive(Clone)]
 struct Buffer<K> {
     rule: Suppressed<K>,
     store: StoreId,
@@ -105,6 +106,10 @@ struct Buffer<K> {
 }
 
 impl<K: Serde, V: Serde> Processor<K, Change<V>> for Buffer<K> {
+    fn fork(&self) -> Option<Self> {
+        Some(self.clone())
+    }
+
     fn init(&mut self, cx: &mut Context<'_, K, Change<V>>) -> Result {
         for entry in cx.task.store(self.store).range((Unbounded, Unbounded), Depth::Cache) {
             let (key, held) = entry?;

@@ -12,6 +12,7 @@ use super::{Event, error_of, refused};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result};
 
+#[derive(Clone)]
 pub(super) struct Admin {
     pub session: Session,
     pub group_id: Str,

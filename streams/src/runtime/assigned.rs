@@ -11,7 +11,7 @@ use super::admin::{Admin, Ask};
 use super::offsets::{self, Marks};
 use super::restorer::{EARLIEST, LATEST, Restorer};
 use super::{Event, Role, StreamThread, Trouble};
-use crate::state::{Memory, Storage, Store};
+use crate::state::{Forks, Memory, Storage, Store};
 use crate::task::Task;
 use crate::topology::Plan;
 use crate::{ErrorKind, Result, StoreBuilder, TaskId};
@@ -25,6 +25,7 @@ pub(super) struct Assigned {
     pub idle_since: Option<Instant>,
 }
 
+#[derive(Clone)]
 enum Phase {
     Standby,
     /// The group tells its offsets only when the last owner's transaction has ended. The ends of
@@ -41,6 +42,10 @@ impl Assigned {
 
     pub fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
+    }
+
+    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+        Some(Self { task: self.task.fork(forks)?, phase: self.phase.clone(), ..*self })
     }
 
     /// Takes the next steps; true if the task can start.

@@ -22,6 +22,7 @@ use crate::task::{Queue, Task};
 /// A thread commits early when its stores hold this many uncommitted bytes.
 const PENDING_BYTES_MAX: usize = 32 << 20;
 
+#[derive(Clone)]
 pub(super) enum Commit {
     Idle,
     Flushing,
@@ -37,7 +38,7 @@ impl Commit {
 
 impl StreamThread {
     /// The offset of an input's next record to process.
-    fn position(&self, queue: &Queue) -> Option<i64> {
+    pub(super) fn position(&self, queue: &Queue) -> Option<i64> {
         queue.records.front().map(|record| record.offset).or_else(|| self.consumer.position(&queue.partition))
     }
 

@@ -56,7 +56,7 @@ impl fmt::Display for Event {
 }
 
 /// A reason to wait, which is told only when it changes.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Obstacle(pub Option<String>);
 
 impl Obstacle {

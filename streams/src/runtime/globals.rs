@@ -9,7 +9,7 @@ use super::admin::Admin;
 use super::assigned::open;
 use super::events::Obstacle;
 use super::restorer::Restorer;
-use crate::state::{Storage, Store};
+use crate::state::{Forks, Storage, Store};
 use crate::topology::{Global, Plan, StoreId};
 use crate::{Error, RecordMetadata, Result};
 
@@ -26,6 +26,10 @@ impl Globals {
             Ok((global.store, store.ok_or_else(|| Error::state("another instance uses this storage"))?))
         });
         Ok(Self { stores: stores.collect::<Result<_>>()?, are_loaded: false, obstacle: Obstacle::default() })
+    }
+
+    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+        Some(Self { stores: forks.stores(&self.stores)?, obstacle: self.obstacle.clone(), ..*self })
     }
 
     pub fn advance(

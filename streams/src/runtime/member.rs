@@ -24,7 +24,7 @@ const WAITING_INTERVAL_MS: i32 = 500;
 
 type Tasks = BTreeMap<TaskId, Role>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Member {
     pub id: Str,
     process_id: Str,

@@ -4,12 +4,14 @@ mod admin;
 mod assigned;
 mod commit;
 mod events;
+mod fork;
 mod globals;
 mod member;
 mod offsets;
 mod processing;
 mod queries;
 mod restorer;
+pub mod watch;
 mod writer;
 
 use std::collections::BTreeMap;

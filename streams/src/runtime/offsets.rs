@@ -19,7 +19,7 @@ const VERSION: u8 = 2;
 const NUMBERS_BYTES_MAX: usize = 3_000;
 
 /// The stream times of nodes by their names, and the ends of changelogs by their topic ids.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Marks(BTreeMap<String, i64>);
 
 impl Marks {

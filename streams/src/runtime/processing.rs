@@ -17,7 +17,7 @@ const TURN_MAX: usize = 2_048;
 const TICK_MS_MAX: i64 = 100;
 
 /// The records for each task in a tick: so few that slow processors do not hold up heartbeats.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Pace {
     turn: usize,
     /// A task has used its whole turn in the last tick.

@@ -22,12 +22,13 @@ const SHORT_CHANGELOG_MS: i64 = 120_000;
 
 type Partition = (Str, i32);
 
+#[derive(Clone)]
 pub(super) struct Restorer {
     pub consumer: Consumer,
     changelogs: BTreeMap<Partition, Changelog>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Changelog {
     fetched: Vec<ConsumerRecord>,
     is_out_of_range: bool,

@@ -20,6 +20,7 @@ const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
 /// The memory of a record besides its key and value.
 const RECORD_BYTES: usize = 64;
 
+#[derive(Clone)]
 pub(super) struct Writer {
     plan: Arc<Plan>,
     transactional_id: Str,

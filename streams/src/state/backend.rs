@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use super::Forks;
 use crate::Result;
 
 pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
@@ -18,6 +19,11 @@ pub type Writes = BTreeMap<Bytes, Option<Bytes>>;
 pub trait Storage: Send + Sync {
     /// Opens or creates a map; `None` while another thread still holds it.
     fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>>;
+
+    /// An independent copy, whose maps come from `forks`. Files have none.
+    fn fork(&self, _forks: &mut Forks) -> Option<Arc<dyn Storage>> {
+        None
+    }
 }
 
 /// The committed contents of one store of one task.
@@ -34,31 +40,43 @@ pub trait Backend: Send + Sync {
 
     /// Forgets all entries and the checkpoint.
     fn clear(&self) -> Result;
+
+    /// An independent copy. Files have none.
+    fn fork(&self) -> Option<Arc<dyn Backend>> {
+        None
+    }
 }
 
 /// A storage without files. Its maps last as long as it does.
 #[derive(Default)]
-pub struct InMemory(Mutex<BTreeMap<String, Arc<Memory>>>);
+pub struct InMemory(Mutex<BTreeMap<String, Arc<dyn Backend>>>);
 
 impl Storage for InMemory {
     fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>> {
         let mut maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let map = maps.entry(name.to_owned()).or_default();
-        Ok((Arc::strong_count(map) == 1).then(|| map.clone() as _))
+        let map = maps.entry(name.to_owned()).or_insert_with(|| Arc::new(Memory::default()));
+        Ok((Arc::strong_count(map) == 1).then(|| map.clone()))
+    }
+
+    fn fork(&self, forks: &mut Forks) -> Option<Arc<dyn Storage>> {
+        let maps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let copies = maps.iter().map(|(name, map)| Some((name.clone(), forks.of(map)?)));
+        Some(Arc::new(Self(Mutex::new(copies.collect::<Option<_>>()?))))
     }
 }
 
+/// Forks share their contents until one of them writes.
 #[derive(Default)]
-pub(crate) struct Memory(Mutex<Contents>);
+pub(crate) struct Memory(Mutex<Arc<Contents>>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Contents {
     entries: BTreeMap<Bytes, Bytes>,
     checkpoint: Option<Bytes>,
 }
 
 impl Memory {
-    fn contents(&self) -> MutexGuard<'_, Contents> {
+    fn contents(&self) -> MutexGuard<'_, Arc<Contents>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -78,7 +96,8 @@ impl Backend for Memory {
     }
 
     fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
-        let mut contents = self.contents();
+        let mut shared = self.contents();
+        let contents = Arc::make_mut(&mut shared);
         for (key, value) in writes {
             match value {
                 Some(value) => contents.entries.insert(key, value),
@@ -94,7 +113,11 @@ impl Backend for Memory {
     }
 
     fn clear(&self) -> Result {
-        *self.contents() = Contents::default();
+        *self.contents() = Arc::default();
         Ok(())
+    }
+
+    fn fork(&self) -> Option<Arc<dyn Backend>> {
+        Some(Arc::new(Self(Mutex::new(self.contents().clone()))))
     }
 }

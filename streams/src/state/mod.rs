@@ -2,6 +2,7 @@
 
 mod access;
 mod backend;
+mod forks;
 mod layout;
 mod store;
 mod typed;
@@ -12,6 +13,7 @@ pub use self::access::{ReadOnly, Stores, Writable};
 pub(crate) use self::access::{Visit, read};
 pub(crate) use self::backend::Memory;
 pub use self::backend::{Backend, Entries, InMemory, KeyRange, Storage, Writes};
+pub use self::forks::Forks;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::store::{Cached, Depth, Stamped, Store};
 pub use self::typed::{KeyValueStore, SessionStore, WindowStore};

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use ottla_client::ConsumerRecord;
 
-use super::{Backend, Entries, KeyRange, Layout, Writes};
+use super::{Backend, Entries, Forks, KeyRange, Layout, Writes};
 use crate::serdes::take;
 use crate::{Error, Headers, RecordMetadata, Result};
 
@@ -43,6 +43,7 @@ pub(crate) struct Store {
 pub(crate) struct Stamped(Bytes);
 
 /// A write, with the context of the record that caused it.
+#[derive(Clone)]
 pub(crate) struct Cached {
     pub value: Option<Stamped>,
     pub timestamp: i64,
@@ -95,6 +96,18 @@ impl Store {
     /// The same backend without the writes since the last commit.
     pub fn committed(&self) -> Self {
         Self::at(self.layout, self.backend.clone(), self.committed.clone())
+    }
+
+    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+        Some(Self {
+            backend: forks.of(&self.backend)?,
+            pending: self.pending.clone(),
+            cache: self.cache.clone(),
+            cached_segments: self.cached_segments.clone(),
+            checkpoint: self.checkpoint.clone(),
+            committed: self.committed.clone(),
+            ..*self
+        })
     }
 
     pub fn clear(&mut self) -> Result {

@@ -7,6 +7,7 @@ use ottla_protocol::Str;
 
 use crate::topology::NodeId;
 
+#[derive(Clone)]
 pub(crate) struct Inputs {
     pub queues: Vec<Queue>,
     /// A heap of the queues that hold records, by their first timestamps. It is kept by hand so
@@ -15,6 +16,7 @@ pub(crate) struct Inputs {
     stream_time: i64,
 }
 
+#[derive(Clone)]
 pub(crate) struct Queue {
     pub partition: (Str, i32),
     pub source: NodeId,

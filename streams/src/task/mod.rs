@@ -4,6 +4,7 @@
 //! it calls [`Task::flush`], and after it commits the stores.
 
 mod errors;
+mod fork;
 mod inputs;
 mod schedule;
 mod writes;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use ottla_client::{ConsumerRecord, ProducerRecord};
 
 pub(crate) use self::errors::dead_letter;
+use self::fork::Notes;
 pub(crate) use self::inputs::{Inputs, Queue};
 use self::schedule::Schedule;
 pub use self::schedule::{Punctuation, PunctuationType};
@@ -36,6 +38,7 @@ impl std::fmt::Display for TaskId {
 }
 
 /// A record for a sink's topic, a changelog or the dead letter topic.
+#[derive(Clone)]
 pub(crate) struct Outgoing {
     pub record: ProducerRecord,
     /// Its partition is this number modulo the topic's count.
@@ -56,7 +59,7 @@ pub(crate) struct Task {
     /// closed window stays closed when the task moves.
     pub node_times: BTreeMap<NodeId, i64>,
     /// Notes that the users of a store share.
-    notes: BTreeMap<StoreId, Box<dyn Any + Send>>,
+    notes: BTreeMap<StoreId, Box<dyn Notes>>,
     pub wall_clock: i64,
     /// The input that is being processed, and the timestamp of the record at the running node.
     pub input: Option<ConsumerRecord>,
@@ -178,7 +181,7 @@ impl Task {
 
     fn call(&mut self, node: NodeId, call: Call<'_>) -> Result {
         let mut instance = self.instances[node].take().expect("a topology has no cycle");
-        let outcome = instance(self, node, call);
+        let outcome = instance.call(self, node, call);
         self.instances[node] = Some(instance);
         outcome
     }
@@ -188,8 +191,8 @@ impl Task {
         *self.node_times.entry(node).and_modify(|time| *time = timestamp.max(*time)).or_insert(timestamp)
     }
 
-    pub fn notes<T: Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
-        let notes = self.notes.entry(store).or_insert_with(|| Box::new(T::default()));
+    pub fn notes<T: Clone + Default + Send + 'static>(&mut self, store: StoreId) -> &mut T {
+        let notes: &mut dyn Any = &mut **self.notes.entry(store).or_insert_with(|| Box::new(T::default()));
         notes.downcast_mut().expect("the users of a store agree on its notes")
     }
 }

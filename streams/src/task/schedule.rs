@@ -14,12 +14,13 @@ pub enum PunctuationType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Punctuation(u64);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Schedule {
     entries: Vec<Entry>,
     count: u64,
 }
 
+#[derive(Clone)]
 struct Entry {
     id: Punctuation,
     node: NodeId,

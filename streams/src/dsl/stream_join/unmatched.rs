@@ -32,7 +32,7 @@ pub struct Slot {
 struct List(Vec<Bytes>);
 
 /// Both begin at 0, since a restored store may hold any time.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Scans {
     /// The next scan waits for the window of this time to close.
     awaited: i64,

@@ -1,0 +1,97 @@
+//! A look into a thread, for a picture of it. Nothing is recorded for that while records pass.
+
+use std::ops::Bound::Unbounded;
+
+use bytes::Bytes;
+use ottla_protocol::Str;
+
+use super::{Commit, StreamThread};
+use crate::state::{Depth, Layout, Stamped, read};
+use crate::topology::{NodeKind, Plan, Subtopology};
+use crate::{Result, Session, StoreBuilder, TaskId, Windowed};
+
+/// A subtopology, with its topics by their names in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outline {
+    pub id: u32,
+    pub sources: Vec<Str>,
+    /// The names of processors, in runs in which each forwards to the next.
+    pub chains: Vec<Vec<String>>,
+    pub sinks: Vec<Str>,
+    pub changelogs: Vec<Str>,
+}
+
+/// An entry of a store, committed or not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    pub key: Bytes,
+    /// Start and end, in ms since 1970.
+    pub window: Option<(i64, i64)>,
+    pub value: Bytes,
+    pub timestamp: i64,
+}
+
+impl StreamThread {
+    pub fn application_id(&self) -> &str {
+        &self.plan.settings.application_id
+    }
+
+    pub fn outlines(&self) -> Vec<Outline> {
+        self.plan.subtopologies.iter().map(|(id, it)| outline(&self.plan, *id, it)).collect()
+    }
+
+    /// The next offset to process in each topic of a task; `None` unless the task is running.
+    pub fn positions(&self, task: TaskId) -> Option<Vec<(Str, i64)>> {
+        let queues = &self.running().find(|it| it.id == task)?.inputs.queues;
+        Some(queues.iter().filter_map(|it| Some((it.partition.0.clone(), self.position(it)?))).collect())
+    }
+
+    /// Whether it has written records, and is asking for the commit of a transaction.
+    pub fn awaits_commit(&self) -> bool {
+        matches!(self.commit, Commit::Transaction) && !self.writer.ends.is_empty()
+    }
+
+    /// A task's stores by name, the global ones too.
+    pub fn rows(&self, task: TaskId) -> impl Iterator<Item = (&str, impl Iterator<Item = Result<Row>>)> {
+        self.tasks.get(&task).into_iter().flat_map(|it| &it.task.stores).map(|(id, store)| {
+            let declared = &self.plan.topology.stores[*id];
+            let entries = store.range((Unbounded, Unbounded), Depth::Cache);
+            (&*declared.name, entries.map(move |entry| row(declared, entry?)))
+        })
+    }
+}
+
+fn outline(plan: &Plan, id: u32, it: &Subtopology) -> Outline {
+    let (mut chains, mut last) = (Vec::<Vec<String>>::new(), None);
+    for (id, node) in it.nodes.iter().map(|id| (id, &plan.topology.nodes[*id])) {
+        if matches!(node.kind, NodeKind::Processor(_)) {
+            let follows = last.replace(id).is_some_and(|last| node.parents.contains(last));
+            match chains.last_mut().filter(|_| follows) {
+                Some(chain) => chain.push(node.name.clone()),
+                None => chains.push(vec![node.name.clone()]),
+            }
+        }
+    }
+    Outline {
+        id,
+        sources: it.sources.keys().cloned().collect(),
+        chains,
+        sinks: it.nodes.iter().map(|id| plan.sink_topics[*id].clone()).filter(|it| !it.is_empty()).collect(),
+        changelogs: it.stores.iter().filter_map(|id| plan.changelogs[*id].clone()).collect(),
+    }
+}
+
+fn row(store: &StoreBuilder, (key, value): (Bytes, Stamped)) -> Result<Row> {
+    let (key, window) = match store.layout {
+        Layout::KeyValue | Layout::Buffer => (key, None),
+        Layout::Window { .. } => {
+            let Windowed { key, start, .. } = read(store.layout.serialized(&key))?;
+            (key, Some((start, start.saturating_add(store.window_size_ms))))
+        }
+        Layout::Session { .. } => {
+            let Session { key, start, end } = read(store.layout.serialized(&key))?;
+            (key, Some((start, end)))
+        }
+    };
+    Ok(Row { key, window, value: value.shared_value(), timestamp: value.timestamp() })
+}

@@ -1,0 +1,27 @@
+//! [`Forks`]: the copies of an instance's backends.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Backend, Store};
+use crate::topology::StoreId;
+
+/// Copies each backend once. The holders of a shared one, such as a global store, share its copy.
+#[derive(Default)]
+pub struct Forks(Vec<[Arc<dyn Backend>; 2]>);
+
+impl Forks {
+    /// `None` if the backend cannot be copied.
+    pub fn of(&mut self, backend: &Arc<dyn Backend>) -> Option<Arc<dyn Backend>> {
+        if let Some([_, copy]) = self.0.iter().find(|[original, _]| Arc::ptr_eq(original, backend)) {
+            return Some(copy.clone());
+        }
+        let copy = backend.fork()?;
+        self.0.push([backend.clone(), copy.clone()]);
+        Some(copy)
+    }
+
+    pub(crate) fn stores(&mut self, stores: &BTreeMap<StoreId, Store>) -> Option<BTreeMap<StoreId, Store>> {
+        stores.iter().map(|(id, store)| Some((*id, store.fork(self)?))).collect()
+    }
+}

@@ -1,0 +1,41 @@
+//! A copy of a task in the middle of its work.
+
+use std::any::Any;
+
+use super::Task;
+use crate::state::Forks;
+
+/// Notes of any type that can be copied.
+pub(super) trait Notes: Any + Send {
+    fn fork(&self) -> Box<dyn Notes>;
+}
+
+impl<T: Any + Clone + Send> Notes for T {
+    fn fork(&self) -> Box<dyn Notes> {
+        Box::new(self.clone())
+    }
+}
+
+impl Task {
+    pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
+        let instances = self.instances.iter().map(|slot| match slot {
+            Some(instance) => instance.as_ref().fork().map(Some),
+            None => Some(None),
+        });
+        Some(Self {
+            plan: self.plan.clone(),
+            instances: instances.collect::<Option<_>>()?,
+            stores: forks.stores(&self.stores)?,
+            flush_order: self.flush_order.clone(),
+            inputs: self.inputs.clone(),
+            schedule: self.schedule.clone(),
+            node_times: self.node_times.clone(),
+            notes: self.notes.iter().map(|(id, notes)| (*id, notes.as_ref().fork())).collect(),
+            input: self.input.clone(),
+            metadata: self.metadata.clone(),
+            output: self.output.clone(),
+            skipped: self.skipped.clone(),
+            ..*self
+        })
+    }
+}
