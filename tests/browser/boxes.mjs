@@ -44,7 +44,7 @@ function walk() {
     }
   }
   if (boxes.length < 10) faults.add("the page is blank");
-  for (const part of document.querySelectorAll("html, .steps, .stage:has(.picture)")) {
+  for (const part of document.querySelectorAll("html, .steps, .stage:has(.picture, .streams)")) {
     if (part.scrollWidth > part.clientWidth + 1) faults.add(`scrolls sideways: ${part.className}`);
   }
   const stage = document.querySelector(".stage:has(.cluster:not(.stacked))");
@@ -81,6 +81,8 @@ async function look(page, state) {
 }
 
 const caption = (page, text) => page.locator(".say h2").filter({ hasText: text }).waitFor();
+/** Waits until each selector finds so many elements. */
+const counts = (page, wanted) => page.waitForFunction((wanted) => wanted.every(([selector, count]) => document.querySelectorAll(selector).length === count), Object.entries(wanted));
 const reached = (page, goals) => page.locator(".goals .done").nth(goals - 1).waitFor();
 
 /** How each scene is opened, and what the visitor does in it. */
@@ -100,7 +102,7 @@ const SCENES = {
     await page.locator(".arrow").first().waitFor({ state: "attached" });
     await look(page, "space-time");
     await page.locator(".play").click();
-    await page.locator(".panes button").nth(3).click();
+    await page.locator(".panes button").nth(4).click();
     await page.locator(".frames .choices-of button").filter({ hasText: "×" }).first().click();
     await page.locator(".fields button").first().waitFor();
     await look(page, "wire");
@@ -143,12 +145,42 @@ const SCENES = {
     await page.locator(".ghost").filter({ hasText: "paid" }).waitFor();
     await look(page, "done");
   }],
-  transactions: [{ query: "&lesson=14" }, async (page) => {
-    for (const line of ["sim transaction --topic payments", "M-50", "J+50", "abort", "M-30", "commit", "M-20", "J+20"]) await type(page, line);
+  transactions: [{}, async (page) => {
+    await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic payments --replica-assignment 1`);
+    for (const line of ["sim transaction --topic payments", "M-30", "J+30", "commit", "M-50", "J+50", "abort", "M-20", "J+20"]) await type(page, line);
     await page.locator(".cell").filter({ hasText: "J+20" }).waitFor();
     await page.locator(".transaction.open").waitFor();
     await page.locator(".aborted").first().waitFor();
+    for (const [at, level] of ["read_committed", "read_uncommitted"].entries()) {
+      await page.locator(".more").click();
+      await page.locator(".terminal").nth(at + 1).waitFor();
+      await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic payments --from-beginning --isolation-level ${level}`);
+    }
+    await counts(page, { ".received": 8, ".skipped": 2, ".held": 2 });
     await look(page, "transactions");
+    await page.locator(".say .go").click();
+    await counts(page, { ".received": 10, ".skipped": 2, ".held": 0 });
+  }],
+  topology: [{ start: "streams" }, async (page) => {
+    await counts(page, { ".task:not(.orphan, .restoring)": 4, ".store li": 6, ".flow .trail": 1 });
+    await look(page, "topology");
+    await page.locator(".kill").click();
+    await counts(page, { ".orphan": 2 });
+    await look(page, "topology-killed");
+    await counts(page, { ".orphan": 0, ".store li": 6 });
+    await page.locator(".say .go").click();
+    await page.locator(".task").filter({ hasText: "instance 2" }).first().waitFor();
+  }],
+  joins: [{ query: "&lesson=17" }, async (page) => {
+    await look(page, "no-application");
+    await type(page, "sim streams join --from orders --table users --to parcels --repartition 4");
+    await page.locator(".results .cell").filter({ hasText: "→" }).first().waitFor();
+    await look(page, "joins");
+  }],
+  windows: [{ query: "&lesson=18", theme: "dark" }, async (page) => {
+    await type(page, "sim streams windows --from clicks --sliding 5");
+    await counts(page, { ".store li": 9 });
+    await look(page, "windows");
   }],
   present: [{ start: "group", query: "&present" }, async (page) => {
     await look(page, "present-first");

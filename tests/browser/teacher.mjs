@@ -69,6 +69,8 @@ async function remembers(browser, url) {
   await page.goto(`${url}?lang=ko&theme=light&seed=1#${link.split(" ")[1]}~${lesson}`);
   await page.locator(".solved").waitFor({ timeout: 60_000 });
   assert.equal(await page.locator(".met .done").count(), 3);
+  await page.goto(`${url}?lang=en#${link.split(" ")[1].slice(0, 40)}`);
+  await page.getByRole("alert").filter({ hasText: "The link is cut short" }).waitFor();
   await page.close();
 }
 

@@ -171,6 +171,16 @@ fn of_transaction(lang: Lang, view: &View) -> Option<(String, String)> {
     })
 }
 
+/// The terminal of a `sim transaction` whose topic has an open transaction.
+pub fn open_transaction(view: &View) -> Option<u8> {
+    let is_open =
+        |one: &PartitionView| one.led().is_some_and(|log| log.last_stable_offset < log.high_watermark);
+    let mut producers = view.clients.iter().filter(|client| client.program == "transactional-producer");
+    let found = producers
+        .find(|it| partitions(view).any(|(topic, one)| it.topic.as_deref() == Some(topic) && is_open(one)));
+    Some(found?.terminal)
+}
+
 /// A consumer of one partition without a group shows that reading removes nothing.
 fn of_reader(lang: Lang, view: &View) -> Option<(String, String)> {
     let reader = view.clients.iter().find(|client| client.group.is_none() && client.positions.len() == 1)?;

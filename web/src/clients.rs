@@ -5,11 +5,11 @@ use crate::i18n::{Lang, Text};
 use crate::playground::{ClientView, View};
 
 pub fn writes(client: &ClientView) -> bool {
-    client.program.contains("producer")
+    client.instance.is_some() || client.program.contains("producer")
 }
 
 pub fn reads(client: &ClientView) -> bool {
-    client.program.contains("consumer") && client.program != "kafka-consumer-groups"
+    !writes(client) && client.program.contains("consumer") && client.program != "kafka-consumer-groups"
 }
 
 /// Members of groups are `c1`, `c2` in the order of their terminals.
@@ -17,6 +17,7 @@ pub fn name(view: &View, client: &ClientView) -> String {
     let mut members = view.clients.iter().filter(|other| reads(other) && other.group.is_some());
     match members.position(|other| other.terminal == client.terminal) {
         Some(at) => format!("c{}", at + 1),
+        None if client.instance.is_some() => shorten(&client.program, 22),
         None if writes(client) => "producer".to_owned(),
         None if reads(client) => "consumer".to_owned(),
         None => client.program.strip_prefix("kafka-").unwrap_or(&client.program).to_owned(),
@@ -25,6 +26,9 @@ pub fn name(view: &View, client: &ClientView) -> String {
 
 /// The few words behind its name: its rate, its partitions, or its terminal.
 pub fn doing(lang: Lang, client: &ClientView) -> String {
+    if let Some(number) = client.instance {
+        return format!("instance {number}");
+    }
     let partitions: Vec<_> = client.positions.iter().map(|at| format!("P{}", at.partition)).collect();
     match (client.rate, &client.group) {
         (Some(rate), _) => lang.fill(Text::PerSecond, &[&rate]),

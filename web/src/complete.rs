@@ -186,6 +186,7 @@ const PLAIN: &[&str] = &[
     "help",
     "jps",
     "kafka-dump-log.sh",
+    "kafka-run-class.sh",
     "kafka-server-start.sh",
     "kafka-server-stop.sh",
     "kafka-storage.sh",

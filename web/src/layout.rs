@@ -2,8 +2,10 @@
 //!
 //! Lengths are pixels at scale 1. `drawing.css` gives the rows the same heights.
 
+use crate::clients;
 use crate::draw::mono_width;
 use crate::playground::{TopicView, View};
+use crate::readers::Reader;
 
 /// The band of the producers, above the brokers.
 pub const TOP: f64 = 46.0;
@@ -13,11 +15,13 @@ pub const HEAD: f64 = 34.0;
 pub const NAME_MAX: usize = 20;
 /// The band of the consumers.
 const FOOT: f64 = 52.0;
+/// The row of a consumer of transactions, which has no pill in that band.
+pub const READER: f64 = 48.0;
 const ROW: f64 = 102.0;
 const FOLDED_ROW: f64 = 30.0;
 /// The outline that stands in for the first topic.
 const EMPTY: f64 = 190.0;
-const LEFT: f64 = 20.0;
+pub const LEFT: f64 = 20.0;
 const GAP: f64 = 24.0;
 /// Kept free on the right, so that a vertical scroll bar brings no horizontal one.
 const RIGHT: f64 = 24.0;
@@ -25,12 +29,14 @@ const RIGHT: f64 = 24.0;
 const COLUMN: f64 = 262.0;
 /// A single log keeps room for five whole values.
 const ONLY_COLUMN: f64 = 400.0;
+/// With readers' rows, for three transactions and their markers.
+const READ_COLUMN: f64 = 480.0;
 /// Rather than narrower, the picture scrolls sideways.
 const COLUMN_MIN: f64 = 150.0;
 /// A broker without a replica.
 const FOLDED_COLUMN: f64 = 116.0;
 /// In a narrower room replicas are stacked.
-const NARROW: f64 = 620.0;
+pub const NARROW: f64 = 620.0;
 /// A topic with more partitions begins folded.
 const OPEN_PARTITIONS_MAX: usize = 6;
 
@@ -99,7 +105,9 @@ impl Layout {
         if layout.topics.is_empty() {
             layout.foot += HEAD + EMPTY;
         }
-        layout.height = layout.foot + FOOT;
+        let readers = Reader::all(view).count();
+        let has_band = readers == 0 || view.clients.iter().filter(|it| clients::reads(it)).count() > readers;
+        layout.height = layout.foot + if has_band { FOOT } else { 8.0 } + READER * readers as f64;
         layout.add_columns(view, room);
         if layout.is_stacked {
             (layout.zoom, layout.width, layout.lane) = (1.0, room.width, room.width - 32.0);
@@ -129,7 +137,8 @@ impl Layout {
             !topics.is_empty()
                 && !partitions.any(|one| one.replicas.iter().any(|replica| replica.broker == id))
         };
-        let letters = topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0).clamp(10, NAME_MAX);
+        let least = if Reader::all(view).next().is_some() { 14 } else { 10 };
+        let letters = topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0).clamp(least, NAME_MAX);
         let mut x = (LEFT + mono_width(letters) * 13.0 / 12.0 + 12.0).ceil();
         let all = view.brokers.len() as f64;
         let folded = view.brokers.iter().filter(|broker| is_folded(broker.id)).count() as f64;
@@ -137,7 +146,8 @@ impl Layout {
 
         let zoom_max = if room.is_presented { 2.4 } else { 1.4 };
         let width = room.width - RIGHT;
-        let zoom = (width / (fixed + (COLUMN * open).max(ONLY_COLUMN))).min(room.height / self.height);
+        let only = if Reader::all(view).next().is_some() { READ_COLUMN } else { ONLY_COLUMN };
+        let zoom = (width / (fixed + (COLUMN * open).max(only))).min(room.height / self.height);
         self.zoom = (zoom.clamp(1.0, zoom_max) * 50.0).floor() / 50.0;
         let column = ((width / self.zoom - fixed) / open).max(COLUMN_MIN).floor();
         for broker in &view.brokers {

@@ -25,6 +25,8 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (21, Text::ChapterOperating, "advertised.listeners", "advertised.listeners"),
     (22, Text::ChapterOperating, "max.poll.interval.ms", "max.poll.interval.ms"),
     (23, Text::ChapterOperating, "토픽 비우기", "Emptying a topic"),
+    (17, Text::ChapterStreams, "join", "Joins"),
+    (18, Text::ChapterStreams, "window", "Windows"),
 ];
 
 /// Numbers and titles.
@@ -36,6 +38,10 @@ pub fn all(lang: Lang) -> impl Iterator<Item = (u8, &'static str)> {
 pub fn chapter_from(number: u8) -> Option<Text> {
     let mut firsts = LESSONS.chunk_by(|a, b| a.1 == b.1).map(|chapter| chapter[0]);
     firsts.find(|first| first.0 == number).map(|first| first.1)
+}
+
+pub fn is_about_streams(number: u8) -> bool {
+    LESSONS.iter().any(|lesson| (lesson.0, lesson.1) == (number, Text::ChapterStreams))
 }
 
 /// The lesson that is taught next.

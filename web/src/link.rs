@@ -129,6 +129,7 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/playground/src/session.rs"),
     include_bytes!("../../core/playground/src/clients.rs"),
     include_bytes!("../../core/playground/src/losses.rs"),
+    include_bytes!("../../core/playground/src/streams/view.rs"),
     include_bytes!("link.rs"),
 ]);
 

@@ -12,10 +12,12 @@ pub enum Setup {
     Slow,
     Down,
     More,
+    Streams,
 }
 
 impl Setup {
-    pub const ALL: [Setup; 5] = [Setup::Group, Setup::Nothing, Setup::Slow, Setup::Down, Setup::More];
+    pub const ALL: [Setup; 6] =
+        [Setup::Group, Setup::Nothing, Setup::Slow, Setup::Down, Setup::More, Setup::Streams];
 
     /// Its name in the address.
     pub fn tag(self) -> &'static str {
@@ -25,6 +27,7 @@ impl Setup {
             Setup::Slow => "slow",
             Setup::Down => "down",
             Setup::More => "five",
+            Setup::Streams => "streams",
         }
     }
 
@@ -39,6 +42,7 @@ impl Setup {
             Setup::Slow => Text::SetupSlow,
             Setup::Down => Text::SetupDown,
             Setup::More => Text::SetupMore,
+            Setup::Streams => Text::SetupStreams,
         }
     }
 
@@ -57,6 +61,18 @@ impl Setup {
                 "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic orders --group order-group --command-property client.id=c2",
             ],
             Setup::Nothing => &[],
+            Setup::Streams => &[
+                "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 3 --partitions 2 --topic orders",
+                "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 3 --partitions 2 --topic order-counts",
+                "clear",
+                "#2",
+                "sim producer --topic orders --rate 1 --words",
+                "#3",
+                "sim streams count --from orders --to order-counts --config replication.factor=3",
+                "#4",
+                "sim streams count --from orders --to order-counts --config replication.factor=3",
+                "+3",
+            ],
             Setup::Slow => &[
                 "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3 --topic safe-topic",
                 "sim delay --from 1 --to 3 --ms 600",

@@ -5,6 +5,7 @@ use crate::draw::{Px, text_width};
 use crate::i18n::Lang;
 use crate::layout::{HEAD, Layout, TOP};
 use crate::playground::{ClientView, FlightView, MessageKind, Place, View};
+use crate::readers::Reader;
 
 /// Of a client's pill.
 pub const CHIP_HEIGHT: f64 = 26.0;
@@ -94,7 +95,9 @@ impl<'a> Ends<'a> {
         let mut pills = Vec::new();
         for is_below in [false, true] {
             let is_here = |client: &&ClientView| {
-                clients::reads(client) == is_below && (is_below || shows_tools || clients::writes(client))
+                clients::reads(client) == is_below
+                    && (is_below || shows_tools || clients::writes(client))
+                    && Reader::of(view, client).is_none()
             };
             let count = view.clients.iter().filter(is_here).count() as f64;
             for (at, client) in view.clients.iter().filter(is_here).enumerate() {

@@ -1,11 +1,12 @@
 //! [`ClientView`]: the programs of terminals, as the picture shows them.
 
-use ottla_tools::Tool;
+use ottla_tools::{FIRST_READ_MAX, Tool};
 use serde::{Deserialize, Serialize};
 
 use super::Machines;
 use super::program::Script;
 use super::shell::Terminal;
+use crate::job::Job;
 
 /// A program that runs in a terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,11 @@ pub struct ClientView {
     pub rate: Option<u32>,
     /// The partitions that a console consumer reads.
     pub positions: Vec<PositionView>,
+    pub is_read_committed: bool,
+    /// The offsets that a console consumer of one partition has printed, while all are remembered.
+    pub printed: Option<Vec<i64>>,
+    /// Its number, if it is an instance of the Streams application that `program` names.
+    pub instance: Option<u8>,
 }
 
 /// A consumer's place in a partition.
@@ -40,13 +46,19 @@ pub struct PositionView {
 /// `None` while the terminal shows its prompt.
 pub fn of(world: &Machines, terminal: &Terminal) -> Option<ClientView> {
     let program = world.program(terminal.process()?)?;
-    let mut positions = Vec::new();
-    if let Tool::ConsoleConsumer(consumer) = &program.tool {
+    let (mut positions, mut printed) = (Vec::new(), None);
+    if let Job::Tool(Tool::ConsoleConsumer(consumer)) = &program.job {
         for ((topic, partition), next) in consumer.positions() {
             let first =
                 consumer.first_read().iter().find(|(of, index, _)| (of, *index) == (&topic, partition));
             let first = first.map(|(.., offset)| *offset);
             positions.push(PositionView { topic: topic.to_string(), partition, first, next });
+        }
+        if let ([at], read) = (&positions[..], consumer.first_read())
+            && read.len() < FIRST_READ_MAX
+        {
+            let here = read.iter().filter(|(topic, index, _)| at.topic == **topic && at.partition == *index);
+            printed = Some(here.map(|(.., offset)| *offset).collect());
         }
     }
     Some(ClientView {
@@ -62,5 +74,11 @@ pub fn of(world: &Machines, terminal: &Terminal) -> Option<ClientView> {
             _ => terminal.option("--throughput").and_then(|rate| rate.parse().ok()),
         },
         positions,
+        is_read_committed: ["--isolation-level", "isolation.level"]
+            .iter()
+            .find_map(|name| terminal.option(name))
+            .is_some_and(|level| level == "read_committed"),
+        printed,
+        instance: program.job.instance().map(|instance| instance.number),
     })
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::receipts::{Reading, Receipts};
 use super::shell::Terminal;
+use super::streams::view::ApplicationView;
 use super::view::{CellView, Fate, GroupView, LineKind, OffsetView, TopicView};
 
 /// Something that is true of a cluster, or is not.
@@ -87,6 +88,10 @@ pub enum Goal {
     ReadAborted { topic: String },
     /// `passed-aborted TOPIC`: one has printed records before and after such a record, and not it.
     PassedAborted { topic: String },
+    /// `copied TOPIC COPY`: committed transactions hold the same values in both, in the same order.
+    Copied { topic: String, copy: String },
+    /// `stored STORE VALUE…`: a running task has exactly these values in that store, in its order.
+    Stored { store: String, values: Vec<String> },
 }
 
 /// What a goal looks at.
@@ -96,6 +101,7 @@ pub struct Sight<'a> {
     pub topics: &'a [TopicView],
     /// All.
     pub groups: &'a [GroupView],
+    pub applications: &'a [ApplicationView],
     /// What console consumers have printed first.
     pub readings: Vec<&'a Reading>,
     /// What producers were told.
@@ -219,9 +225,9 @@ impl Goal {
                 fated(topic(name), Fate::Committed).count() >= *records
             }
             Self::ReadAborted { topic: name } | Self::PassedAborted { topic: name } => read.any(|read| {
-                fated(topic(name), Fate::Aborted).any(|(index, offset)| {
+                fated(topic(name), Fate::Aborted).any(|(index, cell)| {
                     let has = |side| {
-                        read.iter().any(|it| it.0 == *name && it.1 == index && it.2.cmp(&offset) == side)
+                        read.iter().any(|it| it.0 == *name && it.1 == index && it.2.cmp(&cell.offset) == side)
                     };
                     match self {
                         Self::ReadAborted { .. } => has(Ordering::Equal),
@@ -229,6 +235,16 @@ impl Goal {
                     }
                 })
             }),
+            Self::Copied { topic: name, copy } => {
+                let values = |name| fated(topic(name), Fate::Committed).map(|(_, cell)| &cell.value);
+                values(name).next().is_some() && values(name).eq(values(copy))
+            }
+            Self::Stored { store, values } => {
+                let tasks =
+                    sight.applications.iter().flat_map(|it| &it.subtopologies).flat_map(|it| &it.tasks);
+                let mut stores = tasks.filter(|task| task.positions.is_some()).flat_map(|task| &task.stores);
+                stores.any(|it| it.name == *store && it.rows.iter().map(|row| &row.value).eq(values))
+            }
             Self::Accepted { topic, isr } => sight.receipts.is_accepted_by(topic, *isr),
             Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
             Self::Preferred { topic: name } => topic(name).is_some_and(|topic| {
@@ -281,13 +297,13 @@ fn cells(topic: &TopicView) -> impl Iterator<Item = (i32, &CellView)> {
     led.flat_map(|(index, replica)| replica.cells.iter().map(move |cell| (index, cell)))
 }
 
-/// Partitions and offsets of the records whose transactions have this fate.
-fn fated(topic: Option<&TopicView>, fate: Fate) -> impl Iterator<Item = (i32, i64)> {
+/// The records whose transactions have this fate, with their partitions.
+fn fated(topic: Option<&TopicView>, fate: Fate) -> impl Iterator<Item = (i32, &CellView)> {
     let led = topic.into_iter().flat_map(|it| &it.partitions).filter_map(|it| Some((it.index, it.led()?)));
     led.flat_map(move |(index, replica)| {
         let meant =
             replica.cells.iter().filter(move |cell| !cell.is_marker() && replica.fate(cell) == Some(fate));
-        meant.map(move |cell| (index, cell.offset))
+        meant.map(move |cell| (index, cell))
     })
 }
 
@@ -335,6 +351,8 @@ impl fmt::Display for Goal {
             Self::Transacted { topic, records } => ("transacted", topic, records.to_string()),
             Self::ReadAborted { topic } => ("read-aborted", topic, String::new()),
             Self::PassedAborted { topic } => ("passed-aborted", topic, String::new()),
+            Self::Copied { topic, copy } => ("copied", topic, copy.clone()),
+            Self::Stored { store, values } => ("stored", store, values.join(" ")),
             Self::Skipped { group } => ("skipped", group, String::new()),
             Self::Offline { topic } => ("offline", topic, String::new()),
             Self::Lost { topic, records } => ("lost", topic, records.to_string()),
@@ -398,6 +416,11 @@ impl FromStr for Goal {
             "transacted" => Self::Transacted { topic: name, records: number(text, &mut words)? },
             "read-aborted" => Self::ReadAborted { topic: name },
             "passed-aborted" => Self::PassedAborted { topic: name },
+            "copied" => {
+                let copy = words.next().ok_or_else(|| format!("{text}: to which topic?"))?.to_owned();
+                Self::Copied { topic: name, copy }
+            }
+            "stored" => Self::Stored { store: name, values: words.by_ref().map(str::to_owned).collect() },
             "warned" => Self::Warned { word: name },
             "host-read" => Self::HostRead { topic: name },
             _ => return Err(format!("{text}: there is no goal `{verb}`")),

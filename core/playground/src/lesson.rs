@@ -339,6 +339,7 @@ impl Progress {
         let sight = &Sight {
             topics: &view.topics,
             groups: &view.groups,
+            applications: &view.applications,
             readings,
             receipts: &self.receipts,
             terminals,

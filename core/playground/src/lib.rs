@@ -13,6 +13,7 @@ mod goal;
 mod groups;
 mod history;
 mod inspect;
+mod job;
 mod lesson;
 mod losses;
 mod moments;
@@ -24,6 +25,7 @@ mod recording;
 mod session;
 mod shell;
 mod sim_command;
+mod streams;
 mod transactor;
 mod view;
 pub mod visitor;
@@ -48,6 +50,7 @@ use ottla_sim::{Network, World, WorldConfig};
 pub use recording::{Recorded, Recording, from_base64url, to_base64url};
 use serde::{Deserialize, Serialize};
 pub use session::{Session, TimelineView};
+pub use streams::view::{ApplicationView, RowView, StoreView, SubtopologyView, TaskView};
 pub use view::{
     BrokerView, CellView, EdgeView, EditorView, Fate, FlightView, GroupView, LineKind, LineView, MemberView,
     MessageKind, OffsetView, PartitionView, Place, ReplicaView, TerminalView, TopicView, Transactional, View,
@@ -319,7 +322,11 @@ impl Playground {
     pub fn view(&self) -> View {
         let progress = self.progress.as_ref().map(|progress| progress.view().clone());
         let cluster = match &self.elsewhere {
-            Some(view) => View { now_us: self.now_us(), ..view.clone() },
+            Some(view) => View {
+                now_us: self.now_us(),
+                applications: streams::view::applications(&self.world),
+                ..view.clone()
+            },
             None => view::of_cluster(&self.world, |_| true),
         };
         View { progress, losses: self.losses.view(), ..view::of(cluster, &self.world, &self.terminals) }

@@ -29,8 +29,8 @@ const START_LOOK_US: u64 = 20_000;
 
 /// Overrides of broker defaults: internal topics are small enough to draw, and groups do not wait
 /// three seconds for more members. Segments roll within seconds, so a visitor soon sees retention
-/// and compaction.
-const SETTINGS: [(&str, &str); 11] = [
+/// and compaction. The tasks of a dead Streams instance move after six seconds, not 45.
+const SETTINGS: [(&str, &str); 16] = [
     ("ottla.shards", "1"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
@@ -42,6 +42,11 @@ const SETTINGS: [(&str, &str); 11] = [
     ("log.cleaner.backoff.ms", "1000"),
     ("log.segment.delete.delay.ms", "1000"),
     ("ottla.log.reserve.bytes", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "500"),
+    ("group.streams.heartbeat.interval.ms", "1000"),
+    ("group.streams.min.heartbeat.interval.ms", "1000"),
+    ("group.streams.session.timeout.ms", "6000"),
+    ("group.streams.min.session.timeout.ms", "6000"),
 ];
 
 /// Sets up `brokers` machines, and waits until their brokers serve.

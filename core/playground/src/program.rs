@@ -6,8 +6,13 @@ use ottla_log::record::Compressors;
 use ottla_sim::{Program, ProgramEvent};
 use ottla_tools::{Output, Tool, ToolCx, ToolEvent};
 
+use crate::job::Job;
+
 /// Keys of `sim producer`. Letters cannot be taken for offsets, and these fill three partitions.
 const KEYS: [char; 7] = ['D', 'H', 'A', 'G', 'F', 'B', 'M'];
+/// Lines of `sim producer --words`.
+const ORDERS: [&str; 7] =
+    ["coffee latte", "tea bread", "coffee cake", "milk", "latte coffee", "tea", "cake latte"];
 const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means the time between subsequent \
     calls to poll() was longer than the configured max.poll.interval.ms\n";
 const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \
@@ -16,8 +21,7 @@ const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFaile
 /// A tool, and its output that is not printed yet.
 #[derive(Clone, Debug)]
 pub struct ToolProgram {
-    /// The tool.
-    pub tool: Tool,
+    pub job: Job,
     pub output: Output,
     /// It runs on Docker's host, where the names of containers do not resolve.
     pub is_on_host: bool,
@@ -31,7 +35,7 @@ pub struct ToolProgram {
 #[derive(Clone, Copy, Debug)]
 pub enum Script {
     /// Writes `rate` records a second.
-    Writes { rate: u32, written: usize },
+    Writes { rate: u32, written: usize, has_words: bool },
     /// Works on a record for longer than `max.poll.interval.ms`, and so has to leave its group.
     Overruns { poll_interval_ms: i64, work_ms: i64 },
     /// Has left its group, and still works on the record.
@@ -42,8 +46,8 @@ pub enum Script {
 
 impl ToolProgram {
     /// A tool by itself.
-    pub fn new(tool: Tool, is_on_host: bool) -> Self {
-        Self { tool, output: Output::default(), is_on_host, script: None, due: None }
+    pub fn new(job: Job, is_on_host: bool) -> Self {
+        Self { job, output: Output::default(), is_on_host, script: None, due: None }
     }
 
     /// `None` while it runs.
@@ -51,24 +55,26 @@ impl ToolProgram {
         match self.script {
             Some(Script::Left) => None,
             Some(Script::Failed) => Some(1),
-            _ => self.tool.exit_code(),
+            _ => self.job.exit_code(),
         }
     }
 
     fn follow_script(&mut self, now: Now, compressors: &Compressors) {
         let is_due = self.due.take_if(|due| *due <= now.monotonic).is_some();
-        let has_polled =
-            matches!(&self.tool, Tool::ConsoleConsumer(consumer) if !consumer.first_read().is_empty());
+        let has_polled = matches!(&self.job, Job::Tool(Tool::ConsoleConsumer(consumer)) if !consumer.first_read().is_empty());
         let cx = &mut ToolCx { now, compressors, output: &mut self.output };
         match self.script.filter(|_| self.due.is_none()) {
-            Some(Script::Writes { rate, written }) => {
-                self.tool
-                    .handle(cx, ToolEvent::Line(format!("{}:order-{written}", KEYS[written % KEYS.len()])));
-                self.script = Some(Script::Writes { rate, written: written + 1 });
+            Some(Script::Writes { rate, written, has_words }) => {
+                let line = match has_words {
+                    true => ORDERS[written % ORDERS.len()].to_owned(),
+                    false => format!("{}:order-{written}", KEYS[written % KEYS.len()]),
+                };
+                self.job.handle(cx, ToolEvent::Line(line));
+                self.script = Some(Script::Writes { rate, written: written + 1, has_words });
                 self.due = Some(Instant(now.monotonic.0 + 1_000_000 / u64::from(rate)));
             }
             Some(Script::Overruns { poll_interval_ms, work_ms }) if is_due => {
-                self.tool.handle(cx, ToolEvent::Interrupt);
+                self.job.handle(cx, ToolEvent::Interrupt);
                 self.output.stderr = POLL_EXPIRED.to_owned();
                 self.script = Some(Script::Left);
                 self.due = Some(now.monotonic.plus_ms(work_ms - poll_interval_ms));
@@ -97,17 +103,17 @@ impl Program for ToolProgram {
         if matches!(event, ToolEvent::Interrupt) {
             (self.script, self.due) = (None, None);
         }
-        self.tool.handle(&mut ToolCx { now, compressors, output: &mut self.output }, event);
+        self.job.handle(&mut ToolCx { now, compressors, output: &mut self.output }, event);
         self.follow_script(now, compressors);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let has_left = matches!(self.script, Some(Script::Left)) && self.tool.exit_code().is_some();
-        self.tool.deadline().filter(|_| !has_left).into_iter().chain(self.due).min()
+        let has_left = matches!(self.script, Some(Script::Left)) && self.job.exit_code().is_some();
+        self.job.deadline().filter(|_| !has_left).into_iter().chain(self.due).min()
     }
 
     fn take_effects(&mut self) -> Vec<LinkEffect> {
-        let mut effects = self.tool.take_effects();
+        let mut effects = self.job.take_effects();
         for effect in effects.iter_mut().filter(|_| self.is_on_host) {
             if let LinkEffect::Open { target, .. } = effect
                 && target.host.starts_with("kafka-")

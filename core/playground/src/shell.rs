@@ -7,13 +7,16 @@ mod files;
 mod help;
 mod processes;
 mod servers;
+mod streams;
 mod words;
 
 use std::collections::VecDeque;
 
+use ottla_protocol::Uuid;
 use ottla_sim::ProcessId;
 use ottla_tools::{DUMP_LOG, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolEvent, ZOOKEEPER_SHELL};
 
+pub use self::processes::client_process;
 use self::words::{Word, words};
 use super::files::Files;
 use super::nodes::CONFIG;
@@ -21,6 +24,7 @@ use super::program::ToolProgram;
 use super::receipts::Reading;
 use super::view::{EditorView, LineKind, LineView};
 use super::{Machines, sim_command};
+use crate::job::Job;
 
 /// Lines that a terminal keeps.
 const LINES_MAX: usize = 500;
@@ -34,8 +38,9 @@ const HOME: &str = "/";
 /// Records that a producer has waiting at most: the past is kept with all that waited.
 const WAITING_MAX: usize = 5_000;
 
-/// Tools that read disks, and the one that talks to ZooKeeper.
-const MORE_TOOLS: [&str; 3] = [DUMP_LOG, STORAGE, ZOOKEEPER_SHELL];
+const RUN_CLASS: &str = "kafka-run-class";
+/// Scripts that the shell starts in ways of their own.
+const MORE_TOOLS: [&str; 4] = [DUMP_LOG, RUN_CLASS, STORAGE, ZOOKEEPER_SHELL];
 const SERVER_SCRIPTS: [&str; 2] = ["kafka-server-start", "kafka-server-stop"];
 
 /// One terminal.
@@ -63,6 +68,8 @@ pub struct Terminal {
     arguments: Vec<String>,
     /// It is out of sight. Its readings still count for a lesson.
     is_closed: bool,
+    /// As in a `state.dir`: with it an instance aborts the transaction that its last run left open.
+    streams_process_id: Option<Uuid>,
 }
 
 impl Terminal {
@@ -83,6 +90,7 @@ impl Terminal {
             redirected: None,
             arguments: Vec::new(),
             is_closed: false,
+            streams_process_id: None,
         }
     }
 
@@ -155,7 +163,7 @@ impl Terminal {
     /// What stands before the next line.
     pub fn prompt(&self, world: &Machines) -> String {
         if let Some((id, _)) = &self.running {
-            let prompt = world.program(*id).and_then(|program| program.tool.prompt());
+            let prompt = world.program(*id).and_then(|program| program.job.tool()?.prompt());
             return prompt.unwrap_or_default().to_owned();
         }
         if self.inside { format!("broker1:{}$ ", self.shown_directory()) } else { "$ ".to_owned() }
@@ -204,7 +212,8 @@ impl Terminal {
 
     /// Whether the shell or its program is reading input now.
     fn listens(&self, world: &Machines) -> bool {
-        let reads = |id| world.program(id).is_some_and(|program| program.tool.reads_input());
+        let reads =
+            |id| world.program(id).and_then(|program| program.job.tool()).is_some_and(Tool::reads_input);
         self.editor.is_none() && self.process().is_none_or(reads)
     }
 
@@ -268,6 +277,7 @@ impl Terminal {
         let tool = name.strip_suffix(".sh").unwrap_or(name);
         match tool {
             STORAGE => return self.storage(world, files, arguments),
+            RUN_CLASS => return self.run_class(world, files, words),
             DUMP_LOG => return self.dump_log(world, arguments),
             ZOOKEEPER_SHELL => return self.run(world, files, tool, arguments),
             tool if TOOLS.contains(&tool) => return self.run(world, files, tool, arguments),
@@ -319,6 +329,7 @@ impl Terminal {
             "sim" if arguments.first().is_some_and(|word| word == "transaction") => {
                 self.transaction(world, &arguments[1..]);
             }
+            "sim" if arguments.first().is_some_and(|word| word == "streams") => self.example(world, words),
             "sim" => {
                 if let Err(reason) = sim_command::run(world, files, arguments) {
                     self.fail(2, &reason);
@@ -350,15 +361,15 @@ impl Terminal {
         }
         match ottla_tools::start(tool, arguments, &environment, world.rng()) {
             None => self.end(Exit::not_found(tool)),
-            Some(Ok(machine)) => self.spawn(world, tool, machine, arguments),
+            Some(Ok(machine)) => self.spawn(world, tool, Job::Tool(machine), arguments),
             Some(Err(exit)) => self.end(exit),
         }
     }
 
-    fn spawn(&mut self, world: &mut Machines, tool: &str, machine: Tool, arguments: &[String]) {
+    fn spawn(&mut self, world: &mut Machines, tool: &str, job: Job, arguments: &[String]) {
         // A real cluster has no hosts in this world, and its own names.
         let is_on_host = !self.inside && world.hosts().next().is_some();
-        let id = world.spawn(ToolProgram::new(machine, is_on_host));
+        let id = world.spawn(ToolProgram::new(job, is_on_host));
         self.arguments = arguments.to_vec();
         if self.ran.len() == PROGRAMS_MAX {
             self.ran.remove(0);
@@ -408,7 +419,7 @@ impl Terminal {
         if ended.is_none() && program.output.stdout.is_empty() && program.output.stderr.is_empty() {
             return None;
         }
-        if let Tool::ConsoleConsumer(consumer) = &program.tool {
+        if let Job::Tool(Tool::ConsoleConsumer(consumer)) = &program.job {
             let reading = Reading {
                 process: id,
                 is_on_host: program.is_on_host,

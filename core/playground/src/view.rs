@@ -28,7 +28,9 @@ use super::losses::LossView;
 use super::operation::process_id;
 use super::program::ToolProgram;
 use super::shell::Terminal;
+use super::streams::view::{ApplicationView, applications};
 use super::{Machines, frames};
+use crate::job::Job;
 
 /// Frames that are named at most.
 const FLIGHTS_MAX: usize = 200;
@@ -64,6 +66,8 @@ pub struct View {
     pub clients: Vec<ClientView>,
     /// Acknowledged records that are gone.
     pub losses: Vec<LossView>,
+    /// The Streams applications that run in terminals.
+    pub applications: Vec<ApplicationView>,
 }
 
 /// A broker.
@@ -359,7 +363,8 @@ pub fn name_of_topic(world: &Machines, id: Uuid) -> Option<String> {
 
 /// Its brokers, groups and topics, of these some.
 pub fn of_cluster(world: &Machines, is_wanted: impl Fn(&str) -> bool) -> View {
-    let mut view = View { now_us: world.now().monotonic.0, ..View::default() };
+    let mut view =
+        View { now_us: world.now().monotonic.0, applications: applications(world), ..View::default() };
     let newest = newest(world);
     let controller = active_controller(world);
     for (id, host) in world.hosts() {
@@ -491,8 +496,8 @@ fn view_replica(world: &Machines, topic: &TopicImage, index: i32, broker: i32) -
 
 /// How far consumers in terminals have come, beside what their groups have committed.
 fn view_positions<'a>(view: &mut View, programs: impl Iterator<Item = (ProcessId, &'a ToolProgram)>) {
-    let reading = programs.filter_map(|(_, program)| match &program.tool {
-        Tool::ConsoleConsumer(consumer) => Some((consumer.group(), consumer.positions())),
+    let reading = programs.filter_map(|(_, program)| match &program.job {
+        Job::Tool(Tool::ConsoleConsumer(consumer)) => Some((consumer.group(), consumer.positions())),
         _ => None,
     });
     for (group, positions) in reading {
@@ -649,7 +654,7 @@ pub fn read_cells(batches_of: &Bytes, from: i64, cells: &mut Vec<CellView>) -> O
             let shown = |bytes: Option<Bytes>| bytes.as_deref().filter(|_| marks.is_none()).map(text);
             cells.push(CellView {
                 offset: record.offset,
-                key: shown(record.key),
+                key: shown(record.key.map(without_window)),
                 value: shown(record.value).unwrap_or_default(),
                 transactional: header
                     .is_transactional()
@@ -667,7 +672,18 @@ fn cells_from(partition: &Partition<MemoryStore>) -> i64 {
     (log.log_end_offset() - CELLS_MAX).max(log.log_start_offset())
 }
 
-/// Bytes as text, cut short.
+/// Streams puts a window's times behind a key's text. They begin with a zero byte.
+fn without_window(key: Bytes) -> Bytes {
+    match key.iter().position(|byte| *byte == 0) {
+        Some(at @ 1..) if [8, 12, 16].contains(&(key.len() - at)) => key.slice(..at),
+        _ => key,
+    }
+}
+
+/// Bytes as text, cut short. Eight that begin with zeros are a `long`, such as a count.
 pub fn text(bytes: &[u8]) -> String {
+    if let Ok(long @ [0, 0, 0, ..]) = <[u8; 8]>::try_from(bytes) {
+        return i64::from_be_bytes(long).to_string();
+    }
     String::from_utf8_lossy(bytes).chars().take(VALUE_MAX).collect()
 }

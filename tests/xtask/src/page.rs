@@ -201,7 +201,8 @@ pub fn build_if_stale() -> Outcome {
 
 pub fn is_stale() -> bool {
     let built = modified(&Quality::Published.folder().join("index.html"));
-    let sources = ["web", "core", "www", "Trunk.toml", "Cargo.lock"].map(|name| newest(&root().join(name)));
+    let sources = ["web", "core", "streams/src", "www", "Trunk.toml", "Cargo.toml", "Cargo.lock"]
+        .map(|name| newest(&root().join(name)));
     built.is_none_or(|built| sources.iter().flatten().any(|source| *source > built))
 }
 

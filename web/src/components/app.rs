@@ -200,6 +200,8 @@ pub struct App {
     offered: Option<String>,
     /// The reason why the lesson's file was rejected.
     no_lesson: Option<String>,
+    /// The address held a recording that could not be read.
+    is_link_refused: bool,
     /// Nothing happened that was worth stopping at.
     is_quiet: bool,
     /// Terminals shown only by name until the visitor opens them.
@@ -262,7 +264,7 @@ impl Component for App {
             },
             settings,
             pane: match (settings.lesson, settings.tab) {
-                (0, Tab::Cluster) => Pane::Stage,
+                (0, tab) if tab == Tab::home(0, settings.setup) => Pane::Stage,
                 (0, _) => Pane::More,
                 _ => Pane::Steps,
             },
@@ -287,6 +289,7 @@ impl Component for App {
             own_lesson,
             offered: None,
             no_lesson: None,
+            is_link_refused: false,
             is_quiet: false,
             put_away: Vec::new(),
             puts_away: false,
@@ -319,6 +322,8 @@ impl Component for App {
         if !matches!(msg, Msg::Arrived(_) | Msg::Drawn(_) | Msg::Due | Msg::Room(..)) {
             self.rest.disturb(now_ms());
             self.is_quiet = false;
+            self.is_link_refused &=
+                !matches!(msg, Msg::Input(_) | Msg::Run(_) | Msg::Lesson(_) | Msg::Setup(_));
         }
         match msg {
             Msg::Arrived(arrival) => return self.arrived(ctx, arrival),
@@ -365,7 +370,7 @@ impl Component for App {
             Msg::Pane(pane) => {
                 self.pane = pane;
                 if pane == Pane::Stage && media(PHONE) {
-                    ctx.link().send_message(Msg::Tab(Tab::Cluster));
+                    ctx.link().send_message(Msg::Tab(self.home_tab()));
                 }
             }
             Msg::Tab(tab) => {
@@ -474,7 +479,7 @@ impl Component for App {
             }
             Msg::LessonFile(Some(text), is_begun) => self.send(&Command::Lesson { text, is_begun }),
             Msg::LessonFile(None, _) => {
-                self.go_without_lesson(format!("lessons/{}.json", self.settings.lesson))
+                self.go_without_lesson(format!("lessons/{}.json", self.settings.lesson));
             }
             Msg::Rewind(recording) => {
                 self.recording = Some((recording, Some(self.now_us)));
@@ -513,6 +518,10 @@ impl App {
 
     fn click(&self, message: Msg) -> Callback<MouseEvent> {
         emits(&self.calls.on_message, message)
+    }
+
+    fn home_tab(&self) -> Tab {
+        Tab::home(self.settings.lesson, self.settings.setup)
     }
 
     /// Virtual seconds per second.

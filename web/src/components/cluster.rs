@@ -7,13 +7,14 @@ use yew::prelude::*;
 use super::mirror::Mirror;
 use super::parts::{choice, element, emits, types, words};
 use super::steps::CREATE_TOPIC;
-use super::{broker, lane};
+use super::{broker, lane, reader};
 use crate::draw::{Flag, Hues, Px, Scale, readers, shorten};
 use crate::i18n::{Lang, Text};
 use crate::infra::document::set_variable;
 use crate::infra::seen::use_seen;
 use crate::layout::{Layout, NAME_MAX};
 use crate::playground::{Event, LossView, PartitionView, Subject, TopicView, View};
+use crate::readers::Reader;
 
 /// Of a topic with more partitions only those in sight are drawn.
 const DRAWN_PARTITIONS_MAX: usize = 24;
@@ -38,6 +39,7 @@ pub struct ClusterProps {
 pub fn Cluster(props: &ClusterProps) -> Html {
     let ClusterProps { lang, ref view, ref layout, .. } = *props;
     set_variable("--zoom", &Px(layout.zoom).to_string());
+    set_variable("--below", &format!("{}px", Px(layout.height - layout.foot)));
     set_variable("--tracks", &layout.tracks());
 
     let (mut columns, mut heads) = (Vec::new(), Vec::new());
@@ -58,6 +60,7 @@ pub fn Cluster(props: &ClusterProps) -> Html {
             layout.topics.iter().map(|(at, is_folded)| topic(props, &view.topics[*at], *is_folded)).collect(),
         ),
     };
+    let readers = Reader::all(view).map(|it| reader::row(props, &it)).collect();
     element(
         "div",
         if layout.is_stacked { "cluster stacked" } else { "cluster" },
@@ -65,6 +68,7 @@ pub fn Cluster(props: &ClusterProps) -> Html {
             element("div", "grid columns", columns),
             element("div", "grid heads", heads),
             topics,
+            element("div", "readers", readers),
             html! { <Mirror {lang} view={view.clone()} /> },
         ],
     )

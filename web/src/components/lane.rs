@@ -16,7 +16,7 @@ const CELL_TOP: f64 = 17.0;
 /// The upper edge of the flags, and the base line of the labels beside them.
 const FLAG: f64 = 55.0;
 const FOOT: f64 = 64.5;
-const HUES: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7"];
+pub const HUES: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7"];
 const LETTERS: [&str; 8] = [
     "letter",
     "letter on1",
@@ -64,6 +64,29 @@ pub fn replica(row: &Row, log: &ReplicaView, scale: &Scale) -> Html {
         is_fresh.then_some("fresh")
     );
     drawing(class, x + row.width, y + height, vec![element("g", "", title), group("", x, y, shapes)])
+}
+
+/// A record below the high watermark: its offset, and a text on the hue of its key.
+pub fn tile(offset: i64, text: &str, hue: usize, width: f64) -> Vec<Html> {
+    vec![
+        rect("box", [0.0, 0.0, width, 31.0], 3.0),
+        path(HUES[hue], "M.5 15.5h#v12.5q0 2.5-2.5 2.5H3q-2.5 0-2.5-2.5z", &[width - 1.0]),
+        label("offset", width / 2.0, 12.5, &offset.to_string()),
+        label(LETTERS[hue], width / 2.0, 27.5, text),
+    ]
+}
+
+/// Marks a cell.
+pub fn ring(width: f64) -> Html {
+    rect("ring", [0.0, 0.0, width, 31.0], 3.0)
+}
+
+/// The letters of a key, or without one the start of the value.
+pub fn cell_text(record: &CellView, width: f64) -> String {
+    match &record.key {
+        None if !record.value.is_empty() => fit(&record.value, width - 2.0).to_owned(),
+        key => letters(key.as_deref()),
+    }
 }
 
 fn badge(class: &'static str, x: f64, y: f64) -> Html {
@@ -192,26 +215,19 @@ impl Replica<'_> {
     fn cell(&self, x: f64, record: &CellView) -> Html {
         let (row, width, offset) = (self.row, self.scale.cell, record.offset);
         let (hue, is_committed) = (row.hues.hue(record.key.as_deref()), offset < self.log.high_watermark);
-        let text = match &record.key {
-            None if !record.value.is_empty() => fit(&record.value, width - 2.0).to_owned(),
-            key => letters(key.as_deref()),
-        };
+        let text = cell_text(record, width);
         let subject =
             Some(Subject::Record { topic: row.topic.clone(), partition: row.partition.index, offset });
-        let shapes = vec![
-            rect(if row.selected == subject { "box ring" } else { "box" }, [0.0, 0.0, width, 31.0], 3.0),
-            match is_committed {
-                true => path(HUES[hue], "M.5 15.5h#v12.5q0 2.5-2.5 2.5H3q-2.5 0-2.5-2.5z", &[width - 1.0]),
-                false => path(HUES[hue], "M2 28h#v2H2z", &[width - 4.0]),
-            },
-            label("offset", width / 2.0, 12.5, &offset.to_string()),
-            label(
-                LETTERS[if is_committed { hue } else { 0 }],
-                width / 2.0,
-                if is_committed { 27.5 } else { 26.0 },
-                &text,
-            ),
-        ];
+        let mut shapes = match is_committed {
+            true => tile(offset, &text, hue, width),
+            false => vec![
+                rect("box", [0.0, 0.0, width, 31.0], 3.0),
+                path(HUES[hue], "M2 28h#v2H2z", &[width - 4.0]),
+                label("offset", width / 2.0, 12.5, &offset.to_string()),
+                label("letter", width / 2.0, 26.0, &text),
+            ],
+        };
+        shapes.extend((row.selected == subject).then(|| ring(width)));
         let is_aborted = self.log.fate(record) == Some(Fate::Aborted);
         let cell = match (record.is_marker(), is_aborted) {
             (true, _) => {

@@ -96,6 +96,7 @@ fn client(pill: &Pill) -> Html {
 /// The name of the consumers' group, if they share one and leave room for it.
 fn group_name(props: &WireProps, ends: &Ends<'_>) -> Option<Html> {
     let groups: Vec<&String> = props.view.clients.iter().filter_map(|client| client.group.as_ref()).collect();
+    ends.clients.iter().find(|pill| pill.is_below)?;
     let name = shorten(groups.first().filter(|first| groups.iter().all(|other| other == *first))?, 24);
     let mut labels = Labels::new(props.layout.width);
     for pill in ends.clients.iter().filter(|pill| pill.is_below) {

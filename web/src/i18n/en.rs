@@ -25,6 +25,7 @@ pub fn text(key: Text) -> &'static str {
         Text::Hint => "Hint",
         Text::Solution => "Solution",
         Text::Again => "Start over",
+        Text::NoLink => "The link is cut short or from a newer version, so the page begins afresh.",
         Text::NoLesson => "This lesson could not be read",
         Text::StepsLead => {
             "Three real brokers run inside this tab. Press a command to type it into the terminal; Enter runs it."
@@ -236,6 +237,38 @@ pub fn text(key: Text) -> &'static str {
         Text::Running => "Running",
         Text::TerminalHeight => "Height of the terminals",
         Text::ByButton => "⏎ typed by the button",
+        Text::Streams => "Streams",
+        Text::ChapterStreams => "Stream processing",
+        Text::SetupStreams => "A word count",
+        Text::NoApplication => "No Streams application is running",
+        Text::NoApplicationWhy => {
+            "Start one to see its tasks and stores here. Type help streams for the commands."
+        }
+        Text::StartExample => "Start over with a word count",
+        Text::AllGoTo => "Every \"{0}\" goes to {1}",
+        Text::OneTaskHas => "so task {0} alone handles it",
+        Text::TasksWait => "Tasks are waiting for an instance",
+        Text::TopicMissing => "Waiting for the topic {0}",
+        Text::ApplicationRuns => "{0} is running",
+        Text::TaskCounts => "tasks: {0} · instances: {1}",
+        Text::KillInstance => "Kill instance {0}",
+        Text::AddInstance => "Add an instance",
+        Text::TopicOf => "topic · partitions: {0}",
+        Text::GathersKeys => "gathers each key",
+        Text::TaskEach => "a task per partition",
+        Text::Results => "Results",
+        Text::RestoresStore => "a changelog restores",
+        Text::Store => "store {0}",
+        Text::Restoring => "restoring",
+        Text::NoInstance => "no instance",
+        Text::CommitIt => "Commit transaction",
+        Text::AbortIt => "Abort",
+        Text::ReaderGets => "terminal {0} gets",
+        Text::Skips => "skip",
+        Text::Waits => "wait",
+        Text::Received => "Records received: {0}",
+        Text::WaitsAtLso => "Waits at the LSO",
+        Text::GotAborted => "Aborted among them: {0}",
         Text::Try => "Try",
     }
 }

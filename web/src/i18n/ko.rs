@@ -25,6 +25,7 @@ pub fn text(key: Text) -> &'static str {
         Text::Hint => "힌트",
         Text::Solution => "풀이 보기",
         Text::Again => "처음부터",
+        Text::NoLink => "링크가 잘렸거나 더 새로운 판에서 만든 것이어서 처음부터 시작합니다.",
         Text::NoLesson => "이 레슨을 읽지 못했습니다",
         Text::StepsLead => {
             "이 탭 안에서 진짜 broker 셋이 돌고 있습니다. 명령을 누르면 터미널에 입력되고, Enter로 실행합니다."
@@ -232,6 +233,38 @@ pub fn text(key: Text) -> &'static str {
         Text::Running => "실행 중",
         Text::TerminalHeight => "터미널 높이",
         Text::ByButton => "⏎ 버튼이 입력했습니다",
+        Text::Streams => "Streams",
+        Text::ChapterStreams => "스트림 처리하기",
+        Text::SetupStreams => "단어 세기",
+        Text::NoApplication => "실행 중인 Streams 애플리케이션이 없습니다",
+        Text::NoApplicationWhy => {
+            "애플리케이션을 실행하면 태스크와 저장소가 여기에 나옵니다. 명령은 help streams로 봅니다."
+        }
+        Text::StartExample => "단어 세기로 새로 시작",
+        Text::AllGoTo => "\"{0}\" 레코드는 모두 {1로} 갑니다",
+        Text::OneTaskHas => "그래서 태스크 {0이} 혼자 처리합니다",
+        Text::TasksWait => "태스크가 instance를 기다립니다",
+        Text::TopicMissing => "{0} 토픽을 기다립니다",
+        Text::ApplicationRuns => "{0이} 실행 중입니다",
+        Text::TaskCounts => "태스크 {0}개 · instance {1}개",
+        Text::KillInstance => "instance {0} 죽이기",
+        Text::AddInstance => "instance 추가",
+        Text::TopicOf => "토픽 · 파티션 {0}개",
+        Text::GathersKeys => "key별로 모으는 토픽",
+        Text::TaskEach => "파티션마다 태스크 하나",
+        Text::Results => "결과",
+        Text::RestoresStore => "changelog로 복구",
+        Text::Store => "저장소 {0}",
+        Text::Restoring => "복구 중",
+        Text::NoInstance => "맡은 instance 없음",
+        Text::CommitIt => "transaction commit",
+        Text::AbortIt => "중단",
+        Text::ReaderGets => "터미널 {0이} 받는 것",
+        Text::Skips => "건너뜀",
+        Text::Waits => "대기",
+        Text::Received => "레코드 {0}개를 받음",
+        Text::WaitsAtLso => "열린 transaction 앞(LSO)에서 대기",
+        Text::GotAborted => "중단된 {0}개까지 읽음",
         Text::Try => "해 볼 만한 명령",
     }
 }

@@ -6,6 +6,7 @@ use wasm_bindgen_futures::JsFuture;
 use web_sys::{UrlSearchParams, Window};
 
 use crate::i18n::Lang;
+use crate::lessons;
 use crate::playground::{from_base64url, to_base64url};
 use crate::setups::Setup;
 
@@ -40,16 +41,24 @@ pub enum Tab {
     SpaceTime,
     Groups,
     Wire,
+    Streams,
 }
 
 impl Tab {
     /// With their names in the address.
-    pub const ALL: [(Tab, &str); 4] = [
+    pub const ALL: [(Tab, &str); 5] = [
         (Tab::Cluster, "cluster"),
         (Tab::SpaceTime, "spacetime"),
         (Tab::Groups, "groups"),
+        (Tab::Streams, "streams"),
         (Tab::Wire, "wire"),
     ];
+
+    /// The picture that a lesson, or without one a start, is about.
+    pub fn home(lesson: u8, setup: Setup) -> Self {
+        let is_streams = lessons::is_about_streams(lesson) || (lesson, setup) == (0, Setup::Streams);
+        if is_streams { Self::Streams } else { Self::Cluster }
+    }
 
     pub fn tag(self) -> &'static str {
         Self::ALL.iter().find(|(tab, _)| *tab == self).map_or("", |(_, tag)| tag)
@@ -87,7 +96,11 @@ impl Settings {
         let setup = parameters().get("start").and_then(|tag| Setup::from_tag(&tag)).unwrap_or_default();
         let lesson = parameters().get("lesson").and_then(|lesson| lesson.parse().ok()).unwrap_or(0);
         let tab = parameters().get("tab").unwrap_or_default();
-        let tab = Tab::ALL.iter().find(|(_, tag)| *tag == tab).map(|(tab, _)| *tab).unwrap_or_default();
+        let tab = Tab::ALL
+            .iter()
+            .find(|(_, tag)| *tag == tab)
+            .map(|(tab, _)| *tab)
+            .unwrap_or(Tab::home(lesson, setup));
         let is_attached = parameters().has("attach");
         let is_presented = parameters().has("present");
         let lesson = if is_attached { 0 } else { lesson };
@@ -135,7 +148,11 @@ impl Settings {
             setup if setup == Setup::default() => String::new(),
             setup => format!("&start={}", setup.tag()),
         };
-        let tab = if self.tab == Tab::Cluster { String::new() } else { format!("&tab={}", self.tab.tag()) };
+        let tab = if self.tab == Tab::home(self.lesson, self.setup) {
+            String::new()
+        } else {
+            format!("&tab={}", self.tab.tag())
+        };
         let attach = if self.is_attached { "&attach" } else { "" };
         let replay = if self.reruns { "&replay" } else { "" };
         let present = if self.is_presented { "&present" } else { "" };

@@ -6,6 +6,7 @@ use ottla_tools::{Tool, ToolEvent};
 use super::Terminal;
 use crate::Machines;
 use crate::files::Files;
+use crate::job::Job;
 use crate::program::Script;
 use crate::transactor::Transactor;
 
@@ -18,16 +19,20 @@ const CONSUMER: &str = "--bootstrap-server localhost:9092 --from-beginning \
     --command-property enable.auto.commit=false --command-property session.timeout.ms=6000";
 /// It sends at once, and retries as an application's producer does.
 const PRODUCER: &str = "--bootstrap-server localhost:9092,localhost:9093,localhost:9094 \
-    --reader-property parse.key=true --reader-property key.separator=: \
     --command-property linger.ms=0 --command-property retries=2147483647";
+const WITH_KEYS: &str = "--reader-property parse.key=true --reader-property key.separator=:";
+/// Records without keys stay with a partition until a batch is full.
+const WITHOUT_KEYS: &str = "--command-property batch.size=1";
 const RATE_MAX: u32 = 100;
 const NOTES: &str = "--bootstrap-server localhost:9092 --topic exam-topic";
 
 impl Terminal {
-    /// `sim producer`: a console producer that writes records with keys by itself.
+    /// `sim producer`: a console producer that writes records by itself.
     pub(super) fn producer(&mut self, world: &mut Machines, files: &Files, options: &[String]) {
         let (mut arguments, mut rate) = (split(PRODUCER), Some(2));
-        let mut words = options.iter();
+        let has_words = options.iter().any(|word| word == "--words");
+        arguments.extend(split(if has_words { WITHOUT_KEYS } else { WITH_KEYS }));
+        let mut words = options.iter().filter(|word| *word != "--words");
         while let Some(word) = words.next() {
             match word.as_str() {
                 "--rate" => rate = words.next().and_then(|rate| rate.parse().ok()),
@@ -39,7 +44,7 @@ impl Terminal {
         };
         self.run(world, files, "kafka-console-producer", &arguments);
         if let Some(program) = self.process().and_then(|id| world.program_mut(id)) {
-            program.script = Some(Script::Writes { rate, written: 0 });
+            program.script = Some(Script::Writes { rate, written: 0, has_words });
         }
     }
 
@@ -70,7 +75,7 @@ impl Terminal {
         }
         self.run(world, files, "kafka-console-consumer", &arguments);
         if let Some(program) = self.process().and_then(|id| world.program_mut(id))
-            && let Tool::ConsoleConsumer(consumer) = &mut program.tool
+            && let Job::Tool(Tool::ConsoleConsumer(consumer)) = &mut program.job
         {
             consumer.takes_time(work_ms, commits_first);
             program.script = overruns.then_some(Script::Overruns { poll_interval_ms, work_ms });
@@ -89,7 +94,7 @@ impl Terminal {
             "Each line is a record. Type commit or abort to end the transaction.",
         );
         let transactor = Box::new(Transactor::new(topic, &id, world.rng().fork()));
-        self.spawn(world, "transactional-producer", Tool::Machine(transactor), options);
+        self.spawn(world, "transactional-producer", Job::Tool(Tool::Machine(transactor)), options);
     }
 
     /// `python SCRIPT` and `pip`: a console tool does the work of the two scripts of the notes.

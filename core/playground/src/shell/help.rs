@@ -24,11 +24,11 @@ const COMMANDS: [&str; 13] = [
 
 /// Pages by name: a command, and its purpose in Korean and English. Three lines fit every terminal.
 #[rustfmt::skip]
-const PAGES: [(&str, [(&str, &str, &str); 3]); 10] = [
+const PAGES: [(&str, [(&str, &str, &str); 3]); 11] = [
     ("", [
         ("help topics | records | groups", "토픽, 쓰기와 읽기, 그룹", "topics, records, groups"),
         ("help brokers | network | faults", "끄고 켜기, 장애 만들기", "stop, start, break things"),
-        ("help sim | files | tools", "부하, 파일, 모든 도구", "load, files, all tools"),
+        ("help sim | streams | files | tools", "부하, Streams, 파일, 도구", "load, Streams, files, tools"),
     ]),
     ("topics", [
         ("kafka-topics.sh --create --topic T", "토픽 만들기", "make a topic"),
@@ -64,6 +64,11 @@ const PAGES: [(&str, [(&str, &str, &str); 3]); 10] = [
         ("sim producer --topic T --rate 2", "계속 쓰기", "keep writing"),
         ("sim consumer --topic T --group G --work-ms 500", "천천히 읽기", "read slowly"),
         ("sim add broker", "broker 추가", "add a broker"),
+    ]),
+    ("streams", [
+        ("kafka-run-class.sh WordCountDemo", "quickstart의 단어 세기", "the quickstart's word count"),
+        ("sim streams", "join과 window 예제", "examples of joins and windows"),
+        ("kafka-streams-application-reset.sh", "처음부터 다시 처리하기", "process everything again"),
     ]),
     ("files", [
         ("ls, cd, pwd, cat, cp, rm, echo TEXT > FILE", "파일 다루기", "work with files"),

@@ -6,6 +6,7 @@ use ottla_tools::{Tool, ToolEvent};
 
 use super::Terminal;
 use crate::files::Files;
+use crate::job::Job;
 use crate::operation::{Operation, process_id};
 use crate::view::LineKind;
 use crate::{Machines, nodes};
@@ -27,8 +28,9 @@ impl Terminal {
             let file = if has('m') { format!(" {}", nodes::file(config)) } else { String::new() };
             self.print(LineKind::Out, &format!("{process} {name}{file}"));
         }
-        for (_, process, class) in clients(world) {
-            let package = if has('l') { "org.apache.kafka.tools." } else { "" };
+        for (id, process, class) in clients(world) {
+            let is_tool = world.program(id).is_some_and(|program| program.job.tool().is_some());
+            let package = if has('l') && is_tool { "org.apache.kafka.tools." } else { "" };
             self.print(LineKind::Out, &format!("{process} {package}{class}"));
         }
         let own = if has('l') { "jdk.jcmd/sun.tools.jps.Jps" } else { "Jps" };
@@ -93,16 +95,22 @@ impl Terminal {
     }
 }
 
+/// The number by which `kill` knows a terminal's program.
+pub fn client_process(id: ProcessId) -> u32 {
+    CLIENT_PROCESS + id.0
+}
+
 /// Tools that run, and the numbers of their processes.
-fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &'static str)> {
+fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &str)> {
     world.programs().map(|(id, program)| {
-        let class = match &program.tool {
-            Tool::Topics(_) => "TopicCommand",
-            Tool::ConsoleProducer(_) => "ConsoleProducer",
-            Tool::ConsoleConsumer(_) => "ConsoleConsumer",
-            Tool::Other(_) | Tool::Machine(_) => "Tool",
+        let class = match &program.job {
+            Job::Tool(Tool::Topics(_)) => "TopicCommand",
+            Job::Tool(Tool::ConsoleProducer(_)) => "ConsoleProducer",
+            Job::Tool(Tool::ConsoleConsumer(_)) => "ConsoleConsumer",
+            Job::Tool(_) => "Tool",
+            Job::Streams(instance) => &instance.class,
         };
-        (id, CLIENT_PROCESS + id.0, class)
+        (id, client_process(id), class)
     })
 }
 

@@ -3,16 +3,17 @@
 use yew::prelude::*;
 
 use super::{App, Msg};
-use crate::caption::{Caption, own_topics, written};
+use crate::caption::{Caption, open_transaction, own_topics, written};
 use crate::components::parts::{button, element, prose, words};
 use crate::components::steps::CREATE_TOPIC;
 use crate::i18n::Text;
-use crate::infra::address::OWN_LESSON;
-use crate::lessons;
+use crate::infra::address::{OWN_LESSON, Tab};
+use crate::lessons::{self, Step};
 use crate::link::Tempo;
 use crate::pace::ELECTION_US_MAX;
 use crate::playground::{Event, Lesson, MomentKind};
 use crate::setups::{Setup, victim};
+use crate::streams;
 
 /// Bars for the commands of a solution.
 const BARS_MAX: usize = 24;
@@ -30,9 +31,11 @@ impl App {
             sentence: lang.fill(sentence, &[]),
             numbers: lang.fill(numbers, &[]),
         };
+        let shows_streams = self.settings.tab == Tab::Streams && dead.is_none();
         let mut caption = match event {
             _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
             _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
+            _ if shows_streams => streams::caption(lang, view),
             None if is_first && dead.is_none() && view.brokers.len() == 3 => plain(Text::Alive, Text::Dare),
             _ => Caption::new(lang, view, event),
         };
@@ -43,6 +46,7 @@ impl App {
         let run = |class, name: &str, command: String| button(class, name, self.click(Msg::Run(command)));
         let next = match (dead, own_topics(view).next(), victim(view)) {
             _ if !is_free => None,
+            _ if shows_streams => Some(self.streams_action()),
             (Some(dead), ..) => Some(run(
                 "next go dare",
                 &lang.about_broker(Text::Revive, dead.id),
@@ -65,7 +69,9 @@ impl App {
         let actions = match self.tempo {
             Some(Tempo::Slow(_)) => vec![words("span", "tempo", lang.text(Text::SlowMotion))],
             Some(Tempo::Replaying) => vec![words("span", "tempo", lang.text(Text::Replaying))],
-            None => self.slowly(event).into_iter().chain(next).collect(),
+            None => self
+                .transaction_ends()
+                .unwrap_or_else(|| self.slowly(event).into_iter().chain(next).collect()),
         };
         // Counts of records change all the time: only events are read aloud.
         element(
@@ -73,6 +79,38 @@ impl App {
             "say",
             vec![sentence(&caption, event.is_some() || self.is_quiet), element("div", "actions", actions)],
         )
+    }
+
+    /// Kills one instance of several, or starts a second one.
+    fn streams_action(&self) -> Html {
+        let Some(application) = self.view.applications.first() else {
+            return button("next go", self.text(Text::StartExample), self.click(Msg::Setup(Setup::Streams)));
+        };
+        match application.instances[..] {
+            [_, .., (number, process)] => {
+                let name = self.settings.lang.fill(Text::KillInstance, &[&number]);
+                button("next kill", &name, self.click(Msg::Run(format!("kill -9 {process}"))))
+            }
+            _ => button(
+                "next go",
+                self.text(Text::AddInstance),
+                self.click(Msg::Run(application.command.clone())),
+            ),
+        }
+    }
+
+    /// The buttons that type `abort` and `commit` into a producer whose transaction is open.
+    fn transaction_ends(&self) -> Option<Vec<Html>> {
+        let terminal = open_transaction(&self.view)?;
+        let end = |class, name, line: &str| {
+            let step = Step { terminal, line: line.to_owned() };
+            button(
+                class,
+                self.text(name),
+                self.click(Msg::Follow { step, runs: true, steps: self.help.steps }),
+            )
+        };
+        Some(vec![end("next abort", Text::AbortIt, "abort"), end("next go", Text::CommitIt, "commit")])
     }
 
     /// The button that plays an election again, from the fault that led to it.

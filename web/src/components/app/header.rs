@@ -16,6 +16,7 @@ pub fn tab_name(tab: Tab) -> Text {
         Tab::Cluster => Text::Cluster,
         Tab::SpaceTime => Text::SpaceTime,
         Tab::Groups => Text::Groups,
+        Tab::Streams => Text::Streams,
         Tab::Wire => Text::Wire,
     }
 }
@@ -73,7 +74,7 @@ impl App {
     pub(super) fn dock(&self) -> Html {
         let panes = [
             (Pane::Steps, Text::Lessons),
-            (Pane::Stage, Text::Cluster),
+            (Pane::Stage, tab_name(self.home_tab())),
             (Pane::Terminal, Text::Terminal),
             (Pane::More, Text::More),
         ];

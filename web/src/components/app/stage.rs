@@ -10,6 +10,7 @@ use crate::caption::told;
 use crate::components::inspector::inspector;
 use crate::components::parts::{element, may_emit, region};
 use crate::components::scenes::scene;
+use crate::components::streams::Streams;
 use crate::components::{Cluster, Frames, Lag, SpaceTime, Wire};
 use crate::i18n::Text;
 use crate::infra::address::{Tab, media};
@@ -25,9 +26,9 @@ impl App {
     pub(super) fn page(&self) -> Html {
         let (lang, tab) = (self.settings.lang, self.settings.tab);
         let event = told(&self.timeline.moments, self.begun_us, self.now_us);
-        let alert = self.no_lesson.as_ref().map(|reason| {
-            html! { <p class="otherwise" role="alert">{ format!("{}: {reason}", lang.text(Text::NoLesson)) }</p> }
-        });
+        let alert = self.no_lesson.as_ref().map(|reason| format!("{}: {reason}", lang.text(Text::NoLesson)));
+        let alert = alert.or_else(|| self.is_link_refused.then(|| lang.fill(Text::NoLink, &[])));
+        let alert = alert.map(|text| html! { <p class="otherwise" role="alert">{ text }</p> });
         let is_drawn = !self.view.brokers.is_empty();
         let stage = vec![
             scene(lang, &self.state, &self.calls.on_message),
@@ -109,6 +110,9 @@ impl App {
             Tab::SpaceTime => html! { <SpaceTime {lang} {view} {history} {now_us} {selected} {on_select} /> },
             Tab::Groups => {
                 html! { <Lag {lang} {view} pasts={self.group_pasts.clone()} {now_us} {on_select} {on_type} /> }
+            }
+            Tab::Streams => {
+                html! { <Streams {lang} {view} room={self.room.clone()} hues={self.hues.clone()} {on_select} /> }
             }
             Tab::Wire => html! { <Frames {lang} {history} detail={self.detail.clone()} {on_select} /> },
         }

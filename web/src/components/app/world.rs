@@ -40,6 +40,9 @@ impl App {
     /// Another world, of a lesson or without one.
     pub(super) fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
         (self.settings.lesson, self.settings.reruns) = (lesson, false);
+        if [self.settings.tab, self.home_tab()].contains(&Tab::Streams) {
+            self.settings.tab = self.home_tab();
+        }
         self.pane = if lesson == 0 { Pane::Stage } else { Pane::Steps };
         self.is_playing |= !media(REDUCED_MOTION);
         (self.recording, self.lesson, self.no_lesson) = (None, None, None);
@@ -175,7 +178,8 @@ impl App {
             }
             // The link is of no use: the page begins as it would without one.
             Arrival::Report(Report::Refused) => {
-                self.recording = None;
+                (self.recording, self.is_link_refused) = (None, true);
+                self.is_playing = !media(REDUCED_MOTION);
                 self.begin(ctx);
             }
             Arrival::Report(Report::Lesson(lesson)) => {

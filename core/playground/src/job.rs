@@ -1,0 +1,51 @@
+//! [`Job`]: the two kinds of programs that a terminal runs.
+
+use ottla_base::time::Instant;
+use ottla_client::LinkEffect;
+use ottla_tools::{Tool, ToolCx, ToolEvent};
+
+use crate::streams::Instance;
+
+#[derive(Clone, Debug)]
+pub enum Job {
+    Tool(Tool),
+    Streams(Instance),
+}
+
+impl Job {
+    pub fn tool(&self) -> Option<&Tool> {
+        if let Self::Tool(tool) = self { Some(tool) } else { None }
+    }
+
+    pub fn instance(&self) -> Option<&Instance> {
+        if let Self::Streams(instance) = self { Some(instance) } else { None }
+    }
+
+    pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        match self {
+            Self::Tool(tool) => tool.handle(cx, event),
+            Self::Streams(instance) => instance.handle(cx, event),
+        }
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Tool(tool) => tool.deadline(),
+            Self::Streams(instance) => instance.deadline(),
+        }
+    }
+
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        match self {
+            Self::Tool(tool) => tool.take_effects(),
+            Self::Streams(instance) => instance.take_effects(),
+        }
+    }
+
+    pub fn exit_code(&self) -> Option<i32> {
+        match self {
+            Self::Tool(tool) => tool.exit_code(),
+            Self::Streams(instance) => instance.exit_code,
+        }
+    }
+}

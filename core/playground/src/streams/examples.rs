@@ -1,0 +1,150 @@
+//! `sim streams`: small applications whose options stand in for code that a learner would edit.
+
+use std::time::Duration;
+
+use ottla_streams::{
+    Bytes, Consumed, SessionWindows, SlidingWindows, StreamsBuilder, StreamsConfig, TimeWindows,
+};
+
+use super::Launch;
+
+const USAGE: &str = "\
+sim streams count --from T --to T
+sim streams copy --from T --to T [--crash]
+sim streams join --from T --table T --to T [--repartition N | --global]
+sim streams windows --from T --tumbling S | --hopping S --advance S | --sliding S | --session S
+Each takes --config KEY=VALUE.";
+const DAY_MS: i64 = 86_400_000;
+/// Events may be typed out of order.
+const GRACE: Duration = Duration::from_secs(3_600);
+/// Bounds the windows of one record, too.
+const SECONDS_MAX: u16 = 600;
+const PARTITIONS_MAX: u16 = 12;
+
+/// The options name the application, since a group refuses another topology than its own.
+pub fn launch(words: &[String]) -> Result<Launch, String> {
+    let (kind, options) = words.split_first().ok_or(USAGE)?;
+    let (options, builder) =
+        (&mut Options(options.iter().map(String::as_str).collect()), &StreamsBuilder::new());
+    let from = options.needed("--from")?;
+    let name = match kind.as_str() {
+        "count" => count(builder, from, options)?,
+        "copy" => copy(builder, from, options)?,
+        "join" => join(builder, from, options)?,
+        "windows" => windows(builder, from, options)?,
+        _ => return Err(USAGE.into()),
+    };
+    let crashes = kind == "copy" && options.flag("--crash");
+    let mut config =
+        StreamsConfig::new(&format!("{from}-{name}"), "localhost:9092,localhost:9093,localhost:9094")
+            .set("processing.guarantee", if kind == "copy" { "exactly_once_v2" } else { "at_least_once" })
+            .set("statestore.cache.max.bytes", 0)
+            .set("repartition.purge.interval.ms", 600_000)
+            .set("commit.interval.ms", 1_000);
+    if crashes {
+        // The open transaction stays in sight until the application starts again.
+        config = config.set("transaction.timeout.ms", 900_000);
+    }
+    while let Some(setting) = options.value("--config") {
+        let (key, value) = setting.split_once('=').ok_or("--config: KEY=VALUE is wanted")?;
+        config = config.set(key, value);
+    }
+    match options.0.first() {
+        Some(word) => Err(format!("{USAGE}\n{word} is not expected here")),
+        None => Ok(Launch { class: "StreamsExample".into(), topology: builder.build(), config, crashes }),
+    }
+}
+
+/// Unlike the quickstart's word count, it takes Hangul for letters.
+fn count(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
+    builder
+        .stream::<(), String>(from)
+        .flat_map_values(|_, line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+        .group_by(|_, word| word.clone())
+        .materialized("counts")
+        .named("count")
+        .count()
+        .to_stream()
+        .map_values(|_, count| count.unwrap_or(0).to_string())
+        .to(options.needed("--to")?);
+    Ok("count".into())
+}
+
+fn copy(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
+    builder.stream::<Option<Bytes>, Option<Bytes>>(from).to(options.needed("--to")?);
+    Ok("copy".into())
+}
+
+fn join(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
+    let (table, to) = (options.needed("--table")?, options.needed("--to")?);
+    let (stream, tables) = (builder.stream::<Option<String>, String>(from), builder.materialized(table));
+    let both = |value: &String, row: &String| format!("{value}→{row}");
+    if options.flag("--global") {
+        stream.named("join").join_global(&tables.global_table(table), |key, _| key.clone(), both).to(to);
+        return Ok("join-global".into());
+    }
+    let (stream, name) = match options.number("--repartition", PARTITIONS_MAX)? {
+        Some(count) => (stream.named("by-key").repartition(Some(count.into())), format!("join-{count}")),
+        None => (stream, "join".into()),
+    };
+    stream.join_table(&tables.table(table), both).to(to);
+    Ok(name)
+}
+
+/// Counts by key, in a store that is named after the kind of window.
+fn windows(builder: &StreamsBuilder, from: &str, options: &mut Options<'_>) -> Result<String, String> {
+    let kinds = ["--tumbling", "--hopping", "--sliding", "--session"];
+    let option = kinds.into_iter().find(|kind| options.0.contains(kind)).ok_or(USAGE)?;
+    let (kind, size) = (&option[2..], options.number(option, SECONDS_MAX)?.ok_or(USAGE)?);
+    // A value is a second of the day. As a second of 1970, retention would delete it at once.
+    let events = Consumed::<Option<String>, String>::from(from).timestamps(|event| {
+        let midnight = event.timestamp - event.timestamp % DAY_MS;
+        event.value.parse::<u16>().map_or(event.timestamp, |second| midnight + i64::from(second) * 1_000)
+    });
+    let events = builder.stream(events).group_by_key();
+    let (length, mut name) = (Duration::from_secs(size.into()), format!("{kind}-{size}"));
+    let mut advance = length;
+    if kind == "hopping" {
+        let seconds = options.number("--advance", size)?.ok_or("--advance is missing")?;
+        (advance, name) = (Duration::from_secs(seconds.into()), format!("{name}-{seconds}"));
+    }
+    match kind {
+        "sliding" => {
+            let windows = SlidingWindows::of_time_difference(length).grace(GRACE);
+            events.windowed_by(windows).materialized(kind).named("count").count();
+        }
+        "session" => {
+            let windows = SessionWindows::of_inactivity_gap(length).grace(GRACE);
+            events.windowed_by(windows).materialized(kind).named("count").count();
+        }
+        _ => {
+            let windows = TimeWindows::hopping(length, advance).grace(GRACE);
+            events.windowed_by(windows).materialized(kind).named("count").count();
+        }
+    }
+    Ok(name)
+}
+
+/// The words that no option has taken yet.
+struct Options<'a>(Vec<&'a str>);
+
+impl<'a> Options<'a> {
+    fn flag(&mut self, name: &str) -> bool {
+        self.0.extract_if(.., |word| *word == name).count() > 0
+    }
+
+    fn value(&mut self, name: &str) -> Option<&'a str> {
+        let at = self.0.windows(2).position(|pair| pair[0] == name)?;
+        self.0.drain(at..at + 2).next_back()
+    }
+
+    fn needed(&mut self, name: &str) -> Result<&'a str, String> {
+        self.value(name).ok_or_else(|| format!("{USAGE}\n{name} is missing"))
+    }
+
+    fn number(&mut self, name: &str, max: u16) -> Result<Option<u16>, String> {
+        let Some(word) = self.value(name) else { return Ok(None) };
+        let number = word.parse().ok().filter(|number| (1..=max).contains(number));
+        number.map(Some).ok_or_else(|| format!("{name}: a number from 1 to {max} is wanted"))
+    }
+}

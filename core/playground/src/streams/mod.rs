@@ -1,0 +1,127 @@
+//! [`Instance`]: a Streams application as the program of a terminal.
+
+pub mod examples;
+#[cfg(test)]
+mod tests;
+pub mod view;
+
+use std::sync::Arc;
+
+use ottla_base::rng::Rng;
+use ottla_base::time::Instant;
+use ottla_client::{LinkEffect, LinkEvent};
+use ottla_protocol::Uuid;
+use ottla_streams::runtime::StreamThread;
+use ottla_streams::state::InMemory;
+use ottla_streams::{State, StreamsConfig, Topology};
+use ottla_tools::{ToolCx, ToolEvent};
+
+/// Every checkpoint of the timeline holds a copy of each thread.
+const THREADS_MAX: u64 = 8;
+const KILLED: i32 = 137;
+
+/// An application before it runs.
+#[derive(Debug)]
+pub struct Launch {
+    /// Its name for `jps`.
+    pub class: String,
+    pub topology: Topology,
+    pub config: StreamsConfig,
+    /// It dies between its first output and the commit of that.
+    pub crashes: bool,
+}
+
+#[derive(Debug)]
+pub struct Instance {
+    pub class: String,
+    /// The line that starts another one.
+    pub command: String,
+    /// Counted from one within its application.
+    pub number: u8,
+    threads: Vec<StreamThread>,
+    crashes: bool,
+    pub exit_code: Option<i32>,
+}
+
+impl Instance {
+    pub fn start(launch: Launch, command: String, process_id: Uuid, rng: &mut Rng) -> Result<Self, String> {
+        let Launch { class, topology, config, crashes } = launch;
+        let threads =
+            StreamThread::of_instance(topology, &config, process_id, Arc::new(InMemory::default()), rng)
+                .map_err(|error| error.to_string())?;
+        if threads.len() as u64 > THREADS_MAX {
+            return Err(format!("num.stream.threads: at most {THREADS_MAX} in a tab"));
+        }
+        Ok(Self { class, command, number: 1, threads, crashes, exit_code: None })
+    }
+
+    pub fn application_id(&self) -> &str {
+        self.threads[0].application_id()
+    }
+
+    pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        match event {
+            _ if self.exit_code.is_some() => return,
+            ToolEvent::Link(mut event) => {
+                let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
+                    &mut event;
+                let thread = (link.0 % THREADS_MAX) as usize;
+                link.0 /= THREADS_MAX;
+                self.threads[thread].receive(event);
+            }
+            ToolEvent::Interrupt => self.close(),
+            ToolEvent::Line(_) | ToolEvent::EndOfInput | ToolEvent::Tick => {}
+        }
+        for thread in &mut self.threads {
+            thread.tick(cx.now, cx.compressors);
+            for event in thread.take_events() {
+                cx.output.stdout.push_str(&format!("{}: {event}\n", thread.application_id()));
+            }
+        }
+        let failure = self.threads.iter().find_map(|thread| thread.outcome()?.err());
+        if self.crashes && self.threads.iter().any(StreamThread::awaits_commit) {
+            // The request for the commit never leaves.
+            self.take_effects();
+            cx.output.stderr.push_str("Killed\n");
+            self.exit_code = Some(KILLED);
+        } else if self.threads.iter().all(|thread| thread.outcome().is_some()) {
+            self.exit_code = Some(failure.is_some().into());
+            cx.output.stderr.extend(failure.map(|error| format!("ERROR {error}\n")));
+        } else if failure.is_some() {
+            self.close();
+        }
+    }
+
+    /// A thread that is told twice would ask for a tick at once, and the clock would stand still.
+    fn close(&mut self) {
+        let open = self.threads.iter_mut().filter(|thread| thread.state() != State::Closing);
+        open.for_each(StreamThread::close);
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        self.threads.iter().filter_map(StreamThread::deadline).min()
+    }
+
+    /// The lowest digit of a link's id names its thread.
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        let mut effects = Vec::new();
+        for (number, thread) in (0..).zip(&mut self.threads) {
+            for mut effect in thread.take_effects() {
+                let (LinkEffect::Open { link, .. }
+                | LinkEffect::Send { link, .. }
+                | LinkEffect::Close { link }) = &mut effect;
+                link.0 = link.0 * THREADS_MAX + number;
+                effects.push(effect);
+            }
+        }
+        effects
+    }
+}
+
+impl Clone for Instance {
+    fn clone(&self) -> Self {
+        let threads =
+            StreamThread::fork(&self.threads).expect("it has only the DSL's processors, and no files");
+        Self { threads, class: self.class.clone(), command: self.command.clone(), ..*self }
+    }
+}

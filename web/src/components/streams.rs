@@ -1,0 +1,224 @@
+//! The Streams tab: a partition is a column, and records pass downwards through topics and tasks.
+
+use std::rc::Rc;
+
+use yew::prelude::*;
+
+use super::lane::{ring, tile};
+use super::parts::{drawing, element, emits, label, path, rect, target, words};
+use super::task::task;
+use crate::caption::own_topics;
+use crate::draw::{Hues, Px, fit, mono_width, shorten, text_width};
+use crate::i18n::{Lang, Text};
+use crate::infra::document::set_variable;
+use crate::layout::{NARROW, Room};
+use crate::playground::{ApplicationView, Fate, Subject, SubtopologyView, View};
+use crate::streams::{self, crossing, is_between, partitions, task_count};
+use crate::wire::Line;
+
+/// As in `streams.css`: the rows' names with the margins, and the gap between two columns.
+const AROUND: f64 = 204.0;
+const GAP: f64 = 16.0;
+/// Narrower columns wrap instead, without wires. The picture grows while they stay wide.
+const COLUMN_MIN: f64 = 150.0;
+const COLUMN_WIDE: f64 = 340.0;
+/// The height of a word count.
+const HEIGHT: f64 = 440.0;
+const COLUMNS_MAX: usize = 24;
+const HEAD: &str = "m-4-6l4 6 4-6";
+
+#[derive(Debug, Properties, PartialEq)]
+pub struct StreamsProps {
+    pub lang: Lang,
+    pub view: Rc<View>,
+    pub room: Room,
+    pub hues: Rc<Hues>,
+    pub on_select: Callback<Option<Subject>>,
+}
+
+#[component]
+pub fn Streams(props: &StreamsProps) -> Html {
+    let StreamsProps { lang, ref view, ref room, .. } = *props;
+    let sheet = Sheet::new(props);
+    let mut parts: Vec<Html> = view.applications.iter().map(|it| sheet.application(it)).collect();
+    if parts.is_empty() {
+        parts.extend(own_topics(view).map(|topic| sheet.topic(&topic.name, None)));
+        parts.push(words("p", "vacant", lang.text(Text::NoApplicationWhy)));
+    }
+    // The keyboard scrolls only a picture that can have the focus.
+    html! { <div class={classes!("streams", (room.width < NARROW).then_some("narrow"))} tabindex="0">{ for parts }</div> }
+}
+
+/// The picture while it is drawn.
+struct Sheet<'a> {
+    props: &'a StreamsProps,
+    width: f64,
+    column: f64,
+    wraps: bool,
+}
+
+impl<'a> Sheet<'a> {
+    fn new(props: &'a StreamsProps) -> Self {
+        let StreamsProps { view, room, .. } = props;
+        let parts = view.applications.iter().flat_map(|it| &it.subtopologies);
+        let used =
+            parts.flat_map(|it| it.sources.iter().chain(&it.outputs)).map(|name| partitions(view, name));
+        let count =
+            used.max().or(own_topics(view).map(|it| it.partitions.len()).max()).unwrap_or(1).max(1) as f64;
+        let zoom = (room.width / (AROUND + COLUMN_WIDE * count.max(2.0))).min(room.height / HEIGHT);
+        let zoom = (zoom.clamp(1.0, if room.is_presented { 2.4 } else { 1.3 }) * 10.0).floor() / 10.0;
+        let width =
+            (room.width / zoom - if room.width < NARROW { 2.0 * GAP } else { AROUND }).max(COLUMN_MIN);
+        let abreast = ((width + GAP) / (COLUMN_MIN + GAP)).floor().min(count);
+        let column = ((width + GAP) / abreast - GAP).floor();
+        set_variable("--zoom", &Px(zoom).to_string());
+        set_variable("--tracks", &format!("repeat({}, {}px)", Px(abreast), Px(column)));
+        Self { props, width, column, wraps: abreast < count }
+    }
+
+    fn application(&self, it: &ApplicationView) -> Html {
+        let StreamsProps { lang, ref view, ref hues, .. } = *self.props;
+        let mut rows = vec![words("h3", if view.applications.len() > 1 { "" } else { "unseen" }, &it.id)];
+        for part in &it.subtopologies {
+            // A repartition topic stands right under the tasks that write it.
+            for is_first in [true, false] {
+                let sources = part.sources.iter().filter(|name| is_between(it, name) == is_first);
+                rows.extend(sources.map(|name| self.topic(name, Some(part))));
+            }
+            let (count, name) = (task_count(view, part), format!("sub-topology {}", part.id));
+            rows.push(self.arrows(count));
+            rows.push(tier(&name, lang.text(Text::TaskEach), count, &|at| task(lang, hues, part, at)));
+            let (onward, results): (Vec<_>, Vec<_>) =
+                part.outputs.iter().partition(|name| is_between(it, name));
+            if !results.is_empty() {
+                rows.extend([self.arrows(count), self.results(&results)]);
+            }
+            rows.extend(onward.iter().map(|name| self.shuffle(part, name)));
+        }
+        element("section", "", rows)
+    }
+
+    fn topic(&self, name: &str, reader: Option<&SubtopologyView>) -> Html {
+        let (lang, count) = (self.props.lang, partitions(&self.props.view, name));
+        let (title, about) = match name.ends_with("-repartition") {
+            true => ("repartition", Text::GathersKeys),
+            false => (name, Text::TopicOf),
+        };
+        tier(title, &lang.fill(about, &[&count]), count, &|at| {
+            let positions = reader.and_then(|part| streams::task(part, at)?.positions.as_ref());
+            let next = positions.and_then(|all| all.iter().find(|(topic, _)| topic == name));
+            self.lane(name, at, self.column, next.map(|(_, next)| *next))
+        })
+    }
+
+    /// Output topics and changelogs, side by side where there is room.
+    fn results(&self, names: &[&String]) -> Html {
+        let StreamsProps { lang, ref view, .. } = *self.props;
+        let is_changelog = |name: &str| name.ends_with("-changelog");
+        let are_halved = names.len() > 1 && self.column >= COLUMN_WIDE;
+        let width = if are_halved { (self.column - GAP) / 2.0 } else { self.column };
+        let count = names.iter().map(|name| partitions(view, name)).max().unwrap_or(0);
+        let about =
+            if names.iter().any(|name| is_changelog(name)) { lang.text(Text::RestoresStore) } else { "" };
+        tier(lang.text(Text::Results), about, count, &|at| {
+            let lanes = names.iter().filter(|name| at < partitions(view, name)).map(|name| {
+                let title = if is_changelog(name) { "changelog" } else { name };
+                let title = words("code", "", &shorten(title, (width / mono_width(1)) as usize));
+                element("div", "", vec![title, self.lane(name, at, width, None)])
+            });
+            element("div", "results", lanes.collect())
+        })
+    }
+
+    /// The newest records that fit. The one before `next` is the last that its task has processed.
+    fn lane(&self, topic: &str, at: usize, width: f64, next: Option<i64>) -> Html {
+        let StreamsProps { view, hues, on_select, .. } = self.props;
+        let Some(log) = streams::topic(view, topic).and_then(|it| it.partitions.get(at)?.led()) else {
+            return Html::default();
+        };
+        let (mut shown, mut left) = (Vec::new(), width - 36.0);
+        for cell in log.cells.iter().rev().filter(|it| !it.is_marker() && it.offset < log.high_watermark) {
+            let text = match &cell.key {
+                Some(key) if *key != cell.value => format!("{key} {}", cell.value),
+                _ => cell.value.clone(),
+            };
+            let text = fit(&text, (width - 46.0).min(130.0)).to_owned();
+            let wide = text_width(&text).max(mono_width(cell.offset.to_string().len())) + 6.0;
+            left -= wide + 2.5;
+            if left < 0.0 {
+                break;
+            }
+            shown.push((cell, text, wide));
+        }
+        let last = shown.iter().map(|(cell, ..)| cell.offset).find(|offset| Some(*offset) < next);
+        let (mut cells, mut x) = (Vec::new(), 6.0);
+        for (cell, text, wide) in shown.into_iter().rev() {
+            let mut shapes = tile(cell.offset, &text, hues.hue(cell.key.as_deref()), wide);
+            shapes.extend((last == Some(cell.offset)).then(|| ring(wide)));
+            shapes.extend(
+                (log.fate(cell) == Some(Fate::Aborted)).then(|| path("strike", "M0 31L# 0", &[wide])),
+            );
+            let subject =
+                Subject::Record { topic: topic.to_owned(), partition: at as i32, offset: cell.offset };
+            let shapes = vec![element("g", "cell", shapes)];
+            cells.push(target(
+                cell.offset as u64,
+                Classes::new(),
+                (x, 5.0),
+                shapes,
+                emits(on_select, Some(subject)),
+            ));
+            x += wide + 2.5;
+        }
+        let shapes = vec![
+            rect("lane", [0.5, 0.5, width - 1.0, 40.0], 5.0),
+            element("g", "", cells),
+            path("hw", "M# 1v39", &[x]),
+            label("strong end", width - 6.0, 25.0, &format!("P{at}")),
+        ];
+        drawing(Classes::new(), width, 41.0, shapes)
+    }
+
+    fn middle(&self, column: usize) -> f64 {
+        (self.column + GAP) * column as f64 + self.column / 2.0
+    }
+
+    fn wires(&self, height: f64, shapes: Vec<Html>) -> Html {
+        if self.wraps { Html::default() } else { drawing(classes!("flow"), self.width, height, shapes) }
+    }
+
+    fn arrows(&self, count: usize) -> Html {
+        self.wires(
+            16.0,
+            (0..count).map(|at| path("rail", &format!("M# 0v15{HEAD}"), &[self.middle(at)])).collect(),
+        )
+    }
+
+    /// Every task may write to every partition. The way of the newest record lights up.
+    fn shuffle(&self, writer: &SubtopologyView, topic: &str) -> Html {
+        let view = &self.props.view;
+        let way = |class, from: usize, to: usize| {
+            let (a, b) = (self.middle(from), self.middle(to));
+            path(class, &(Line(vec![(a, 0.0), (a, 21.0), (b, 21.0), (b, 37.0)]).path() + HEAD), &[])
+        };
+        let mut shapes: Vec<Html> = (0..task_count(view, writer)).map(|from| way("rail", from, 0)).collect();
+        shapes.extend((0..partitions(view, topic)).map(|to| way("rail", 0, to)));
+        if let Some(it) = crossing(view, writer, topic) {
+            let (text, x) = (format!("{} → P{}", fit(it.key, 80.0), it.to), self.middle(it.from));
+            let (class, x) = if x > self.width / 2.0 { ("news end", x - 8.0) } else { ("news", x + 8.0) };
+            shapes.extend([way("trail", it.from, it.to), label(class, x, 15.0, &text)]);
+        }
+        self.wires(38.0, shapes)
+    }
+}
+
+/// A row of the picture: its name, then one part for each partition.
+fn tier(title: &str, about: &str, count: usize, part: &dyn Fn(usize) -> Html) -> Html {
+    let name = element("p", "", vec![words("b", "", title), words("span", "", about)]);
+    let more = (count > COLUMNS_MAX).then(|| words("p", "", "…"));
+    element(
+        "div",
+        "tier",
+        vec![name, element("div", "", (0..count.min(COLUMNS_MAX)).map(part).chain(more).collect())],
+    )
+}

@@ -1,0 +1,62 @@
+//! [`Reader`]: the records of a transactional log that one console consumer has got.
+
+use crate::playground::{CellView, ClientView, Fate, PartitionView, PositionView, ReplicaView, View};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Reader<'a> {
+    pub client: &'a ClientView,
+    pub position: &'a PositionView,
+    pub partition: &'a PartitionView,
+    pub log: &'a ReplicaView,
+    /// Offsets.
+    pub printed: &'a [i64],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    Received,
+    Skipped,
+    Awaited,
+}
+
+impl<'a> Reader<'a> {
+    /// `None` unless the client reads a single partition, which holds transactions.
+    pub fn of(view: &'a View, client: &'a ClientView) -> Option<Self> {
+        let (printed, position) = (client.printed.as_ref()?, client.positions.first()?);
+        let topic = view.topics.iter().find(|topic| topic.name == position.topic && !topic.internal)?;
+        let partition = topic.partitions.iter().find(|one| one.index == position.partition)?;
+        let log = partition.led().filter(|log| log.cells.iter().any(|cell| cell.transactional.is_some()))?;
+        Some(Self { client, position, partition, log, printed })
+    }
+
+    pub fn all(view: &'a View) -> impl Iterator<Item = Self> {
+        view.clients.iter().filter_map(|client| Self::of(view, client))
+    }
+
+    /// `None` for a marker, and for a record from before the consumer began.
+    pub fn delivery(&self, cell: &CellView) -> Option<Delivery> {
+        match cell.offset {
+            _ if cell.is_marker() => None,
+            offset if self.printed.contains(&offset) => Some(Delivery::Received),
+            _ if self.client.is_read_committed && self.is_aborted(cell) => Some(Delivery::Skipped),
+            offset => (offset >= self.position.next).then_some(Delivery::Awaited),
+        }
+    }
+
+    /// The aborted records that it has printed, among the newest.
+    pub fn aborted(&self) -> usize {
+        self.log
+            .cells
+            .iter()
+            .filter(|cell| self.is_aborted(cell) && self.printed.contains(&cell.offset))
+            .count()
+    }
+
+    pub fn waits(&self) -> bool {
+        self.client.is_read_committed && self.log.last_stable_offset < self.log.high_watermark
+    }
+
+    fn is_aborted(&self, cell: &CellView) -> bool {
+        self.log.fate(cell) == Some(Fate::Aborted)
+    }
+}

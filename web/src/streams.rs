@@ -1,0 +1,92 @@
+//! The Streams tab, apart from its rendering: its sentence, and the records that it marks.
+
+use crate::caption::Caption;
+use crate::draw::shorten;
+use crate::i18n::{Lang, Text};
+use crate::playground::{ApplicationView, CellView, SubtopologyView, TaskView, TopicView, View};
+
+/// The newest record of a topic between two subtopologies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Crossing<'a> {
+    pub key: &'a str,
+    /// The partition of the task that wrote it.
+    pub from: usize,
+    pub to: usize,
+}
+
+pub fn topic<'a>(view: &'a View, name: &str) -> Option<&'a TopicView> {
+    view.topics.iter().find(|topic| topic.name == name)
+}
+
+pub fn partitions(view: &View, name: &str) -> usize {
+    topic(view, name).map_or(0, |topic| topic.partitions.len())
+}
+
+/// The newest records of a partition, as its leader has them.
+pub fn cells<'a>(view: &'a View, name: &str, partition: usize) -> &'a [CellView] {
+    topic(view, name).and_then(|topic| topic.partitions.get(partition)?.led()).map_or(&[], |log| &log.cells)
+}
+
+/// There is one for each partition of the largest source.
+pub fn task_count(view: &View, part: &SubtopologyView) -> usize {
+    part.sources.iter().map(|name| partitions(view, name)).max().unwrap_or(0)
+}
+
+pub fn task(part: &SubtopologyView, partition: usize) -> Option<&TaskView> {
+    part.tasks.iter().find(|task| task.partition as usize == partition)
+}
+
+/// Whether the application both writes and reads a topic.
+pub fn is_between(application: &ApplicationView, topic: &String) -> bool {
+    let parts = || application.subtopologies.iter();
+    parts().any(|it| it.outputs.contains(topic)) && parts().any(|it| it.sources.contains(topic))
+}
+
+/// A record keeps its input's timestamp. `None` unless just one task has an input of that time.
+pub fn crossing<'a>(view: &'a View, writer: &SubtopologyView, name: &str) -> Option<Crossing<'a>> {
+    let last = |to| Some((to, cells(view, name, to).iter().rfind(|cell| !cell.is_marker())?));
+    let (to, cell) = (0..partitions(view, name)).filter_map(last).max_by_key(|(_, cell)| cell.timestamp)?;
+    let mut writers = (0..task_count(view, writer)).filter(|from| {
+        let mut inputs = writer.sources.iter().flat_map(|source| cells(view, source, *from));
+        inputs.any(|input| input.timestamp == cell.timestamp)
+    });
+    let from = writers.next().filter(|_| writers.next().is_none())?;
+    Some(Crossing { key: cell.key.as_ref()?, from, to })
+}
+
+/// Tells of the application that was started last.
+pub fn caption(lang: Lang, view: &View) -> Caption {
+    let (sentence, numbers) = match view.applications.first() {
+        Some(application) => of_application(lang, view, application),
+        None => (lang.fill(Text::NoApplication, &[]), String::new()),
+    };
+    Caption { sentence, numbers }
+}
+
+fn of_application(lang: Lang, view: &View, it: &ApplicationView) -> (String, String) {
+    let parts = || it.subtopologies.iter();
+    let mut sources = parts().flat_map(|part| &part.sources);
+    if let Some(name) = sources.find(|name| topic(view, name).is_none() && !is_between(it, name)) {
+        return (lang.fill(Text::TopicMissing, &[name]), String::new());
+    }
+    let tasks = parts().flat_map(|part| (0..task_count(view, part)).map(move |at| (part, at)));
+    let orphans = tasks.clone().filter(|(part, at)| task(part, *at).is_none());
+    let orphans: Vec<_> = orphans.map(|(part, at)| format!("{}_{at}", part.id)).collect();
+    if !orphans.is_empty() {
+        return (lang.fill(Text::TasksWait, &[]), shorten(&orphans.join(" "), 24));
+    }
+    // A store's first key seldom changes, so the sentence can be read.
+    let gathered = tasks.clone().filter(|(part, _)| part.sources.iter().any(|name| is_between(it, name)));
+    let mut keys =
+        gathered.filter_map(|(part, at)| Some((part.id, at, task(part, at)?.stores.first()?.rows.first()?)));
+    match keys.next() {
+        Some((id, at, row)) => (
+            lang.fill(Text::AllGoTo, &[&shorten(&row.key, 16), &format!("P{at}")]),
+            lang.fill(Text::OneTaskHas, &[&format!("{id}_{at}")]),
+        ),
+        None => (
+            lang.fill(Text::ApplicationRuns, &[&shorten(&it.id, 28)]),
+            lang.fill(Text::TaskCounts, &[&tasks.count(), &it.instances.len()]),
+        ),
+    }
+}
