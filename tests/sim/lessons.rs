@@ -12,7 +12,8 @@ const THINKS_US: u64 = 300_000_000;
 /// answered to each lesson; false where there is none.
 pub fn print_all() -> bool {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../www/lessons");
-    let lessons = (1..).map_while(|number| {
+    // Some numbers have no lesson.
+    let lessons = (1..u8::MAX).filter_map(|number| {
         let text = std::fs::read_to_string(folder.join(format!("{number}.json"))).ok()?;
         Some((number, Lesson::parse(&text)))
     });
