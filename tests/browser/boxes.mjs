@@ -148,7 +148,7 @@ const SCENES = {
   transactions: [{}, async (page) => {
     await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic payments --replica-assignment 1`);
     for (const line of ["sim transaction --topic payments", "M-30", "J+30", "commit", "M-50", "J+50", "abort", "M-20", "J+20"]) await type(page, line);
-    await page.locator(".cell").filter({ hasText: "J+20" }).waitFor();
+    await counts(page, { ".cell": 8 });
     await page.locator(".transaction.open").waitFor();
     await page.locator(".aborted").first().waitFor();
     for (const [at, level] of ["read_committed", "read_uncommitted"].entries()) {
@@ -157,6 +157,7 @@ const SCENES = {
       await type(page, `kafka-console-consumer.sh --bootstrap-server ${BROKER} --topic payments --from-beginning --isolation-level ${level}`);
     }
     await counts(page, { ".received": 8, ".skipped": 2, ".held": 2 });
+    await page.locator(".cell").filter({ hasText: "J+20" }).waitFor();
     await look(page, "transactions");
     await page.locator(".say .go").click();
     await counts(page, { ".received": 10, ".skipped": 2, ".held": 0 });

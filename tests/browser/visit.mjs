@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { BROKER, DIST, HANGS, LAPTOP, ROOT, launch, open, says, type } from "./page.mjs";
+import { BROKER, DIST, HANGS, LAPTOP, ROOT, input, launch, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
@@ -16,6 +16,8 @@ async function commandAndKill(browser, url) {
   page.setDefaultTimeout(HANGS);
   await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic safe-topic --replication-factor 3 --partitions 1`);
   await says(page, "Created topic safe-topic.", HANGS);
+  await page.keyboard.press("ArrowUp");
+  assert.match(await input(page).inputValue(), /safe-topic/, "the prompt keeps its focus and its history");
   const topic = page.locator(".topic").filter({ hasText: "safe-topic" });
   const isr = (text) => topic.locator(".row-name", { hasText: text }).waitFor();
   const leader = () => topic.locator(".partition > div:not(.row-name)").evaluateAll((cells) => cells.findIndex((cell) => cell.querySelector(".row.leads:not(.gone)")));

@@ -29,8 +29,8 @@ const RIGHT: f64 = 24.0;
 const COLUMN: f64 = 262.0;
 /// A single log keeps room for five whole values.
 const ONLY_COLUMN: f64 = 400.0;
-/// With readers' rows, for three transactions and their markers.
-const READ_COLUMN: f64 = 480.0;
+/// One with transactions keeps room for three of them, with their markers.
+const TRANSACTIONS_COLUMN: f64 = 480.0;
 /// Rather than narrower, the picture scrolls sideways.
 const COLUMN_MIN: f64 = 150.0;
 /// A broker without a replica.
@@ -146,7 +146,9 @@ impl Layout {
 
         let zoom_max = if room.is_presented { 2.4 } else { 1.4 };
         let width = room.width - RIGHT;
-        let only = if Reader::all(view).next().is_some() { READ_COLUMN } else { ONLY_COLUMN };
+        let logs = topics.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.led());
+        let has_transactions = logs.flat_map(|log| &log.cells).any(|cell| cell.transactional.is_some());
+        let only = if has_transactions { TRANSACTIONS_COLUMN } else { ONLY_COLUMN };
         let zoom = (width / (fixed + (COLUMN * open).max(only))).min(room.height / self.height);
         self.zoom = (zoom.clamp(1.0, zoom_max) * 50.0).floor() / 50.0;
         let column = ((width / self.zoom - fixed) / open).max(COLUMN_MIN).floor();

@@ -20,13 +20,13 @@ const LESSONS: &[(u8, Text, &str, &str)] = &[
     (12, Text::ChapterReplicas, "unclean 선출", "Unclean election"),
     (13, Text::ChapterReplicas, "멱등 producer", "Idempotence"),
     (14, Text::ChapterReplicas, "transaction", "Transactions"),
-    (15, Text::ChapterOperating, "compaction", "Compaction"),
-    (16, Text::ChapterOperating, "retention", "Retention"),
+    (15, Text::ChapterKeeping, "compaction", "Compaction"),
+    (16, Text::ChapterKeeping, "retention", "Retention"),
+    (17, Text::ChapterStreams, "join", "Joins"),
+    (18, Text::ChapterStreams, "window", "Windows"),
     (21, Text::ChapterOperating, "advertised.listeners", "advertised.listeners"),
     (22, Text::ChapterOperating, "max.poll.interval.ms", "max.poll.interval.ms"),
     (23, Text::ChapterOperating, "토픽 비우기", "Emptying a topic"),
-    (17, Text::ChapterStreams, "join", "Joins"),
-    (18, Text::ChapterStreams, "window", "Windows"),
 ];
 
 /// Numbers and titles.

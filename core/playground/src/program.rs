@@ -12,7 +12,7 @@ use crate::job::Job;
 const KEYS: [char; 7] = ['D', 'H', 'A', 'G', 'F', 'B', 'M'];
 /// Lines of `sim producer --words`.
 const ORDERS: [&str; 7] =
-    ["coffee latte", "tea bread", "coffee cake", "milk", "latte coffee", "tea", "cake latte"];
+    ["coffee milk", "tea cake", "coffee bread", "milk", "latte cake", "tea milk", "cake"];
 const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means the time between subsequent \
     calls to poll() was longer than the configured max.poll.interval.ms\n";
 const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \

@@ -162,8 +162,13 @@ fn bind(into: &Path, Program { name, level, options }: &Program, quality: Qualit
     let program = quality.programs().join(format!("{name}.wasm"));
     let mut bindgen = command(["wasm-bindgen", "--target", "web", "--no-typescript", "--out-name", name]);
     bindgen.env("PATH", tools::path()).arg("--out-dir").arg(into).arg(program);
+    // As for Trunk, level 0 is none. The engine is too large for `wasm-opt` to be worth its time.
+    let is_optimised = quality == Quality::Published && level != "0";
+    if quality == Quality::Published && !is_optimised {
+        bindgen.arg("--remove-name-section");
+    }
     run(bindgen, BUILD_MAX)?;
-    if quality == Quality::Tested {
+    if !is_optimised {
         return Ok(());
     }
     let module = into.join(format!("{name}_bg.wasm"));

@@ -37,6 +37,8 @@ use crate::playground::{
 use crate::setups::Setup;
 
 const PROMPT: &str = ".terminal.active .entry input";
+/// Only a projector has it.
+const LESSON_MENU: &str = ".choose";
 const PHONE: &str = "(max-width: 820px)";
 
 const REDUCED_MOTION: &str = "(prefers-reduced-motion: reduce)";
@@ -249,7 +251,15 @@ impl Component for App {
         // Of a cluster that is elsewhere nothing is known before it has answered.
         let view = if settings.is_attached { View::default() } else { opening::view() };
         let link = ctx.link();
-        keys::listen(link.callback(Msg::Key));
+        keys::listen(link.callback(|(key, is_alone): (String, bool)| {
+            // A busy page handles its messages later, when the letter would be lost.
+            match key.as_str() {
+                "l" | "L" => document::focus(&format!("{LESSON_MENU}, {PROMPT}")),
+                key if keys::is_letter(key) => document::focus(PROMPT),
+                _ => {}
+            }
+            Msg::Key((key, is_alone))
+        }));
         let mut app = Self {
             calls: Calls {
                 on_type: link.callback(Msg::Typed),
@@ -560,8 +570,6 @@ impl App {
                 document::close_menus(None);
                 document::blur();
             }
-            "l" | "L" if self.settings.is_presented => document::focus(".choose"),
-            key if keys::is_letter(key) => document::focus(PROMPT),
             _ => {}
         }
         None

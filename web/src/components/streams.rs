@@ -21,7 +21,7 @@ const AROUND: f64 = 204.0;
 const GAP: f64 = 16.0;
 /// Narrower columns wrap instead, without wires. The picture grows while they stay wide.
 const COLUMN_MIN: f64 = 150.0;
-const COLUMN_WIDE: f64 = 340.0;
+const COLUMN_WIDE: f64 = 380.0;
 /// The height of a word count.
 const HEIGHT: f64 = 440.0;
 const COLUMNS_MAX: usize = 24;
@@ -115,7 +115,7 @@ impl<'a> Sheet<'a> {
     fn results(&self, names: &[&String]) -> Html {
         let StreamsProps { lang, ref view, .. } = *self.props;
         let is_changelog = |name: &str| name.ends_with("-changelog");
-        let are_halved = names.len() > 1 && self.column >= COLUMN_WIDE;
+        let are_halved = names.len() > 1 && self.column >= 2.0 * COLUMN_MIN;
         let width = if are_halved { (self.column - GAP) / 2.0 } else { self.column };
         let count = names.iter().map(|name| partitions(view, name)).max().unwrap_or(0);
         let about =

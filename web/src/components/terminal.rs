@@ -162,9 +162,11 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     if !choices.is_empty() {
         lines.push(element("p", "choices", choices.iter().map(|choice| words("span", "", choice)).collect()));
     }
+    // An empty log has no height in which its focus could be seen.
+    let tabindex = (!lines.is_empty()).then_some("0");
     html! {
         <div class="screen" {onclick}>
-            <div class="log" ref={log} {onscroll} role="log" aria-live="polite" tabindex="0" aria-label={lang.terminal(id)}>
+            <div class="log" ref={log} {onscroll} role="log" aria-live="polite" {tabindex} aria-label={lang.terminal(id)}>
                 { for lines }
             </div>
             { element("div", "entry", entry) }

@@ -168,6 +168,7 @@ pub fn text(key: Text) -> &'static str {
         Text::ChapterLog => "읽고 쓰기",
         Text::ChapterGroups => "나누어 읽기",
         Text::ChapterReplicas => "잃지 않기",
+        Text::ChapterKeeping => "남기고 지우기",
         Text::ChapterOperating => "운영하기",
         Text::AllLessons => "레슨 목록",
         Text::SoMany => "{1}개 중 {0}개",

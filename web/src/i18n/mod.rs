@@ -237,6 +237,7 @@ pub enum Text {
     ChapterLog,
     ChapterGroups,
     ChapterReplicas,
+    ChapterKeeping,
     ChapterOperating,
     AllLessons,
     SoMany,

@@ -197,21 +197,28 @@ impl App {
             html! { <button class="hint-head" aria-expanded={is_open.to_string()} {onclick}>{ format!("{} {level}", self.text(Text::Hint)) }</button> }
         };
         let steps = lessons::steps(lesson, Some(help.goal));
-        let (mut first, mut second) = (vec![head(1)], Vec::new());
+        let (mut first, mut second) = (Vec::new(), Vec::new());
         if help.hints >= 1 {
             first.push(prose("p", thought));
             second.extend((!steps.is_empty()).then(|| head(2)));
         }
+        let mut commands = Vec::new();
         if help.hints >= 2 {
-            second.push(element("div", "script", self.script(&steps, true)));
             if let Some((at, step)) =
                 steps.iter().enumerate().skip(help.steps).find(|(_, step)| step.wait().is_none())
             {
                 let message = Msg::Follow { step: step.clone(), runs: true, steps: at + 1 };
-                second.push(button("next go", self.text(Text::TypeAndRun), self.click(message)));
+                commands.push(button("next go", self.text(Text::TypeAndRun), self.click(message)));
             }
+            commands.push(element("div", "script", self.script(&steps, true)));
         }
-        vec![element("div", "", first), element("div", "", second)]
+        // Each head has a fixed place, so that it keeps the focus when it opens.
+        vec![
+            head(1),
+            element("div", "thought", first),
+            element("div", "", second),
+            element("div", "", commands),
+        ]
     }
 
     /// Steps as buttons that type into their terminals. A hint keeps its place among them.

@@ -43,7 +43,7 @@ impl App {
             ),
         ];
         parts.push(if shown.len() < all.len() { self.programs() } else { Html::default() });
-        parts.extend(more);
+        parts.push(more.unwrap_or_default());
         region("section", "terminals", self.text(Text::Terminal), parts)
     }
 
@@ -85,13 +85,15 @@ impl App {
             html! { <Editor {lang} {file} on_close={on_input.reform(move |text| Input::Save { terminal: id, text })} /> }
         });
         let typed = self.typed.clone().filter(|typed| typed.terminal == id);
+        // Yew pairs children from the last one on. If their number changed, the terminal would be
+        // made anew, without its focus, its history and the line that is being typed.
         html! {
             <div class={classes!("terminal", (id == self.active).then_some("active"))} key={id}>
                 { element("div", "terminal-head", head) }
                 <Terminal {lang} {id} view={self.view.clone()} {note} {is_running} {typed} ran={self.ran.clone()}
                     on_active={self.calls.on_active.clone()} {on_input} />
-                { self.suggestions(terminal).filter(|_| shown == 1) }
-                { editor }
+                { self.suggestions(terminal).filter(|_| shown == 1).unwrap_or_default() }
+                { editor.unwrap_or_default() }
             </div>
         }
     }

@@ -47,8 +47,9 @@ impl App {
             button("moment-next", &format!("{} →", lang.text(Text::NextMoment)), self.click(Msg::NextMoment)),
             element("label", "speed", vec![slider, words("span", "", &pace::times(self.speed()))]),
         ];
-        parts
-            .extend(self.timeline.is_otherwise.then(|| words("p", "otherwise", lang.text(Text::OtherBuild))));
+        let otherwise =
+            self.timeline.is_otherwise.then(|| words("p", "otherwise", lang.text(Text::OtherBuild)));
+        parts.push(otherwise.unwrap_or_default());
         region("section", "transport", lang.text(Text::Clock), parts)
     }
 }

@@ -218,6 +218,8 @@ impl App {
     /// Gives the engine this page's world.
     pub(super) fn begin(&mut self, ctx: &Context<Self>) {
         self.forget();
+        // First, since a new speed ends a replay.
+        self.send(&Command::Speed(pace::speed(self.exponent)));
         let is_begun = self.recording.is_some();
         match self.recording.clone() {
             _ if self.settings.is_attached => {}
@@ -242,10 +244,9 @@ impl App {
         self.go_on();
     }
 
-    /// The engine has its world: this is how it is looked at, and how fast it runs.
+    /// The engine has its world: this is how it is looked at, and whether it runs.
     fn go_on(&self) {
         self.look();
-        self.send(&Command::Speed(pace::speed(self.exponent)));
         if self.is_playing {
             self.send(&Command::Play);
         }
