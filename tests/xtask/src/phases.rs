@@ -341,6 +341,9 @@ const DEEP: &[Phase] = &[
             ] {
                 run(command(["node", &format!("tests/browser/{test}.mjs")]), given.limit)?;
             }
+            let mut by_touch = command(["node", "tests/browser/lessons.mjs"]);
+            by_touch.env("TOUCH", "1");
+            run(by_touch, given.limit)?;
             run(command(["node", "tests/browser/answers.mjs", "dist", &sim::lessons()?]), given.limit)?;
             tools::debian(&[("firefox-esr", "firefox-esr")])?;
             run(command(["node", "tests/browser/firefox_lessons.mjs"]), given.limit)?;
