@@ -5,7 +5,7 @@
 // Three nodes run from OTTLA_BIN, or target/debug/ottla.
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
-import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -57,11 +57,10 @@ async function start(id) {
   ].join("\n"));
   const formatted = spawnSync(OTTLA, ["format", "--cluster-id", "q1Sh-9_ISia_zwGINzRvyQ", "--config", file], { encoding: "utf8" });
   assert.equal(formatted.status, 0, formatted.stderr);
-  return spawn(OTTLA, ["server", file], { cwd: place, stdio: "ignore" });
+  return spawn(OTTLA, ["server", file], { cwd: place, stdio: "ignore", env: { ...process.env, OTTLA_PAGE: DIST } });
 }
 
 await mkdir(SHOTS, { recursive: true });
-await symlink(DIST, join(place, "dist"));
 const nodes = await Promise.all(NODES.map(start));
 const ended = nodes.map((node) => new Promise((done) => node.on("exit", done)));
 const browser = await launch();

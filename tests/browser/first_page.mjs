@@ -185,7 +185,7 @@ async function looksAround(page, lang, name) {
   await tab(4);
   await page.locator(".hex .on").first().waitFor({ state: "attached", timeout: 20_000 });
   await page.locator(".frames .choices-of button").filter({ hasText: "×" }).first().click();
-  await page.locator(".fields button").filter({ hasText: /^value/ }).first().click({ timeout: 20_000 });
+  await page.locator(".fields button").filter({ hasText: /^\s*value/ }).first().click({ timeout: 20_000 });
   const on = await page.locator(".hex code:not(.letters) .on").allTextContents();
   const bytes = Buffer.from(on.join(""), "hex").subarray(1);
   assert.match(await page.locator(".meaning").textContent(), new RegExp(bytes.toString()), "bytes and field say the same");

@@ -131,9 +131,10 @@ fn of_event(lang: Lang, view: &View, event: &Event) -> (String, String) {
             let shares: Vec<_> = members
                 .map(|one| format!("{} {}", clients::name(view, one), clients::doing(lang, one)))
                 .collect();
+            let is_gone = view.groups.iter().all(|it| it.id != *group || it.members.is_empty());
             match shares.is_empty() {
                 // The group of a console consumer without `--group` is not worth a sentence.
-                true if group.starts_with("console-consumer-") => of_topics(lang, view),
+                true if is_gone || group.starts_with("console-consumer-") => of_topics(lang, view),
                 _ => (lang.fill(Text::Rebalanced, &[&shorten(group, 24)]), shares.join(" · ")),
             }
         }
