@@ -3,7 +3,7 @@
 //
 //   node tests/browser/tools.mjs [DIST]
 import assert from "node:assert/strict";
-import { BROKER, DIST, LAPTOP, input, launch, log, open, says, type } from "./page.mjs";
+import { BROKER, DIST, LAPTOP, input, launch, log, open, produce, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 let arrives;
@@ -53,6 +53,16 @@ try {
   // ZooKeeper is part of the brokers, and begins when somebody looks.
   await type(page, "zookeeper-shell.sh localhost:2181 ls /brokers/ids");
   await says(page, "[1, 2, 3]");
+
+  // The quickstart's word count, and its reset.
+  await produce(page, "streams-plaintext-input", ["to be or not to be"]);
+  await type(page, "kafka-run-class.sh org.apache.kafka.streams.examples.wordcount.WordCountDemo");
+  await page.locator(".panes button").filter({ hasText: "Streams" }).click();
+  await page.locator(".store li").nth(3).waitFor();
+  await page.locator(".store li").filter({ hasText: "be2" }).waitFor();
+  await input(page).press("Control+c");
+  await type(page, `kafka-streams-application-reset.sh --bootstrap-server ${BROKER} --application-id streams-wordcount`);
+  await says(page, "Done.");
   assert.deepEqual(complaints, []);
   console.log("ok  tools");
 } finally {
