@@ -131,9 +131,10 @@ fn of_event(lang: Lang, view: &View, event: &Event) -> (String, String) {
             let shares: Vec<_> = members
                 .map(|one| format!("{} {}", clients::name(view, one), clients::doing(lang, one)))
                 .collect();
+            let is_gone = view.groups.iter().all(|it| it.id != *group || it.members.is_empty());
             match shares.is_empty() {
                 // The group of a console consumer without `--group` is not worth a sentence.
-                true if group.starts_with("console-consumer-") => of_topics(lang, view),
+                true if is_gone || group.starts_with("console-consumer-") => of_topics(lang, view),
                 _ => (lang.fill(Text::Rebalanced, &[&shorten(group, 24)]), shares.join(" · ")),
             }
         }
@@ -169,6 +170,16 @@ fn of_transaction(lang: Lang, view: &View) -> Option<(String, String)> {
             format!("transaction {}", lang.text(state)),
         ))
     })
+}
+
+/// The terminal of a `sim transaction` whose topic has an open transaction.
+pub fn open_transaction(view: &View) -> Option<u8> {
+    let is_open =
+        |one: &PartitionView| one.led().is_some_and(|log| log.last_stable_offset < log.high_watermark);
+    let mut producers = view.clients.iter().filter(|client| client.program == "transactional-producer");
+    let found = producers
+        .find(|it| partitions(view).any(|(topic, one)| it.topic.as_deref() == Some(topic) && is_open(one)));
+    Some(found?.terminal)
 }
 
 /// A consumer of one partition without a group shows that reading removes nothing.

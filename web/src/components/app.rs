@@ -37,6 +37,8 @@ use crate::playground::{
 use crate::setups::Setup;
 
 const PROMPT: &str = ".terminal.active .entry input";
+/// Only a projector has it.
+const LESSON_MENU: &str = ".choose";
 const PHONE: &str = "(max-width: 820px)";
 
 const REDUCED_MOTION: &str = "(prefers-reduced-motion: reduce)";
@@ -200,6 +202,8 @@ pub struct App {
     offered: Option<String>,
     /// The reason why the lesson's file was rejected.
     no_lesson: Option<String>,
+    /// The address held a recording that could not be read.
+    is_link_refused: bool,
     /// Nothing happened that was worth stopping at.
     is_quiet: bool,
     /// Terminals shown only by name until the visitor opens them.
@@ -247,7 +251,15 @@ impl Component for App {
         // Of a cluster that is elsewhere nothing is known before it has answered.
         let view = if settings.is_attached { View::default() } else { opening::view() };
         let link = ctx.link();
-        keys::listen(link.callback(Msg::Key));
+        keys::listen(link.callback(|(key, is_alone): (String, bool)| {
+            // A busy page handles its messages later, when the letter would be lost.
+            match key.as_str() {
+                "l" | "L" => document::focus(&format!("{LESSON_MENU}, {PROMPT}")),
+                key if keys::is_letter(key) => document::focus(PROMPT),
+                _ => {}
+            }
+            Msg::Key((key, is_alone))
+        }));
         let mut app = Self {
             calls: Calls {
                 on_type: link.callback(Msg::Typed),
@@ -262,7 +274,7 @@ impl Component for App {
             },
             settings,
             pane: match (settings.lesson, settings.tab) {
-                (0, Tab::Cluster) => Pane::Stage,
+                (0, tab) if tab == Tab::home(0, settings.setup) => Pane::Stage,
                 (0, _) => Pane::More,
                 _ => Pane::Steps,
             },
@@ -287,6 +299,7 @@ impl Component for App {
             own_lesson,
             offered: None,
             no_lesson: None,
+            is_link_refused: false,
             is_quiet: false,
             put_away: Vec::new(),
             puts_away: false,
@@ -319,6 +332,8 @@ impl Component for App {
         if !matches!(msg, Msg::Arrived(_) | Msg::Drawn(_) | Msg::Due | Msg::Room(..)) {
             self.rest.disturb(now_ms());
             self.is_quiet = false;
+            self.is_link_refused &=
+                !matches!(msg, Msg::Input(_) | Msg::Run(_) | Msg::Lesson(_) | Msg::Setup(_));
         }
         match msg {
             Msg::Arrived(arrival) => return self.arrived(ctx, arrival),
@@ -365,7 +380,7 @@ impl Component for App {
             Msg::Pane(pane) => {
                 self.pane = pane;
                 if pane == Pane::Stage && media(PHONE) {
-                    ctx.link().send_message(Msg::Tab(Tab::Cluster));
+                    ctx.link().send_message(Msg::Tab(self.home_tab()));
                 }
             }
             Msg::Tab(tab) => {
@@ -474,7 +489,7 @@ impl Component for App {
             }
             Msg::LessonFile(Some(text), is_begun) => self.send(&Command::Lesson { text, is_begun }),
             Msg::LessonFile(None, _) => {
-                self.go_without_lesson(format!("lessons/{}.json", self.settings.lesson))
+                self.go_without_lesson(format!("lessons/{}.json", self.settings.lesson));
             }
             Msg::Rewind(recording) => {
                 self.recording = Some((recording, Some(self.now_us)));
@@ -515,6 +530,10 @@ impl App {
         emits(&self.calls.on_message, message)
     }
 
+    fn home_tab(&self) -> Tab {
+        Tab::home(self.settings.lesson, self.settings.setup)
+    }
+
     /// Virtual seconds per second.
     fn speed(&self) -> f64 {
         match self.tempo {
@@ -551,8 +570,6 @@ impl App {
                 document::close_menus(None);
                 document::blur();
             }
-            "l" | "L" if self.settings.is_presented => document::focus(".choose"),
-            key if keys::is_letter(key) => document::focus(PROMPT),
             _ => {}
         }
         None

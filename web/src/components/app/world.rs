@@ -40,6 +40,9 @@ impl App {
     /// Another world, of a lesson or without one.
     pub(super) fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
         (self.settings.lesson, self.settings.reruns) = (lesson, false);
+        if [self.settings.tab, self.home_tab()].contains(&Tab::Streams) {
+            self.settings.tab = self.home_tab();
+        }
         self.pane = if lesson == 0 { Pane::Stage } else { Pane::Steps };
         self.is_playing |= !media(REDUCED_MOTION);
         (self.recording, self.lesson, self.no_lesson) = (None, None, None);
@@ -175,7 +178,8 @@ impl App {
             }
             // The link is of no use: the page begins as it would without one.
             Arrival::Report(Report::Refused) => {
-                self.recording = None;
+                (self.recording, self.is_link_refused) = (None, true);
+                self.is_playing = !media(REDUCED_MOTION);
                 self.begin(ctx);
             }
             Arrival::Report(Report::Lesson(lesson)) => {
@@ -214,6 +218,8 @@ impl App {
     /// Gives the engine this page's world.
     pub(super) fn begin(&mut self, ctx: &Context<Self>) {
         self.forget();
+        // First, since a new speed ends a replay.
+        self.send(&Command::Speed(pace::speed(self.exponent)));
         let is_begun = self.recording.is_some();
         match self.recording.clone() {
             _ if self.settings.is_attached => {}
@@ -238,10 +244,9 @@ impl App {
         self.go_on();
     }
 
-    /// The engine has its world: this is how it is looked at, and how fast it runs.
+    /// The engine has its world: this is how it is looked at, and whether it runs.
     fn go_on(&self) {
         self.look();
-        self.send(&Command::Speed(pace::speed(self.exponent)));
         if self.is_playing {
             self.send(&Command::Play);
         }
