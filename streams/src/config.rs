@@ -153,7 +153,8 @@ fn consumer(keys: &Keys, is_exactly_once: bool) -> Result<ConsumerConfig, String
         enable_auto_commit: false,
         fetch_max_wait_ms: number(keys, "fetch.max.wait.ms", 500, 0..=INT_MAX)? as i32,
         fetch_max_bytes: number(keys, "fetch.max.bytes", 50 << 20, 1..=INT_MAX)? as i32,
-        max_partition_fetch_bytes: number(keys, "max.partition.fetch.bytes", 1 << 20, 1..=INT_MAX)? as i32,
+        // Small records take ten times their bytes once they are read.
+        max_partition_fetch_bytes: number(keys, "max.partition.fetch.bytes", 128 << 10, 1..=INT_MAX)? as i32,
         ..ConsumerConfig::default()
     })
 }

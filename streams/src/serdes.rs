@@ -111,7 +111,9 @@ impl Serde for String {
     }
 
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
-        Ok(Self::from_utf8_lossy(not_null(bytes)?).into_owned())
+        let bytes = not_null(bytes)?;
+        // The strict check is several times as fast.
+        Ok(str::from_utf8(bytes).map_or_else(|_| Self::from_utf8_lossy(bytes).into_owned(), Self::from))
     }
 }
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{env, fs};
 
 use bytes::Bytes;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 use ottla_protocol::Uuid;
 
+use super::rows::Rows;
 use crate::config::number;
 use crate::state::{Backend, Entries, KeyRange, Storage, Writes};
 use crate::{Error, ErrorKind, Result, StreamsConfig};
@@ -17,18 +18,20 @@ use crate::{Error, ErrorKind, Result, StreamsConfig};
 const CHECKPOINT: &[u8] = &[0];
 /// The first byte of every entry's key, since the database takes no empty key.
 const ENTRY: &[u8] = &[1];
-const MEMTABLE_BYTES: u64 = 8 << 20;
+const MEMTABLE_BYTES: u64 = 4 << 20;
 /// The least that the database allows. A start replays the journal.
 const JOURNAL_BYTES: u64 = 64 << 20;
 
 pub(super) struct Disk {
     database: Database,
+    row_bytes: Arc<usize>,
     open: Mutex<BTreeMap<String, Weak<Space>>>,
 }
 
 struct Space {
     database: Database,
     keyspace: Keyspace,
+    rows: Mutex<Rows>,
 }
 
 impl Disk {
@@ -60,7 +63,8 @@ impl Disk {
                 fs::write(&id_file, new_id.to_string()).map(|()| new_id).map_err(|cause| failed(&cause))?
             }
         };
-        Ok((Self { database, open: Mutex::default() }, id))
+        let row_bytes = Arc::new(cache_bytes.try_into().unwrap_or(usize::MAX));
+        Ok((Self { database, row_bytes, open: Mutex::default() }, id))
     }
 }
 
@@ -72,13 +76,18 @@ impl Storage for Disk {
         }
         let options = || KeyspaceCreateOptions::default().max_memtable_size(MEMTABLE_BYTES);
         let keyspace = self.database.keyspace(name, options).map_err(Error::state)?;
-        let space = Arc::new(Space { database: self.database.clone(), keyspace });
+        let rows = Mutex::new(Rows::new(self.row_bytes.clone()));
+        let space = Arc::new(Space { database: self.database.clone(), keyspace, rows });
         open.insert(name.to_owned(), Arc::downgrade(&space));
         Ok(Some(space))
     }
 }
 
 impl Space {
+    fn rows(&self) -> MutexGuard<'_, Rows> {
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn read(&self, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.keyspace.get(key).map_err(Error::state)?.as_deref().map(Bytes::copy_from_slice))
     }
@@ -86,7 +95,13 @@ impl Space {
 
 impl Backend for Space {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        entry(key).map_or(Ok(None), |key| self.read(&key))
+        let mut rows = self.rows();
+        if let Some(value) = rows.get(key) {
+            return Ok(value);
+        }
+        let value = entry(key).map_or(Ok(None), |key| self.read(&key))?;
+        rows.insert(key, value.clone());
+        Ok(value)
     }
 
     fn range(&self, (from, to): KeyRange) -> Entries<'_> {
@@ -101,14 +116,17 @@ impl Backend for Space {
 
     fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
         let mut batch = self.database.batch();
-        for (key, value) in writes {
+        for (key, value) in &writes {
             match value {
-                Some(value) => batch.insert(&self.keyspace, entry(&key)?, &*value),
-                None => batch.remove(&self.keyspace, entry(&key)?),
+                Some(value) => batch.insert(&self.keyspace, entry(key)?, &**value),
+                None => batch.remove(&self.keyspace, entry(key)?),
             }
         }
         batch.insert(&self.keyspace, CHECKPOINT, &*checkpoint);
-        batch.commit().map_err(Error::state)
+        let mut rows = self.rows();
+        batch.commit().map_err(Error::state)?;
+        writes.into_iter().for_each(|(key, value)| rows.update(&key, value));
+        Ok(())
     }
 
     fn checkpoint(&self) -> Result<Option<Bytes>> {
@@ -116,6 +134,8 @@ impl Backend for Space {
     }
 
     fn clear(&self) -> Result {
+        let mut rows = self.rows();
+        rows.clear();
         // Every write leaves a checkpoint, so a keyspace without one is empty.
         self.checkpoint()?.map_or(Ok(()), |_| self.keyspace.clear().map_err(Error::state))
     }
@@ -141,8 +161,11 @@ mod tests {
         let space = Storage::open(&disk, "0_0.counts")?.unwrap();
         assert!(Storage::open(&disk, "0_0.counts")?.is_none());
         space.write([("old".into(), Some("x".into()))].into(), "1".into())?;
+        assert_eq!(space.get(b"old")?, Some("x".into()));
         space.clear()?;
+        assert_eq!((space.get(b"old")?, space.get(b"")?), (None, None));
         space.write([("".into(), Some("y".into()))].into(), "2".into())?;
+        assert_eq!(space.get(b"")?, Some("y".into()));
         assert_eq!(space.get(&[0; 70_000])?, None);
         drop((space, disk));
 

@@ -8,7 +8,7 @@ use ottla_protocol::messages::FindCoordinatorRequest;
 use ottla_protocol::{ErrorCode, Request, Str};
 
 use super::events::Obstacle;
-use super::{Event, error_of, refused};
+use super::{Event, refused};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result};
 
@@ -153,7 +153,7 @@ impl Admin {
         })?;
         self.finding = ask;
         if let Some(found) = found
-            && self.is_accepted(error_of(found.error_code))?
+            && self.is_accepted(ErrorCode::of(found.error_code))?
         {
             self.coordinator =
                 found.port.try_into().ok().map(|port| Target { host: found.host.detached(), port });

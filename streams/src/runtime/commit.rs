@@ -14,7 +14,7 @@ use ottla_protocol::messages::offset_commit_request::{
 
 use super::admin::{Admin, Ask};
 use super::member::Member;
-use super::{StreamThread, Trouble, error_of, offsets};
+use super::{StreamThread, Trouble, offsets};
 use crate::Result;
 use crate::state::Store;
 use crate::task::{Queue, Task};
@@ -189,7 +189,7 @@ fn commit_offsets(
     })?;
     let Some(answer) = answer else { return Ok(false) };
     let mut codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
-    match error_of(codes.find(|code| *code != 0).unwrap_or(0)) {
+    match ErrorCode::of(codes.find(|code| *code != 0).unwrap_or(0)) {
         error @ (ErrorCode::StaleMemberEpoch
         | ErrorCode::FencedMemberEpoch
         | ErrorCode::UnknownMemberId

@@ -10,7 +10,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::admin::{Admin, Ask};
 use super::events::Obstacle;
-use super::{Event, Role, Trouble, error_of};
+use super::{Event, Role, Trouble};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result, TaskId};
 
@@ -110,7 +110,7 @@ impl Member {
         let answer = admin.poll_group(&mut ask, 0, |group_id| self.heartbeat(plan, group_id))?;
         self.ask = ask;
         let Some(answer) = answer else { return Ok(()) };
-        let error = error_of(answer.error_code);
+        let error = ErrorCode::of(answer.error_code);
         let sentence = answer.error_message.as_deref().unwrap_or(error.message()).to_owned();
         match error {
             ErrorCode::None => self.accept(plan, admin, answer, events)?,

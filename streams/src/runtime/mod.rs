@@ -286,7 +286,3 @@ impl From<Error> for Trouble {
 fn refused(subject: impl std::fmt::Display, error: ErrorCode) -> Error {
     ErrorKind::Cluster.because(error.message()).at(error.name()).at(subject)
 }
-
-fn error_of(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
-}

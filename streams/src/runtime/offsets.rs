@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_protocol::{Str, Uuid};
 
 use super::admin::{Admin, Ask};
-use super::error_of;
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
 use crate::task::Task;
@@ -80,7 +80,7 @@ pub(super) fn fetch(admin: &mut Admin, ask: &mut Ask, task: &mut Task) -> Result
     let Some(answer) = answer else { return Ok(None) };
     let found = || answer.topics.iter().filter_map(|topic| Some((&topic.name, topic.partitions.first()?)));
     let code = found().map(|(_, it)| it.error_code).find(|code| *code != 0).unwrap_or(answer.error_code);
-    if !admin.is_accepted(error_of(code))? {
+    if !admin.is_accepted(ErrorCode::of(code))? {
         return Ok(None);
     }
     let mut marks = Marks::default();

@@ -11,7 +11,7 @@ use ottla_protocol::messages::list_offsets_request::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::admin::{Admin, Ask};
-use super::{Event, error_of, refused};
+use super::{Event, refused};
 use crate::state::Store;
 use crate::{ErrorKind, Result};
 
@@ -160,7 +160,7 @@ fn high_watermark(
         }
     })?;
     let Some(found) = answer.and_then(|mut it| it.topics.pop()?.partitions.pop()) else { return Ok(None) };
-    match error_of(found.error_code) {
+    match ErrorCode::of(found.error_code) {
         ErrorCode::None => return Ok(Some(found.offset)),
         error if error.is_retriable() => admin.session.refresh_after_backoff(admin.now),
         error => return Err(refused(topic, error)),
