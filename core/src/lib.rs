@@ -8,7 +8,14 @@ pub use ottla_base::{feed, ids, rng, small_map, time, trace, tree};
 pub use ottla_client::{self as client, network};
 pub use ottla_log::record;
 pub use ottla_node::*;
-pub use ottla_tools as tools;
+
+/// Kafka's command line tools.
+pub mod tools {
+    pub use ottla_tools::{start as start_for_lessons, *};
+
+    /// The type of [`start`].
+    pub type Start = fn(&str, &[String], &Environment, &mut crate::rng::Rng) -> Option<Result<Tool, Exit>>;
+}
 
 /// A partition's log, and the directories that hold logs.
 pub mod log {

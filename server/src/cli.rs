@@ -107,7 +107,7 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
     }
     match resolve(arguments.file.as_deref(), &arguments.overrides, is_zookeeper) {
         Ok((resolved, connection)) => {
-            for notice in &resolved.notices {
+            for notice in resolved.notices.iter().filter(|notice| !providers::have_heeded(notice)) {
                 tracing::warn!(target: "kafka.server", "{notice}");
             }
             let admitted =

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+pub use ottla_link::link::RESPONSE_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::memory::{COUNTED_MIN, Charge, Memory};

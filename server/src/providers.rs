@@ -3,13 +3,19 @@
 
 use std::path::{Component, Path};
 
-use ottla_node::config::{Property, parse_properties};
+use ottla_node::config::{Notice, Property, parse_properties};
 use regex_lite::Regex;
 
 use crate::text;
 
 const KEY: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+
+/// The core warns of these keys, since it reads neither files nor the environment.
+pub fn have_heeded(notice: &Notice) -> bool {
+    matches!(notice, Notice::UnknownKey { name, .. } | Notice::WithoutEffect { name, .. }
+        if name.strip_prefix(KEY).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')))
+}
 
 /// Those that a file names.
 #[derive(Debug)]

@@ -234,6 +234,7 @@ fn a_topic_that_cannot_be_created_is_in_the_log() {
     command.args(["server", "server.properties"]).env("ZONE", "seoul-1");
     let _broker = spawn(directory.path(), "broker", &mut command);
     await_port(port);
+    assert!(!said(directory.path(), "broker").contains("config.providers"));
     let at = format!("127.0.0.1:{port}");
     tool(&[
         "kafka-topics",

@@ -28,7 +28,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest response of another node that is read: what it may answer to a fetch, and room beside
 /// it.
-const RESPONSE_BYTES_MAX: usize = 256 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Bytes read at a time.
 const READ_BYTES: usize = 64 << 10;
 

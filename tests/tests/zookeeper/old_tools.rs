@@ -104,16 +104,21 @@ impl Old {
         self.wait(|tree| tree.contains_key("/brokers/ids/1") && tree.contains_key("/controller"));
         let (zookeeper, kafka) = (self.zookeeper.address.to_string(), self.kafka.to_string());
         let class_path = jars("kafka-2.0.0");
-        let (first, last) = HISTORY.split_once("tools.ConsoleConsumer").expect("it is there");
         let mut said = Vec::new();
-        for (index, lines) in [first.to_owned(), format!("tools.ConsoleConsumer{last}")].iter().enumerate() {
-            if index == 1 {
+        let history = Vec::from_iter(HISTORY.lines());
+        let is_consumer = |line: &str| line.starts_with("tools.ConsoleConsumer");
+        let first_consumer = HISTORY.lines().find(|line| is_consumer(line));
+        for lines in history.chunk_by(|_, next| Some(*next) != first_consumer && !next.ends_with("--verify"))
+        {
+            self.wait(|tree| !tree.contains_key("/admin/reassign_partitions"));
+            if is_consumer(lines[0]) {
                 let keys = ["--property", "parse.key=true", "--property", "key.separator=:"];
                 let arguments = [&["--broker-list", &kafka, "--topic", "exam-topic"], &keys[..]].concat();
                 let producer = java_with(&class_path, "kafka.tools.ConsoleProducer", &arguments);
                 run_with(producer, "a:동기화\nb:hello\n").ok();
             }
-            let lines = lines.replace("ZK", &zookeeper).replace("KAFKA", &kafka).replace("PLAN", plan);
+            let lines =
+                lines.join("\n").replace("ZK", &zookeeper).replace("KAFKA", &kafka).replace("PLAN", plan);
             let lines: String =
                 lines.lines().map(|line| format!("kafka.{}\n", line.replace(' ', "\t"))).collect();
             let answers = run_with(java_with(&class_path, "tests/clients/java/Tools.java", &[]), &lines).ok();
