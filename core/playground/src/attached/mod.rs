@@ -108,6 +108,8 @@ impl Attached {
             self.playground.world.see(line, *node, frame, true);
         }
         self.playground.world.arrive(process, event);
+        // This is no step of the world, so the output would wait for the next timer.
+        self.playground.notice();
     }
 
     /// Takes the link effects since the last call. [`node_of`](Self::node_of) gives a new link's

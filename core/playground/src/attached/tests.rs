@@ -206,3 +206,11 @@ fn a_node_that_is_lost_goes_once() {
     let faults = moments.iter().filter(|moment| moment.kind == MomentKind::Fault);
     assert_eq!(faults.map(|moment| moment.what.as_str()).collect::<Vec<_>>(), ["broker 1"]);
 }
+
+#[test]
+fn a_tool_prints_its_answer_when_that_arrives() {
+    let mut scene = Scene::new();
+    scene.type_in(&format!("kafka-topics.sh --create {AT} --topic t"));
+    let view = scene.until("the topic is drawn", |view| !view.topics.is_empty());
+    assert_eq!(view.terminals[0].lines.last().unwrap().text, "Created topic t.");
+}

@@ -109,9 +109,9 @@ fn a_rewound_application_goes_on_as_it_did() {
     // First from the nearest copy, then all the way from an early one.
     for (at_us, hash, view) in seen[2..].iter().rev().chain(seen.last()) {
         if *at_us < session.now_us() {
-            session.seek(*at_us)
+            session.seek(*at_us);
         } else {
-            session.advance(*at_us)
+            session.advance(*at_us);
         }
         assert_eq!(session.record().hash, *hash, "at {at_us}");
         assert!(session.view() == *view, "at {at_us}");
