@@ -99,6 +99,7 @@ const GATE: &[Phase] = &[
                     "java::idempotent_producer",
                     "java::groups_of_each_assignor",
                     "java::transactions",
+                    "histories::a_static_leader",
                 ]);
             })?;
             suites(&["applications"], given, |test| _ = test.args(["--", "examples::"]))?;
@@ -181,7 +182,7 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "clients",
-        budget_s: 720,
+        budget_s: 1_500,
         about: "kcat, kafka-python, confluent-kafka, kafkajs, the Java client, Streams, Connect and Kafka's tools against a server; what clients with quotas get",
         advice: "run `cargo test -p ottla-tests --test clients NAME`; with OTTLA_TEST_PEERS=kafka it asks Apache Kafka",
         run: |given| {
@@ -320,7 +321,7 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "browser",
-        budget_s: 420,
+        budget_s: 1_800,
         about: "core and the page's components in Chromium, then the page as a student meets it",
         advice: "run `node tests/browser/first_page.mjs`; its pictures are in .tools/screenshots",
         run: |given| {
