@@ -249,6 +249,8 @@ fn planted_bugs_are_found() {
     }
     for mutation in Mutation::REPLICAS.iter().copied() {
         let planted = Planted::new(Some(mutation));
-        assert!((0..1_000).any(|seed| live(seed, planted).is_err()), "{mutation:?}");
+        // One of them is rare, so the search begins with the seed that shows it.
+        let mut seeds = [689].into_iter().chain(0..1_000);
+        assert!(seeds.any(|seed| live(seed, planted).is_err()), "{mutation:?}");
     }
 }
