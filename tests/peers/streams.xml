@@ -17,5 +17,11 @@
       <version>4.3.1</version>
       <classifier>test</classifier>
     </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-clients</artifactId>
+      <version>4.3.1</version>
+      <classifier>test</classifier>
+    </dependency>
   </dependencies>
 </project>

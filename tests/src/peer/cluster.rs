@@ -419,7 +419,8 @@ impl Cluster {
     pub fn until_created(&self, topic: &str, partitions: &str) {
         let started = Instant::now();
         loop {
-            let ended = self.topics(&["--create", "--topic", topic, "--partitions", partitions]);
+            let ended =
+                self.topics(&["--create", "--if-not-exists", "--topic", topic, "--partitions", partitions]);
             if ended.code == Some(0) {
                 return;
             }
