@@ -48,6 +48,8 @@ pub struct Log<S: LogStore> {
     pub(super) unsettled_below: Option<i64>,
     pub(super) epochs: LeaderEpochs,
     pub(super) producers: ProducerState,
+    /// When producers were last expired, and the log's end then; at first its opening, and 0.
+    pub(super) last_expiry: (Timestamp, i64),
     /// Offsets of the `.snapshot` files, rising.
     pub(super) snapshots: Vec<i64>,
     pub(super) last_snapshot_offset: i64,
@@ -238,8 +240,17 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Forgets producers that have been silent for `producer.id.expiration.ms`.
+    ///
+    /// Their timestamps alone would also expire one that is writing old events, and its next retry
+    /// would be appended twice. So this replica must have seen no batch of it for a while.
     pub fn remove_expired_producers(&mut self, now_ms: Timestamp) {
-        self.producers.remove_expired(now_ms, self.config.producer_id_expiration_ms);
+        // Far longer than clients retry a batch by default (`delivery.timeout.ms`).
+        const SILENT_MS: i64 = 600_000;
+        let ((since, end), expiration_ms) = (self.last_expiry, self.config.producer_id_expiration_ms);
+        if now_ms.saturating_sub(since) >= expiration_ms.min(SILENT_MS) {
+            self.producers.remove_expired_below(end, now_ms, expiration_ms);
+            self.last_expiry = (now_ms, self.log_end_offset);
+        }
     }
 
     /// When [`Log::tick`] has something to do.

@@ -357,7 +357,13 @@ impl ProducerState {
     /// Forgets producers that have been silent for `producer.id.expiration.ms` and have no
     /// transaction open.
     pub fn remove_expired(&mut self, now_ms: Timestamp, expiration_ms: i64) {
-        self.producers.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
+        self.remove_expired_below(i64::MAX, now_ms, expiration_ms);
+    }
+
+    /// The same, but producers with a batch at `offset` or later stay.
+    pub(super) fn remove_expired_below(&mut self, offset: i64, now_ms: Timestamp, expiration_ms: i64) {
+        self.producers
+            .retain(|_, entry| entry.last_offset() >= offset || !entry.is_expired(now_ms, expiration_ms));
     }
 
     /// All producers, by id.

@@ -186,6 +186,7 @@ impl<S: LogStore> Recovery<S> {
             layout: 0,
             cleaned_up_to: None,
             last_flush: now.monotonic,
+            last_expiry: (now.wall, 0),
             directory_changed: has_changed || is_new || !report.rebuilt_indexes.is_empty(),
             is_new,
             flushing_up_to: 0,
@@ -199,7 +200,7 @@ impl<S: LogStore> Recovery<S> {
             log.unsettle(store, options.recovery_point)?;
         }
         let next_offset = log.log_start_offset;
-        let producers = load_producers(store, now, &mut log, &whole)?;
+        let producers = load_producers(store, &mut log, &whole)?;
         let unscanned = log.segment_index(producers.map_end_offset()).unwrap_or(0);
         let first_whole = whole.iter().position(|whole| *whole).unwrap_or(usize::MAX);
         let current = unscanned.min(first_whole).min(log.segments.len().saturating_sub(1));
@@ -510,13 +511,12 @@ pub(super) fn replay_producers<S: LogStore>(
 /// read whole. Snapshots above speak of records that may turn out not to be there.
 fn load_producers<S: LogStore>(
     store: &mut S,
-    now: Now,
     log: &mut Log<S>,
     whole: &[bool],
 ) -> Result<ProducerState, LogError> {
     let start = log.log_start_offset;
     if log.config.planted.is(Mutation::NewerSnapshotBelieved) {
-        return log.load_snapshot(store, now, i64::MAX);
+        return log.load_snapshot(store, i64::MAX);
     }
     let end = match whole.iter().position(|whole| *whole).and_then(|index| log.segments.get(index)) {
         Some(segment) => segment.base_offset,
@@ -530,7 +530,7 @@ fn load_producers<S: LogStore>(
     log.remove_snapshots(store, |offset| {
         offset > end || offset <= start || (Some(offset) != newest && bases.binary_search(&offset).is_err())
     })?;
-    log.load_snapshot(store, now, end)
+    log.load_snapshot(store, end)
 }
 
 /// What serves the next opening only can do without, on a disk that is full.

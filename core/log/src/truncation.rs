@@ -44,7 +44,7 @@ impl<S: LogStore> Log<S> {
         if self.epochs.truncate_from_end(offset) {
             self.write_epochs(store)?;
         }
-        self.reload_producers(store, now)?;
+        self.reload_producers(store)?;
         Ok(true)
     }
 
@@ -73,6 +73,7 @@ impl<S: LogStore> Log<S> {
 
     fn ends_at(&mut self, offset: i64) {
         self.log_end_offset = offset;
+        self.last_expiry.1 = self.last_expiry.1.min(offset);
         self.recovery_point = self.recovery_point.min(offset);
         self.high_watermark = self.high_watermark.min(offset);
         self.high_watermark_position = None;
@@ -85,11 +86,11 @@ impl<S: LogStore> Log<S> {
     }
 
     /// Producer state as of the log's end, from the newest snapshot and the batches after it.
-    fn reload_producers(&mut self, store: &mut S, now: Now) -> Result<(), LogError> {
+    fn reload_producers(&mut self, store: &mut S) -> Result<(), LogError> {
         let end = self.log_end_offset;
         let start = self.log_start_offset;
         self.remove_snapshots(store, |offset| offset > end || offset <= start)?;
-        let mut producers = self.load_snapshot(store, now, end)?;
+        let mut producers = self.load_snapshot(store, end)?;
         let from = self.segment_index(producers.map_end_offset()).unwrap_or(0);
         for segment in self.segments.iter().skip(from) {
             recovery::replay_producers(store, segment, &mut producers)
@@ -103,18 +104,12 @@ impl<S: LogStore> Log<S> {
 
     /// The state in the newest snapshot up to `end` that can be read; broken ones are removed.
     /// Without one, an empty state at the log start offset.
-    pub(super) fn load_snapshot(
-        &mut self,
-        store: &mut S,
-        now: Now,
-        end: i64,
-    ) -> Result<ProducerState, LogError> {
+    pub(super) fn load_snapshot(&mut self, store: &mut S, end: i64) -> Result<ProducerState, LogError> {
         let candidates: Vec<_> =
             self.snapshots.iter().copied().filter(|offset| *offset <= end).rev().collect();
         for offset in candidates {
             let bytes = store.read(&self.path(&with_offset(offset, SNAPSHOT_SUFFIX)))?;
             if let Some(mut state) = super::producer_snapshot::decode(&bytes, offset) {
-                state.remove_expired(now.wall, self.config.producer_id_expiration_ms);
                 self.last_snapshot_offset = offset;
                 if self.config.planted.is(Mutation::SnapshotIgnored) {
                     state = ProducerState::starting_at(offset);

@@ -96,10 +96,34 @@ fn silent_producers_are_forgotten_but_not_in_a_transaction() {
     let (mut store, mut log) = fresh(LogConfig::default());
     append(&mut log, &mut store, &sequenced(9, 0, 0, 1), 0);
     append(&mut log, &mut store, &transactional(8, 0), 0);
-    log.remove_expired_producers(1_000 + 86_399_999);
+    log.remove_expired_producers(1_000 + 600_000);
+    log.remove_expired_producers(1_000 + 85_800_000);
     assert_eq!(log.producers().producers().count(), 2);
     log.remove_expired_producers(1_000 + 86_400_000);
     assert_eq!(log.producers().producers().map(|(id, _)| id).collect::<Vec<_>>(), [8]);
+}
+
+#[test]
+fn a_producer_of_old_events_is_remembered_while_it_may_retry() {
+    const TWO_DAYS: i64 = 2 * 86_400_000;
+    let (mut store, mut log) = fresh(LogConfig::default());
+    let batch = sequenced(9, 0, 0, 1);
+    append(&mut log, &mut store, &batch, 0);
+    [0, 1_000].into_iter().for_each(|later| log.remove_expired_producers(TWO_DAYS + later));
+    assert!(append(&mut log, &mut store, &batch, 0).is_duplicate);
+    let plan = log.close(&mut store, now(TWO_DAYS)).unwrap();
+    log.flushed(&plan);
+    let options = OpenLog {
+        clean_shutdown: true,
+        recovery_point: 1,
+        high_watermark: 1,
+        ..options(LogConfig::default())
+    };
+    let (mut log, _) = Log::open(&mut store, now(TWO_DAYS), options).unwrap();
+    log.remove_expired_producers(TWO_DAYS + 600_000);
+    assert!(append(&mut log, &mut store, &batch, 0).is_duplicate);
+    log.remove_expired_producers(TWO_DAYS + 1_200_000);
+    assert!(log.producers().is_empty());
 }
 
 #[test]
