@@ -247,7 +247,7 @@ impl Membership {
         match error {
             ErrorCode::RebalanceInProgress => self.rejoin(now),
             ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => self.lose_membership(now, error),
-            ErrorCode::FencedInstanceId => self.events.push(MembershipEvent::Fatal(error)),
+            ErrorCode::FencedInstanceId => self.give_up(error),
             _ => {}
         }
     }
@@ -554,9 +554,7 @@ impl Membership {
             error @ (ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId) => {
                 self.lose_membership(now, error);
             }
-            ErrorCode::FencedInstanceId => {
-                self.events.push(MembershipEvent::Fatal(ErrorCode::FencedInstanceId));
-            }
+            error @ ErrorCode::FencedInstanceId => self.give_up(error),
             _ => self.lose_coordinator(now),
         }
     }
@@ -572,11 +570,13 @@ impl Membership {
                 self.state = State::Idle { not_before: backoff };
             }
             error if error.is_retriable() => self.state = State::Joining { not_before: backoff },
-            error => {
-                self.state = State::Left;
-                self.events.push(MembershipEvent::Fatal(error));
-            }
+            error => self.give_up(error),
         }
+    }
+
+    fn give_up(&mut self, error: ErrorCode) {
+        self.state = State::Left;
+        self.events.push(MembershipEvent::Fatal(error));
     }
 }
 
