@@ -12,7 +12,7 @@ const ENTRY_BYTES: usize = 96;
 pub(super) struct Rows {
     values: HashMap<Box<[u8]>, Option<Bytes>>,
     bytes: usize,
-    /// The bytes of all stores, of which each holder has an equal share.
+    /// The bytes of all stores together. Each holder has an equal share.
     budget: Arc<usize>,
 }
 

@@ -50,8 +50,12 @@ fn smoke_test(protocol: &str) {
         cluster.until_in_sync("data");
     }
     driver.until_said(" 20000 records produced", 1);
-    driver.until_said("ALL-RECORDS-DELIVERED", 1);
-    driver.until_said("\nSUCCESS", 1);
+    driver
+        .until("it has a verdict", || ["\nSUCCESS", "\nFAIL"].iter().any(|it| driver.output().contains(it)));
+    let said = driver.output();
+    let verdict = said.lines().skip_while(|line| *line != "Result Verification");
+    let verdict = Vec::from_iter(verdict.filter(|line| !line.contains("ConsumerRecord"))).join("\n");
+    assert!(verdict.contains("ALL-RECORDS-DELIVERED") && verdict.contains("SUCCESS"), "{verdict}");
 }
 
 #[test]

@@ -24,6 +24,8 @@ use super::steps::{Family, OTHERWISE};
 
 /// Members stay without heartbeats, and get their assignments at once.
 const PATIENT: &[(&str, &str)] = &[
+    // The records have old timestamps.
+    ("log.retention.ms", "-1"),
     ("group.consumer.session.timeout.ms", "3600000"),
     ("group.consumer.max.session.timeout.ms", "3600000"),
     ("group.consumer.assignment.interval.ms", "0"),
