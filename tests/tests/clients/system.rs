@@ -27,6 +27,16 @@ fn cluster(topics: &str) -> Cluster {
 }
 
 fn smoke_test(protocol: &str) {
+    // The driver reads two offsets of a topic that still grows, and may give up before it verifies.
+    let said = (0..3).map(|_| drive(protocol)).find(|said| !said.contains("larger than topic endOffset"));
+    let said = said.expect("a run that is verified");
+    let verdict = said.lines().skip_while(|line| !line.ends_with(" 20000 records produced"));
+    let verdict = Vec::from_iter(verdict.filter(|line| !line.contains("ConsumerRecord"))).join("\n");
+    assert!(verdict.contains("ALL-RECORDS-DELIVERED") && verdict.contains("SUCCESS"), "{verdict}");
+}
+
+/// All that the smoke test's driver prints.
+fn drive(protocol: &str) -> String {
     let (mut cluster, folder) = (cluster(SMOKE_TOPICS), Folder::create());
     let jars = format!("{}:{}/streams-4.3.1/*", class_path(), ottla_tests::tools().display());
     let session = if protocol == "classic" { "session.timeout.ms=15000" } else { "" };
@@ -52,10 +62,7 @@ fn smoke_test(protocol: &str) {
     driver.until_said(" 20000 records produced", 1);
     driver
         .until("it has a verdict", || ["\nSUCCESS", "\nFAIL"].iter().any(|it| driver.output().contains(it)));
-    let said = driver.output();
-    let verdict = said.lines().skip_while(|line| *line != "Result Verification");
-    let verdict = Vec::from_iter(verdict.filter(|line| !line.contains("ConsumerRecord"))).join("\n");
-    assert!(verdict.contains("ALL-RECORDS-DELIVERED") && verdict.contains("SUCCESS"), "{verdict}");
+    driver.output()
 }
 
 #[test]

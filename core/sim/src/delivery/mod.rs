@@ -116,6 +116,8 @@ pub fn run<A: Application>(seed: u64, mutation: Option<Mutation>) -> Report<A::P
     stage.pass(&mut application, 3_000, true, None);
     // A few kinds in each run, so that faults of one kind meet.
     let kinds = [(); 4].map(|()| stage.pick(&Fault::ALL));
+    // A late request does harm only at the right moment, so some runs try nothing else.
+    let kinds = if seed % 16 == 14 { [Fault::LateRequest; 4] } else { kinds };
     let mut faults = BTreeMap::new();
     for _ in 0..FAULTS_PER_RUN {
         let fault = stage.pick(&kinds);
