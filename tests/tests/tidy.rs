@@ -109,6 +109,27 @@ fn core_forbids_what_a_pure_machine_must_not_do() {
     report(&lines_with(&code, &banned));
 }
 
+/// Crates cannot import in a circle; this holds the same for the modules of the largest.
+#[test]
+fn no_module_of_a_node_imports_a_higher_one() {
+    const FLOORS: &str = "config metadata security request authorizer loggers metrics rate effect quorum \
+        coordinator replicated_log replication partition controller zookeeper broker";
+    let floor = |module: &str| FLOORS.split(' ').position(|name| name == module.replace("machine", "broker"));
+    let mut faults = Vec::new();
+    for (name, text) in rust_files().into_iter().filter(|(name, _)| !name.contains("tests")) {
+        let Some(path) = name.strip_prefix("core/node/src/").filter(|path| *path != "lib.rs") else {
+            continue;
+        };
+        let own = floor(path.split(['/', '.']).next().unwrap_or(path)).expect("a module has a floor");
+        let code = text.lines().take_while(|line| *line != "mod tests {").map(without_comment);
+        for path in code.flat_map(|line| line.split("crate::").skip(1)) {
+            let module = path.split([':', ';']).next().unwrap_or(path);
+            faults.extend((floor(module) > Some(own)).then(|| format!("{name} imports {module}")));
+        }
+    }
+    report(&faults);
+}
+
 fn without_comment(line: &str) -> &str {
     line.split("//").next().unwrap_or(line)
 }

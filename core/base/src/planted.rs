@@ -146,6 +146,10 @@ pub enum Mutation {
     MarkerNotRepeated,
     /// A transaction whose producer is gone stays open.
     TransactionNeverTimesOut,
+    /// A marker waits for a broker that hangs, although another one leads by now.
+    FencedBrokerAwaited,
+    /// A leader that has handed over acknowledges records that its successor has only deleted.
+    DeletedTakenForCommitted,
     /// A share consumer hears that its acknowledgement counts before the coordinator has it.
     AcknowledgedBeforeSaved,
     /// A record stays locked for a member that never acknowledges it.
@@ -240,8 +244,12 @@ impl Mutation {
     pub const SHARES: [Self; 2] = [Self::AcknowledgedBeforeSaved, Self::LockNeverEnds];
 
     /// Those that transactions show.
-    pub const TRANSACTIONS: [Self; 3] =
-        [Self::LateEndTxnAccepted, Self::MarkerNotRepeated, Self::TransactionNeverTimesOut];
+    pub const TRANSACTIONS: [Self; 4] = [
+        Self::LateEndTxnAccepted,
+        Self::MarkerNotRepeated,
+        Self::TransactionNeverTimesOut,
+        Self::FencedBrokerAwaited,
+    ];
 
     /// Those that clusters with consumer groups show.
     pub const GROUPS: [Self; 1] = [Self::AssignedBeforeRevoked];

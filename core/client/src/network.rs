@@ -477,6 +477,13 @@ impl Network {
         self.replies.extend(failed.map(reply));
     }
 
+    /// Closes a link, if there is one, and fails its requests.
+    pub fn disconnect(&mut self, target: &Target, lane: Lane, reason: &str) {
+        if let Some(&link) = self.by_target.get(&(target.clone(), lane)) {
+            self.lost(link, &Failure::Disconnected(reason.to_owned()));
+        }
+    }
+
     /// Fails what took too long.
     pub fn tick(&mut self, now: Instant) {
         let late = |link: &Link| {

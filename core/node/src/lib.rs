@@ -4,16 +4,22 @@
 
 #![forbid(unsafe_code)]
 
+pub mod authorizer;
 pub mod broker;
 pub mod config;
 pub mod controller;
 pub mod coordinator;
-pub mod machine;
+pub mod effect;
+pub mod loggers;
 pub mod metadata;
 pub mod metrics;
 pub mod partition;
 pub mod quorum;
+mod rate;
+mod replicated_log;
 pub mod replication;
 pub mod request;
 pub mod security;
 pub mod zookeeper;
+
+pub use broker::machine;

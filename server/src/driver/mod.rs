@@ -32,7 +32,7 @@ use ottla_node::broker::{
     ConnectionEvent, Identity, Lifecycle, Message, Node, Quotas, QuotasEvent, Shard, ShardEvent, router,
 };
 use ottla_node::config::BrokerConfig;
-use ottla_node::controller::Controller;
+use ottla_node::controller::MetadataReplica;
 use ottla_node::machine::{Cx, Effect, Effects, Machine, Waiter};
 use ottla_node::metadata::Published;
 use ottla_node::zookeeper::ZooKeeper;
@@ -60,7 +60,7 @@ pub struct Driver<S: Durable> {
     identity: Identity,
     pub(crate) security: Arc<Security>,
     shards: Box<[Slot<S, Shard<S>>]>,
-    controller: Slot<S, Controller<S>>,
+    controller: Slot<S, MetadataReplica<S>>,
     log_dirs: Slot<S, LogDirs<S>>,
     lifecycle: Slot<S, Lifecycle>,
     quotas: Slot<S, Quotas>,

@@ -42,7 +42,7 @@ fn registered<'a>(image: &'a MetadataImage, broker: i32, listener: &str) -> Opti
 /// The broker that clients are told is the controller: any that is alive, for it forwards
 /// (KIP-590).
 pub fn controller_id(image: &MetadataImage) -> i32 {
-    image.unfenced_brokers().next().map_or(-1, |broker| broker.id)
+    image.first_unfenced_id()
 }
 
 /// The same for one request: another broker each time, so that they share what clients ask of the

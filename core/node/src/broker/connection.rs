@@ -302,7 +302,7 @@ impl<S: LogStore> Connection<S> {
             Outcome::Throttled(frame, throttle_ms) => (Some(frame), throttle_ms, None),
             Outcome::Fetched(frame, unanswered) => (Some(frame), 0, Some(unanswered)),
         };
-        if self.weigh(cx, request, bytes, answer.as_ref()) {
+        if self.ask_quota(cx, request, bytes, answer.as_ref()) {
             return State::Weighed(Box::new(Weighed { answer, throttle_ms, unanswered }));
         }
         self.mute(cx.now.monotonic, request, throttle_ms);

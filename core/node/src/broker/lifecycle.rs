@@ -19,6 +19,9 @@ use ottla_protocol::{ErrorCode, Uuid};
 use super::{Message, RequestContext, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
 use crate::config::BrokerConfig;
+use crate::controller::Incarnation;
+#[doc(hidden)]
+pub use crate::controller::Incarnation as Myself;
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse, registration_request};
 use crate::coordinator::Token;
 use crate::machine::{Cx, Effect, Machine};
@@ -71,7 +74,7 @@ pub enum LifecycleEvent {
 pub struct Lifecycle {
     config: Arc<BrokerConfig>,
     shards: u16,
-    me: Myself,
+    me: Incarnation,
     /// Its own controller is the whole quorum, and has registered it.
     is_alone: bool,
     published: Arc<Published>,
@@ -96,17 +99,6 @@ pub struct Lifecycle {
     said_failed: Vec<Uuid>,
     /// It stops once it has left.
     is_stopping: bool,
-}
-
-/// What a broker says of itself.
-#[derive(Clone, Debug)]
-pub struct Myself {
-    /// Identifies this run of the broker.
-    pub incarnation_id: Uuid,
-    /// Of the directories that can be used.
-    pub directories: Vec<Uuid>,
-    /// The epoch in which it stopped cleanly; −1 if it did not.
-    pub previous_epoch: i64,
 }
 
 /// A broker in one of its lives.
@@ -152,7 +144,7 @@ impl Lifecycle {
     pub fn new(
         config: Arc<BrokerConfig>,
         shards: u16,
-        me: Myself,
+        me: Incarnation,
         published: Arc<Published>,
         is_alone: bool,
     ) -> Self {

@@ -31,6 +31,7 @@ use crate::broker::{LifecycleEvent, Message, ShardEvent, shard_count};
 use crate::config::BrokerConfig;
 use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
 use crate::metadata::{MetadataImage, Published};
+pub use crate::partition::log_dir::{LogDirState, PartitionOffsets, refused};
 use crate::quorum::METADATA_TOPIC;
 
 /// What the keeper of the log directories is told.
@@ -69,33 +70,6 @@ pub enum LogDirsEvent {
     },
     /// A deadline passed.
     Tick,
-}
-
-/// What a log directory can take.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogDirState {
-    /// Everything.
-    Online,
-    /// Reads, and what makes room.
-    Full,
-    /// Nothing.
-    Offline,
-}
-
-/// The offsets of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionOffsets {
-    pub partition: TopicPartition,
-    /// Its directory.
-    pub log_dir: LogDirId,
-    /// For `recovery-point-offset-checkpoint`.
-    pub recovery_point: i64,
-    /// For `replication-offset-checkpoint`.
-    pub high_watermark: i64,
-    /// For `log-start-offset-checkpoint`.
-    pub log_start_offset: i64,
-    /// For `cleaner-offset-checkpoint`; `None` if it was never compacted.
-    pub cleaned_up_to: Option<i64>,
 }
 
 /// What the files of the log directories said when the node started.
@@ -804,14 +778,6 @@ impl<S: LogStore> Machine<S> for LogDirs<S> {
         let looks = self.directories.iter().filter_map(|directory| directory.look_again);
         let dues = schedules.iter().map(|schedule| schedule.due).chain(looks);
         (self.stop == Stop::Waiting).then(|| dues.min())?
-    }
-}
-
-/// Tells the keeper of the directories what storage has refused in one of them, if that is the
-/// directory's affair.
-pub fn refused<S: LogStore>(cx: &mut Cx<'_, S>, log_dir: LogDirId, error: &StoreError) {
-    if let StoreError::NoSpace | StoreError::Io(_) = error {
-        cx.effects.tell(Message::LogDirs(LogDirsEvent::Refused { log_dir, error: error.clone() }));
     }
 }
 

@@ -2,7 +2,6 @@
 
 mod acknowledgements;
 pub mod api;
-pub mod authorizer;
 pub mod cleaner;
 pub mod cluster_view;
 pub mod connection;
@@ -17,7 +16,7 @@ mod handlers;
 pub mod internal_topics;
 pub mod lifecycle;
 pub mod log_dirs;
-pub mod loggers;
+pub mod machine;
 pub mod messages;
 pub mod node;
 mod openings;
@@ -37,6 +36,7 @@ pub use shard::Shard;
 
 pub use crate::partition::api as data;
 pub use crate::request::{RequestContext, context, envelope};
+pub use crate::{authorizer, loggers};
 
 /// Shards of a node that does not say (`ottla.shards=0`).
 const SHARDS_DEFAULT: u16 = 8;

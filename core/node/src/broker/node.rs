@@ -13,7 +13,6 @@ use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_log::{LogStore, reserve};
 
-use super::lifecycle::Myself;
 use super::loggers::Levels;
 use super::router::closed;
 pub use super::router::{announcements, linked, synced};
@@ -22,7 +21,8 @@ use super::{
 };
 use crate::broker::log_dirs::{LogDirs, LogDirsEvent};
 use crate::config::BrokerConfig;
-use crate::controller::{self, Controller, ControllerEvent};
+use crate::controller::Incarnation;
+use crate::controller::{self, ControllerEvent, MetadataReplica};
 use crate::machine::{Cx, Effect, Machine};
 use crate::metadata::Published;
 use crate::quorum::OpenError;
@@ -36,7 +36,7 @@ pub struct Node<S: LogStore> {
     /// By id.
     pub shards: Vec<Shard<S>>,
     /// The metadata quorum and its decisions.
-    pub controller: Controller<S>,
+    pub controller: MetadataReplica<S>,
     /// The keeper of the log directories.
     pub log_dirs: LogDirs<S>,
     /// What keeps the broker in its cluster.
@@ -93,7 +93,7 @@ impl<S: LogStore> Node<S> {
         }
         // A node that is alone has registered its broker already.
         let registered = published.image.broker(config.node_id).filter(|_| is_alone);
-        let me = Myself {
+        let me = Incarnation {
             incarnation_id: registered.map_or_else(|| rng.uuid(), |broker| broker.incarnation_id),
             directories: log_dirs.online().collect(),
             previous_epoch: log_dirs.previous_broker_epoch(),

@@ -9,6 +9,7 @@ use ottla_protocol::{
 
 use super::api::{self, Supported};
 use super::gate::Amendment;
+use crate::controller::Received;
 use crate::machine::{Chunk, Frame};
 use crate::request::RequestContext;
 use crate::request::envelope;
@@ -143,6 +144,20 @@ impl Request {
         let Some(correlation_id) = self.context.envelope else { return frame(output, slices) };
         let packed = output.into_bytes().ok().and_then(|inner| envelope::close(correlation_id, Ok(inner)));
         packed.map_or(Frame { chunks: Vec::new(), len: 0 }, |output| frame(output, []))
+    }
+}
+
+impl Received for Request {
+    fn context(&self) -> &RequestContext {
+        &self.context
+    }
+
+    fn read<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
+        self.decode(body)
+    }
+
+    fn frame<M: ResponseMessage, L>(&self, response: &M) -> Frame<L> {
+        self.respond(response, [])
     }
 }
 

@@ -1,4 +1,4 @@
-//! Turns outside events into messages to a node's machines.
+//! Turns outside events, and the news of machines below the broker, into addressed messages.
 //!
 //! Both shells take their messages from here, and only deliver them. A machine has to get its own
 //! messages in order; the order among machines is free.
@@ -9,12 +9,14 @@ use ottla_base::ids::{ConnectionId, ShardId};
 use ottla_client::network::LinkEvent;
 use ottla_log::LogStore;
 
-use super::{ConnectionEvent, LifecycleEvent, Message, QuotasEvent, ShardEvent};
+use super::{Answer, ConnectionEvent, LifecycleEvent, Message, QuotasEvent, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
-use crate::controller::ControllerEvent;
+use crate::controller::{ControllerEvent, ControllerNews, ControllerResponse};
+use crate::coordinator::Token;
 use crate::machine::{LinkOwner, SyncCompletion, SyncOutcome, Waiter};
 use crate::metadata::Published;
-use crate::zookeeper::ZooKeeperEvent;
+use crate::partition::log_dir::StorageRefusal;
+use crate::zookeeper::{ZooKeeperEvent, ZooKeeperNews};
 
 /// The messages for a connection that has ended: its waiting requests end with it.
 pub fn closed<S: LogStore>(shards: usize, connection: ConnectionId) -> impl Iterator<Item = Message<S>> {
@@ -59,6 +61,42 @@ pub fn synced<S: LogStore>(completion: SyncCompletion, outcome: SyncOutcome) -> 
         Waiter::Shard(id) => Message::Shard(id, ShardEvent::Synced { token, outcome }),
         Waiter::LogDirs => Message::LogDirs(LogDirsEvent::Synced { token, outcome }),
         Waiter::ZooKeeper => Message::ZooKeeper(ZooKeeperEvent::Synced { token, outcome }),
+    }
+}
+
+impl<S: LogStore> From<ControllerNews> for Message<S> {
+    fn from(news: ControllerNews) -> Self {
+        let ControllerNews::Answer(token @ Token { connection, request }, response) = news else {
+            return Self::Lifecycle(LifecycleEvent::ControllerStopped);
+        };
+        match connection {
+            ConnectionId::BROKER => Self::Lifecycle(LifecycleEvent::Answered { request, response }),
+            ConnectionId::ZOOKEEPER => Self::ZooKeeper(ZooKeeperEvent::Informed { request, response }),
+            _ if connection.shard().is_none() => {
+                Self::Connection(connection, ConnectionEvent::Controller { request, response })
+            }
+            _ => {
+                let id = if let ControllerResponse::NextProducerId(id) = response { Some(id) } else { None };
+                Self::answer(token, Answer::ProducerId(id))
+            }
+        }
+    }
+}
+
+impl<S: LogStore> From<ZooKeeperNews> for Message<S> {
+    fn from(news: ZooKeeperNews) -> Self {
+        match news {
+            ZooKeeperNews::Inquiry(event) => Self::Controller(event),
+            ZooKeeperNews::Answer(Token { connection, request }, answer) => {
+                Self::Connection(connection, ConnectionEvent::ZooKeeper { request, answer })
+            }
+        }
+    }
+}
+
+impl<S: LogStore> From<StorageRefusal> for Message<S> {
+    fn from(StorageRefusal { log_dir, error }: StorageRefusal) -> Self {
+        Self::LogDirs(LogDirsEvent::Refused { log_dir, error })
     }
 }
 

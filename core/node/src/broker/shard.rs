@@ -217,7 +217,7 @@ impl<S: LogStore> Shard<S> {
 
     /// Something has happened to a partition: it may have another deadline, and news for the
     /// checkpoints.
-    fn touched(&mut self, id: TopicIdPartition) {
+    fn mark_changed(&mut self, id: TopicIdPartition) {
         self.due.set(id, self.partitions.get(&id).and_then(|partition| partition.deadline()));
         self.touched.insert(id);
     }
@@ -276,7 +276,7 @@ impl<S: LogStore> Shard<S> {
             if let Some((targets, reached)) = partition.to_sync(cx) {
                 self.sync(cx, targets, Purpose::Flush(id, reached));
             }
-            self.touched(id);
+            self.mark_changed(id);
         }
         self.expire_acknowledgements(cx);
         self.tick_shares(cx);
@@ -288,7 +288,7 @@ impl<S: LogStore> Shard<S> {
             self.sync(cx, targets, Purpose::Cleaning(id));
         }
         for id in self.cleaner.take_touched() {
-            self.touched(id);
+            self.mark_changed(id);
         }
         if self.chores.checkpoint <= now {
             self.chores.checkpoint = now.plus_ms(self.config.replica_high_watermark_checkpoint_interval_ms);
@@ -332,7 +332,7 @@ impl<S: LogStore> Shard<S> {
             cx.effects.tell(answer);
         }
         for id in self.coordinators.take_grown::<S>() {
-            self.grew(cx, id);
+            self.records_appended(cx, id);
         }
     }
 }
@@ -402,7 +402,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             ShardEvent::Tick => self.tick(cx),
         }
         self.replicate(cx);
-        self.reach_out(cx);
+        self.flush_links(cx);
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -4,6 +4,7 @@
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;
 
+use super::authorizer::Authorizer;
 use super::error::ConfigError;
 use super::fields::{Password, config_struct};
 use super::listener::{Listener, SecurityProtocol, parse_listeners, parse_protocol_map};
@@ -12,7 +13,6 @@ use super::settings::{Origin, Resolved, Setting, Settings, StartError};
 use super::topic::TopicConfig;
 use super::value::Value;
 use super::zookeeper::ZOOKEEPER_LISTENER;
-use crate::broker::authorizer::Authorizer;
 
 config_struct! {
     /// What a broker obeys. Times are milliseconds and sizes bytes unless the name says otherwise.

@@ -5,7 +5,7 @@ use std::fmt;
 use super::value::Value;
 
 /// A Rust type that a key's value turns into.
-pub(super) trait FromValue: Sized {
+pub(crate) trait FromValue: Sized {
     /// `None` when the value is of another kind: the field and the table disagree.
     fn from_value(value: Value) -> Option<Self>;
 }

@@ -5,6 +5,7 @@
 //! Nothing here reads a file: the shell hands text in and prints what comes back.
 
 mod alter;
+pub(crate) mod authorizer;
 mod broker;
 pub mod client_metrics;
 mod describe;
@@ -32,7 +33,7 @@ pub use describe::{
     describe_cluster_default, describe_group, describe_topic,
 };
 pub use error::ConfigError;
-pub use group::{GroupSettings, ShareGroupConfig, ShareOffsetReset};
+pub(crate) use fields::FromValue;
 pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
 pub use listener::{Listener, SecurityProtocol};
 pub use properties::{PropertiesError, Property, file_settings, override_setting, parse_properties};

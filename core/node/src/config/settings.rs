@@ -6,12 +6,12 @@ use std::fmt;
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;
 
+use super::authorizer;
 use super::error::ConfigError;
 use super::key::{ConfigKey, Scope, Status, UpdateMode};
 use super::synonym::broker_synonyms;
 use super::value::Value;
 use super::{retired, table, text};
-use crate::broker::authorizer;
 
 /// The source of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,11 +2,11 @@
 //! wire; `decisions.rs` and [`ControllerRequest::refusal`] do not compile until they know it.
 
 use ottla_client::network::Reply;
-use ottla_protocol::{ApiKey, Bytes, ErrorCode, Request, Str, messages};
+use ottla_protocol::{ApiKey, Bytes, ErrorCode, Request, Response, Str, messages};
 
-use crate::broker::request::Request as Received;
-use crate::machine::Frame;
+use crate::effect::Frame;
 use crate::quorum::raft::rpc;
+use crate::request::RequestContext;
 
 /// Reads the active controller's answer to a forwarded request.
 pub(super) type ReadAnswer = fn(&Reply) -> Option<ControllerResponse>;
@@ -14,6 +14,13 @@ pub(super) type ReadAnswer = fn(&Reply) -> Option<ControllerResponse>;
 /// Takes the message within a [`ControllerRequest`], of any type.
 pub(super) trait Forward {
     fn send<R: Request + Send + Sync + 'static>(self, request: R, versions: (i16, i16), read: ReadAnswer);
+}
+
+/// A request on a connection, of any type.
+pub(crate) trait Received {
+    fn context(&self) -> &RequestContext;
+    fn read<R: Request>(&self, body: Bytes) -> Result<R, String>;
+    fn frame<R: Response, L>(&self, response: &R) -> Frame<L>;
 }
 
 /// A row has the versions at which a node forwards its own requests.
@@ -38,9 +45,9 @@ macro_rules! apis {
         }
 
         impl ControllerRequest {
-            pub(crate) fn decode(request: &Received, body: Bytes) -> Result<Self, String> {
-                match request.api {
-                    $(ApiKey::$name => Ok(Self::$name($(request.context.$by.clone(),)? request.decode(body)?)),)*
+            pub(crate) fn decode(api: ApiKey, request: &impl Received, body: Bytes) -> Result<Self, String> {
+                match api {
+                    $(ApiKey::$name => Ok(Self::$name($(request.context().$by.clone(),)? request.read(body)?)),)*
                     ApiKey::InitProducerId => Ok(Self::NextProducerId),
                     other => Err(format!("{} is advertised and has no handler", other.name())),
                 }
@@ -60,9 +67,9 @@ macro_rules! apis {
 
         impl ControllerResponse {
             /// `None` for an answer that is not in the table.
-            pub(crate) fn frame<L>(&self, request: &Received) -> Option<Frame<L>> {
+            pub(crate) fn frame<L>(&self, request: &impl Received) -> Option<Frame<L>> {
                 match self {
-                    $(Self::$name(answer) => Some(request.respond(answer, [])),)*
+                    $(Self::$name(answer) => Some(request.frame(answer)),)*
                     _ => None,
                 }
             }

@@ -5,9 +5,9 @@ use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::broker::quotas::Windows;
 use crate::config::BrokerConfig;
 use crate::metadata::quotas::{ClientQuotasImage, QuotaKind, QuotaTags};
+use crate::rate::Windows;
 use crate::request::ApiError;
 
 /// Buckets above which those are looked for that are full again.

@@ -9,7 +9,6 @@ use ottla_protocol::records::metadata::{
     register_broker_record, register_controller_record,
 };
 
-use crate::broker::lifecycle::Myself;
 use crate::config::BrokerConfig;
 use crate::metadata::features::{METADATA_VERSION, OTTLA_VERSION, SUPPORTED};
 use crate::metadata::topics::NO_LEADER;
@@ -151,11 +150,22 @@ pub fn register_controller(config: &BrokerConfig, incarnation_id: Uuid) -> Regis
     }
 }
 
+/// One run of a broker, as it registers.
+#[derive(Clone, Debug)]
+pub struct Incarnation {
+    /// Identifies this run of the broker.
+    pub incarnation_id: Uuid,
+    /// Of the directories that can be used.
+    pub directories: Vec<Uuid>,
+    /// The epoch in which it stopped cleanly; −1 if it did not.
+    pub previous_epoch: i64,
+}
+
 /// What a broker asks for its place in the cluster with.
 pub fn registration_request(
     image: &MetadataImage,
     config: &BrokerConfig,
-    me: &Myself,
+    me: &Incarnation,
 ) -> BrokerRegistrationRequest {
     let version = image.features.metadata_version();
     let record = register_broker(config, version, &me.directories, me.incarnation_id, -1);

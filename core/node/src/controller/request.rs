@@ -34,7 +34,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
-use crate::machine::SyncOutcome;
+use crate::effect::SyncOutcome;
 use crate::quorum::raft::rpc;
 use crate::request::RequestContext;
 

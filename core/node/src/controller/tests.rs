@@ -32,8 +32,10 @@ use ottla_protocol::messages::create_topics_request::{
 use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 use super::*;
+use crate::broker::{ConnectionEvent, Message};
 use crate::config::{Origin, Setting};
 use crate::coordinator::Token;
+use crate::machine::{Cx, Effect};
 use crate::machine::{Effects, SyncOutcome};
 use crate::quorum::checkpoint::metadata_batch;
 use crate::quorum::raft::rpc;
@@ -43,7 +45,7 @@ use crate::request::RequestContext;
 struct World<S: LogStore = MemoryStore> {
     config: Arc<BrokerConfig>,
     store: S,
-    controller: Controller<S>,
+    controller: MetadataReplica<S>,
     now: Now,
     waiting: Vec<u64>,
     published: Vec<Arc<Published>>,

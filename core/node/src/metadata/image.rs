@@ -80,6 +80,11 @@ impl MetadataImage {
         self.brokers().filter(|broker| !broker.fenced)
     }
 
+    /// The lowest id of those, or −1.
+    pub fn first_unfenced_id(&self) -> i32 {
+        self.unfenced_brokers().next().map_or(-1, |broker| broker.id)
+    }
+
     /// A broker by id.
     pub fn broker(&self, id: i32) -> Option<&BrokerRegistration> {
         self.cluster.brokers.get(&id)

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod configs;
 pub mod delta;
 pub mod features;
+pub mod group_configs;
 pub mod image;
 pub mod quotas;
 pub mod record;

@@ -4,9 +4,6 @@ use ottla_base::tree::RedBlackTreeMapSync;
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::DelegationTokenRecord;
 
-use crate::config::BrokerConfig;
-use crate::security::scram::Scram;
-
 /// A delegation token, without its secret, which every node derives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelegationToken {
@@ -37,11 +34,6 @@ impl DelegationToken {
             token_id: id.clone(),
         }
     }
-}
-
-/// The secret of a token; `None` without `delegation.token.secret.key`.
-pub fn hmac(config: &BrokerConfig, id: &str) -> Option<Vec<u8>> {
-    Some(Scram::Sha512.hmac(config.delegation_token_secret_key.as_ref()?.bytes()?, id.as_bytes()))
 }
 
 /// All tokens by id.

@@ -5,7 +5,8 @@ use ottla_log::cleaner::{CleanerLimits, Cleaning, LogToClean, Step};
 use ottla_log::{LogError, LogStore, StoreError};
 
 use super::Partition;
-use crate::machine::Cx;
+use crate::effect::Cx;
+use crate::partition::log_dir::Told;
 
 /// Why a cleaning did not go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// What there is to clean, if it is worth it.
-    pub fn to_clean(&mut self, cx: &mut Cx<'_, S>) -> Result<Option<LogToClean>, NotCleaned> {
+    pub fn to_clean(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<Option<LogToClean>, NotCleaned> {
         if self.failure.is_some() {
             return Ok(None);
         }
@@ -40,7 +41,7 @@ impl<S: LogStore> Partition<S> {
     /// Begins to clean.
     pub fn start_cleaning(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         to_clean: &LogToClean,
         limits: CleanerLimits,
         hash_key: [u64; 2],
@@ -52,7 +53,7 @@ impl<S: LogStore> Partition<S> {
     /// Cleans on.
     pub fn step_cleaning(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         cleaning: &mut Cleaning<S>,
     ) -> Result<Step<S::File>, NotCleaned> {
         let step = match self.failure {
@@ -78,7 +79,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Removes what a cleaning has begun. What cannot be removed is when the log is opened.
-    pub fn abandon_cleaning(&mut self, cx: &mut Cx<'_, S>, cleaning: &mut Cleaning<S>) {
+    pub fn abandon_cleaning(&mut self, cx: &mut Cx<'_, S, impl Told>, cleaning: &mut Cleaning<S>) {
         if let Err(error) = cleaning.abandon(cx.store, &self.log) {
             self.failed(cx, &error);
         }
@@ -86,13 +87,13 @@ impl<S: LogStore> Partition<S> {
 
     /// Deletes segments of a compacted log that retention does not cover, or that lie below the log
     /// start offset.
-    pub fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S>) {
+    pub fn delete_after_cleaning(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         if self.failure.is_none() {
             self.delete_old_segments(cx);
         }
     }
 
-    fn not_cleaned(&mut self, cx: &mut Cx<'_, S>, error: &LogError) -> NotCleaned {
+    fn not_cleaned(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) -> NotCleaned {
         let reason = error.to_string();
         match error {
             LogError::Store(StoreError::NoSpace) => NotCleaned::NoSpace,

@@ -7,9 +7,10 @@ use ottla_log::{LogError, LogStore};
 use ottla_protocol::ErrorCode;
 
 use super::{Partition, Role};
-use crate::machine::Cx;
+use crate::effect::Cx;
 use crate::metadata::PartitionRegistration;
 use crate::metrics::count;
+use crate::partition::log_dir::Told;
 use crate::replication::FetchPosition;
 
 /// What a leader answered to a fetch of this replica.
@@ -39,7 +40,11 @@ pub enum Followed {
 impl<S: LogStore> Partition<S> {
     /// Follows from now on. True if that begins with a leader epoch; an older state of the metadata
     /// changes nothing.
-    pub fn become_follower(&mut self, cx: &mut Cx<'_, S>, registration: &PartitionRegistration) -> bool {
+    pub fn become_follower(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        registration: &PartitionRegistration,
+    ) -> bool {
         if registration.partition_epoch < self.partition_epoch {
             return false;
         }
@@ -81,7 +86,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Takes what the leader answered.
-    pub fn follow(&mut self, cx: &mut Cx<'_, S>, data: &LeaderData) -> Followed {
+    pub fn follow(&mut self, cx: &mut Cx<'_, S, impl Told>, data: &LeaderData) -> Followed {
         if let Some(diverging) = data.diverging {
             let end = self.common_end(diverging);
             if !self.truncate(cx, end) {
@@ -152,18 +157,18 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Drops the records from `offset` on. False if the replica does not serve any more.
-    pub fn truncate(&mut self, cx: &mut Cx<'_, S>, offset: i64) -> bool {
+    pub fn truncate(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> bool {
         let truncated = self.log.truncate_to(cx.store, cx.now, offset);
         self.shortened(cx, truncated.map(|_| ()))
     }
 
     /// Drops everything: the leader's log begins at `offset`, beyond the end of this one.
-    pub fn start_at(&mut self, cx: &mut Cx<'_, S>, offset: i64) -> bool {
+    pub fn start_at(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> bool {
         let emptied = self.log.truncate_fully_and_start_at(cx.store, cx.now, offset);
         self.shortened(cx, emptied)
     }
 
-    fn shortened(&mut self, cx: &mut Cx<'_, S>, outcome: Result<(), LogError>) -> bool {
+    fn shortened(&mut self, cx: &mut Cx<'_, S, impl Told>, outcome: Result<(), LogError>) -> bool {
         self.hint = None;
         match outcome {
             Ok(()) => {

@@ -4,6 +4,7 @@ pub mod api;
 mod cleaning;
 mod follower;
 mod leader;
+pub mod log_dir;
 mod moving;
 mod opening;
 mod produce;
@@ -27,12 +28,13 @@ use ottla_log::record::{BatchRules, Compression, CompressionType, TimestampType}
 use ottla_log::{FetchIsolation, FlushPlan, Log, LogConfig, LogError, LogStore, ReadHint, StoreError};
 use ottla_protocol::ErrorCode;
 
-use crate::broker::log_dirs::{self, LogDirState, PartitionOffsets};
 use crate::config::{BrokerConfig, TopicConfig};
 use crate::coordinator::ReplayAt;
-use crate::machine::{Cx, SyncTarget};
+use crate::effect::{Cx, SyncTarget};
 use crate::metrics::{MeasuredReplica, Meters};
 use crate::partition::api::{ActiveProducer, Bounds};
+use crate::partition::log_dir::Told;
+use crate::partition::log_dir::{LogDirState, PartitionOffsets};
 
 /// What a log says, one record at a time.
 #[derive(Clone, Copy, Debug)]
@@ -154,7 +156,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Traces the partition's epoch and offsets.
-    pub fn trace(&self, cx: &mut Cx<'_, S>) {
+    pub fn trace(&self, cx: &mut Cx<'_, S, impl Told>) {
         cx.traces.emit(|| TraceEvent::PartitionServed {
             partition: self.name.clone(),
             leader_epoch: self.leader_epoch,
@@ -216,9 +218,9 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// A log operation failed. A full disk is waited for, a broken one takes the directory along.
-    fn failed(&mut self, cx: &mut Cx<'_, S>, error: &LogError) {
+    fn failed(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) {
         if let LogError::Store(error) = error {
-            log_dirs::refused(cx, self.log_dir, error);
+            log_dir::refused(cx, self.log_dir, error);
         }
         match error {
             LogError::Store(StoreError::NoSpace) => self.has_room = false,
@@ -245,7 +247,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// A failed log operation: what clients are told, and whether the partition goes on.
-    fn log_error(&mut self, cx: &mut Cx<'_, S>, error: &LogError) -> ErrorCode {
+    fn log_error(&mut self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) -> ErrorCode {
         match error {
             LogError::Store(_) | LogError::HalfDone(_) | LogError::Corrupt { .. } => {
                 self.failed(cx, error);
@@ -264,7 +266,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Deletes what lies below `offset` (−1: below the high watermark); answers the log start
     /// offset.
-    pub fn delete_records(&mut self, cx: &mut Cx<'_, S>, offset: i64) -> Result<i64, ErrorCode> {
+    pub fn delete_records(&mut self, cx: &mut Cx<'_, S, impl Told>, offset: i64) -> Result<i64, ErrorCode> {
         self.leading()?;
         // An empty cleanup policy deletes nothing by itself, but allows deletion on request.
         if self.config.cleanup_policy.compact && !self.config.cleanup_policy.delete {
@@ -283,7 +285,7 @@ impl<S: LogStore> Partition<S> {
         Ok(self.log.log_start_offset())
     }
 
-    fn log_start_moved(&self, cx: &mut Cx<'_, S>) {
+    fn log_start_moved(&self, cx: &mut Cx<'_, S, impl Told>) {
         let (partition, log_start_offset) = (&self.name, self.log.log_start_offset());
         cx.traces
             .emit(|| TraceEvent::LogStartOffsetAdvanced { partition: partition.clone(), log_start_offset });
@@ -291,7 +293,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Deletes segments that retention no longer covers, forgets producers that were silent for
     /// long. A compacted log's segments are the cleaner's to delete, which works on them.
-    pub fn retain(&mut self, cx: &mut Cx<'_, S>) {
+    pub fn retain(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         if self.failure.is_some() {
             return;
         }
@@ -301,7 +303,7 @@ impl<S: LogStore> Partition<S> {
         }
     }
 
-    fn delete_old_segments(&mut self, cx: &mut Cx<'_, S>) {
+    fn delete_old_segments(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         match self.log.delete_old_segments(cx.store, cx.now) {
             Ok(0) => {}
             Ok(_) => self.log_start_moved(cx),
@@ -330,7 +332,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Removes files whose time has come.
-    pub fn tick(&mut self, cx: &mut Cx<'_, S>) {
+    pub fn tick(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         if let Err(error) = self.log.tick(cx.store, cx.now) {
             self.failed(cx, &error);
         }
@@ -338,7 +340,7 @@ impl<S: LogStore> Partition<S> {
 
     /// What has to be synced now, with the offset and generation to report in
     /// [`Partition::synced`].
-    pub fn to_sync(&mut self, cx: &mut Cx<'_, S>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
+    pub fn to_sync(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         let scope = self.log.flush_due(cx.now.monotonic).filter(|_| self.failure.is_none())?;
         let plan = self.log.plan_flush(cx.store, cx.now, scope);
         self.planned(cx, plan)
@@ -346,7 +348,7 @@ impl<S: LogStore> Partition<S> {
 
     fn planned(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         plan: Result<FlushPlan<S::File>, LogError>,
     ) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         match plan {
@@ -376,7 +378,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// A sync ended well. True if more is committed than before.
-    pub fn synced(&mut self, cx: &mut Cx<'_, S>, (up_to, generation): (i64, u32)) -> bool {
+    pub fn synced(&mut self, cx: &mut Cx<'_, S, impl Told>, (up_to, generation): (i64, u32)) -> bool {
         if self.failure.is_some() {
             // After a sync that failed, one that succeeds proves nothing: the pages may be gone
             // from the cache.
@@ -411,12 +413,12 @@ impl<S: LogStore> Partition<S> {
 
     /// A sync failed: what it was to make durable may be gone from the page cache, so nothing is
     /// tried again.
-    pub fn sync_failed(&mut self, cx: &mut Cx<'_, S>, reason: &str) {
+    pub fn sync_failed(&mut self, cx: &mut Cx<'_, S, impl Told>, reason: &str) {
         self.failed(cx, &LogError::Store(StoreError::Io(reason.to_owned())));
     }
 
     /// It has been idle for a while: what was written is to be synced.
-    pub fn rest(&mut self, cx: &mut Cx<'_, S>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
+    pub fn rest(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         if self.failure.is_some() || !self.has_room || !self.is_unflushed() {
             return None;
         }
@@ -430,7 +432,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Before a clean stop: what memory holds back goes to the files, which are then to be synced.
-    pub fn close(&mut self, cx: &mut Cx<'_, S>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
+    pub fn close(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Option<(Vec<SyncTarget<S>>, (i64, u32))> {
         if self.failure.is_some() {
             return None;
         }
@@ -445,7 +447,7 @@ impl<S: LogStore> Partition<S> {
     /// all; answers where to go on.
     pub fn for_each_record(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         from: i64,
         end: i64,
         bytes_max: u64,

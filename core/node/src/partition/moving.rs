@@ -5,9 +5,10 @@ use ottla_log::{FlushScope, Log, LogError, LogStore, file_names, partition_metad
 use ottla_protocol::Uuid;
 
 use super::{Partition, dir};
-use crate::broker::log_dirs;
 use crate::config::BrokerConfig;
-use crate::machine::{Cx, SyncTarget};
+use crate::effect::{Cx, SyncTarget};
+use crate::partition::log_dir;
+use crate::partition::log_dir::Told;
 
 /// The copy that is to take a log's place.
 #[derive(Clone, Debug)]
@@ -56,9 +57,9 @@ impl<S: LogStore> Moving<S> {
 
     /// A log operation on the copy failed: its directory is told, if that is the directory's
     /// affair.
-    fn failed(&self, cx: &mut Cx<'_, S>, error: &LogError) -> String {
+    fn failed(&self, cx: &mut Cx<'_, S, impl Told>, error: &LogError) -> String {
         if let LogError::Store(error) = error {
-            log_dirs::refused(cx, self.log_dir, error);
+            log_dir::refused(cx, self.log_dir, error);
         }
         format!("{}: {error}", self.log.dir())
     }
@@ -68,7 +69,7 @@ impl<S: LogStore> Partition<S> {
     /// Begins to copy the log to another directory. The error is a sentence for the log.
     pub fn start_moving(
         &self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         broker: &BrokerConfig,
         log_dir: LogDirId,
         unique: Uuid,
@@ -84,7 +85,7 @@ impl<S: LogStore> Partition<S> {
             Ok(log) => Ok(Moving { log_dir, log, generation: self.log.generation() }),
             Err(error) => {
                 if let LogError::Store(error) = &error {
-                    log_dirs::refused(cx, log_dir, error);
+                    log_dir::refused(cx, log_dir, error);
                 }
                 Err(format!("{path}: {error}"))
             }
@@ -95,7 +96,7 @@ impl<S: LogStore> Partition<S> {
     /// of this log is, it takes its place.
     pub fn step_moving(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         broker: &BrokerConfig,
         moving: &mut Moving<S>,
         bytes_max: u64,

@@ -9,10 +9,11 @@ use ottla_log::{LogError, LogStore, OpenLog, Recovery, StoreError, file_names, p
 use ottla_protocol::Uuid;
 
 use super::{Partition, Role, log_config, rules};
-use crate::broker::log_dirs::{self, PartitionOffsets};
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::machine::Cx;
+use crate::effect::Cx;
 use crate::metrics::Meters;
+use crate::partition::log_dir::Told;
+use crate::partition::log_dir::{self, PartitionOffsets};
 
 /// A partition whose log is being opened. Step it until it is done.
 #[derive(Clone, Debug)]
@@ -30,7 +31,7 @@ impl<S: LogStore> Opening<S> {
     /// Opens the files that are at `place`, or creates them; reads no records. The error is a
     /// sentence for the log.
     pub fn start(
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         id: TopicIdPartition,
         broker: &BrokerConfig,
         config: Arc<TopicConfig>,
@@ -56,7 +57,7 @@ impl<S: LogStore> Opening<S> {
 
     /// Reads and checks about `budget` bytes, which it takes off. True when there is nothing left
     /// to do but [`Opening::finish`].
-    pub fn step(&mut self, cx: &mut Cx<'_, S>, budget: &mut u64) -> Result<bool, String> {
+    pub fn step(&mut self, cx: &mut Cx<'_, S, impl Told>, budget: &mut u64) -> Result<bool, String> {
         let before = self.recovery.walked_bytes();
         let done = self.recovery.step(cx.store, *budget);
         let done = done.map_err(|error| refused(cx, self.log_dir, &self.name, &error))?;
@@ -66,13 +67,13 @@ impl<S: LogStore> Opening<S> {
     }
 
     /// The partition, open, however much there is to read: for one that is new.
-    pub fn finish_now(mut self, cx: &mut Cx<'_, S>) -> Result<Partition<S>, String> {
+    pub fn finish_now(mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
         while !self.step(cx, &mut { u64::MAX })? {}
         self.finish(cx)
     }
 
     /// The partition, open.
-    pub fn finish(self, cx: &mut Cx<'_, S>) -> Result<Partition<S>, String> {
+    pub fn finish(self, cx: &mut Cx<'_, S, impl Told>) -> Result<Partition<S>, String> {
         let Self { id, name, log_dir, config, cleaned_up_to, syncs_first, recovery } = self;
         let recovered = recovery.finish(cx.store, cx.now);
         let (mut log, report) = recovered.map_err(|error| refused(cx, log_dir, &name, &error))?;
@@ -119,7 +120,7 @@ pub fn dir(broker: &BrokerConfig, log_dir: LogDirId, name: &TopicPartition) -> O
 /// Renames a partition's directory so that a new topic of this name has no trouble with it; answers
 /// its new path.
 pub fn rename_for_deletion<S: LogStore>(
-    cx: &mut Cx<'_, S>,
+    cx: &mut Cx<'_, S, impl Told>,
     dir: &str,
     name: &TopicPartition,
     unique: Uuid,
@@ -132,13 +133,13 @@ pub fn rename_for_deletion<S: LogStore>(
 
 /// A log cannot be opened. A directory that refuses is told of to its keeper.
 fn refused<S: LogStore>(
-    cx: &mut Cx<'_, S>,
+    cx: &mut Cx<'_, S, impl Told>,
     log_dir: LogDirId,
     name: &TopicPartition,
     error: &LogError,
 ) -> String {
     if let LogError::Store(error) = error {
-        log_dirs::refused(cx, log_dir, error);
+        log_dir::refused(cx, log_dir, error);
     }
     format!("{name}: {error}")
 }

@@ -6,9 +6,10 @@ use ottla_log::{AppendOrigin as LogOrigin, LogError, LogStore};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::Partition;
-use crate::machine::Cx;
+use crate::effect::Cx;
 use crate::metrics::count;
 use crate::partition::api::{ProduceError, Produced, TxnEnd};
+use crate::partition::log_dir::Told;
 
 /// Rejected records that the sentence about their batch names.
 const SHOWN_RECORDS_MAX: usize = 3;
@@ -17,7 +18,7 @@ impl<S: LogStore> Partition<S> {
     /// Appends a client's batch. A batch that is there already answers as it did the first time.
     pub fn produce(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         produce_version: i16,
         acks: i16,
         records: &Bytes,
@@ -30,7 +31,7 @@ impl<S: LogStore> Partition<S> {
 
     fn try_produce(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         produce_version: i16,
         acks: i16,
         records: &Bytes,
@@ -55,7 +56,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Appends a batch of the node itself (a coordinator's records), as with acks=all; answers its
     /// base offset.
-    pub fn append(&mut self, cx: &mut Cx<'_, S>, records: &Bytes) -> Result<i64, ErrorCode> {
+    pub fn append(&mut self, cx: &mut Cx<'_, S, impl Told>, records: &Bytes) -> Result<i64, ErrorCode> {
         self.leading().and_then(|()| self.writable())?;
         if self.has_too_few_in_sync() {
             return Err(ErrorCode::NotEnoughReplicas);
@@ -67,7 +68,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Ends a transaction with a marker; answers its offset.
-    pub fn write_txn_marker(&mut self, cx: &mut Cx<'_, S>, end: TxnEnd) -> Result<i64, ErrorCode> {
+    pub fn write_txn_marker(&mut self, cx: &mut Cx<'_, S, impl Told>, end: TxnEnd) -> Result<i64, ErrorCode> {
         let TxnEnd { producer_id, producer_epoch, marker, transaction_version } = end;
         self.leading()?;
         if self.has_too_few_in_sync() {
@@ -89,7 +90,7 @@ impl<S: LogStore> Partition<S> {
 
     fn append_validated(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         origin: LogOrigin,
         batch: &ValidatedBatch,
     ) -> Result<ottla_log::LogAppendInfo, LogError> {

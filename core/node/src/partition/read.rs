@@ -6,9 +6,10 @@ use ottla_log::{FetchIsolation, LogStore};
 use ottla_protocol::ErrorCode;
 
 use super::{Leadership, Partition};
-use crate::machine::Cx;
+use crate::effect::Cx;
 use crate::metrics::count;
 use crate::partition::api::{Fetched, Isolation, ListOffsetsPart, ListedOffset, Readable, Reader, WatchPart};
+use crate::partition::log_dir::Told;
 
 impl From<Isolation> for FetchIsolation {
     fn from(isolation: Isolation) -> Self {
@@ -24,7 +25,7 @@ impl<S: LogStore> Partition<S> {
     /// How many bytes a fetch would find.
     pub fn readable(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         part: &WatchPart,
         reader: &Reader,
     ) -> Result<Readable, ErrorCode> {
@@ -53,7 +54,7 @@ impl<S: LogStore> Partition<S> {
     /// at least.
     pub fn read(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         part: &WatchPart,
         reader: &Reader,
         bytes_left: u64,
@@ -74,7 +75,7 @@ impl<S: LogStore> Partition<S> {
 
     fn try_read(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         part: &WatchPart,
         reader: &Reader,
         bytes_left: u64,
@@ -132,7 +133,7 @@ impl<S: LogStore> Partition<S> {
     /// An offset by time.
     pub fn list_offset(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         part: &ListOffsetsPart,
         isolation: Isolation,
     ) -> Result<ListedOffset, ErrorCode> {

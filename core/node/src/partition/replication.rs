@@ -7,9 +7,10 @@ use ottla_protocol::ErrorCode;
 
 use super::{FollowerFetch, Leadership, Partition, ProposalContext, Role};
 use crate::config::BrokerConfig;
-use crate::machine::Cx;
+use crate::effect::Cx;
 use crate::metadata::{MetadataImage, PartitionRegistration};
 use crate::partition::api::{Replica, WatchPart};
+use crate::partition::log_dir::Told;
 use crate::replication::{AlteredIsr, IsrProposal};
 
 impl<S: LogStore> Partition<S> {
@@ -20,7 +21,7 @@ impl<S: LogStore> Partition<S> {
     /// it earlier.
     pub fn become_leader(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         broker: &BrokerConfig,
         image: &MetadataImage,
         registration: &PartitionRegistration,
@@ -93,7 +94,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Brokers came, went, are about to go, or lost a directory: who may not join any more is not
     /// waited for. True if more is committed than before.
-    pub fn brokers_changed(&mut self, cx: &mut Cx<'_, S>, image: &MetadataImage) -> bool {
+    pub fn brokers_changed(&mut self, cx: &mut Cx<'_, S, impl Told>, image: &MetadataImage) -> bool {
         let Role::Leader(leadership) = &mut self.role else { return false };
         leadership.brokers_changed(image);
         self.commit(cx)
@@ -101,7 +102,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Commits the records that all in-sync replicas have, on disk if so configured. True if the
     /// high watermark advanced.
-    pub(super) fn commit(&mut self, cx: &mut Cx<'_, S>) -> bool {
+    pub(super) fn commit(&mut self, cx: &mut Cx<'_, S, impl Told>) -> bool {
         let log_end_offset = self.log.log_end_offset();
         let own_end_offset = if self.syncs_first { self.log.recovery_point() } else { log_end_offset };
         let committed = match &self.role {
@@ -125,12 +126,12 @@ impl<S: LogStore> Partition<S> {
         moved.is_some()
     }
 
-    pub(super) fn trace_high_watermark(&self, cx: &mut Cx<'_, S>, high_watermark: i64) {
+    pub(super) fn trace_high_watermark(&self, cx: &mut Cx<'_, S, impl Told>, high_watermark: i64) {
         let partition = &self.name;
         cx.traces.emit(|| TraceEvent::HighWatermarkAdvanced { partition: partition.clone(), high_watermark });
     }
 
-    pub(super) fn trace_append(&self, cx: &mut Cx<'_, S>, info: &LogAppendInfo, bytes: u64) {
+    pub(super) fn trace_append(&self, cx: &mut Cx<'_, S, impl Told>, info: &LogAppendInfo, bytes: u64) {
         if bytes == 0 {
             return;
         }
@@ -169,7 +170,7 @@ impl<S: LogStore> Partition<S> {
     /// the epoch, so that it asks again.
     pub fn follower_fetched(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         part: &WatchPart,
         replica: Replica,
         broker_epoch: i64,
@@ -217,7 +218,7 @@ impl<S: LogStore> Partition<S> {
     }
 
     /// Proposes that replicas leave the ISR that have not caught up for too long.
-    pub fn shrink_isr(&mut self, cx: &mut Cx<'_, S>, broker_epoch: i64) {
+    pub fn shrink_isr(&mut self, cx: &mut Cx<'_, S, impl Told>, broker_epoch: i64) {
         let context = self.proposal_context(broker_epoch);
         let log_end_offset = self.log.log_end_offset();
         if let Role::Leader(leadership) = &mut self.role {
@@ -252,7 +253,7 @@ impl<S: LogStore> Partition<S> {
     /// The controller answered. True if more is committed than before.
     pub fn isr_answered(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         partition_epoch: i32,
         answer: Result<&AlteredIsr, ErrorCode>,
     ) -> bool {

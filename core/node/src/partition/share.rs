@@ -12,9 +12,10 @@ use ottla_protocol::{ErrorCode, Str};
 
 pub use self::in_flight::{AcknowledgeType, Acknowledgements, InFlight, not_in_flight};
 use super::Partition;
-use crate::config::{ShareGroupConfig, ShareOffsetReset};
-use crate::machine::Cx;
+use crate::effect::Cx;
+use crate::metadata::group_configs::{ShareGroupConfig, ShareOffsetReset};
 use crate::metrics::count;
+use crate::partition::log_dir::Told;
 
 /// The room that a ShareFetch has left.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +50,11 @@ pub struct Acquisition<'a> {
 
 impl<S: LogStore> Partition<S> {
     /// Where a share group begins that has no start offset.
-    pub fn reset_offset(&mut self, cx: &mut Cx<'_, S>, reset: ShareOffsetReset) -> Result<i64, ErrorCode> {
+    pub fn reset_offset(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        reset: ShareOffsetReset,
+    ) -> Result<i64, ErrorCode> {
         let high_watermark = self.high_watermark();
         let since = match reset {
             ShareOffsetReset::Earliest => return Ok(self.log_start_offset()),
@@ -65,7 +70,7 @@ impl<S: LogStore> Partition<S> {
     /// Locks records for a member; `None` if there are none to be had now.
     pub fn acquire(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         mut turn: Acquisition<'_>,
     ) -> Result<Option<Acquired<S>>, ErrorCode> {
         self.leading()?;
@@ -74,7 +79,7 @@ impl<S: LogStore> Partition<S> {
 
     fn try_acquire(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         turn: &mut Acquisition<'_>,
     ) -> Result<Option<Acquired<S>>, LogError> {
         let isolation = if turn.config.is_read_committed {

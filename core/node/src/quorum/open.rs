@@ -19,7 +19,7 @@ use super::format::{BOOTSTRAP_FILE, FormatError, bootstrap_servers, own_voter, s
 use super::raft::{Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumError, RoleName};
 use super::{METADATA_DIR, METADATA_TOPIC, ToSync, join, metadata_dir, records};
 use crate::config::BrokerConfig;
-use crate::machine::{Cx, SyncTarget};
+use crate::effect::{Cx, SyncTarget};
 use crate::metadata::{ConfigResourceType, MetadataImage, MetadataState, MetadataVersion, ReplayError};
 
 /// Bytes of the log that are replayed at a time.
@@ -141,8 +141,8 @@ impl From<QuorumError> for OpenError {
 
 /// Opens the metadata log, formatting the node if all its directories are empty. Nothing that was
 /// written counts before it is synced: the first of the effects does that.
-pub fn open<S: LogStore>(
-    cx: &mut Cx<'_, S>,
+pub fn open<S: LogStore, M>(
+    cx: &mut Cx<'_, S, M>,
     rng: &mut Rng,
     config: &BrokerConfig,
 ) -> Result<Opened<S>, OpenError> {
@@ -266,8 +266,8 @@ fn read_checkpoint<S: LogStore>(
 
 /// What a new leader writes before anything else: the end of a transaction that the one before left
 /// open, and the bootstrap records of a new cluster; and the `metadata.version` to write it with.
-pub(crate) fn first_records<S: LogStore>(
-    cx: &mut Cx<'_, S>,
+pub(crate) fn first_records<S: LogStore, M>(
+    cx: &mut Cx<'_, S, M>,
     config: &BrokerConfig,
     state: &MetadataState,
 ) -> Result<(MetadataVersion, Vec<MetadataRecord>), OpenError> {

@@ -17,6 +17,8 @@ use ottla_protocol::messages::list_offsets_request::{
 };
 use ottla_protocol::messages::{FetchResponse, ListOffsetsResponse};
 
+#[doc(hidden)]
+pub use self::ReplicaIdentity as Myself;
 use super::session::Session;
 use crate::config::BrokerConfig;
 
@@ -53,7 +55,7 @@ pub struct FetchPosition {
 
 /// The identity of the fetching broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Myself {
+pub struct ReplicaIdentity {
     /// `node.id`
     pub broker: i32,
     /// As it is registered; −1 before.
@@ -200,7 +202,7 @@ impl Fetcher {
         &mut self,
         now: Instant,
         config: &BrokerConfig,
-        me: Myself,
+        me: ReplicaIdentity,
         mut position: impl FnMut(TopicIdPartition) -> Option<FetchPosition>,
     ) -> Option<FetchRequest> {
         if self.fetch.is_some() || self.retry_at.is_some_and(|at| at > now) {
@@ -310,7 +312,7 @@ impl Fetcher {
     /// same end of the log as the first one waiting.
     pub fn next_lookup(
         &self,
-        me: Myself,
+        me: ReplicaIdentity,
         mut name: impl FnMut(TopicIdPartition) -> Option<(TopicPartition, i32)>,
     ) -> Option<(ListOffsetsRequest, Vec<TopicIdPartition>)> {
         if self.lookup.is_some() {

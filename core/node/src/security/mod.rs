@@ -1,6 +1,6 @@
 //! Logging in with SASL, on both sides of a connection, and the settings that say how.
 //!
-//! TLS, signatures and files are the shell's. ACLs are in [`crate::broker::authorizer`].
+//! TLS, signatures and files are the shell's. ACLs are in [`crate::authorizer`].
 
 pub mod first_user;
 pub mod jaas;

@@ -15,7 +15,6 @@ use super::{Keys, Mechanism, User};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 use crate::metadata::scram::ScramCredential;
-use crate::metadata::tokens;
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const OTHER_USER: &str =
@@ -223,7 +222,7 @@ fn credential(scram: Scram, hello: &Hello, known: Known<'_>) -> Option<(ScramCre
         return Some((known.image.scram.get(&(scram as i8, name.into()))?.clone(), User::named(name)));
     }
     let token = known.image.delegation_tokens.get(name).filter(|it| it.expiration_timestamp >= known.now)?;
-    let password = BASE64.encode(tokens::hmac(known.config, name)?);
+    let password = BASE64.encode(super::scram::token_hmac(known.config, name)?);
     let user =
         User { principal: token.owner.clone(), has_token: true, expires: Some(token.expiration_timestamp) };
     Some((scram.credential(password.as_bytes(), known.nonce.as_bytes(), *ITERATIONS.start()), user))

@@ -8,6 +8,7 @@ use ottla_protocol::Bytes;
 use sha2::{Digest as _, Sha256, Sha512};
 use subtle::ConstantTimeEq as _;
 
+use crate::config::BrokerConfig;
 use crate::metadata::scram::ScramCredential;
 
 /// The rounds of PBKDF2 that Kafka takes.
@@ -161,4 +162,9 @@ impl Hello {
         let is_proved = bool::from(scram.hash(&client_key).ct_eq(&known.stored_key));
         is_proved.then(|| format!("v={}", BASE64.encode(scram.hmac(&known.server_key, signed.as_bytes()))))
     }
+}
+
+/// The secret of a delegation token; `None` without `delegation.token.secret.key`.
+pub fn token_hmac(config: &BrokerConfig, id: &str) -> Option<Vec<u8>> {
+    Some(Scram::Sha512.hmac(config.delegation_token_secret_key.as_ref()?.bytes()?, id.as_bytes()))
 }

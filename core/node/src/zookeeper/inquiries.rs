@@ -9,18 +9,20 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DescribeQuorumRequest;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 
+use super::Told;
 use super::ZooKeeper;
+use super::ZooKeeperNews;
 use super::decisions::{Answer, Ask, Outcome};
 use super::error::Code;
 use super::kafka_tree::{self, Verdict};
 use super::operations::Done;
 use super::replica::NOBODY;
-use crate::broker::{Message, RequestContext};
 use crate::controller::{ControllerEvent, ControllerRequest, ControllerResponse};
 use crate::coordinator::Token;
-use crate::machine::Cx;
+use crate::effect::Cx;
 use crate::quorum::raft::rpc;
 use crate::quorum::{METADATA_TOPIC, OpenError};
+use crate::request::RequestContext;
 
 /// How long it is waited before a controller is looked for again, ms.
 const RETRY_MS: i64 = 500;
@@ -69,7 +71,7 @@ impl<S: LogStore> ZooKeeper<S> {
     /// Asks one after the other, and tells the client then.
     pub(super) fn inquire_all(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         mut requests: VecDeque<ControllerRequest>,
         written: Written,
     ) {
@@ -79,9 +81,9 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    pub(super) fn inquire(&mut self, cx: &mut Cx<'_, S>, request: ControllerRequest, then: Then) {
+    pub(super) fn inquire(&mut self, cx: &mut Cx<'_, S, impl Told>, request: ControllerRequest, then: Then) {
         let token = self.inquiries.begin(then);
-        cx.effects.tell(Message::Controller(ControllerEvent::Request {
+        cx.effects.tell(ZooKeeperNews::Inquiry(ControllerEvent::Request {
             token,
             context: RequestContext::anonymous("", "/127.0.0.1"),
             request,
@@ -92,7 +94,7 @@ impl<S: LogStore> ZooKeeper<S> {
     /// The controller has answered, and the metadata that it speaks of is here.
     pub(super) fn informed(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         number: u64,
         response: &ControllerResponse,
     ) -> Result<(), OpenError> {
@@ -103,7 +105,7 @@ impl<S: LogStore> ZooKeeper<S> {
             }
             (Then::Answer(_, written), None) => {
                 let token = self.inquiries.begin(Then::CatchUp(written));
-                cx.effects.tell(Message::Controller(ControllerEvent::Quorum {
+                cx.effects.tell(ZooKeeperNews::Inquiry(ControllerEvent::Quorum {
                     token,
                     version: 2,
                     request: rpc::Request::DescribeQuorum(describe_metadata()),
@@ -129,7 +131,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// The controller has done what a client wrote, and the znodes show it.
-    pub(super) fn settled(&mut self, cx: &mut Cx<'_, S>, (token, path, mut done): Written) {
+    pub(super) fn settled(&mut self, cx: &mut Cx<'_, S, impl Told>, (token, path, mut done): Written) {
         let Some(tip) = self.replica.tip() else { return };
         if let (Done::Created { stat, .. } | Done::DataSet(stat), Some(znode)) = (&mut done, tip.get(&path)) {
             *stat = znode.stat();
@@ -144,7 +146,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Answers those whose metadata is here.
-    pub(super) fn settle_up(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn settle_up(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         let (now, offset) = (cx.now.monotonic, self.replica.metadata().offset);
         let is_here = |(end_offset, until, _): &mut (i64, Instant, Written)| {
             *end_offset <= offset.saturating_add(1) || *until <= now
@@ -154,7 +156,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Asks the controller for what clients have left for it, where that is this server's part.
-    pub(super) fn take_up(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn take_up(&mut self, cx: &mut Cx<'_, S, impl Told>) {
         self.inquiries.again_at = None;
         if !self.replica.leads() {
             self.inquiries.behind.clear();

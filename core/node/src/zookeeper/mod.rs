@@ -29,6 +29,7 @@ mod inquiries;
 pub mod jute;
 mod kafka_tree;
 mod links;
+mod log_format;
 mod operations;
 mod passing_on;
 mod path;
@@ -64,9 +65,9 @@ use self::transaction::{Change, Transaction};
 use self::tree::Tree;
 use self::watches::{EventType, Watches};
 use crate::config::BrokerConfig;
-use crate::controller::ControllerResponse;
+use crate::controller::{ControllerEvent, ControllerResponse};
 use crate::coordinator::Token;
-use crate::machine::{Chunk, Cx, Effect, Frame, Machine, SyncOutcome};
+use crate::effect::{Chunk, Cx, Effect, Frame, SyncOutcome};
 use crate::metadata::Published;
 use crate::quorum::OpenError;
 use crate::quorum::raft::{Quorum, QuorumEvent};
@@ -99,6 +100,20 @@ pub enum ZooKeeperEvent {
     Tick,
 }
 
+/// What ZooKeeper says to the other machines of its node.
+#[derive(Clone, Debug)]
+pub enum ZooKeeperNews {
+    /// A change of Kafka's znodes is the controller's to decide.
+    Inquiry(ControllerEvent),
+    /// The answer to a request on one of Kafka's listeners.
+    Answer(Token, Option<Bytes>),
+}
+
+/// Messages that can carry [`ZooKeeperNews`].
+pub trait Told: From<ZooKeeperNews> {}
+
+impl<M: From<ZooKeeperNews>> Told for M {}
+
 /// A node's part of the ensemble.
 #[derive(Clone, Debug)]
 pub struct ZooKeeper<S: LogStore> {
@@ -121,7 +136,7 @@ pub struct ZooKeeper<S: LogStore> {
 impl<S: LogStore> ZooKeeper<S> {
     /// Opens the znodes' log, beside the metadata log. The server serves once there is a leader.
     pub fn open(
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         config: Arc<BrokerConfig>,
         metadata: &Quorum<S>,
         published: Arc<Published>,
@@ -142,7 +157,19 @@ impl<S: LogStore> ZooKeeper<S> {
         })
     }
 
-    fn try_handle(&mut self, cx: &mut Cx<'_, S>, event: ZooKeeperEvent) -> Result<(), OpenError> {
+    /// Handles one event.
+    pub fn handle(&mut self, cx: &mut Cx<'_, S, impl Told>, event: ZooKeeperEvent) {
+        if let Err(error) = self.try_handle(cx, event) {
+            cx.effects.push(Effect::Halt { reason: format!("ZooKeeper: {error}") });
+        }
+    }
+
+    /// When it wants a tick.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.replica.deadline().into_iter().chain(self.inquiries.deadline()).min()
+    }
+
+    fn try_handle(&mut self, cx: &mut Cx<'_, S, impl Told>, event: ZooKeeperEvent) -> Result<(), OpenError> {
         match event {
             ZooKeeperEvent::Connected { connection, host } => {
                 self.clients.insert(connection, Client::new(cx.now, &host));
@@ -179,7 +206,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Hears all news, and lets clients go on, until there is nothing more to do.
-    fn settle(&mut self, cx: &mut Cx<'_, S>) -> Result<(), OpenError> {
+    fn settle(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         loop {
             if let Some(news) = self.replica.take_news() {
                 self.hear(cx, news)?;
@@ -191,7 +218,7 @@ impl<S: LogStore> ZooKeeper<S> {
         }
     }
 
-    fn hear(&mut self, cx: &mut Cx<'_, S>, news: News) -> Result<(), OpenError> {
+    fn hear(&mut self, cx: &mut Cx<'_, S, impl Told>, news: News) -> Result<(), OpenError> {
         match news {
             News::Committed(transaction) => {
                 self.commit(cx, &transaction);
@@ -223,13 +250,13 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// All look for another server, and go on with their sessions there.
-    fn send_away(&mut self, cx: &mut Cx<'_, S>, reason: &str) {
+    fn send_away(&mut self, cx: &mut Cx<'_, S, impl Told>, reason: &str) {
         let clients: Vec<ConnectionId> = self.clients.keys().copied().collect();
         clients.into_iter().for_each(|connection| self.close(cx, connection, reason));
     }
 
     /// The leader has answered a client, here or at another server.
-    fn answered(&mut self, cx: &mut Cx<'_, S>, token: Token, outcome: Outcome) {
+    fn answered(&mut self, cx: &mut Cx<'_, S, impl Told>, token: Token, outcome: Outcome) {
         if token.connection == ConnectionId::ZOOKEEPER {
             return self.replica.answered(cx, token.request, outcome);
         }
@@ -240,7 +267,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Applies a committed transaction and fires its watches.
-    fn commit(&mut self, cx: &mut Cx<'_, S>, transaction: &Transaction) {
+    fn commit(&mut self, cx: &mut Cx<'_, S, impl Told>, transaction: &Transaction) {
         let Transaction { zxid, time, changes } = transaction;
         for change in changes {
             let events = match change {
@@ -290,12 +317,12 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Sends a frame with its length in front.
-    fn send(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, body: Bytes) {
+    fn send(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, body: Bytes) {
         let length = i32::try_from(body.len()).unwrap_or(i32::MAX).to_be_bytes();
         self.push(cx, connection, vec![Bytes::copy_from_slice(&length), body]);
     }
 
-    fn push(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, pieces: Vec<Bytes>) {
+    fn push(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, pieces: Vec<Bytes>) {
         let Some(client) = self.clients.get_mut(&connection) else { return };
         client.counters.sent = client.counters.sent.saturating_add(1);
         self.counters.sent = self.counters.sent.saturating_add(1);
@@ -305,7 +332,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Sends a client away, once it has what was sent before.
-    fn close(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, reason: &str) {
+    fn close(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, reason: &str) {
         self.forget(connection);
         cx.effects.push(Effect::Close { connection, reason: reason.to_owned() });
     }
@@ -319,19 +346,5 @@ impl<S: LogStore> ZooKeeper<S> {
         if self.sessions.get(&client.session) == Some(&connection) {
             self.sessions.remove(&client.session);
         }
-    }
-}
-
-impl<S: LogStore> Machine<S> for ZooKeeper<S> {
-    type Event = ZooKeeperEvent;
-
-    fn handle(&mut self, cx: &mut Cx<'_, S>, event: ZooKeeperEvent) {
-        if let Err(error) = self.try_handle(cx, event) {
-            cx.effects.push(Effect::Halt { reason: format!("ZooKeeper: {error}") });
-        }
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.replica.deadline().into_iter().chain(self.inquiries.deadline()).min()
     }
 }

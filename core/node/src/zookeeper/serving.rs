@@ -6,6 +6,7 @@ use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_log::LogStore;
 
+use super::Told;
 use super::client::{Asked, Client, Phase, Written};
 use super::decisions::{Answer, Ask};
 use super::error::Code;
@@ -13,7 +14,7 @@ use super::jute::Writer;
 use super::request::{Body, Connect, Operation, Request};
 use super::{ZooKeeper, acl, answer, chroot};
 use crate::coordinator::Token;
-use crate::machine::{Cx, Effect};
+use crate::effect::{Cx, Effect};
 use crate::quorum::OpenError;
 
 /// Why a connection ends that a health check has opened: nothing to tell an operator.
@@ -22,7 +23,12 @@ pub const WORD_ANSWERED: &str = "a four letter word was answered";
 pub(super) const FRAME_BYTES_MAX: usize = 0xf_ffff;
 
 impl<S: LogStore> ZooKeeper<S> {
-    pub(super) fn received(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, frame: &Bytes) {
+    pub(super) fn received(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        connection: ConnectionId,
+        frame: &Bytes,
+    ) {
         let Some(client) = self.clients.get_mut(&connection) else { return };
         client.counters.received = client.counters.received.saturating_add(1);
         self.counters.received = self.counters.received.saturating_add(1);
@@ -47,7 +53,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Handles the first frame: a request for a new or existing session, or a four-letter word.
-    fn greet(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, frame: &Bytes) {
+    fn greet(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, frame: &Bytes) {
         if let Ok(word) = <[u8; 4]>::try_from(&frame[..]) {
             let text = self.say(cx.now, word);
             self.push(cx, connection, vec![Bytes::from(text)]);
@@ -65,7 +71,11 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// Goes on with a client: sends the answers that are ready, and does what it asked next.
-    pub(super) fn advance(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId) -> Result<(), OpenError> {
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        connection: ConnectionId,
+    ) -> Result<(), OpenError> {
         while let Some(client) = self.clients.get_mut(&connection) {
             let is_early = cx.traces.planted().is(Mutation::AnsweredBeforeSeen);
             if let Some(written) = client.next_answered(if is_early { i64::MAX } else { self.tree.zxid }) {
@@ -93,7 +103,7 @@ impl<S: LogStore> ZooKeeper<S> {
 
     fn connect(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         connection: ConnectionId,
         asked: Connect,
     ) -> Result<(), OpenError> {
@@ -122,7 +132,7 @@ impl<S: LogStore> ZooKeeper<S> {
 
     fn ask(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         connection: ConnectionId,
         (since, asked): (Instant, Asked),
         ask: Ask,
@@ -134,7 +144,7 @@ impl<S: LogStore> ZooKeeper<S> {
 
     fn perform(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         connection: ConnectionId,
         since: Instant,
         request: Request,
@@ -188,7 +198,7 @@ impl<S: LogStore> ZooKeeper<S> {
 
     fn reply(
         &mut self,
-        cx: &mut Cx<'_, S>,
+        cx: &mut Cx<'_, S, impl Told>,
         connection: ConnectionId,
         (since, xid): (Instant, i32),
         body: Result<Writer, i32>,
@@ -202,7 +212,7 @@ impl<S: LogStore> ZooKeeper<S> {
     }
 
     /// What the leader has said to a write.
-    fn answer(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, written: Written) {
+    fn answer(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, written: Written) {
         let Written { since, request, outcome, .. } = written;
         let Some(outcome) = outcome else { return };
         let (xid, body) = match (request, outcome.answer) {
@@ -236,7 +246,7 @@ impl<S: LogStore> ZooKeeper<S> {
         self.reply(cx, connection, (since, xid), body);
     }
 
-    fn connected(&mut self, cx: &mut Cx<'_, S>, connection: ConnectionId, answer: Answer) {
+    fn connected(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, answer: Answer) {
         let Some(client) = self.clients.get_mut(&connection) else { return };
         let Phase::Connecting { knows_read_only } = client.phase else { return };
         match answer {

@@ -15,7 +15,7 @@ use ottla_log::{AppendBatch, AppendOrigin, Log, LogConfig, MemoryStore, OpenLog,
 use ottla_node::config::{BrokerConfig, Origin, Setting};
 use ottla_node::controller::{self, ControllerEvent, ControllerRequest};
 use ottla_node::coordinator::Token;
-use ottla_node::machine::{Cx, Effect, Effects, Machine as _, SyncOutcome};
+use ottla_node::machine::{Cx, Effect, Effects, SyncOutcome};
 use ottla_node::request::RequestContext;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 

@@ -54,7 +54,7 @@ impl Limits {
 impl<S: LogStore> Connection<S> {
     /// Asks how long the client has to wait after this request, if there is a limit on what it has
     /// used.
-    pub(super) fn weigh(
+    pub(super) fn ask_quota(
         &self,
         cx: &mut Cx<'_, S>,
         request: &Request,

@@ -5,9 +5,9 @@ use ottla_protocol::Request;
 use ottla_protocol::messages::*;
 
 use super::{Check, Denied, Ruling};
-use crate::broker::authorizer::Access;
-use crate::broker::authorizer::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
-use crate::broker::authorizer::Resource::{self, Cluster, Group, Topic};
+use crate::authorizer::Access;
+use crate::authorizer::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
+use crate::authorizer::Resource::{self, Cluster, Group, Topic};
 use crate::metadata::ConfigResourceType;
 
 /// The rule of an API that needs one permission on the cluster.

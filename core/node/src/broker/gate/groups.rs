@@ -5,9 +5,9 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{Str, Uuid};
 
 use super::{Check, Denied, Ruling};
-use crate::broker::authorizer::Access;
-use crate::broker::authorizer::Operation::{ClusterAction, Create, Delete, Describe, Read};
-use crate::broker::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
+use crate::authorizer::Access;
+use crate::authorizer::Operation::{ClusterAction, Create, Delete, Describe, Read};
+use crate::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
 
 const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 const HIDDEN_TOPOLOGY: &str =

@@ -3,7 +3,7 @@
 use ottla_protocol::{ErrorCode, Mut, Ref, Str, Struct, Uuid, Value};
 
 use super::Ruling;
-use crate::broker::authorizer::{Access, Operation, Resource};
+use crate::authorizer::{Access, Operation, Resource};
 
 /// The fields that name a part. Those of one row mean the same in a request and in its answer.
 const NAMES: [&[&str]; 9] = [

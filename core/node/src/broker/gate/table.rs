@@ -5,7 +5,7 @@ use ottla_protocol::messages::*;
 
 use super::cluster::{self, needs, needs_and_says};
 use super::{Gate, Passage, groups, topics, transactions};
-use crate::broker::authorizer::Operation::{Alter, ClusterAction, Describe, DescribeConfigs};
+use crate::authorizer::Operation::{Alter, ClusterAction, Describe, DescribeConfigs};
 
 /// Holds a request to its rule. The error is a reason to close the connection.
 pub fn apply(gate: &mut Gate<'_>) -> Result<Passage, String> {

@@ -7,11 +7,11 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::{Check, Denied, Ruling};
-use crate::broker::authorizer::Access;
-use crate::broker::authorizer::Operation::{
+use crate::authorizer::Access;
+use crate::authorizer::Operation::{
     Alter, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use crate::broker::authorizer::Resource::{Cluster, Topic, TransactionalId};
+use crate::authorizer::Resource::{Cluster, Topic, TransactionalId};
 
 pub fn produce(check: &mut Check<'_, ProduceResponse>, asked: &mut ProduceRequest) -> Ruling {
     let partitions = asked.topic_data.iter().flat_map(|topic| &topic.partition_data);

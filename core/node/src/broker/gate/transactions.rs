@@ -5,10 +5,10 @@ use ottla_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxn
 use ottla_protocol::messages::*;
 
 use super::{Check, Denied, Ruling};
-use crate::broker::authorizer::Operation::{
+use crate::authorizer::Operation::{
     Alter, ClusterAction, Describe, IdempotentWrite, Read, TwoPhaseCommit, Write,
 };
-use crate::broker::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
+use crate::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
 
 pub fn init_producer_id(
     check: &mut Check<'_, InitProducerIdResponse>,

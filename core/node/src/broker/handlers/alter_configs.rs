@@ -12,15 +12,15 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending, forward};
-use crate::broker::loggers::{self, LevelChange};
 use crate::broker::request::Request;
 use crate::controller::{ApiError, ControllerRequest, ControllerResponse, alter_configs};
+use crate::loggers::{self, LevelChange};
 use crate::machine::Effect;
 use crate::metadata::ConfigResourceType;
 
 /// What was decided here of a request.
 #[derive(Clone, Debug, Default)]
-pub struct Join(Vec<Decided>);
+pub struct PendingAlterations(Vec<Decided>);
 
 #[derive(Clone, Debug)]
 struct Decided {
@@ -75,7 +75,7 @@ fn part<R>(
     resources: &mut Vec<R>,
     name: fn(&R) -> (i8, Str),
     mut decide: impl FnMut(&R, bool) -> Option<Result<(), ApiError>>,
-) -> Join {
+) -> PendingAlterations {
     let names: Vec<_> = resources.iter().map(name).collect();
     let twice = alter_configs::duplicates(names.iter().map(|(resource_type, name)| (*resource_type, name)));
     let (mut own, mut names) = (Vec::new(), names.into_iter().enumerate());
@@ -87,14 +87,14 @@ fn part<R>(
         own.push(Decided { place, resource_type, resource_name, outcome });
         false
     });
-    Join(own)
+    PendingAlterations(own)
 }
 
 /// Forwards the remaining resources to the controller.
 fn ask<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
-    own: Join,
+    own: PendingAlterations,
     asked: ControllerRequest,
 ) -> Outcome<S> {
     match (forward::ask(env, request, asked), own.0.is_empty()) {
@@ -140,7 +140,7 @@ fn changes<S: LogStore>(
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    Join(own): Join,
+    PendingAlterations(own): PendingAlterations,
     mut response: ControllerResponse,
 ) -> Handled<S> {
     for Decided { place, resource_type, resource_name, outcome } in own {

@@ -17,7 +17,7 @@ use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, MovePart};
 
 /// The answer so far.
-pub type Join = super::join::Join<AlterReplicaLogDirsResponse>;
+pub type PendingMoves = super::partial_answer::PartialAnswer<AlterReplicaLogDirsResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: AlterReplicaLogDirsRequest = request.decode(body)?;
@@ -31,12 +31,12 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             moves.entry(&topic.name).or_default().extend(partitions);
         }
     }
-    let mut join = Join::new();
+    let mut partial = PendingMoves::new();
     let mut fan_out = FanOut::over(env.shards);
     for (name, wanted) in moves {
         let mut partitions = Vec::with_capacity(wanted.len());
         for (partition_index, log_dir) in wanted {
-            let index = join.places.add((join.response.results.len(), partitions.len()));
+            let index = partial.places.add((partial.response.results.len(), partitions.len()));
             let mut answer = AlterReplicaLogDirPartitionResult { partition_index, error_code: 0 };
             match replica(env, name, partition_index, log_dir) {
                 Ok((partition, log_dir)) => fan_out.add(partition, MovePart { index, partition, log_dir }),
@@ -44,10 +44,10 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
             partitions.push(answer);
         }
-        join.response.results.push(AlterReplicaLogDirTopicResult { topic_name: name.into(), partitions });
+        partial.response.results.push(AlterReplicaLogDirTopicResult { topic_name: name.into(), partitions });
     }
     let ask = |parts| DataRequest::MoveReplicas { parts };
-    Ok(join.ask(env, request, fan_out, ask, Pending::AlterReplicaLogDirs))
+    Ok(partial.ask(env, request, fan_out, ask, Pending::AlterReplicaLogDirs))
 }
 
 /// The replica to move, when it is here and may go there.
@@ -70,7 +70,7 @@ fn replica<S: LogStore>(
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingMoves,
     parts: Vec<(usize, Result<(), ErrorCode>)>,
 ) -> Outcome<S> {
     let fill = |response: &mut AlterReplicaLogDirsResponse,
@@ -81,5 +81,5 @@ pub fn resume<S: LogStore>(
             answer.error_code = moves.err().unwrap_or(ErrorCode::None).code();
         }
     };
-    join.answered(request, parts, fill, Pending::AlterReplicaLogDirs)
+    partial.answered(request, parts, fill, Pending::AlterReplicaLogDirs)
 }

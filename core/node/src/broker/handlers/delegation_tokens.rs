@@ -13,12 +13,13 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, forward};
-use crate::broker::authorizer::{Operation, Resource};
+use crate::authorizer::{Operation, Resource};
 use crate::broker::request::Request;
 use crate::controller::{ControllerRequest, split_principal, token_owner};
 use crate::machine::Frame;
-use crate::metadata::tokens::{self, DelegationToken};
+use crate::metadata::tokens::DelegationToken;
 use crate::security::ANONYMOUS;
+use crate::security::scram::token_hmac;
 
 /// A time in a refusal.
 const NEVER: i64 = -1;
@@ -97,7 +98,7 @@ fn describe<S: LogStore>(
     if !is_allowed(request) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
-    tokens::hmac(env.config, "").ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
+    token_hmac(env.config, "").ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
     let access = env.access(&request.context);
     let is_shown = |(id, token): &(&Str, &DelegationToken)| {
         let has_part = |principal: (&str, &str)| {
@@ -126,7 +127,7 @@ fn describe<S: LogStore>(
             expiry_timestamp: token.expiration_timestamp,
             max_timestamp: token.max_timestamp,
             token_id: id.clone(),
-            hmac: tokens::hmac(env.config, id).unwrap_or_default().into(),
+            hmac: token_hmac(env.config, id).unwrap_or_default().into(),
             renewers: renewers.collect(),
         }
     };

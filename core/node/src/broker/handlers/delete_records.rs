@@ -16,11 +16,11 @@ use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, DeleteRecordsPart};
 
 /// The answer so far.
-pub type Join = super::join::Join<DeleteRecordsResponse>;
+pub type PendingDeletions = super::partial_answer::PartialAnswer<DeleteRecordsResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DeleteRecordsRequest = request.decode(body)?;
-    let mut join = Join::new();
+    let mut partial = PendingDeletions::new();
     let mut fan_out = FanOut::over(env.shards);
     // A partition that is named twice counts once, as it was said last.
     let mut places: BTreeMap<&Str, usize> = BTreeMap::new();
@@ -31,14 +31,14 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         if at == next {
             wanted.push(BTreeMap::new());
             let name = topic.name.clone();
-            join.response.topics.push(DeleteRecordsTopicResult { name, partitions: Vec::new() });
+            partial.response.topics.push(DeleteRecordsTopicResult { name, partitions: Vec::new() });
         }
         let offsets = topic.partitions.iter().map(|partition| (partition.partition_index, partition.offset));
         wanted.get_mut(at).into_iter().for_each(|wanted| wanted.extend(offsets.clone()));
     }
-    for (at, (topic, offsets)) in join.response.topics.iter_mut().zip(wanted).enumerate() {
+    for (at, (topic, offsets)) in partial.response.topics.iter_mut().zip(wanted).enumerate() {
         for (place, (partition_index, offset)) in offsets.into_iter().enumerate() {
-            let index = join.places.add((at, place));
+            let index = partial.places.add((at, place));
             let mut answer =
                 DeleteRecordsPartitionResult { partition_index, low_watermark: -1, error_code: 0 };
             let found = led_here(env.image(), env.config, &topic.name, partition_index);
@@ -53,12 +53,12 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
     let timeout_ms = asked.timeout_ms;
     let ask = |parts| DataRequest::DeleteRecords { timeout_ms, parts };
-    Ok(join.ask(env, request, fan_out, ask, Pending::DeleteRecords))
+    Ok(partial.ask(env, request, fan_out, ask, Pending::DeleteRecords))
 }
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingDeletions,
     parts: Vec<(usize, Result<i64, ErrorCode>)>,
 ) -> Outcome<S> {
     let fill = |response: &mut DeleteRecordsResponse,
@@ -71,5 +71,5 @@ pub fn resume<S: LogStore>(
             Err(error) => answer.error_code = error.code(),
         }
     };
-    join.answered(request, parts, fill, Pending::DeleteRecords)
+    partial.answered(request, parts, fill, Pending::DeleteRecords)
 }

@@ -7,7 +7,7 @@ use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_protocol::messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
 use super::{Env, Handled, Outcome};
-use crate::broker::authorizer::CLUSTER_OPERATIONS;
+use crate::authorizer::CLUSTER_OPERATIONS;
 use crate::broker::cluster_view;
 use crate::broker::request::Request;
 

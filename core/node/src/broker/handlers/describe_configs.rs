@@ -10,10 +10,10 @@ use ottla_protocol::messages::describe_configs_response::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending};
-use crate::broker::loggers::{Level, Levels};
 use crate::broker::request::Request;
 use crate::config::{self, ConfigSource, DescribedConfig};
 use crate::controller::names;
+use crate::loggers::{Level, Levels};
 use crate::machine::Effect;
 use crate::metadata::{ConfigResource, ConfigResourceType};
 

@@ -18,7 +18,7 @@ use crate::partition::api::{DataRequest, DescribedLogs};
 
 /// What the shards have said so far.
 #[derive(Clone, Debug)]
-pub struct Join {
+pub struct PendingLogDirs {
     /// Of these topics, whole or these partitions of them; `None` for all.
     wanted: Option<Vec<(Str, Vec<i32>)>>,
     found: DescribedLogs,
@@ -35,22 +35,22 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         let event = ShardEvent::Data { token, request: DataRequest::DescribeLogs };
         env.cx.effects.tell(Message::Shard(ShardId(shard), event));
     }
-    let join = Join { wanted, found: DescribedLogs::default(), waiting: env.shards };
-    Ok(Outcome::Wait(Box::new(Pending::DescribeLogDirs(join))))
+    let partial = PendingLogDirs { wanted, found: DescribedLogs::default(), waiting: env.shards };
+    Ok(Outcome::Wait(Box::new(Pending::DescribeLogDirs(partial))))
 }
 
 pub fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
-    mut join: Join,
+    mut partial: PendingLogDirs,
     part: DescribedLogs,
 ) -> Outcome<S> {
-    join.found.logs.extend(part.logs);
-    join.found.offline.extend(part.offline);
-    join.waiting = join.waiting.saturating_sub(1);
-    match join.waiting {
-        0 => Outcome::Reply(request.respond(&response(env, &join), [])),
-        _ => Outcome::Wait(Box::new(Pending::DescribeLogDirs(join))),
+    partial.found.logs.extend(part.logs);
+    partial.found.offline.extend(part.offline);
+    partial.waiting = partial.waiting.saturating_sub(1);
+    match partial.waiting {
+        0 => Outcome::Reply(request.respond(&response(env, &partial), [])),
+        _ => Outcome::Wait(Box::new(Pending::DescribeLogDirs(partial))),
     }
 }
 
@@ -59,13 +59,13 @@ fn bytes(known: Option<u64>) -> i64 {
     known.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-fn response<S: LogStore>(env: &Env<'_, '_, S>, join: &Join) -> DescribeLogDirsResponse {
+fn response<S: LogStore>(env: &Env<'_, '_, S>, partial: &PendingLogDirs) -> DescribeLogDirsResponse {
     let is_wanted = |topic: &str, partition: i32| {
         let asks = |(name, partitions): &(Str, Vec<i32>)| **name == *topic && partitions.contains(&partition);
-        join.wanted.as_ref().is_none_or(|wanted| wanted.iter().any(asks))
+        partial.wanted.as_ref().is_none_or(|wanted| wanted.iter().any(asks))
     };
     let mut by_directory: BTreeMap<u16, BTreeMap<Str, Vec<DescribeLogDirsPartition>>> = BTreeMap::new();
-    for log in &join.found.logs {
+    for log in &partial.found.logs {
         let Some(topic) = env.image().topic_by_id(log.partition.topic_id) else { continue };
         if is_wanted(&topic.name, log.partition.partition) {
             let of_topic = by_directory.entry(log.log_dir.0).or_default().entry(topic.name.clone());
@@ -78,7 +78,7 @@ fn response<S: LogStore>(env: &Env<'_, '_, S>, join: &Join) -> DescribeLogDirsRe
         }
     }
     let results = (0..).zip(&env.config.log_dirs).map(|(index, log_dir)| {
-        let is_offline = join.found.offline.iter().any(|offline| offline.0 == index);
+        let is_offline = partial.found.offline.iter().any(|offline| offline.0 == index);
         let (error, topics) = match is_offline {
             true => (ErrorCode::KafkaStorageError, BTreeMap::new()),
             false => (ErrorCode::None, by_directory.remove(&index).unwrap_or_default()),

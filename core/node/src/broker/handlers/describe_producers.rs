@@ -15,16 +15,16 @@ use crate::controller::{ApiError, names};
 use crate::partition::api::{ActiveProducer, DataRequest, Part};
 
 /// The answer so far.
-pub type Join = super::join::Join<DescribeProducersResponse>;
+pub type PendingProducers = super::partial_answer::PartialAnswer<DescribeProducersResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeProducersRequest = request.decode(body)?;
-    let mut join = Join::new();
+    let mut partial = PendingProducers::new();
     let mut fan_out = FanOut::over(env.shards);
     for (at, topic) in asked.topics.iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for (place, &partition_index) in topic.partition_indexes.iter().enumerate() {
-            let index = join.places.add((at, place));
+            let index = partial.places.add((at, place));
             let mut answer =
                 PartitionResponse { partition_index, error_message: None, ..PartitionResponse::default() };
             let known = names::validate(&topic.name).and_then(|()| match env.image().topic(&topic.name) {
@@ -41,15 +41,15 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
             partitions.push(answer);
         }
-        join.response.topics.push(TopicResponse { name: topic.name.clone(), partitions });
+        partial.response.topics.push(TopicResponse { name: topic.name.clone(), partitions });
     }
     let ask = |parts| DataRequest::DescribeProducers { parts };
-    Ok(join.ask(env, request, fan_out, ask, Pending::DescribeProducers))
+    Ok(partial.ask(env, request, fan_out, ask, Pending::DescribeProducers))
 }
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingProducers,
     parts: Vec<(usize, Result<Vec<ActiveProducer>, ErrorCode>)>,
 ) -> Outcome<S> {
     let fill = |response: &mut DescribeProducersResponse,
@@ -62,7 +62,7 @@ pub fn resume<S: LogStore>(
             Err(error) => answer.error_code = error.code(),
         }
     };
-    join.answered(request, parts, fill, Pending::DescribeProducers)
+    partial.answered(request, parts, fill, Pending::DescribeProducers)
 }
 
 fn state(producer: ActiveProducer) -> ProducerState {

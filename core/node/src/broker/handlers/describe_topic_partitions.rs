@@ -10,7 +10,7 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome};
-use crate::broker::authorizer::{Operation, Resource, TOPIC_OPERATIONS};
+use crate::authorizer::{Operation, Resource, TOPIC_OPERATIONS};
 use crate::broker::cluster_view::{self, is_internal};
 use crate::broker::request::Request;
 use crate::controller::names;

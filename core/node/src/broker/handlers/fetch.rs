@@ -18,8 +18,8 @@ use ottla_protocol::{ErrorCode, Records};
 
 use super::old_consumers;
 use super::{Env, Handled, Outcome, Pending, Resume};
+use crate::authorizer::{Access, Operation, Resource};
 use crate::broker::api;
-use crate::broker::authorizer::{Access, Operation, Resource};
 use crate::broker::current_leaders::CurrentLeaders;
 use crate::broker::fan_out::{FanOut, held_here, held_here_by_id};
 use crate::broker::fetch_sessions::{Resolved, Wanted};
@@ -38,14 +38,14 @@ const STORAGE_ERROR_VERSION: i16 = 6;
 
 /// A fetch on its way.
 #[derive(Clone, Debug)]
-pub struct Join<S: LogStore> {
+pub struct PendingFetch<S: LogStore> {
     resolved: Resolved,
     reader: Reader,
     min_bytes: u64,
     max_bytes: u64,
     deadline: Instant,
     parts: Vec<PartState<S>>,
-    phase: Phase,
+    phase: FetchStage,
 }
 
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ struct PartState<S: LogStore> {
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum FetchStage {
     /// Until every shard has spoken, then until enough is readable.
     Watching { unheard: SmallSet<ShardId>, shards: SmallSet<ShardId> },
     /// All shards at once: everything fits.
@@ -107,7 +107,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let refused = parts.iter().any(|part| matches!(part.read, Some(Err(ErrorCode::NotLeaderOrFollower))));
     let quota = if reader.replica.is_some() { i32::MAX } else { bytes_max(env, request) };
     let max_bytes = asked.max_bytes.min(env.config.fetch_max_bytes).min(quota).max(0);
-    let mut join = Join {
+    let mut partial = PendingFetch {
         resolved,
         reader,
         // A fetch sent to the wrong broker is answered at once.
@@ -115,26 +115,26 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         max_bytes: u64::try_from(max_bytes).unwrap_or(0),
         deadline: now.plus_ms(i64::from(asked.max_wait_ms)),
         parts,
-        phase: Phase::ReadingAll { unread: 0 },
+        phase: FetchStage::ReadingAll { unread: 0 },
     };
     let mut fan_out = FanOut::over(env.shards);
-    for index in 0..join.parts.len() {
-        if let Some(part) = join.watch_part(index) {
+    for index in 0..partial.parts.len() {
+        if let Some(part) = partial.watch_part(index) {
             fan_out.add(part.partition, part);
         }
     }
     if fan_out.is_empty() {
-        return Ok(join.finish(env, request));
+        return Ok(partial.finish(env, request));
     }
     let token = env.token(request);
     let mut shards = SmallSet::new();
     for (shard, parts) in fan_out.into_parts() {
         shards.insert(shard);
-        let request = DataRequest::Watch { parts, reader: join.reader.clone() };
+        let request = DataRequest::Watch { parts, reader: partial.reader.clone() };
         env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
     }
-    join.phase = Phase::Watching { unheard: shards.clone(), shards };
-    Ok(Outcome::Wait(Box::new(Pending::Fetch(join))))
+    partial.phase = FetchStage::Watching { unheard: shards.clone(), shards };
+    Ok(Outcome::Wait(Box::new(Pending::Fetch(partial))))
 }
 
 /// Asked at every Fetch for every partition of its session, so that a revoked permission holds.
@@ -194,36 +194,37 @@ fn reader<S: LogStore>(
 pub fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
-    mut join: Join<S>,
+    mut partial: PendingFetch<S>,
     event: Resume<S>,
 ) -> Handled<S> {
     match event {
         Resume::Shard(shard, DataResponse::Watched(seen)) => {
             for (index, seen) in seen {
-                if let Some(part) = join.parts.get_mut(index) {
+                if let Some(part) = partial.parts.get_mut(index) {
                     part.seen = Some(seen);
                 }
             }
-            if let Phase::Watching { unheard, .. } = &mut join.phase {
+            if let FetchStage::Watching { unheard, .. } = &mut partial.phase {
                 unheard.remove(&shard);
             }
         }
-        Resume::Shard(_, DataResponse::Read(read)) => return Ok(join.take_read(env, request, read)),
+        Resume::Shard(_, DataResponse::Read(read)) => return Ok(partial.take_read(env, request, read)),
         _ => {}
     }
-    let late = env.cx.now.monotonic >= join.deadline;
-    match &join.phase {
-        Phase::Watching { unheard, .. } if unheard.is_empty() && (late || join.enough()) => {
-            Ok(join.start_reading(env, request))
+    let late = env.cx.now.monotonic >= partial.deadline;
+    match &partial.phase {
+        FetchStage::Watching { unheard, .. } if unheard.is_empty() && (late || partial.enough()) => {
+            Ok(partial.start_reading(env, request))
         }
-        _ => Ok(Outcome::Wait(Box::new(Pending::Fetch(join)))),
+        _ => Ok(Outcome::Wait(Box::new(Pending::Fetch(partial)))),
     }
 }
 
-impl<S: LogStore> Join<S> {
+impl<S: LogStore> PendingFetch<S> {
     /// When waiting for bytes ends.
     pub fn deadline(&self) -> Option<Instant> {
-        matches!(&self.phase, Phase::Watching { unheard, .. } if unheard.is_empty()).then_some(self.deadline)
+        matches!(&self.phase, FetchStage::Watching { unheard, .. } if unheard.is_empty())
+            .then_some(self.deadline)
     }
 
     fn watch_part(&self, index: usize) -> Option<WatchPart> {
@@ -264,7 +265,9 @@ impl<S: LogStore> Join<S> {
     }
 
     fn start_reading(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
-        let Phase::Watching { shards, .. } = &self.phase else { return self.go_on_in_order(env, request) };
+        let FetchStage::Watching { shards, .. } = &self.phase else {
+            return self.go_on_in_order(env, request);
+        };
         let shards = shards.clone();
         for part in &mut self.parts {
             if let Some(Err(error)) = part.seen {
@@ -283,7 +286,7 @@ impl<S: LogStore> Join<S> {
                 let event = ShardEvent::Data { token: env.token(request), request: DataRequest::Unwatch };
                 env.cx.effects.tell(Message::Shard(shard, event));
             }
-            self.phase = Phase::ReadingInOrder { next: 0, left: self.max_bytes };
+            self.phase = FetchStage::ReadingInOrder { next: 0, left: self.max_bytes };
             return self.go_on_in_order(env, request);
         }
         let mut fan_out: SmallMap<ShardId, Vec<WatchPart>> =
@@ -296,7 +299,7 @@ impl<S: LogStore> Join<S> {
                 fan_out.or_default(part.partition.shard(env.shards)).push(part);
             }
         }
-        self.phase = Phase::ReadingAll { unread: fan_out.len() };
+        self.phase = FetchStage::ReadingAll { unread: fan_out.len() };
         for (shard, parts) in fan_out {
             self.read(env, request, shard, parts, self.max_bytes, false);
         }
@@ -320,7 +323,7 @@ impl<S: LogStore> Join<S> {
 
     /// Reads the next run of partitions that one shard owns.
     fn go_on_in_order(mut self, env: &mut Env<'_, '_, S>, request: &Request) -> Outcome<S> {
-        let Phase::ReadingInOrder { next, left } = self.phase else { return self.finish(env, request) };
+        let FetchStage::ReadingInOrder { next, left } = self.phase else { return self.finish(env, request) };
         let mut run: Vec<WatchPart> = Vec::new();
         let mut after = next;
         while after < self.parts.len() {
@@ -338,7 +341,7 @@ impl<S: LogStore> Join<S> {
             return self.finish(env, request);
         };
         let nothing_yet = left == self.max_bytes;
-        self.phase = Phase::ReadingInOrder { next: after, left };
+        self.phase = FetchStage::ReadingInOrder { next: after, left };
         self.read(env, request, shard, run, left, nothing_yet);
         Outcome::Wait(Box::new(Pending::Fetch(self)))
     }
@@ -359,7 +362,7 @@ impl<S: LogStore> Join<S> {
             }
         }
         match &mut self.phase {
-            Phase::ReadingAll { unread } => {
+            FetchStage::ReadingAll { unread } => {
                 *unread = unread.saturating_sub(1);
                 if *unread == 0 {
                     self.finish(env, request)
@@ -367,11 +370,11 @@ impl<S: LogStore> Join<S> {
                     Outcome::Wait(Box::new(Pending::Fetch(self)))
                 }
             }
-            Phase::ReadingInOrder { left, .. } => {
+            FetchStage::ReadingInOrder { left, .. } => {
                 *left = left.saturating_sub(bytes);
                 self.go_on_in_order(env, request)
             }
-            Phase::Watching { .. } => Outcome::Wait(Box::new(Pending::Fetch(self))),
+            FetchStage::Watching { .. } => Outcome::Wait(Box::new(Pending::Fetch(self))),
         }
     }
 

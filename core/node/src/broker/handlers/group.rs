@@ -18,7 +18,7 @@ use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::{ApiKey, ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending, group_heartbeat, group_offsets};
-use crate::broker::authorizer::GROUP_OPERATIONS;
+use crate::authorizer::GROUP_OPERATIONS;
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
@@ -26,11 +26,11 @@ use crate::coordinator::group::{GroupRequest, GroupResponse, offset_fetch, parti
 
 /// The parts of a response collected so far.
 #[derive(Clone, Debug)]
-pub enum Join {
+pub enum PendingGroupAnswer {
     /// One coordinator's answer is the whole.
     Whole,
     /// Of an OffsetCommit: what the broker refused itself.
-    Commit(group_offsets::CommitJoin),
+    Commit(group_offsets::PendingCommit),
     /// Of an OffsetDelete: likewise.
     OffsetDelete(group_offsets::DeleteJoin),
     /// Of an OffsetFetch.
@@ -88,23 +88,35 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             let operations = asked.include_authorized_operations;
             let parts = by_coordinator(env, asked.groups.clone());
             let waiting = parts.len();
-            let join = Join::Describe { asked: asked.groups, answers: BTreeMap::new(), waiting, operations };
-            Ok(ask_all(env, request, parts, |groups| GroupRequest::DescribeGroups { version, groups }, join))
+            let partial = PendingGroupAnswer::Describe {
+                asked: asked.groups,
+                answers: BTreeMap::new(),
+                waiting,
+                operations,
+            };
+            Ok(ask_all(
+                env,
+                request,
+                parts,
+                |groups| GroupRequest::DescribeGroups { version, groups },
+                partial,
+            ))
         }
         ApiKey::DeleteGroups => {
             let mut asked: DeleteGroupsRequest = request.decode(body)?;
             let mut seen = BTreeSet::new();
             asked.groups_names.retain(|group| seen.insert(group.clone()));
             let parts = by_coordinator(env, asked.groups_names);
-            let join = Join::Delete { answers: Vec::new(), waiting: parts.len() };
-            Ok(ask_all(env, request, parts, |groups| GroupRequest::DeleteGroups { groups }, join))
+            let partial = PendingGroupAnswer::Delete { answers: Vec::new(), waiting: parts.len() };
+            Ok(ask_all(env, request, parts, |groups| GroupRequest::DeleteGroups { groups }, partial))
         }
         _ => {
             let asked: ottla_protocol::messages::ListGroupsRequest = request.decode(body)?;
             let parts: SmallMap<i32, Vec<Str>> =
                 (0..coordinators(env)).map(|partition| (partition, Vec::new())).collect();
-            let join = Join::List { answer: ListGroupsResponse::default(), waiting: parts.len() };
-            Ok(ask_all(env, request, parts, |_| GroupRequest::ListGroups(asked.clone()), join))
+            let partial =
+                PendingGroupAnswer::List { answer: ListGroupsResponse::default(), waiting: parts.len() };
+            Ok(ask_all(env, request, parts, |_| GroupRequest::ListGroups(asked.clone()), partial))
         }
     }
 }
@@ -160,8 +172,8 @@ pub(super) fn whole<S: LogStore>(
 ) -> Handled<S> {
     let partition = coordinator_of(env, group);
     match ask(env, request, partition, asked) {
-        Some(refused) => resume(env, request, Join::Whole, refused),
-        None => Ok(Outcome::Wait(Box::new(Pending::Group(Join::Whole)))),
+        Some(refused) => resume(env, request, PendingGroupAnswer::Whole, refused),
+        None => Ok(Outcome::Wait(Box::new(Pending::Group(PendingGroupAnswer::Whole)))),
     }
 }
 
@@ -170,14 +182,14 @@ fn ask_all<S: LogStore>(
     request: &Request,
     parts: SmallMap<i32, Vec<Str>>,
     asked: impl Fn(Vec<Str>) -> GroupRequest,
-    mut join: Join,
+    mut partial: PendingGroupAnswer,
 ) -> Outcome<S> {
     for (partition, groups) in parts {
         if let Some(refused) = ask(env, request, partition, asked(groups)) {
-            join.take(refused);
+            partial.take(refused);
         }
     }
-    join.reply_or_wait(request)
+    partial.reply_or_wait(request)
 }
 
 fn fetch_offsets<S: LogStore>(
@@ -188,29 +200,33 @@ fn fetch_offsets<S: LogStore>(
     let require_stable = asked.require_stable;
     let mut groups = offset_fetch::groups_of(asked, request.version);
     let refused = group_offsets::resolve_fetch(env, request.version, &mut groups);
-    let mut join =
-        Join::Fetch { asked: groups.clone(), refused, answers: BTreeMap::new(), waiting: groups.len() };
+    let mut partial = PendingGroupAnswer::Fetch {
+        asked: groups.clone(),
+        refused,
+        answers: BTreeMap::new(),
+        waiting: groups.len(),
+    };
     for group in groups {
         let partition = coordinator_of(env, &group.group_id);
         if let Some(refused) =
             ask(env, request, partition, GroupRequest::OffsetFetch { group, require_stable })
         {
-            join.take(refused);
+            partial.take(refused);
         }
     }
-    join.reply_or_wait(request)
+    partial.reply_or_wait(request)
 }
 
 /// A coordinator's answer arrived.
 pub fn resume<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
-    mut join: Join,
+    mut partial: PendingGroupAnswer,
     mut response: GroupResponse,
 ) -> Handled<S> {
-    join = match join {
-        Join::Commit(commit) => return Ok(commit.finish(request, response)),
-        Join::OffsetDelete(delete) => return Ok(delete.finish(request, response)),
+    partial = match partial {
+        PendingGroupAnswer::Commit(commit) => return Ok(commit.finish(request, response)),
+        PendingGroupAnswer::OffsetDelete(delete) => return Ok(delete.finish(request, response)),
         other => other,
     };
     if let GroupResponse::OffsetFetch(group) = &mut response
@@ -218,9 +234,9 @@ pub fn resume<S: LogStore>(
     {
         group_offsets::add_topic_ids(env, group);
     }
-    if !matches!(join, Join::Whole) {
-        join.take(response);
-        return Ok(join.reply_or_wait(request));
+    if !matches!(partial, PendingGroupAnswer::Whole) {
+        partial.take(response);
+        return Ok(partial.reply_or_wait(request));
     }
     Ok(Outcome::Reply(match response {
         GroupResponse::JoinGroup(answer) => request.respond(&answer, []),
@@ -242,7 +258,7 @@ pub fn resume<S: LogStore>(
     }))
 }
 
-impl Join {
+impl PendingGroupAnswer {
     /// Takes one coordinator's part.
     fn take(&mut self, response: GroupResponse) {
         match (self, response) {

@@ -16,14 +16,14 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending, group, group_heartbeat};
-use crate::broker::authorizer::GROUP_OPERATIONS;
+use crate::authorizer::GROUP_OPERATIONS;
 use crate::broker::request::Request;
 use crate::coordinator::group::{GroupKind, GroupRequest, GroupResponse, ModernGroup};
 use crate::request::ApiError;
 
 /// The groups that were asked for, and those that have come.
 #[derive(Clone, Debug)]
-pub struct Join {
+pub struct PendingDescriptions {
     kind: GroupKind,
     asked: Vec<Str>,
     with_operations: bool,
@@ -53,39 +53,40 @@ pub fn handle<S: LogStore>(
     // A small request that repeats a large group's name must not fill the memory.
     let mut seen = BTreeSet::new();
     asked.retain(|id| seen.insert(id.clone()));
-    let mut join = Join { kind, asked: asked.clone(), with_operations, found: BTreeMap::new() };
+    let mut partial =
+        PendingDescriptions { kind, asked: asked.clone(), with_operations, found: BTreeMap::new() };
     let disabled = group_heartbeat::check_enabled(env, kind).err();
     for id in asked.extract_if(.., |id| disabled.is_some() || id.is_empty()) {
-        join.found.insert(id, Err(disabled.clone().unwrap_or(ApiError::bare(ErrorCode::InvalidGroupId))));
+        partial.found.insert(id, Err(disabled.clone().unwrap_or(ApiError::bare(ErrorCode::InvalidGroupId))));
     }
     for (partition, groups) in group::by_coordinator(env, asked) {
         let refused =
             group::ask(env, request, partition, GroupRequest::DescribeModernGroups { kind, groups });
         if let Some(GroupResponse::DescribeModernGroups(refused)) = refused {
-            join.found.extend(refused);
+            partial.found.extend(refused);
         }
     }
-    Ok(resume(env, request, join, Vec::new()))
+    Ok(resume(env, request, partial, Vec::new()))
 }
 
 /// One coordinator's groups have come.
 pub fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
-    mut join: Join,
+    mut partial: PendingDescriptions,
     found: Vec<(Str, Result<ModernGroup, ApiError>)>,
 ) -> Outcome<S> {
-    join.found.extend(found);
-    if join.found.len() < join.asked.len() {
-        return Outcome::Wait(Box::new(Pending::GroupDescribe(join)));
+    partial.found.extend(found);
+    if partial.found.len() < partial.asked.len() {
+        return Outcome::Wait(Box::new(Pending::GroupDescribe(partial)));
     }
     // The three answers have these fields in common, and no type.
     macro_rules! answer {
         ($response:ident, $describe:expr) => {{
-            let found = join.asked.iter().filter_map(|id| join.found.remove_entry(id));
+            let found = partial.asked.iter().filter_map(|id| partial.found.remove_entry(id));
             let groups = found.map(|(id, found)| {
                 let mut described = found.as_ref().map($describe).unwrap_or_default();
-                if found.is_ok() && join.with_operations {
+                if found.is_ok() && partial.with_operations {
                     described.authorized_operations = GROUP_OPERATIONS;
                 }
                 (described.error_code, described.error_message) = ApiError::split(found.map(drop));
@@ -96,7 +97,7 @@ pub fn resume<S: LogStore>(
         }};
     }
     let image = env.image();
-    Outcome::Reply(match join.kind {
+    Outcome::Reply(match partial.kind {
         GroupKind::Consumer => {
             answer!(ConsumerGroupDescribeResponse, |it| consumer::describe(it, image, env.config))
         }

@@ -51,7 +51,9 @@ pub fn handle<S: LogStore>(
     };
     match check_enabled(env, kind).and(form) {
         Ok(()) => group::whole(env, request, &group, asked),
-        Err(error) => group::resume(env, request, group::Join::Whole, kind.refuse_heartbeat(error)),
+        Err(error) => {
+            group::resume(env, request, group::PendingGroupAnswer::Whole, kind.refuse_heartbeat(error))
+        }
     }
 }
 
@@ -71,7 +73,7 @@ pub(super) fn check_enabled<S: LogStore>(env: &Env<'_, '_, S>, kind: GroupKind) 
 
 /// The answer to a StreamsGroupHeartbeat, while the controller creates internal topics.
 #[derive(Clone, Debug)]
-pub struct Join {
+pub struct PendingHeartbeat {
     answer: StreamsGroupHeartbeatResponse,
     pub until: Instant,
 }
@@ -91,11 +93,15 @@ pub(super) fn create_internal_topics<S: LogStore>(
         version: None,
     }));
     let until = env.cx.now.monotonic.plus_ms(CREATION_WAIT_MS.into());
-    Outcome::Wait(Box::new(Pending::InternalTopics(Join { answer, until })))
+    Outcome::Wait(Box::new(Pending::InternalTopics(PendingHeartbeat { answer, until })))
 }
 
 /// Adds the controller's refusals to the status, which the application logs.
-pub fn resume<S: LogStore>(request: &Request, mut join: Join, created: &CreateTopicsResponse) -> Outcome<S> {
+pub fn resume<S: LogStore>(
+    request: &Request,
+    mut partial: PendingHeartbeat,
+    created: &CreateTopicsResponse,
+) -> Outcome<S> {
     let mut failures = created.topics.iter().filter_map(|topic| {
         let error = ErrorCode::from_code(topic.error_code)?;
         let reason = topic.error_message.as_deref().unwrap_or(error.message());
@@ -103,7 +109,7 @@ pub fn resume<S: LogStore>(request: &Request, mut join: Join, created: &CreateTo
             .then(|| format!("{} ({reason})", topic.name))
     });
     let shown = failures.by_ref().take(3).collect::<Vec<_>>().join(", ");
-    let mut statuses = join.answer.status.iter_mut().flatten();
+    let mut statuses = partial.answer.status.iter_mut().flatten();
     let status = statuses.find(|status| status.status_code == StreamsStatus::MissingInternalTopics as i8);
     if let Some(status) = status.filter(|_| !shown.is_empty()) {
         status.status_detail = Str::from(match failures.count() {
@@ -111,5 +117,5 @@ pub fn resume<S: LogStore>(request: &Request, mut join: Join, created: &CreateTo
             more => format!("{}; Creation failed: {shown} and {more} more.", status.status_detail),
         });
     }
-    Outcome::Reply(request.respond(&join.answer, []))
+    Outcome::Reply(request.respond(&partial.answer, []))
 }

@@ -17,7 +17,7 @@ use ottla_protocol::messages::offset_fetch_response::{
 };
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::group::{self, Join};
+use super::group::{self, PendingGroupAnswer};
 use super::{Env, Handled, Outcome, Pending};
 use crate::broker::request::Request;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
@@ -27,33 +27,33 @@ pub const TOPIC_ID_VERSION: i16 = 10;
 
 /// What the broker refused of a commit, before the coordinator was asked for the rest.
 #[derive(Clone, Debug)]
-pub struct CommitJoin {
+pub struct PendingCommit {
     refused: Vec<OffsetCommitResponseTopic>,
 }
 
 pub fn commit<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: OffsetCommitRequest = request.decode(body)?;
     let nothing_asked = asked.topics.is_empty();
-    let join = CommitJoin::without_unknown(env, request.version >= TOPIC_ID_VERSION, &mut asked);
+    let partial = PendingCommit::without_unknown(env, request.version >= TOPIC_ID_VERSION, &mut asked);
     if asked.topics.is_empty() && !nothing_asked {
-        return Ok(join.finish(request, GroupResponse::OffsetCommit(OffsetCommitResponse::default())));
+        return Ok(partial.finish(request, GroupResponse::OffsetCommit(OffsetCommitResponse::default())));
     }
     let partition = group::coordinator_of(env, &asked.group_id);
     let asked = GroupRequest::OffsetCommit { version: request.version, request: asked };
     match group::ask(env, request, partition, asked) {
-        Some(refused) => Ok(join.finish(request, refused)),
-        None => Ok(Outcome::Wait(Box::new(Pending::Group(Join::Commit(join))))),
+        Some(refused) => Ok(partial.finish(request, refused)),
+        None => Ok(Outcome::Wait(Box::new(Pending::Group(PendingGroupAnswer::Commit(partial))))),
     }
 }
 
-impl CommitJoin {
+impl PendingCommit {
     /// Takes the partitions that do not exist out of a commit, and completes names and ids.
     pub fn without_unknown<S: LogStore>(
         env: &Env<'_, '_, S>,
         by_id: bool,
         asked: &mut OffsetCommitRequest,
     ) -> Self {
-        let mut join = Self { refused: Vec::new() };
+        let mut partial = Self { refused: Vec::new() };
         let topics = std::mem::take(&mut asked.topics);
         for mut topic in topics {
             let found =
@@ -61,7 +61,7 @@ impl CommitJoin {
             let Some(image) = found else {
                 let error =
                     if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-                join.refuse(&topic, &|_| Some(error));
+                partial.refuse(&topic, &|_| Some(error));
                 continue;
             };
             topic.name = image.name.clone();
@@ -69,13 +69,13 @@ impl CommitJoin {
             let unknown = |index: i32| {
                 (!image.partitions.contains_key(&index)).then_some(ErrorCode::UnknownTopicOrPartition)
             };
-            join.refuse(&topic, &unknown);
+            partial.refuse(&topic, &unknown);
             topic.partitions.retain(|partition| unknown(partition.partition_index).is_none());
             if !topic.partitions.is_empty() {
                 asked.topics.push(topic);
             }
         }
-        join
+        partial
     }
 
     fn refuse(&mut self, topic: &OffsetCommitRequestTopic, error: &dyn Fn(i32) -> Option<ErrorCode>) {
@@ -128,7 +128,7 @@ pub struct DeleteJoin {
 
 pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let mut asked: OffsetDeleteRequest = request.decode(body)?;
-    let mut join = DeleteJoin { refused: Vec::new() };
+    let mut partial = DeleteJoin { refused: Vec::new() };
     for mut topic in std::mem::take(&mut asked.topics) {
         let image = env.image().topic(&topic.name);
         let is_known = |index: i32| image.is_some_and(|image| image.partitions.contains_key(&index));
@@ -141,7 +141,7 @@ pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             .collect();
         if image.is_none() || !refused.is_empty() {
             merge(
-                &mut join.refused,
+                &mut partial.refused,
                 OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: refused },
             );
         }
@@ -152,8 +152,8 @@ pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
     let partition = group::coordinator_of(env, &asked.group_id);
     match group::ask(env, request, partition, GroupRequest::OffsetDelete(asked)) {
-        Some(refused) => Ok(join.finish(request, refused)),
-        None => Ok(Outcome::Wait(Box::new(Pending::Group(Join::OffsetDelete(join))))),
+        Some(refused) => Ok(partial.finish(request, refused)),
+        None => Ok(Outcome::Wait(Box::new(Pending::Group(PendingGroupAnswer::OffsetDelete(partial))))),
     }
 }
 

@@ -26,11 +26,11 @@ const CONSUMER: i32 = -1;
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 
 /// The answer so far.
-pub type Join = super::join::Join<ListOffsetsResponse>;
+pub type PendingOffsets = super::partial_answer::PartialAnswer<ListOffsetsResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: ListOffsetsRequest = request.decode(body)?;
-    let mut join = Join::new();
+    let mut partial = PendingOffsets::new();
     let isolation = match asked.isolation_level {
         0 => Isolation::ReadUncommitted,
         1 => Isolation::ReadCommitted,
@@ -51,16 +51,16 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
     for topic in &asked.topics {
         let Some(&at) = topics.get(&topic.name) else { continue };
-        if at == join.response.topics.len() {
+        if at == partial.response.topics.len() {
             let name = topic.name.clone();
-            join.response.topics.push(ListOffsetsTopicResponse { name, partitions: Vec::new() });
+            partial.response.topics.push(ListOffsetsTopicResponse { name, partitions: Vec::new() });
         }
-        let Some(answers) = join.response.topics.get_mut(at).map(|topic| &mut topic.partitions) else {
+        let Some(answers) = partial.response.topics.get_mut(at).map(|topic| &mut topic.partitions) else {
             continue;
         };
         for partition in &topic.partitions {
             let Some(again) = named.remove(&(at, partition.partition_index)) else { continue };
-            let index = join.places.add((at, answers.len()));
+            let index = partial.places.add((at, answers.len()));
             let found = if again {
                 Err(ErrorCode::InvalidRequest)
             } else {
@@ -93,7 +93,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         0 => DataRequest::OffsetsBefore { parts, isolation },
         _ => DataRequest::ListOffsets { parts: parts.into_iter().map(|(part, _)| part).collect(), isolation },
     };
-    Ok(join.ask(env, request, fan_out, ask, Pending::ListOffsets))
+    Ok(partial.ask(env, request, fan_out, ask, Pending::ListOffsets))
 }
 
 /// An isolation level that there is not: Kafka falls over it.
@@ -128,7 +128,7 @@ fn known_name(asked: &ListOffsetsPartition, version: i16) -> Result<(), ErrorCod
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingOffsets,
     parts: Vec<(usize, Result<ListedOffset, ErrorCode>)>,
 ) -> Outcome<S> {
     let fill = |response: &mut ListOffsetsResponse,
@@ -149,12 +149,12 @@ pub fn resume<S: LogStore>(
             Err(error) => answer.error_code = error.code(),
         }
     };
-    join.answered(request, parts, fill, Pending::ListOffsets)
+    partial.answered(request, parts, fill, Pending::ListOffsets)
 }
 
 pub fn resume_v0<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingOffsets,
     parts: Vec<(usize, Result<Vec<i64>, ErrorCode>)>,
 ) -> Outcome<S> {
     let fill =
@@ -166,5 +166,5 @@ pub fn resume_v0<S: LogStore>(
                 Err(error) => answer.error_code = error.code(),
             }
         };
-    join.answered(request, parts, fill, Pending::ListOffsets)
+    partial.answered(request, parts, fill, Pending::ListOffsets)
 }

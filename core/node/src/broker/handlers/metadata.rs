@@ -13,7 +13,7 @@ use ottla_protocol::messages::metadata_response::{
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{Env, Handled, Outcome, Pending};
-use crate::broker::authorizer::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+use crate::authorizer::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 use crate::broker::cluster_view::{self, is_internal};
 use crate::broker::internal_topics;
 use crate::broker::request::Request;
@@ -32,7 +32,7 @@ const LISTENER_VERSION: i16 = 6;
 /// client that is told that the broker leads tries it, and asks again up to a second later; the
 /// news takes a tenth of that.
 #[derive(Clone, Debug)]
-pub struct Join {
+pub struct PendingMetadata {
     /// What was asked, undecoded: it is asked again.
     pub asked: Bytes,
     /// It waits no longer.
@@ -100,7 +100,7 @@ pub fn answer<S: LogStore>(
     };
     let awaited = awaited(env.published, &topics).filter(|until| *until > env.cx.now.monotonic);
     if let Some(until) = awaited.filter(|_| may_wait) {
-        return Ok(Outcome::Wait(Box::new(Pending::Metadata(Join { asked: body, until }))));
+        return Ok(Outcome::Wait(Box::new(Pending::Metadata(PendingMetadata { asked: body, until }))));
     }
     let allowed = version < 4 || asked.allow_auto_topic_creation;
     if allowed && env.config.auto_create_topics_enable && !missing.is_empty() {

@@ -21,12 +21,12 @@ mod group;
 mod group_describe;
 mod group_heartbeat;
 mod group_offsets;
-mod join;
 mod list_config_resources;
 mod list_offsets;
 pub(super) mod metadata;
 mod offset_for_leader_epoch;
 mod old_consumers;
+mod partial_answer;
 mod produce;
 mod quorum;
 mod sasl;
@@ -103,43 +103,43 @@ pub enum Outcome<S: LogStore> {
 #[derive(Clone, Debug)]
 pub enum Pending<S: LogStore> {
     /// For shards to append.
-    Produce(produce::Join),
+    Produce(produce::PendingProduce),
     /// For bytes to become readable, or to be read.
-    Fetch(fetch::Join<S>),
+    Fetch(fetch::PendingFetch<S>),
     /// For shards to look up offsets.
-    ListOffsets(list_offsets::Join),
+    ListOffsets(list_offsets::PendingOffsets),
     /// For shards to look up epochs.
-    OffsetForLeaderEpoch(offset_for_leader_epoch::Join),
+    OffsetForLeaderEpoch(offset_for_leader_epoch::PendingEpochs),
     /// For shards to move their log start.
-    DeleteRecords(delete_records::Join),
+    DeleteRecords(delete_records::PendingDeletions),
     /// For shards to end transactions.
-    WriteTxnMarkers(write_txn_markers::Join),
+    WriteTxnMarkers(write_txn_markers::PendingMarkers),
     /// For shards to list producers.
-    DescribeProducers(describe_producers::Join),
+    DescribeProducers(describe_producers::PendingProducers),
     /// For shards to list their logs.
-    DescribeLogDirs(describe_log_dirs::Join),
+    DescribeLogDirs(describe_log_dirs::PendingLogDirs),
     /// For shards to begin to move replicas.
-    AlterReplicaLogDirs(alter_replica_log_dirs::Join),
+    AlterReplicaLogDirs(alter_replica_log_dirs::PendingMoves),
     /// For the controller.
     Controller,
     /// For what the controller decides beside what was decided here.
-    AlterConfigs(alter_configs::Join),
+    AlterConfigs(alter_configs::PendingAlterations),
     /// For the levels of the loggers.
     DescribeConfigs(DescribeConfigsRequest),
     /// For group coordinators.
-    Group(group::Join),
+    Group(group::PendingGroupAnswer),
     /// For the machines that serve a share group.
     Share(Box<share::Waiting<S>>),
     /// For transaction coordinators.
     Transaction(transaction::Gathered),
     /// For the group coordinator, after the transaction coordinator.
-    TxnOffsetCommit(group_offsets::CommitJoin),
+    TxnOffsetCommit(group_offsets::PendingCommit),
     /// For the coordinators of consumer, share or streams groups that are to be described.
-    GroupDescribe(group_describe::Join),
+    GroupDescribe(group_describe::PendingDescriptions),
     /// For the controller to create the internal topics of a streams group.
-    InternalTopics(group_heartbeat::Join),
+    InternalTopics(group_heartbeat::PendingHeartbeat),
     /// For news of brokers that were lost sight of.
-    Metadata(metadata::Join),
+    Metadata(metadata::PendingMetadata),
 }
 
 /// What a waiting request may hear.
@@ -172,10 +172,10 @@ impl<S: LogStore> Pending<S> {
     /// When to wake it.
     pub fn deadline(&self) -> Option<Instant> {
         match self {
-            Self::Fetch(join) => join.deadline(),
+            Self::Fetch(partial) => partial.deadline(),
             Self::Share(waiting) => waiting.deadline(),
-            Self::Metadata(join) => Some(join.until),
-            Self::InternalTopics(join) => Some(join.until),
+            Self::Metadata(partial) => Some(partial.until),
+            Self::InternalTopics(partial) => Some(partial.until),
             _ => None,
         }
     }
@@ -285,65 +285,65 @@ pub fn resume<S: LogStore>(
     event: Resume<S>,
 ) -> Handled<S> {
     match (pending, event) {
-        (Pending::Produce(join), Resume::Shard(_, DataResponse::Produced(parts))) => {
-            produce::resume(env, request, join, parts)
+        (Pending::Produce(partial), Resume::Shard(_, DataResponse::Produced(parts))) => {
+            produce::resume(env, request, partial, parts)
         }
         (Pending::Share(waiting), event) => share::resume(env, request, *waiting, event),
-        (Pending::Fetch(join), event) => fetch::resume(env, request, join, event),
-        (Pending::ListOffsets(join), Resume::Shard(_, DataResponse::Offsets(parts))) => {
-            Ok(list_offsets::resume(request, join, parts))
+        (Pending::Fetch(partial), event) => fetch::resume(env, request, partial, event),
+        (Pending::ListOffsets(partial), Resume::Shard(_, DataResponse::Offsets(parts))) => {
+            Ok(list_offsets::resume(request, partial, parts))
         }
-        (Pending::ListOffsets(join), Resume::Shard(_, DataResponse::OffsetsBefore(parts))) => {
-            Ok(list_offsets::resume_v0(request, join, parts))
+        (Pending::ListOffsets(partial), Resume::Shard(_, DataResponse::OffsetsBefore(parts))) => {
+            Ok(list_offsets::resume_v0(request, partial, parts))
         }
-        (Pending::OffsetForLeaderEpoch(join), Resume::Shard(_, DataResponse::EpochEnds(parts))) => {
-            Ok(offset_for_leader_epoch::resume(request, join, parts))
+        (Pending::OffsetForLeaderEpoch(partial), Resume::Shard(_, DataResponse::EpochEnds(parts))) => {
+            Ok(offset_for_leader_epoch::resume(request, partial, parts))
         }
-        (Pending::DeleteRecords(join), Resume::Shard(_, DataResponse::Deleted(parts))) => {
-            Ok(delete_records::resume(request, join, parts))
+        (Pending::DeleteRecords(partial), Resume::Shard(_, DataResponse::Deleted(parts))) => {
+            Ok(delete_records::resume(request, partial, parts))
         }
-        (Pending::WriteTxnMarkers(join), Resume::Shard(_, DataResponse::Marked(parts))) => {
-            Ok(write_txn_markers::resume(request, join, parts))
+        (Pending::WriteTxnMarkers(partial), Resume::Shard(_, DataResponse::Marked(parts))) => {
+            Ok(write_txn_markers::resume(request, partial, parts))
         }
         (Pending::Transaction(gathered), Resume::Answer(Answer::Transaction(answer))) => {
             transaction::resume(env, request, gathered, answer)
         }
-        (Pending::TxnOffsetCommit(join), Resume::Group(response)) => {
-            Ok(txn_offset_commit::finish(request, join, response))
+        (Pending::TxnOffsetCommit(partial), Resume::Group(response)) => {
+            Ok(txn_offset_commit::finish(request, partial, response))
         }
-        (Pending::DescribeProducers(join), Resume::Shard(_, DataResponse::Producers(parts))) => {
-            Ok(describe_producers::resume(request, join, parts))
+        (Pending::DescribeProducers(partial), Resume::Shard(_, DataResponse::Producers(parts))) => {
+            Ok(describe_producers::resume(request, partial, parts))
         }
-        (Pending::DescribeLogDirs(join), Resume::Shard(_, DataResponse::Logs(logs))) => {
-            Ok(describe_log_dirs::resume(env, request, join, logs))
+        (Pending::DescribeLogDirs(partial), Resume::Shard(_, DataResponse::Logs(logs))) => {
+            Ok(describe_log_dirs::resume(env, request, partial, logs))
         }
-        (Pending::AlterReplicaLogDirs(join), Resume::Shard(_, DataResponse::Moving(parts))) => {
-            Ok(alter_replica_log_dirs::resume(request, join, parts))
+        (Pending::AlterReplicaLogDirs(partial), Resume::Shard(_, DataResponse::Moving(parts))) => {
+            Ok(alter_replica_log_dirs::resume(request, partial, parts))
         }
         (Pending::Controller, Resume::Controller(ControllerResponse::Quorum(response))) => {
             quorum::resume(request, response)
         }
         (Pending::Controller, Resume::Controller(response)) => forward::resume(request, response),
         (Pending::Controller, Resume::ZooKeeper(answer)) => Ok(ensemble::resume(request, answer)),
-        (Pending::AlterConfigs(join), Resume::Controller(response)) => {
-            alter_configs::resume(request, join, response)
+        (Pending::AlterConfigs(partial), Resume::Controller(response)) => {
+            alter_configs::resume(request, partial, response)
         }
         (Pending::DescribeConfigs(asked), Resume::Levels(levels)) => {
             Ok(describe_configs::answer(env, request, &asked, &levels))
         }
-        (Pending::Metadata(join), Resume::Metadata | Resume::Deadline) => {
-            metadata::handle(env, request, join.asked)
+        (Pending::Metadata(partial), Resume::Metadata | Resume::Deadline) => {
+            metadata::handle(env, request, partial.asked)
         }
-        (Pending::Metadata(join), Resume::Hurry) => metadata::answer(env, request, join.asked, false),
-        (Pending::Group(join), Resume::Group(response)) => group::resume(env, request, join, response),
-        (Pending::GroupDescribe(join), Resume::Group(GroupResponse::DescribeModernGroups(found))) => {
-            Ok(group_describe::resume(env, request, join, found))
+        (Pending::Metadata(partial), Resume::Hurry) => metadata::answer(env, request, partial.asked, false),
+        (Pending::Group(partial), Resume::Group(response)) => group::resume(env, request, partial, response),
+        (Pending::GroupDescribe(partial), Resume::Group(GroupResponse::DescribeModernGroups(found))) => {
+            Ok(group_describe::resume(env, request, partial, found))
         }
-        (Pending::InternalTopics(join), Resume::Controller(ControllerResponse::CreateTopics(created))) => {
-            Ok(group_heartbeat::resume(request, join, &created))
+        (Pending::InternalTopics(partial), Resume::Controller(ControllerResponse::CreateTopics(created))) => {
+            Ok(group_heartbeat::resume(request, partial, &created))
         }
-        (Pending::InternalTopics(join), Resume::Controller(_) | Resume::Deadline) => {
-            Ok(group_heartbeat::resume(request, join, &Default::default()))
+        (Pending::InternalTopics(partial), Resume::Controller(_) | Resume::Deadline) => {
+            Ok(group_heartbeat::resume(request, partial, &Default::default()))
         }
         // An answer that comes after its request went another way.
         (pending, _) => Ok(Outcome::Wait(Box::new(pending))),

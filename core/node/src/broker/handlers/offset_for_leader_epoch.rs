@@ -14,16 +14,16 @@ use crate::broker::request::Request;
 use crate::partition::api::{DataRequest, EpochPart};
 
 /// The answer so far.
-pub type Join = super::join::Join<OffsetForLeaderEpochResponse>;
+pub type PendingEpochs = super::partial_answer::PartialAnswer<OffsetForLeaderEpochResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: OffsetForLeaderEpochRequest = request.decode(body)?;
-    let mut join = Join::new();
+    let mut partial = PendingEpochs::new();
     let mut fan_out = FanOut::over(env.shards);
     for (at, topic) in asked.topics.iter().enumerate() {
         let mut answers = Vec::with_capacity(topic.partitions.len());
         for (place, asked) in topic.partitions.iter().enumerate() {
-            let index = join.places.add((at, place));
+            let index = partial.places.add((at, place));
             let mut answer = EpochEndOffset { partition: asked.partition, ..EpochEndOffset::default() };
             match led_here(env.image(), env.config, &topic.topic, asked.partition) {
                 Ok(partition) => fan_out.add(
@@ -40,15 +40,15 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             answers.push(answer);
         }
         let topic = topic.topic.clone();
-        join.response.topics.push(OffsetForLeaderTopicResult { topic, partitions: answers });
+        partial.response.topics.push(OffsetForLeaderTopicResult { topic, partitions: answers });
     }
     let ask = |parts| DataRequest::OffsetForLeaderEpoch { parts };
-    Ok(join.ask(env, request, fan_out, ask, Pending::OffsetForLeaderEpoch))
+    Ok(partial.ask(env, request, fan_out, ask, Pending::OffsetForLeaderEpoch))
 }
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingEpochs,
     parts: Vec<(usize, Result<(i32, i64), ErrorCode>)>,
 ) -> Outcome<S> {
     let fill = |response: &mut OffsetForLeaderEpochResponse,
@@ -63,5 +63,5 @@ pub fn resume<S: LogStore>(
             Err(error) => answer.error_code = error.code(),
         }
     };
-    join.answered(request, parts, fill, Pending::OffsetForLeaderEpoch)
+    partial.answered(request, parts, fill, Pending::OffsetForLeaderEpoch)
 }

@@ -41,7 +41,7 @@ const ADMIN_CLIENT: &str = "__admin_client";
 
 /// The answer so far.
 #[derive(Clone, Debug)]
-pub struct Join {
+pub struct PendingProduce {
     response: ProduceResponse,
     /// The position of each part in the response.
     places: Vec<(usize, usize)>,
@@ -93,14 +93,14 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
         }
     }
-    let mut join = Join { response, places: Vec::new(), waiting: 0, acks };
+    let mut partial = PendingProduce { response, places: Vec::new(), waiting: 0, acks };
     let mut fan_out = FanOut::over(env.shards);
     for (at, partitions) in decided.into_iter().enumerate() {
-        let topic = join.response.responses.get_mut(at);
+        let topic = partial.response.responses.get_mut(at);
         let answers = topic.into_iter().flat_map(|topic| &mut topic.partition_responses);
         for (place, (answer, decision)) in answers.zip(partitions).enumerate() {
-            let index = join.places.len();
-            join.places.push((at, place));
+            let index = partial.places.len();
+            partial.places.push((at, place));
             match decision {
                 Ok((id, records)) => fan_out.add(id, ProducePart { index, partition: id, records }),
                 Err(code) => {
@@ -110,9 +110,9 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
         }
     }
-    join.waiting = fan_out.len();
+    partial.waiting = fan_out.len();
     if fan_out.is_empty() {
-        return finish(env, request, join);
+        return finish(env, request, partial);
     }
     let token = env.token(request);
     let version = request.version;
@@ -136,7 +136,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         };
         env.cx.effects.tell(Message::Shard(shard, event));
     }
-    Ok(Outcome::Wait(Box::new(Pending::Produce(join))))
+    Ok(Outcome::Wait(Box::new(Pending::Produce(partial))))
 }
 
 impl Slots {
@@ -269,12 +269,12 @@ fn refuse(answer: &mut PartitionProduceResponse, error: ProduceError) {
 pub fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
-    mut join: Join,
+    mut partial: PendingProduce,
     parts: Vec<(usize, Result<Produced, ProduceError>)>,
 ) -> Handled<S> {
     for (index, outcome) in parts {
-        let Some(&(topic, place)) = join.places.get(index) else { continue };
-        let topic = join.response.responses.get_mut(topic);
+        let Some(&(topic, place)) = partial.places.get(index) else { continue };
+        let topic = partial.response.responses.get_mut(topic);
         let Some(answer) = topic.and_then(|topic| topic.partition_responses.get_mut(place)) else { continue };
         match outcome {
             Ok(Produced { base_offset, log_append_time, log_start_offset }) => {
@@ -285,11 +285,11 @@ pub fn resume<S: LogStore>(
             Err(error) => refuse(answer, error),
         }
     }
-    join.waiting -= 1;
-    if join.waiting > 0 {
-        return Ok(Outcome::Wait(Box::new(Pending::Produce(join))));
+    partial.waiting -= 1;
+    if partial.waiting > 0 {
+        return Ok(Outcome::Wait(Box::new(Pending::Produce(partial))));
     }
-    finish(env, request, join)
+    finish(env, request, partial)
 }
 
 /// Tells clients who leads the partitions that this broker does not (KIP-951).
@@ -322,15 +322,15 @@ fn name_leaders<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, response: 
 }
 
 /// With acks=0 there is no response, so an error closes the connection to alert the producer.
-fn finish<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, mut join: Join) -> Handled<S> {
-    if join.acks != 0 {
+fn finish<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, mut partial: PendingProduce) -> Handled<S> {
+    if partial.acks != 0 {
         if request.version >= CURRENT_LEADER_VERSION {
-            name_leaders(env, request, &mut join.response);
+            name_leaders(env, request, &mut partial.response);
         }
-        return Ok(Outcome::Reply(request.respond(&join.response, [])));
+        return Ok(Outcome::Reply(request.respond(&partial.response, [])));
     }
     let failed = |answer: &&PartitionProduceResponse| answer.error_code != 0;
-    let answers = join.response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let answers = partial.response.responses.iter().flat_map(|topic| &topic.partition_responses);
     match answers.filter(failed).map(|answer| ErrorCode::from_code(answer.error_code)).next() {
         Some(error) => Err(format!("a Produce request with acks=0 failed with {error:?}")),
         None => Ok(Outcome::Silent),

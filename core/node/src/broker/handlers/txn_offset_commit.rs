@@ -11,7 +11,7 @@ use ottla_protocol::messages::txn_offset_commit_response::{
 };
 use ottla_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::group_offsets::CommitJoin;
+use super::group_offsets::PendingCommit;
 use super::{Env, Handled, Outcome, Pending};
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::request::Request;
@@ -30,7 +30,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
     let transactional_id = asked.transactional_id.clone();
     let mut commit = as_commit(asked);
-    let join = CommitJoin::without_unknown(env, false, &mut commit);
+    let partial = PendingCommit::without_unknown(env, false, &mut commit);
     let coordinator = match internal_topics::coordinator(env.image(), OFFSETS_TOPIC, &commit.group_id) {
         _ if commit.topics.is_empty() => Err(ErrorCode::None),
         _ if commit.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
@@ -40,7 +40,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let commit = GroupRequest::TxnOffsetCommit { producer, request: commit };
     let id = match coordinator {
         Ok(id) => id,
-        Err(error) => return Ok(finish(request, join, commit.refusal(error))),
+        Err(error) => return Ok(finish(request, partial, commit.refusal(error))),
     };
     let write = TransactionalWrite {
         token: env.token(request),
@@ -50,7 +50,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         content: Content::Offsets(id, commit),
     };
     env.cx.effects.tell(Message::Shard(id.shard(env.shards), ShardEvent::Transactional(Box::new(write))));
-    Ok(Outcome::Wait(Box::new(Pending::TxnOffsetCommit(join))))
+    Ok(Outcome::Wait(Box::new(Pending::TxnOffsetCommit(partial))))
 }
 
 fn as_commit(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
@@ -74,14 +74,14 @@ fn as_commit(asked: TxnOffsetCommitRequest) -> OffsetCommitRequest {
     }
 }
 
-pub fn finish<S: LogStore>(request: &Request, join: CommitJoin, response: GroupResponse) -> Outcome<S> {
+pub fn finish<S: LogStore>(request: &Request, partial: PendingCommit, response: GroupResponse) -> Outcome<S> {
     let code = |code| match ErrorCode::from_code(code) {
         Some(ErrorCode::CoordinatorLoadInProgress) if request.version < LOADING_VERSION => {
             ErrorCode::CoordinatorNotAvailable.code()
         }
         _ => code,
     };
-    let topics = join.merged(response).into_iter().map(|topic| {
+    let topics = partial.merged(response).into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|it| TxnOffsetCommitResponsePartition {
             partition_index: it.partition_index,
             error_code: code(it.error_code),

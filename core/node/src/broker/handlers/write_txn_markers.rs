@@ -21,7 +21,8 @@ use crate::metadata::MetadataImage;
 use crate::partition::api::{DataRequest, MarkerPart, TxnEnd};
 
 /// The answer so far.
-pub type Join = super::join::Join<WriteTxnMarkersResponse, (usize, usize, usize)>;
+pub type PendingMarkers =
+    super::partial_answer::PartialAnswer<WriteTxnMarkersResponse, (usize, usize, usize)>;
 
 /// Where the answers stand: one for each producer, with each topic and partition once. A producer
 /// that ends nothing has none.
@@ -79,19 +80,19 @@ fn answer(
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: WriteTxnMarkersRequest = request.decode(body)?;
-    let mut join = Join::new();
+    let mut partial = PendingMarkers::new();
     let mut fan_out = FanOut::over(env.shards);
     let mut slots = Slots::default();
     if asked.markers.iter().any(|marker| cannot_be_built(env.image(), marker)) {
         for marker in &asked.markers {
             for topic in &marker.topics {
                 for &index in &topic.partition_indexes {
-                    let place = slots.place(&mut join.response, marker.producer_id, &topic.name, index);
-                    answer(&mut join.response, place, ErrorCode::UnknownServerError);
+                    let place = slots.place(&mut partial.response, marker.producer_id, &topic.name, index);
+                    answer(&mut partial.response, place, ErrorCode::UnknownServerError);
                 }
             }
         }
-        return Ok(Outcome::Reply(request.respond(&join.response, [])));
+        return Ok(Outcome::Reply(request.respond(&partial.response, [])));
     }
     for marker in &asked.markers {
         let end = TxnEnd {
@@ -109,17 +110,18 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
                 if !ended.insert((&topic.name, partition_index)) {
                     continue;
                 }
-                let place = slots.place(&mut join.response, marker.producer_id, &topic.name, partition_index);
-                let index = join.places.add(place);
+                let place =
+                    slots.place(&mut partial.response, marker.producer_id, &topic.name, partition_index);
+                let index = partial.places.add(place);
                 match led_here(env.image(), env.config, &topic.name, partition_index) {
                     Ok(partition) => fan_out.add(partition, MarkerPart { index, partition, end }),
-                    Err(error) => answer(&mut join.response, place, error),
+                    Err(error) => answer(&mut partial.response, place, error),
                 }
             }
         }
     }
     let ask = |parts| DataRequest::WriteTxnMarkers { parts };
-    Ok(join.ask(env, request, fan_out, ask, Pending::WriteTxnMarkers))
+    Ok(partial.ask(env, request, fan_out, ask, Pending::WriteTxnMarkers))
 }
 
 /// Whether a marker for an existing partition lacks a producer id or epoch. Kafka throws on it and
@@ -136,11 +138,11 @@ fn cannot_be_built(image: &MetadataImage, marker: &WritableTxnMarker) -> bool {
 
 pub fn resume<S: LogStore>(
     request: &Request,
-    join: Join,
+    partial: PendingMarkers,
     parts: Vec<(usize, Result<(), ErrorCode>)>,
 ) -> Outcome<S> {
     let fill = |response: &mut WriteTxnMarkersResponse, place, written: Result<(), ErrorCode>| {
         answer(response, place, written.err().unwrap_or_default());
     };
-    join.answered(request, parts, fill, Pending::WriteTxnMarkers)
+    partial.answered(request, parts, fill, Pending::WriteTxnMarkers)
 }

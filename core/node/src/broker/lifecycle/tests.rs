@@ -39,7 +39,8 @@ impl House {
 
     fn of(config: BrokerConfig) -> Self {
         let config = Arc::new(BrokerConfig { node_id: 1, ..config });
-        let me = Myself { incarnation_id: Uuid::ONE, directories: DIRECTORIES.to_vec(), previous_epoch: -1 };
+        let me =
+            Incarnation { incarnation_id: Uuid::ONE, directories: DIRECTORIES.to_vec(), previous_epoch: -1 };
         let published = Published::first(MetadataImage::default(), -1, -1, 0);
         let mut house = Self {
             lifecycle: Lifecycle::new(config, 1, me, published, false),

@@ -7,10 +7,10 @@
 
 mod answer;
 mod connections;
-mod rate;
 
 use std::sync::Arc;
 
+pub use crate::rate::{Rate, Windows};
 pub use answer::{set_throttle_time, throttle_time};
 pub use connections::{ConnectionLimits, ConnectionRates};
 use ottla_base::ids::ConnectionId;
@@ -18,7 +18,6 @@ use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
 use ottla_log::LogStore;
 use ottla_protocol::Str;
-pub use rate::{Rate, Windows};
 
 use super::{ConnectionEvent, Message};
 use crate::config::BrokerConfig;

@@ -88,7 +88,7 @@ impl<S: LogStore> Shard<S> {
             Action::DeleteRecordsBelow(offset) => {
                 // After a failure the log is only longer than it has to be, until the next time.
                 _ = self.partitions.get_mut(&from).map(|log| log.delete_records(cx, offset));
-                self.touched(from);
+                self.mark_changed(from);
             }
             Action::AllocateProducerId(transactional_id) => {
                 cx.effects.tell(Message::Controller(ControllerEvent::Request {

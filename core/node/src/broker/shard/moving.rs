@@ -137,7 +137,7 @@ impl<S: LogStore> Shard<S> {
                 self.moves.left.insert(id, Left { name, log_dir, dir });
                 self.sync(cx, vec![entry], Purpose::Moved(id));
                 self.report_directory_of(cx, id);
-                self.touched(id);
+                self.mark_changed(id);
             }
             Err(reason) => {
                 cx.traces.fault(TraceEvent::StorageFailed { path: name.to_string(), reason });

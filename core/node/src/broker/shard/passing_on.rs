@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ottla_base::ids::TopicIdPartition;
+use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -182,7 +183,9 @@ impl<S: LogStore> Shard<S> {
         let Some(partition) = self.partitions.get(&id).filter(|partition| partition.is_follower()) else {
             return;
         };
-        let (start, end) = (partition.log_start_offset(), partition.log_end_offset());
+        let is_trusting = cx.traces.planted().is(Mutation::DeletedTakenForCommitted);
+        let start = if is_trusting { 0 } else { partition.log_start_offset() };
+        let end = partition.log_end_offset();
         let (high_watermark, error) = (partition.high_watermark(), ErrorCode::NotLeaderOrFollower);
         let unknown = self.acknowledgements.reached(id, Until::Committed, start, Some(error));
         let lost = self.acknowledgements.cut(id, end, error);

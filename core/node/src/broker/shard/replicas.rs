@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_base::ids::TopicIdPartition;
+use ottla_base::planted::Mutation;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::{BTreeMap, BTreeSet};
@@ -22,7 +23,9 @@ use crate::machine::{Cx, Effect, LinkOwner};
 use crate::metadata::{MetadataImage, PartitionRegistration};
 use crate::partition::api::{Reader, Replica, WatchPart};
 use crate::partition::{Followed, LeaderData};
-use crate::replication::fetcher::{FETCH_VERSIONS, LIST_OFFSETS_VERSIONS, LeaderEnd, Myself, client_id};
+use crate::replication::fetcher::{
+    FETCH_VERSIONS, LIST_OFFSETS_VERSIONS, LeaderEnd, ReplicaIdentity, client_id,
+};
 use crate::replication::{FetchPosition, Fetcher, IsrAnswer, IsrProposal};
 
 /// What a shard has to do with other brokers.
@@ -93,7 +96,7 @@ impl Replicas {
 
 impl<S: LogStore> Shard<S> {
     /// Sends what leaders ask the controller for, and uses the links to other brokers.
-    pub(super) fn reach_out(&mut self, cx: &mut Cx<'_, S>) {
+    pub(super) fn flush_links(&mut self, cx: &mut Cx<'_, S>) {
         if !self.replicas.proposals.is_empty() {
             let proposals = std::mem::take(&mut self.replicas.proposals);
             cx.effects.tell(Message::Lifecycle(LifecycleEvent::Proposed(proposals)));
@@ -232,7 +235,7 @@ impl<S: LogStore> Shard<S> {
             }
         }
         self.flush(cx, id);
-        self.touched(id);
+        self.mark_changed(id);
     }
 
     /// Gives up leadership: notifies the waiting requests and follows the new leader, if there is
@@ -265,6 +268,12 @@ impl<S: LogStore> Shard<S> {
         for broker in changed {
             if let Some(fetcher) = self.replicas.fetchers.get_mut(&broker) {
                 fetcher.source_changed();
+            }
+            if image.broker(broker).is_some_and(|broker| broker.fenced)
+                && !cx.traces.planted().is(Mutation::FencedBrokerAwaited)
+                && let Some(target) = address(image, broker, &self.config.inter_broker_listener_name)
+            {
+                self.replicas.courier.give_up(&target, &mut self.replicas.network);
             }
         }
         let mut committed = Vec::new();
@@ -310,7 +319,7 @@ impl<S: LogStore> Shard<S> {
 
     fn send_fetches(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
-        let me = Myself { broker: self.config.node_id, broker_epoch: self.broker_epoch() };
+        let me = ReplicaIdentity { broker: self.config.node_id, broker_epoch: self.broker_epoch() };
         let published = self.published.clone();
         let timeout_ms = i64::from(self.config.replica_socket_timeout_ms);
         let (config, partitions, replicas) = (&self.config, &self.partitions, &mut self.replicas);
@@ -454,7 +463,7 @@ impl<S: LogStore> Shard<S> {
                 self.flush(cx, id);
             }
         }
-        self.touched(id);
+        self.mark_changed(id);
     }
 
     /// Where the leader's log ends: one that is longer than that is cut, one that ends before it
@@ -480,7 +489,7 @@ impl<S: LogStore> Shard<S> {
         }
         self.acknowledge_handed_over(cx, id);
         self.flush(cx, id);
-        self.touched(id);
+        self.mark_changed(id);
     }
 }
 

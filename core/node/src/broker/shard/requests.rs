@@ -99,7 +99,7 @@ impl<S: LogStore> Shard<S> {
                         awaited.push(Awaited { partition, until: Until::Deleted, up_to, index });
                     }
                     moved.push((part.index, answer));
-                    self.touched(part.partition);
+                    self.mark_changed(part.partition);
                 }
                 return self.acknowledge(cx, token, DataResponse::Deleted(moved), awaited, timeout_ms);
             }
@@ -174,7 +174,7 @@ impl<S: LogStore> Shard<S> {
         }
         self.acknowledge(cx, token, DataResponse::Produced(answers), awaited, timeout_ms);
         for partition in grown {
-            self.grew(cx, partition);
+            self.records_appended(cx, partition);
         }
     }
 
@@ -222,7 +222,7 @@ impl<S: LogStore> Shard<S> {
         if let Some(coordinators) = self.coordinators.beside(&name.topic) {
             coordinators.transaction_ended(name.partition, partition, offset, part.end);
         }
-        self.grew(cx, part.partition);
+        self.records_appended(cx, part.partition);
         Ok(())
     }
 
@@ -331,12 +331,12 @@ impl<S: LogStore> Shard<S> {
     }
 
     /// After an append: wakes the waiting requests and syncs closed segments.
-    pub(super) fn grew(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
-        self.tell(cx, id, false);
+    pub(super) fn records_appended(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition) {
+        self.notify_waiters(cx, id, false);
     }
 
     /// Where all is committed, what was appended is, too.
-    fn tell(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, has_committed: bool) {
+    fn notify_waiters(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, has_committed: bool) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let has_committed = has_committed || partition.uncommitted().is_none();
         let (high_watermark, error) = (partition.high_watermark(), partition.error_after_append());
@@ -348,7 +348,7 @@ impl<S: LogStore> Shard<S> {
             self.shares.wake(cx, id);
         }
         self.flush(cx, id);
-        self.touched(id);
+        self.mark_changed(id);
     }
 
     /// Starts a partition's sync if one is due. If its disk has failed, refuses the requests that
@@ -369,7 +369,7 @@ impl<S: LogStore> Shard<S> {
         {
             coordinators.committed(partition.name().partition, partition);
         }
-        self.tell(cx, id, true);
+        self.notify_waiters(cx, id, true);
         self.send_answers(cx);
     }
 

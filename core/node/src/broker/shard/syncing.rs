@@ -68,7 +68,7 @@ impl<S: LogStore> Shard<S> {
                 if let SyncOutcome::Failed(reason) = outcome {
                     self.sync_failed(cx, id, reason);
                 }
-                self.touched(id);
+                self.mark_changed(id);
             }
             Purpose::Opening(log_dir) if !self.stopping => {
                 for (partition, reached) in self.openings.synced(log_dir) {
@@ -111,7 +111,7 @@ impl<S: LogStore> Shard<S> {
             }
             SyncOutcome::Failed(reason) => self.sync_failed(cx, id, reason),
         }
-        self.touched(id);
+        self.mark_changed(id);
     }
 
     pub(super) fn sync_failed(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, reason: &str) {

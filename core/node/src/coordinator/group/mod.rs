@@ -368,7 +368,7 @@ impl Coordinator for GroupCoordinator {
         error: ErrorCode,
         replies: Vec<(Token, GroupResponse)>,
     ) -> Vec<(Token, GroupResponse)> {
-        let error = request::append_error(error);
+        let error = crate::coordinator::write_error(error);
         self.traces.clear();
         let mut failed: Vec<_> =
             replies.into_iter().map(|(token, response)| (token, response.failed(error))).collect();

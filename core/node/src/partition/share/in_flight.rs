@@ -6,8 +6,8 @@ use ottla_base::time::Instant;
 pub use ottla_client::share_consumer::AcknowledgeType;
 use ottla_protocol::{ErrorCode, Str};
 
-use crate::config::ShareGroupConfig;
 use crate::coordinator::share::{ShareState, StateBatch, flattened};
+use crate::metadata::group_configs::ShareGroupConfig;
 use crate::request::ApiError;
 
 /// The window from the start offset to the last record that was acquired, as runs without holes.

@@ -59,7 +59,7 @@ use self::state_file::StateFile;
 use super::checkpoint::SnapshotId;
 use super::control::{KRAFT_VERSIONS, Voter};
 use super::quorum_state::QuorumState;
-use crate::machine::{SyncOutcome, SyncTarget};
+use crate::effect::{SyncOutcome, SyncTarget};
 
 /// Identifies a request, so that the driver can route its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

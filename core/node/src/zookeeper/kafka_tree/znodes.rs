@@ -6,7 +6,6 @@ use ottla_base::json::quoted;
 
 use super::Change;
 use super::configs::{DEFAULT, of_clients};
-use crate::broker::cluster_view;
 use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage,
     PartitionRegistration, Published, TopicImage,
@@ -98,7 +97,7 @@ fn put(path: impl Into<String>, data: String) -> Change {
 fn controller(after: &Published, changes: &mut Vec<Change>) {
     let image = &after.image;
     let is_broker = image.broker(after.leader_id).is_some_and(|broker| !broker.fenced);
-    let id = if is_broker { after.leader_id } else { cluster_view::controller_id(image) };
+    let id = if is_broker { after.leader_id } else { image.first_unfenced_id() };
     changes.push(match id {
         -1 => Change::Remove { path: "/controller".to_owned() },
         id => put("/controller", format!(r#"{{"version":1,"brokerid":{id},"timestamp":"0"}}"#)),

@@ -9,12 +9,13 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::group::member_tombstones;
 use super::{Change, GroupEpoch, GroupKind, Member, MemberMetadata, ModernGroup, TargetEpoch, Units, digest};
-use crate::config::{BrokerConfig, GroupSettings};
+use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::coordinator::group::classic_group::ClassicGroupState;
 use crate::coordinator::group::streams::Layout;
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupRecord, GroupResponse, GroupState};
+use crate::metadata::group_configs::GroupSettings;
 use crate::metadata::{MetadataImage, Published};
 use crate::request::ApiError;
 

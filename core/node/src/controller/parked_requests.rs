@@ -1,4 +1,4 @@
-//! [`Held`]: client requests that wait at a broker for the next active controller, as in Apache
+//! [`ParkedRequests`]: client requests that wait at a broker for the next active controller, as in Apache
 //! Kafka.
 
 use ottla_base::ids::ConnectionId;
@@ -20,12 +20,12 @@ pub type Ask = (RequestContext, ControllerRequest, i16);
 
 /// Those that another node decides.
 #[derive(Clone, Debug, Default)]
-pub struct Held {
+pub struct ParkedRequests {
     /// Each request with its deadline and, if no controller took it, the time of its retry.
     asked: SmallMap<Token, (Ask, Instant, Option<Instant>)>,
 }
 
-impl Held {
+impl ParkedRequests {
     /// Keeps a forwarded request until it is answered.
     pub fn keep(&mut self, now: Instant, token: Token, ask: impl FnOnce() -> Ask) {
         self.asked.or_insert_with(token, || (ask(), now.plus_ms(HELD_MS), None));
@@ -94,7 +94,7 @@ mod tests {
         let request = ControllerRequest::UnregisterBroker(UnregisterBrokerRequest { broker_id: 9 });
         let nobody = request.refusal(ErrorCode::NotController);
         let ask = || (RequestContext::anonymous("PLAINTEXT", "/h"), request.clone(), 0);
-        let mut held = Held::default();
+        let mut held = ParkedRequests::default();
         let mut now = Instant(0);
         held.keep(now, token, ask);
         assert_eq!((held.deadline(true), held.take_due(now, true).len()), (None, 0));

@@ -12,7 +12,7 @@ use crate::partition::api::DataRequest;
 
 /// The answer so far; `P` says where a part stands in it.
 #[derive(Clone, Debug)]
-pub struct Join<R, P = (usize, usize)> {
+pub struct PartialAnswer<R, P = (usize, usize)> {
     /// The response being built.
     pub response: R,
     /// The position of each part in the response.
@@ -32,7 +32,7 @@ impl<P> Places<P> {
     }
 }
 
-impl<R: Response, P: Copy> Join<R, P> {
+impl<R: Response, P: Copy> PartialAnswer<R, P> {
     /// An answer without parts.
     pub fn new() -> Self {
         Self { response: R::default(), places: Places(Vec::new()), waiting: 0 }

@@ -1,56 +1,42 @@
-//! The interface of a machine: its context, events and effects.
+//! The context of an event, and the effects that a machine asks for while it handles one.
 //!
-//! A machine takes one closed enum of events and pushes effects into a sink that the driver lends
-//! it. It never waits, and it never calls another machine: it tells it something, and the driver
-//! delivers.
+//! `M` is the type of the messages between machines. A machine below the broker names only what it
+//! has to say, and takes any `M` that can be made from that.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
-use ottla_base::time::{Instant, Now};
+use ottla_base::time::Now;
 use ottla_base::trace::Traces;
 use ottla_client::network::LinkEffect;
 use ottla_log::LogStore;
 use ottla_log::record::compression::Compressors;
 pub use ottla_log::store::{SyncOutcome, SyncTarget};
 
-use crate::broker::Message;
-use crate::broker::loggers::LevelChange;
+use crate::loggers::LevelChange;
 use crate::metadata::Published;
 use crate::metrics::clients::Pushed;
 use crate::metrics::{Answered, Measured, OldClient};
 
 /// All that a machine may touch while it handles one event.
 #[derive(Debug)]
-pub struct Cx<'a, S: LogStore> {
+pub struct Cx<'a, S: LogStore, M> {
     /// The clocks, read once for this event.
     pub now: Now,
     /// Storage, lent.
     pub store: &'a mut S,
     /// The compressors that the shell lends.
     pub compressors: &'a Compressors,
-    pub effects: &'a mut Effects<S>,
+    pub effects: &'a mut Effects<S, M>,
     pub traces: &'a mut Traces,
-}
-
-/// A state machine driven by events.
-pub trait Machine<S: LogStore> {
-    /// The closed enum of what can happen to it.
-    type Event;
-
-    /// Handles one event.
-    fn handle(&mut self, cx: &mut Cx<'_, S>, event: Self::Event);
-
-    /// When it wants to be woken; the driver sends its tick event no earlier.
-    fn deadline(&self) -> Option<Instant>;
 }
 
 /// What a machine asks of its driver.
 #[derive(Clone, Debug)]
-pub enum Effect<S: LogStore> {
+pub enum Effect<S: LogStore, M> {
     /// Put a message into another machine's mailbox, in order.
-    Tell(Message<S>),
+    Tell(M),
     /// Write a frame to a client; frames of one connection leave in order.
     Send {
         connection: ConnectionId,
@@ -89,8 +75,7 @@ pub enum Effect<S: LogStore> {
     Pushed(Box<Pushed>),
     /// What a shard has measured, which was asked for.
     Measured(Box<Measured>),
-    /// Tell [`Quotas`](crate::broker::Quotas) how long this event has taken, before anything else
-    /// that it asks for: it was for a client whose time is limited.
+    /// Charge this event's duration to the client's request quota, before its other effects.
     Time(ConnectionId),
     /// Log at these levels from now on.
     SetLevels(Vec<LevelChange>),
@@ -161,26 +146,26 @@ pub struct Frame<L> {
 
 /// The sink for effects.
 #[derive(Clone, Debug)]
-pub struct Effects<S: LogStore>(Vec<Effect<S>>);
+pub struct Effects<S: LogStore, M>(Vec<Effect<S, M>>);
 
-impl<S: LogStore> Effects<S> {
+impl<S: LogStore, M> Effects<S, M> {
     /// Asks for something.
-    pub fn push(&mut self, effect: Effect<S>) {
+    pub fn push(&mut self, effect: Effect<S, M>) {
         self.0.push(effect);
     }
 
     /// Tells another machine.
-    pub fn tell(&mut self, message: impl Into<Message<S>>) {
+    pub fn tell(&mut self, message: impl Into<M>) {
         self.0.push(Effect::Tell(message.into()));
     }
 
     /// Takes what was asked for, in order.
-    pub fn drain(&mut self) -> std::vec::Drain<'_, Effect<S>> {
+    pub fn drain(&mut self) -> std::vec::Drain<'_, Effect<S, M>> {
         self.0.drain(..)
     }
 }
 
-impl<S: LogStore> Default for Effects<S> {
+impl<S: LogStore, M> Default for Effects<S, M> {
     fn default() -> Self {
         Self(Vec::new())
     }

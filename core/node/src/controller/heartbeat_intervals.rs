@@ -1,9 +1,9 @@
-//! [`Rhythms`]: brokers that hang. The kernel keeps the connections of a process that is stopped,
-//! so that only silence tells: an Ottla broker sends its heartbeats more often than Apache Kafka
-//! asks for, and is fenced when one is missing for far longer than its usual interval.
+//! [`HeartbeatIntervals`]: finds brokers that hang. The kernel keeps the connections of a stopped
+//! process, so only silence tells: an Ottla broker sends its heartbeats more often than Apache
+//! Kafka asks for, and is suspected when one is missing for far longer than its usual interval.
 //!
-//! A wrong suspicion costs availability only: a broker that is fenced comes back with its next
-//! heartbeat. Brokers of Apache Kafka, whose JVM may pause, are not listened to.
+//! A broker that was fenced by mistake comes back with its next heartbeat. Brokers of Apache Kafka,
+//! whose JVM may pause, are not listened to.
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
@@ -20,7 +20,7 @@ const LATE_US: i64 = 200_000;
 
 /// How often brokers are heard of.
 #[derive(Clone, Debug)]
-pub struct Rhythms {
+pub struct HeartbeatIntervals {
     limit_max_us: i64,
     brokers: SmallMap<i32, Rhythm>,
 }
@@ -36,7 +36,7 @@ struct Rhythm {
     intervals: u32,
 }
 
-impl Rhythms {
+impl HeartbeatIntervals {
     /// None; no silence may be longer than a session.
     pub fn new(session_timeout_ms: i64) -> Self {
         Self { limit_max_us: session_timeout_ms.saturating_mul(1_000), brokers: SmallMap::new() }
@@ -111,7 +111,7 @@ mod tests {
 
     /// Hears of broker 7 at these times; when its silence is too long, ms.
     fn limit(times: impl IntoIterator<Item = i64>) -> Option<u64> {
-        let mut rhythms = Rhythms::new(SESSION_MS);
+        let mut rhythms = HeartbeatIntervals::new(SESSION_MS);
         times.into_iter().for_each(|ms| rhythms.heard(at(ms), 7, 70));
         rhythms.deadline().map(|deadline| deadline.0 / 1_000)
     }
@@ -120,7 +120,7 @@ mod tests {
     fn three_missing_heartbeats_are_too_many() {
         assert_eq!(limit((0..=100).map(|beat| beat * 500)), Some(51_500));
         assert_eq!(limit((0..=100).map(|beat| beat * 1_000)), Some(103_000));
-        let mut rhythms = Rhythms::new(SESSION_MS);
+        let mut rhythms = HeartbeatIntervals::new(SESSION_MS);
         (0..=100).for_each(|beat| rhythms.heard(at(beat * 500), 7, 70));
         assert_eq!(rhythms.take_silent(at(51_499)), None);
         assert_eq!(rhythms.take_silent(at(51_500)), Some((7, 70)));
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn nothing_is_said_of_one_that_is_hardly_known() {
         assert_eq!(limit((0..=3).map(|beat| beat * 500)), None);
-        let mut rhythms = Rhythms::new(SESSION_MS);
+        let mut rhythms = HeartbeatIntervals::new(SESSION_MS);
         (0..=100).for_each(|beat| rhythms.heard(at(beat * 500), 7, 70));
         rhythms.heard(at(50_100), 7, 71);
         assert_eq!(rhythms.deadline(), None, "another life");
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn who_has_not_listened_suspects_nobody() {
-        let mut rhythms = Rhythms::new(SESSION_MS);
+        let mut rhythms = HeartbeatIntervals::new(SESSION_MS);
         (0..=100).for_each(|beat| rhythms.heard(at(beat * 500), 7, 70));
         assert_eq!(rhythms.take_silent(at(55_000)), None, "this node hung itself");
         assert_eq!(rhythms.deadline(), Some(at(56_500)));

@@ -1,0 +1,175 @@
+//! A replica becomes the active controller, writes its decisions, and resigns.
+
+use bytes::Bytes;
+use ottla_base::planted::Mutation;
+use ottla_base::time::{Now, Timestamp};
+use ottla_log::LogStore;
+use ottla_log::record::{BatchBuilder, Compressors};
+
+use super::mutation_quotas::Asker;
+use super::{ControllerRequest, Decisions, MetadataReplica, QuorumFacts, Told, registration, reply};
+use crate::coordinator::{Decision, Runtime, Token};
+use crate::effect::Cx;
+use crate::metadata::{BrokerRegistration, MetadataRecord, MetadataState, MetadataVersion};
+use crate::quorum::checkpoint::metadata_batch;
+use crate::quorum::control::KRAFT_VERSIONS;
+use crate::quorum::open::first_records;
+use crate::quorum::raft::QuorumEffect;
+use crate::quorum::{OpenError, records};
+use crate::replicated_log::{Appender, LogFormat, Replayed, Written};
+
+/// What the quorum asks for next. A node does not survive the error.
+type Next<S> = Result<Vec<QuorumEffect<S>>, OpenError>;
+
+impl<S: LogStore> MetadataReplica<S> {
+    pub(super) fn leader_changed(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        leader_id: Option<i32>,
+        epoch: i32,
+    ) -> Next<S> {
+        // A replica is said to lead once all earlier records are committed. The only voter has
+        // begun before that.
+        if self.log.leader_epoch() == Some(epoch) && self.quorum().epoch_start_offset().is_some() {
+            return Ok(Vec::new());
+        }
+        self.log.resign(cx.now).into_iter().for_each(|(token, response)| reply(cx, token, response));
+        if leader_id == Some(self.config.node_id) { self.lead(cx, epoch) } else { Ok(Vec::new()) }
+    }
+
+    /// All committed records have been replayed, and the log holds nothing else but this leader
+    /// change.
+    fn lead(&mut self, cx: &mut Cx<'_, S, impl Told>, epoch: i32) -> Next<S> {
+        let (version, records) = first_records(cx, &self.config, self.log.committed())?;
+        let decisions = Decisions::new(self.config.clone(), cx.traces.planted());
+        self.log.lead(epoch, decisions, cx.now, self.rng.fork());
+        let effects = self.write(cx, version, records)?;
+        let image = self.log.tip().image();
+        if let Some(unsupported) = image.features.unsupported() {
+            return Err(OpenError::Unsupported(unsupported));
+        }
+        // An earlier life of this node's own broker ended with the process that it was in.
+        let own = image.broker(self.config.node_id).filter(|_| self.config.process_roles.broker);
+        let is_earlier =
+            |broker: &&BrokerRegistration| Some(broker.incarnation_id) != self.broker_incarnation_id;
+        let earlier = own.filter(is_earlier).map(|broker| (broker.id, broker.epoch));
+        if let Some(((id, epoch), runtime)) = earlier.zip(self.log.runtime_mut()) {
+            runtime.coordinator_mut().lose(id, epoch);
+        }
+        // The last leader may have taken its broker with it.
+        let others = self.published.unfenced_brokers().filter(|broker| broker.id != self.config.node_id);
+        self.suspects.suspect(cx.now.monotonic, others.map(|broker| (broker.id, broker.epoch)));
+        Ok(effects)
+    }
+
+    /// Begins to decide as the only voter: all that is in the log counts, and so does that this
+    /// controller is there. Its broker registers as any other does, unless there is no other that
+    /// could have more of a partition than this one.
+    pub(super) fn lead_alone(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Next<S> {
+        let mut effects = self.lead(cx, self.quorum().epoch())?;
+        let image = self.log.tip().image().clone();
+        let end_offset = self.quorum().log().end_offset();
+        let incarnation_id = self.introduction.incarnation_id();
+        let (config, directories) = (&self.config, &self.directories);
+        let mut records = registration::register_controller_again(&image, config, incarnation_id);
+        let has_others = image.brokers().any(|broker| broker.id != config.node_id)
+            && !cx.traces.planted().is(Mutation::LeadsAgainBesideOthers);
+        self.is_alone = config.process_roles.broker && !has_others;
+        if self.is_alone {
+            let offset = i64::try_from(records.len()).unwrap_or(i64::MAX).saturating_add(end_offset);
+            records.extend(registration::register(&image, config, directories, &mut self.rng, offset));
+        }
+        if cx.traces.planted().is(Mutation::LeaderEpochNotRaised) {
+            records.retain(|record| !matches!(record, MetadataRecord::PartitionChange(_)));
+        }
+        effects.extend(self.write(cx, image.features.metadata_version(), records)?);
+        self.published = self.log.take_tip().image().clone();
+        if self.is_alone {
+            let own = self.published.broker(self.config.node_id);
+            self.broker_incarnation_id = own.map(|broker| broker.incarnation_id);
+        }
+        self.has_published = true;
+        self.opened_up_to = self.quorum().log().end_offset();
+        Ok(effects)
+    }
+
+    pub(super) fn submit(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        (token, asker): (Token, Asker),
+        request: ControllerRequest,
+    ) -> Next<S> {
+        let written = self.append(cx, self.metadata_version(), |runtime, now, log| {
+            runtime.coordinator_mut().set_asker(asker);
+            runtime.submit(now, log, token, request);
+        });
+        Ok(written.as_far_as_it_fits()?)
+    }
+
+    pub(super) fn tick_decisions(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Next<S> {
+        let written = self.append(cx, self.metadata_version(), |runtime, now, log| runtime.tick(now, log));
+        Ok(written.as_far_as_it_fits()?)
+    }
+
+    /// Writes records that belong to no request.
+    pub(super) fn write(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        version: MetadataVersion,
+        records: Vec<MetadataRecord>,
+    ) -> Next<S> {
+        let decision = Decision::records(records);
+        Ok(self.append(cx, version, |runtime, now, log| runtime.carry_out(now, log, decision)).whole()?)
+    }
+
+    pub(super) fn metadata_version(&self) -> MetadataVersion {
+        self.log.tip().tip().features.metadata_version()
+    }
+
+    fn append(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        version: MetadataVersion,
+        decide: impl FnOnce(&mut Runtime<Decisions>, Now, &mut Appender<'_, S, Decisions>),
+    ) -> Written<S> {
+        let quorum = self.quorum();
+        let next = quorum.kraft_version().saturating_add(1);
+        let facts = QuorumFacts {
+            kraft_version: quorum.kraft_version(),
+            voters: quorum.voters().ids(),
+            upgrade_refusal: quorum.upgrade_refusal(next).filter(|_| next <= KRAFT_VERSIONS.1),
+        };
+        self.log.decide(cx, version, |runtime, now, log| {
+            runtime.coordinator_mut().set_quorum(facts);
+            decide(runtime, now, log);
+            if let Some(version) = runtime.coordinator_mut().take_kraft_upgrade() {
+                log.upgrade(version);
+            }
+        })
+    }
+}
+
+impl LogFormat for Decisions {
+    type Version = MetadataVersion;
+
+    fn batch(
+        at: i64,
+        epoch: i32,
+        version: MetadataVersion,
+        now: Timestamp,
+        records: &[MetadataRecord],
+    ) -> BatchBuilder {
+        metadata_batch(at, epoch, version, now, records)
+    }
+
+    fn replay_batches(
+        state: &mut MetadataState,
+        bytes: &Bytes,
+        compressors: &Compressors,
+        offset: i64,
+    ) -> Result<Replayed<MetadataRecord>, OpenError> {
+        let decoded = records::decode(bytes, compressors, offset)?;
+        let (next_offset, timestamp) = (decoded.next_offset, decoded.timestamp);
+        Ok(Replayed { records: records::replay(decoded, state)?, next_offset, timestamp })
+    }
+}

@@ -1,0 +1,100 @@
+//! The settings in force for one consumer, share or streams group.
+//!
+//! A group's own setting `share.x` goes before the broker's `group.share.x`, and is held between
+//! `group.share.min.x` and `group.share.max.x`, which may have changed since it was set.
+
+use ottla_base::time::iso_duration_ms;
+
+use super::{ConfigResource, ConfigResourceType, MetadataImage};
+use crate::config::{self, BrokerConfig, FromValue, Scope, UpdateMode, Value};
+
+/// Looks up the settings of one group.
+#[derive(Clone, Copy, Debug)]
+pub struct GroupSettings<'a> {
+    /// The broker's configuration at its start.
+    pub broker: &'a BrokerConfig,
+    /// Holds the settings that were made at run time.
+    pub image: &'a MetadataImage,
+    /// The group's id.
+    pub group: &'a str,
+}
+
+impl GroupSettings<'_> {
+    /// The number `{family}.{name}`, where `family` is `consumer`, `share` or `streams`.
+    pub fn number(&self, family: &str, name: &str) -> i32 {
+        let of_broker =
+            |prefix, name| i32::from_value(self.of_broker(&format!("group.{family}.{prefix}{name}")));
+        let Some(own) = self.own::<i32>(&format!("{family}.{name}")) else {
+            return of_broker("", name).unwrap_or(0);
+        };
+        // The bound of `num.standby.replicas` is `max.standby.replicas`.
+        let bound = |which| of_broker(which, name.trim_start_matches("num."));
+        own.min(bound("max.").unwrap_or(i32::MAX)).max(bound("min.").unwrap_or(0))
+    }
+
+    fn own<T: FromValue>(&self, name: &str) -> Option<T> {
+        let resource = ConfigResource::new(ConfigResourceType::Group, self.group);
+        let text = self.image.configs.value(&resource, name)?;
+        T::from_value(config::key(Scope::Group, name)?.parse(text).ok()?)
+    }
+
+    fn of_broker(&self, name: &str) -> Value {
+        let dynamic = config::key(Scope::Broker, name).filter(|key| key.update_mode != UpdateMode::ReadOnly);
+        let set = dynamic.and_then(|key| {
+            [self.broker.node_id.to_string(), String::new()].into_iter().find_map(|broker| {
+                let resource = ConfigResource::new(ConfigResourceType::Broker, broker);
+                key.parse(self.image.configs.value(&resource, name)?).ok()
+            })
+        });
+        set.unwrap_or_else(|| self.broker.settings.effective(name))
+    }
+}
+
+/// How records are delivered to one share group (KIP-932).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareGroupConfig {
+    /// `share.auto.offset.reset`
+    pub auto_offset_reset: ShareOffsetReset,
+    /// `share.delivery.count.limit`
+    pub delivery_count_limit: i32,
+    /// `share.isolation.level` is `read_committed`.
+    pub is_read_committed: bool,
+    /// `share.partition.max.record.locks`
+    pub partition_max_record_locks: i32,
+    /// `share.record.lock.duration.ms`
+    pub record_lock_duration_ms: i32,
+    /// `share.renew.acknowledge.enable`
+    pub renew_acknowledge_enable: bool,
+}
+
+/// Where a share group begins in a partition that is new to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareOffsetReset {
+    /// At the log's start.
+    Earliest,
+    /// At the log's end.
+    Latest,
+    /// At the first record that is at most so many ms old.
+    ByDuration(i64),
+}
+
+impl ShareGroupConfig {
+    /// The settings in force for `group`.
+    pub fn of(broker: &BrokerConfig, image: &MetadataImage, group: &str) -> Self {
+        let settings = GroupSettings { broker, image, group };
+        let text = |name| settings.own::<String>(name).unwrap_or_default();
+        let reset = text("share.auto.offset.reset");
+        Self {
+            auto_offset_reset: match reset.strip_prefix("by_duration:").and_then(iso_duration_ms) {
+                Some(age_ms) => ShareOffsetReset::ByDuration(age_ms),
+                None if reset == "earliest" => ShareOffsetReset::Earliest,
+                None => ShareOffsetReset::Latest,
+            },
+            delivery_count_limit: settings.number("share", "delivery.count.limit"),
+            is_read_committed: text("share.isolation.level") == "read_committed",
+            partition_max_record_locks: settings.number("share", "partition.max.record.locks"),
+            record_lock_duration_ms: settings.number("share", "record.lock.duration.ms"),
+            renew_acknowledge_enable: settings.own("share.renew.acknowledge.enable").unwrap_or(true),
+        }
+    }
+}

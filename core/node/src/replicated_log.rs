@@ -1,0 +1,321 @@
+//! [`ReplicatedLog`]: a coordinator on a quorum. The metadata and ZooKeeper's znodes have one each.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use ottla_base::rng::Rng;
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::{Now, Timestamp};
+use ottla_log::record::{BatchBuilder, BatchView, Compressors};
+use ottla_log::{AppendBatch, LogError, LogStore, StoreError};
+use ottla_protocol::ErrorCode;
+
+use crate::coordinator::{Append, Appended, Coordinator, Runtime, Token};
+use crate::effect::Cx;
+use crate::quorum::OpenError;
+use crate::quorum::checkpoint::{Checkpoint, SnapshotId};
+use crate::quorum::raft::{
+    AppendError, Quorum, QuorumCx, QuorumEffect, QuorumError, QuorumEvent, Request, RequestId, VoterSet,
+};
+
+/// Committed bytes that are replayed at a time.
+const REPLAY_BYTES: u64 = 8 << 20;
+
+/// The bytes of a coordinator's records in a quorum's log.
+pub trait LogFormat: Coordinator {
+    /// Chooses the versions of the records that are written.
+    type Version: Copy;
+
+    fn batch(
+        at: i64,
+        epoch: i32,
+        version: Self::Version,
+        now: Timestamp,
+        records: &[Self::Record],
+    ) -> BatchBuilder;
+
+    /// Replays whole batches from `offset` on.
+    fn replay_batches(
+        state: &mut Self::State,
+        bytes: &Bytes,
+        compressors: &Compressors,
+        offset: i64,
+    ) -> Result<Replayed<Self::Record>, OpenError>;
+}
+
+#[derive(Debug)]
+pub struct Replayed<R> {
+    pub records: Vec<R>,
+    pub next_offset: i64,
+    /// Of the last batch.
+    pub timestamp: Timestamp,
+}
+
+/// One node's replica: it replays committed records, and decides while it leads.
+///
+/// Its owner carries out the quorum's effects, since it has the links to the other replicas. It
+/// calls [`ReplicatedLog::lead`] and [`ReplicatedLog::resign`] when the leader changes, and
+/// [`ReplicatedLog::commit`] when the high watermark advances.
+#[derive(Clone, Debug)]
+pub struct ReplicatedLog<S: LogStore, C: LogFormat> {
+    quorum: Quorum<S>,
+    role: Role<C>,
+    /// Requests that the quorum will answer, with their versions.
+    asked: SmallMap<RequestId, (Token, i16)>,
+    next_request: u64,
+    /// When the last committed record was written.
+    timestamp: Timestamp,
+}
+
+#[derive(Clone, Debug)]
+enum Role<C: LogFormat> {
+    /// The state below `next_offset`.
+    Follower {
+        state: C::State,
+        next_offset: i64,
+    },
+    Leader(Box<Leader<C>>),
+}
+
+#[derive(Clone, Debug)]
+struct Leader<C: LogFormat> {
+    epoch: i32,
+    runtime: Runtime<C>,
+    /// Each write with the offset of its last record.
+    uncommitted: VecDeque<(i64, Vec<C::Record>)>,
+    appended_at: Timestamp,
+}
+
+/// The effects of a decision, and the error of storage that ended it early.
+#[derive(Debug)]
+pub struct Written<S: LogStore>(Vec<QuorumEffect<S>>, Option<LogError>);
+
+impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
+    /// A follower with the state below `next_offset`.
+    pub fn new(quorum: Quorum<S>, state: C::State, next_offset: i64, now: Now) -> Self {
+        let role = Role::Follower { state, next_offset };
+        Self { quorum, role, asked: SmallMap::new(), next_request: 0, timestamp: now.wall }
+    }
+
+    pub fn quorum(&self) -> &Quorum<S> {
+        &self.quorum
+    }
+
+    pub fn handle<M>(&mut self, cx: &mut Cx<'_, S, M>, event: QuorumEvent) -> Vec<QuorumEffect<S>> {
+        let (mut effects, planted) = (Vec::new(), cx.traces.planted());
+        self.quorum
+            .handle(&mut QuorumCx { now: cx.now, store: cx.store, effects: &mut effects, planted }, event);
+        effects
+    }
+
+    /// The event for a request to the quorum. [`ReplicatedLog::take_asker`] gives the token back.
+    pub fn request(&mut self, token: Token, version: i16, request: Request) -> QuorumEvent {
+        let from = RequestId(self.next_request);
+        self.next_request = self.next_request.saturating_add(1);
+        self.asked.insert(from, (token, version));
+        QuorumEvent::Request { from, version, request }
+    }
+
+    pub fn take_asker(&mut self, id: RequestId) -> Option<(Token, i16)> {
+        self.asked.remove(&id)
+    }
+
+    /// The epoch in which this replica decides.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        self.leader().map(|leader| leader.epoch)
+    }
+
+    pub fn leads(&self) -> bool {
+        self.leader().is_some()
+    }
+
+    fn leader(&self) -> Option<&Leader<C>> {
+        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
+    }
+
+    /// The decisions, while this replica leads.
+    pub fn runtime(&self) -> Option<&Runtime<C>> {
+        self.leader().map(|leader| &leader.runtime)
+    }
+
+    pub fn runtime_mut(&mut self) -> Option<&mut Runtime<C>> {
+        if let Role::Leader(leader) = &mut self.role { Some(&mut leader.runtime) } else { None }
+    }
+
+    pub fn committed(&self) -> &C::State {
+        match &self.role {
+            Role::Leader(leader) => leader.runtime.committed(),
+            Role::Follower { state, .. } => state,
+        }
+    }
+
+    /// The offset that follows [`ReplicatedLog::committed`].
+    pub fn committed_end(&self) -> i64 {
+        match &self.role {
+            Role::Leader(_) => self.quorum.high_watermark().unwrap_or(0),
+            Role::Follower { next_offset, .. } => *next_offset,
+        }
+    }
+
+    /// The state with this leader's uncommitted writes.
+    pub fn tip(&self) -> &C::State {
+        self.runtime().map_or(self.committed(), Runtime::tip)
+    }
+
+    /// Begins to decide. The state has to be the log's up to its end.
+    pub fn lead(&mut self, epoch: i32, coordinator: C, now: Now, rng: Rng) {
+        let runtime = Runtime::loaded(coordinator, self.committed().clone(), now, rng);
+        let leader = Leader { epoch, runtime, uncommitted: VecDeque::new(), appended_at: now.wall };
+        self.role = Role::Leader(Box::new(leader));
+    }
+
+    /// Drops the uncommitted state, and refuses the requests that waited for it.
+    pub fn resign(&mut self, now: Now) -> Vec<(Token, C::Response)> {
+        let Some(runtime) = self.runtime_mut() else { return Vec::new() };
+        let refusals = runtime.abandon(now, ErrorCode::NotController);
+        self.follow(self.committed().clone(), self.committed_end());
+        refusals
+    }
+
+    /// Goes on from the state below `next_offset`, as after a snapshot.
+    pub fn follow(&mut self, state: C::State, next_offset: i64) {
+        self.role = Role::Follower { state, next_offset };
+    }
+
+    /// Lets the leader decide; a follower does nothing.
+    pub fn decide<M>(
+        &mut self,
+        cx: &mut Cx<'_, S, M>,
+        version: C::Version,
+        decide: impl FnOnce(&mut Runtime<C>, Now, &mut Appender<'_, S, C>),
+    ) -> Written<S> {
+        let (mut effects, planted) = (Vec::new(), cx.traces.planted());
+        let Role::Leader(leader) = &mut self.role else { return Written(effects, None) };
+        let mut appender = Appender {
+            cx: QuorumCx { now: cx.now, store: cx.store, effects: &mut effects, planted },
+            quorum: &mut self.quorum,
+            epoch: leader.epoch,
+            version,
+            uncommitted: &mut leader.uncommitted,
+            failure: None,
+        };
+        decide(&mut leader.runtime, cx.now, &mut appender);
+        let failure = appender.failure;
+        if failure.is_none() {
+            leader.appended_at = cx.now.wall;
+        }
+        Written(effects, failure)
+    }
+
+    /// The answers that may be sent.
+    pub fn take_ready(&mut self) -> Vec<(Token, C::Response)> {
+        self.runtime_mut().map(Runtime::take_ready).unwrap_or_default()
+    }
+
+    /// Everything below `high_watermark` is committed: the records that were not before.
+    pub fn commit<M>(
+        &mut self,
+        cx: &mut Cx<'_, S, M>,
+        high_watermark: i64,
+    ) -> Result<Vec<C::Record>, OpenError> {
+        let mut records = Vec::new();
+        match &mut self.role {
+            Role::Leader(leader) => {
+                leader.runtime.high_watermark_advanced(high_watermark);
+                let count =
+                    leader.uncommitted.partition_point(|(last_offset, _)| *last_offset < high_watermark);
+                records.extend(leader.uncommitted.drain(..count).flat_map(|(_, records)| records));
+                self.timestamp = leader.appended_at;
+            }
+            Role::Follower { state, next_offset } => {
+                while *next_offset < high_watermark {
+                    let bytes = self.quorum.read_committed(cx.store, *next_offset, REPLAY_BYTES)?;
+                    let replayed = C::replay_batches(state, &bytes, cx.compressors, *next_offset)?;
+                    if replayed.next_offset == *next_offset {
+                        break;
+                    }
+                    (*next_offset, self.timestamp) = (replayed.next_offset, replayed.timestamp);
+                    records.extend(replayed.records);
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    /// The tip, whose records [`ReplicatedLog::commit`] will not give any more.
+    pub fn take_tip(&mut self) -> &C::State {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.uncommitted.clear();
+        }
+        self.tip()
+    }
+
+    /// The name and the head of a snapshot of everything below `end_offset`.
+    pub fn checkpoint(&self, end_offset: i64) -> Option<(SnapshotId, Checkpoint)> {
+        let (id, voters) = (self.quorum.log().snapshot_id(end_offset)?, self.quorum.log().voters());
+        let kraft_version = Some(voters.kraft_version_before(end_offset)).filter(|version| *version > 0);
+        let voters = kraft_version.and_then(|_| voters.before(end_offset)).map(VoterSet::to_vec);
+        let last_contained_log_timestamp = self.timestamp;
+        Some((id, Checkpoint { last_contained_log_timestamp, kraft_version, voters, records: Vec::new() }))
+    }
+}
+
+impl<S: LogStore> Written<S> {
+    /// For records that a node cannot go on without.
+    pub fn whole(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
+        self.1.map_or(Ok(self.0), Err)
+    }
+
+    /// A full disk only fails the request, since space may be freed later.
+    pub fn as_far_as_it_fits(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
+        Self(self.0, self.1.filter(|error| !matches!(error, LogError::Store(StoreError::NoSpace)))).whole()
+    }
+}
+
+/// The quorum as the runtime's log.
+pub struct Appender<'a, S: LogStore, C: LogFormat> {
+    cx: QuorumCx<'a, S>,
+    quorum: &'a mut Quorum<S>,
+    epoch: i32,
+    version: C::Version,
+    uncommitted: &'a mut VecDeque<(i64, Vec<C::Record>)>,
+    failure: Option<LogError>,
+}
+
+impl<S: LogStore, C: LogFormat> Appender<'_, S, C> {
+    /// Raises `kraft.version`, which is a record of the quorum's own.
+    pub fn upgrade(&mut self, kraft_version: i16) {
+        if let Err(error) = self.quorum.upgrade(&mut self.cx, kraft_version) {
+            self.failure = Some(match error {
+                QuorumError::Log(error) => error,
+                error => LogError::Store(StoreError::Io(error.to_string())),
+            });
+        }
+    }
+}
+
+impl<S: LogStore, C: LogFormat> Append<C::Record> for Appender<'_, S, C> {
+    fn next_offset(&self) -> i64 {
+        self.quorum.log().end_offset()
+    }
+
+    fn append(&mut self, now: Now, records: &[C::Record]) -> Result<Appended, ErrorCode> {
+        let batch = C::batch(self.next_offset(), self.epoch, self.version, now.wall, records);
+        let bytes = batch.build(&Compressors::default());
+        let view = BatchView::read(&bytes).map_err(|_| ErrorCode::UnknownServerError)?;
+        let batch = AppendBatch { header: *view.header(), body: view.body() };
+        match self.quorum.append(&mut self.cx, self.epoch, batch) {
+            Ok(base_offset) => {
+                self.uncommitted.push_back((self.next_offset().saturating_sub(1), records.to_vec()));
+                Ok(Appended { base_offset, high_watermark: self.quorum.high_watermark().unwrap_or(0) })
+            }
+            Err(AppendError::NotLeader) => Err(ErrorCode::NotController),
+            // More than a segment holds: nothing was written, and only this request is refused.
+            Err(AppendError::Log(LogError::LargerThanSegment { .. })) => Err(ErrorCode::RecordListTooLarge),
+            Err(AppendError::Log(error)) => {
+                self.failure = Some(error);
+                Err(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+}
