@@ -7,9 +7,9 @@ use ottla_protocol::records::group::ConsumerGroupRegularExpressionValue;
 use ottla_protocol::{ErrorCode, Str};
 use regex_lite::{Regex, RegexBuilder};
 
+use crate::authorizer::{Access, Operation, Resource};
 use crate::coordinator::group::modern::{Change, Draft};
-use crate::request::ApiError;
-use crate::request::RequestContext;
+use crate::request::{ApiError, RequestContext};
 
 /// Matching takes time in proportion to the compiled size, and holds up the shard meanwhile.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
@@ -42,8 +42,11 @@ impl Draft {
     }
 
     /// The only place where a member comes to topics that its request did not name.
-    fn matching_topics(&self, _asker: &RequestContext, regex: &Regex) -> Vec<Str> {
-        self.image().topics.by_name.keys().filter(|name| regex.is_match(name)).cloned().collect()
+    fn matching_topics(&self, context: &RequestContext, regex: &Regex) -> Vec<Str> {
+        let access = Access { config: &self.cluster.broker, image: self.image(), context };
+        let is_visible = |name: &str| access.allows(Operation::Describe, Resource::Topic(name));
+        let names = self.image().topics.by_name.keys();
+        names.filter(|name| regex.is_match(name) && is_visible(name)).cloned().collect()
     }
 }
 

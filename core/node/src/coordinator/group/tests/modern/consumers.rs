@@ -1,10 +1,14 @@
 //! Consumer groups over time, and over their log.
 
 use ottla_base::rng::Rng;
+use ottla_protocol::records::metadata::AccessControlEntryRecord;
 
 use super::*;
-use crate::coordinator::group::GroupConfig;
+use crate::authorizer::Operation;
+use crate::config::{BrokerConfig, file_settings};
 use crate::coordinator::group::tests::harness::{Log, Member, replayed};
+use crate::coordinator::group::{GroupConfig, GroupCoordinator};
+use crate::metadata::acls::LITERAL;
 
 /// `a` has been told to give partition 1 to `b`.
 fn revoking() -> House {
@@ -117,4 +121,35 @@ fn no_partition_has_two_owners_and_a_compacted_log_says_the_same() {
         let end = rng.below(house.log.end() as u64) as usize;
         assert_eq!(replayed(&compacted(&house.log, end, seed % 2 == 0)), *house.runtime.tip(), "seed {seed}");
     }
+}
+
+#[test]
+fn a_regular_expression_matches_only_topics_that_its_member_may_describe() {
+    let lines = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer";
+    let broker = BrokerConfig::resolve(file_settings("f", lines).unwrap(), false).unwrap().config;
+    let mut image = super::image(&[("open", 1), ("secret", 1)]);
+    let allowed = AccessControlEntryRecord {
+        resource_type: 2,
+        resource_name: "open".into(),
+        pattern_type: LITERAL,
+        principal: "User:*".into(),
+        host: "*".into(),
+        operation: Operation::Describe as i8,
+        permission_type: 3,
+        ..Default::default()
+    };
+    image.replay(&allowed.into()).unwrap();
+    let mut house = House::new();
+    let published = Published::first(image, 1, 0, 0);
+    *house.runtime.coordinator_mut() = GroupCoordinator::in_cluster(Default::default(), broker, published);
+    let request = ConsumerGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "a".into(),
+        rebalance_timeout_ms: 10_000,
+        subscribed_topic_regex: Some(".*".into()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    house.answer(GroupRequest::ConsumerGroupHeartbeat(context(), request));
+    assert_eq!(house.group().regexes[".*"].topics, ["open"]);
 }
