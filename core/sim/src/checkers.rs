@@ -12,6 +12,7 @@ use ottla_node::coordinator::group::partition_for;
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::admin::{ABSENT, Known, Subject};
+use super::agenda::Digest;
 use super::history::{History, Stored, StoredLog};
 use super::workload::{
     Acknowledged, Order, ProducerKind, Read, STATIC_GROUP, TOPICS, Tag, is_compacted, is_shortened,
@@ -904,6 +905,7 @@ fn leftovers(store: &mut SimDisk, dir: &str) -> Vec<String> {
 }
 
 fn digest(parts: &[&[u8]]) -> u64 {
-    let bytes = parts.iter().flat_map(|part| part.iter().chain(&[0]));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut digest = Digest::EMPTY;
+    parts.iter().flat_map(|part| [*part, &[0]]).for_each(|bytes| digest.add(bytes));
+    digest.0
 }

@@ -7,8 +7,10 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod agenda;
 pub mod checkers;
 pub mod checks;
+mod clients;
 pub mod cluster;
 pub mod delivery;
 pub mod disk;

@@ -5,14 +5,13 @@ use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
-use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
 
 use super::admin::Chore;
 use super::checkers::{Checker, Checkers, Kept, Snapshot};
-use super::workload::{
-    Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, TOPICS, Tag, Task, alone, broker, is_compacted,
-};
-use super::{DiskOp, Host, Network, ProcessId, SimDisk, Tally, World, WorldConfig, trouble::Injected};
+use super::clients::Clients;
+use super::cluster::Protocols;
+use super::workload::{Client, GROUPS, KEYS, Order, PARTITIONS, TOPICS, Task, alone, broker, is_compacted};
+use super::{DiskOp, Host, Network, SimDisk, Tally, World, WorldConfig, trouble::Injected};
 
 /// Steps with load and faults.
 const STEPS: u64 = 24;
@@ -162,24 +161,13 @@ pub struct Scenario {
     pub(super) world: World<SimDisk, Client>,
     pub(super) rng: Rng,
     pub(super) checkers: Checkers,
-    producers: Vec<(ProcessId, u32)>,
-    consumers: Vec<Member>,
-    next_member: usize,
-    admin: ProcessId,
+    clients: Clients,
     /// Partitions of the administrator's topics, once it has done what it was told.
     scratch: [i32; SCRATCH_TOPICS],
     faults: BTreeMap<Fault, u64>,
     /// The fault injected into a device.
     pub(super) trouble: Option<Injected>,
     phase: Phase,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Member {
-    process: ProcessId,
-    group: &'static str,
-    /// Tells members apart that were in the same place one after the other.
-    number: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -218,36 +206,17 @@ impl Scenario {
         if let Err(reason) = world.add_host(broker(&mut rng, directories), disk) {
             checkers.check(Checker::Recovers, false, || format!("the first start: {reason}"));
         }
-        let admin = world.spawn(Client::admin(&alone(), 1));
-        for topic in TOPICS.into_iter().chain([OFFSETS_TOPIC]) {
-            world.tell(admin, Task::Do(Chore::CreateTopic(topic.into(), PARTITIONS)));
-        }
+        let mut clients = Clients::new(&mut world, alone(), 1, Protocols::Classic);
         world.run_until(Instant(CREATION_US));
-        let created = world.program(admin).is_some_and(Client::is_idle);
+        let created = clients.is_admin_idle(&world);
         checkers.check(Checker::Recovers, created, || "the topics were not created".to_owned());
-        let producers = (0..)
-            .zip(PRODUCERS)
-            .map(|(id, _)| (world.spawn(Client::producer(&alone(), id, rng.fork())), id))
-            .collect();
-        let consumers: Vec<Member> = GROUPS
-            .iter()
-            .flat_map(|(group, members)| std::iter::repeat_n(*group, *members))
-            .enumerate()
-            .map(|(number, group)| Member {
-                process: world.spawn(Client::consumer(&alone(), group, number)),
-                group,
-                number,
-            })
-            .collect();
+        clients.start(&mut world, &mut rng);
         Self {
             seed,
             world,
             rng,
             checkers,
-            producers,
-            next_member: consumers.len(),
-            consumers,
-            admin,
+            clients,
             scratch: [0; SCRATCH_TOPICS],
             faults: BTreeMap::new(),
             trouble: None,
@@ -356,8 +325,8 @@ impl Scenario {
 
     fn produce(&mut self) {
         for _ in 0..self.rng.below(9) {
-            let index = self.below(self.producers.len());
-            let Some((producer, _)) = self.producers.get(index).copied() else { return };
+            let index = self.below(self.clients.producers.len());
+            let Some((producer, _)) = self.clients.producers.get(index).copied() else { return };
             for _ in 0..=self.rng.below(4) {
                 let order = self.order();
                 self.checkers.ordered(&order);
@@ -394,7 +363,7 @@ impl Scenario {
             5 => Chore::DeleteGroup(self.scratch_group()),
             _ => return,
         };
-        self.world.tell(self.admin, Task::Do(chore));
+        self.world.tell(self.clients.admin, Task::Do(chore));
     }
 
     fn scratch_group(&mut self) -> ottla_protocol::Str {
@@ -430,7 +399,7 @@ impl Scenario {
     }
 
     pub(super) fn listen(&mut self) {
-        for (process, _) in &self.producers {
+        for (process, _) in &self.clients.producers {
             if let Some(Client::Producer(client)) = self.world.program_mut(*process) {
                 self.checkers.acknowledged(client.take_acknowledged());
                 if client.failed() == 0 {
@@ -438,21 +407,8 @@ impl Scenario {
                 }
             }
         }
-        for index in 0..self.consumers.len() {
-            let Member { process, group, number } = self.consumers[index];
-            if let Some(Client::Consumer(client)) = self.world.program_mut(process) {
-                self.checkers.read(group, number, client.take_read());
-                if client.is_refused() {
-                    self.replace_member(index);
-                }
-            }
-        }
-        if let Some(Client::Admin(client)) = self.world.program_mut(self.admin) {
-            for (chore, error) in client.take_refused() {
-                self.checkers.check(Checker::AcknowledgedTopics, false, || {
-                    format!("{chore:?} was refused: {error:?}")
-                });
-            }
+        self.clients.listen(&mut self.world, &mut self.checkers);
+        if let Some(Client::Admin(client)) = self.world.program_mut(self.clients.admin) {
             self.checkers.told(client.ledger());
         }
         for (at, _, event) in self.world.take_traces() {
@@ -486,26 +442,10 @@ impl Scenario {
         self.checkers.snapshot(host, now)
     }
 
-    /// A client dies without a word, and another takes its place.
     fn kill_client(&mut self) {
         self.listen();
         self.count(Fault::ClientKilled);
-        let index = self.below(self.producers.len() + self.consumers.len());
-        if let Some((process, id)) = self.producers.get_mut(index) {
-            self.world.reap(*process);
-            *id += PRODUCERS.len() as u32;
-            *process = self.world.spawn(Client::producer(&alone(), *id, self.rng.fork()));
-        } else {
-            self.replace_member(index - self.producers.len());
-        }
-    }
-
-    fn replace_member(&mut self, index: usize) {
-        let member = &mut self.consumers[index];
-        self.world.reap(member.process);
-        member.number = self.next_member;
-        self.next_member += 1;
-        member.process = self.world.spawn(Client::consumer(&alone(), member.group, member.number));
+        self.clients.replace_one(&mut self.world, &mut self.rng);
     }
 
     /// Ends the broker's process; answers what it held just before, and what it leaves of that.
@@ -663,7 +603,7 @@ impl Scenario {
         self.checkers.starts_again();
         self.listen();
         if (kept == Kept::Prefix || weak.is_some())
-            && let Some(Client::Admin(client)) = self.world.program_mut(self.admin)
+            && let Some(Client::Admin(client)) = self.world.program_mut(self.clients.admin)
         {
             client.power_lost();
             self.checkers.told(client.ledger());
@@ -683,25 +623,12 @@ impl Scenario {
     fn heal(&mut self) {
         self.world.set_network(Network::default());
         self.pass(15_000_000);
-        let mut last = Vec::new();
-        for topic in TOPICS {
-            for partition in 0..PARTITIONS {
-                if self.checkers.is_damaged(topic, partition) {
-                    continue;
-                }
-                for (producer, id) in self.producers.clone() {
-                    last.extend(self.world.program(producer).and_then(Client::next_tag));
-                    // A key of its own: nothing takes its place.
-                    let key = is_compacted(topic).then_some(KEYS + u64::from(id));
-                    let order = Order { topic, partition, key, padding: Some(10) };
-                    self.world.tell(producer, Task::Send(order));
-                }
-            }
-        }
+        let is_whole = |topic, partition, _| !self.checkers.is_damaged(topic, partition);
+        let last = self.clients.send_last(&mut self.world, is_whole);
         let mut waiting = Vec::new();
         for second in 0..RECOVERY_MAX_S {
             self.pass(1_000_000);
-            waiting = self.waiting(&last);
+            waiting = self.clients.waiting(&self.world, &self.checkers, &last);
             if waiting.is_empty() {
                 break;
             }
@@ -710,7 +637,7 @@ impl Scenario {
             }
         }
         self.checkers.check(Checker::Recovers, waiting.is_empty(), || {
-            format!("{RECOVERY_MAX_S} s after the last fault there still wait {}", waiting.join(", "))
+            format!("{RECOVERY_MAX_S} s after the last fault: {}", waiting.join(", "))
         });
         // Offsets are committed and segments flushed.
         self.pass(2_000_000);
@@ -719,21 +646,6 @@ impl Scenario {
         } else {
             self.checkers.check(Checker::Recovers, false, || "the broker does not run".to_owned());
         }
-    }
-}
-
-impl Scenario {
-    /// Who has something under way, or has not read one of these records.
-    fn waiting(&self, last: &[Tag]) -> Vec<String> {
-        let is_busy = |process| !self.world.program(process).is_some_and(Client::is_idle);
-        let producers = self.producers.iter().filter(|(process, _)| is_busy(*process));
-        let admin = is_busy(self.admin).then(|| "the administrator".to_owned());
-        let unread = last.iter().find(|tag| !self.checkers.all_have_read(**tag, &GROUPS));
-        producers
-            .map(|(_, id)| format!("producer {id}"))
-            .chain(admin)
-            .chain(unread.map(|tag| format!("readers of {tag:?}")))
-            .collect()
     }
 }
 

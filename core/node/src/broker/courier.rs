@@ -54,6 +54,7 @@ struct Line<C> {
 trait Carried {
     fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64);
     fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>>;
+    fn give_up(&self, target: &Target, network: &mut Network);
     fn is_empty(&self) -> bool;
 }
 
@@ -83,6 +84,12 @@ impl Courier {
     /// Sends a request on each link that has none under way.
     pub fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64) {
         self.all().into_iter().for_each(|calls| calls.send(now, network, timeout_ms));
+    }
+
+    /// Fails the calls to a fenced broker, so that their callers turn to the next leader. A broker
+    /// that hangs would keep them, and a transaction open, for `request.timeout.ms`.
+    pub fn give_up(&mut self, target: &Target, network: &mut Network) {
+        self.all().into_iter().for_each(|calls| calls.give_up(target, network));
     }
 
     /// The answers in a reply; `None` if the request was not the courier's.
@@ -132,6 +139,12 @@ impl<C: Call> Carried for Calls<C> {
         Some(batch.into_iter().map(|(token, call)| (token, call.answer(response))).collect())
     }
 
+    fn give_up(&self, target: &Target, network: &mut Network) {
+        if self.0.contains_key(target) {
+            network.disconnect(target, C::LANE, "the broker is fenced");
+        }
+    }
+
     fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -139,5 +152,5 @@ impl<C: Call> Carried for Calls<C> {
 
 /// The error of an entry that a response may lack.
 fn error_of(code: Option<i16>) -> ErrorCode {
-    code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
+    code.map_or(ErrorCode::UnknownServerError, ErrorCode::of)
 }

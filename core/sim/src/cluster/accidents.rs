@@ -5,7 +5,6 @@ use ottla_base::ids::TopicPartition;
 use super::checkers::{Promise, newest, unwell};
 use super::nemesis::Fault;
 use super::scenario::Scenario;
-use crate::workload::Client;
 use crate::world::Astray;
 
 /// How long no connection reaches the broker, µs: shorter than any session, and than any replica
@@ -20,7 +19,7 @@ impl Scenario {
         let kind = kinds.into_iter().find(|(fault, _)| self.faults_met.contains(fault));
         let controller = self.active_controller();
         let broker = self.shape.brokers.iter().copied().find(|id| Some(*id) != controller);
-        let is_idle = self.world.program(self.admin).is_some_and(Client::is_idle);
+        let is_idle = self.clients.is_admin_idle(&self.world);
         let (Some((_, astray)), Some(broker)) = (kind, broker) else { return };
         if !is_idle || unwell(&self.hosts()).is_some() {
             return;

@@ -10,6 +10,7 @@ use ottla_node::metadata::Published;
 use ottla_node::partition::Partition;
 use ottla_node::quorum::raft::RoleName;
 
+use crate::agenda::Digest;
 use crate::checkers::{Checkers, Snapshot};
 use crate::history::StoredLog;
 use crate::workload::{PARTITIONS, TOPICS};
@@ -79,6 +80,8 @@ pub struct Promises {
     controllers: BTreeMap<i32, i32>,
     committed: BTreeMap<TopicPartition, Committed>,
     images: BTreeMap<i64, u64>,
+    /// The offset of the metadata whose leader epochs were noted last.
+    epochs_as_of: Option<i64>,
 }
 
 type Hosts<'a> = &'a BTreeMap<i32, &'a Host<SimDisk>>;
@@ -135,12 +138,8 @@ impl Promises {
     /// What can be seen of the nodes at any moment without looking into their logs.
     pub fn watch(&mut self, hosts: Hosts<'_>) {
         let Some(newest) = newest(hosts) else { return };
-        for topic in newest.image.topics_by_name().filter(|topic| is_lasting(&topic.name)) {
-            for (index, registration) in &topic.partitions {
-                let name = TopicPartition { topic: topic.name.clone(), partition: *index };
-                let known = self.committed.entry(name).or_default();
-                known.leader_epoch = known.leader_epoch.max(registration.leader_epoch);
-            }
+        if self.epochs_as_of.replace(newest.offset) != Some(newest.offset) {
+            self.note_epochs(newest);
         }
         for (id, host) in hosts {
             let Some(node) = host.node() else { continue };
@@ -165,6 +164,16 @@ impl Promises {
                     known.up_to = known.up_to.max(partition.high_watermark());
                 }
                 self.in_sync(hosts, newest, partition);
+            }
+        }
+    }
+
+    fn note_epochs(&mut self, newest: &Published) {
+        for topic in newest.image.topics_by_name().filter(|topic| is_lasting(&topic.name)) {
+            for (index, registration) in &topic.partitions {
+                let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+                let known = self.committed.entry(name).or_default();
+                known.leader_epoch = known.leader_epoch.max(registration.leader_epoch);
             }
         }
     }
@@ -217,7 +226,7 @@ impl Promises {
         }
         for host in hosts.values() {
             let Some(node) = host.node() else { continue };
-            let state = digest(&format!("{:?}", node.published.image.to_records()));
+            let state = Digest::of(format!("{:?}", node.published.image.to_records()).as_bytes());
             let offset = node.published.offset;
             let before = *self.images.entry(offset).or_insert(state);
             self.check(Promise::MetadataAgrees, before == state, || {
@@ -275,9 +284,9 @@ impl Promises {
                     let who = format!("{id}, which ended at {end}, {high_watermark} committed");
                     (record.digest, format!("{tag:?} at {} of {who}, while {leader} led", look.at))
                 });
-                let (before, first) = (seen.0, seen.1.clone());
+                let (before, first) = seen;
                 let promise = if *id == leader { Promise::CommittedKept } else { Promise::ReplicasAgree };
-                self.check(promise, before == record.digest, || {
+                self.check(promise, *before == record.digest, || {
                     format!("{name}: {record:?} is in the log of {id}, and was {first}")
                 });
             }
@@ -351,9 +360,4 @@ pub fn unwell(hosts: Hosts<'_>) -> Option<String> {
         }
     }
     None
-}
-
-fn digest(text: &str) -> u64 {
-    text.bytes()
-        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

@@ -7,7 +7,7 @@ use ottla_node::metadata::PartitionRegistration;
 use super::checkers::{is_registered, newest};
 use super::scenario::Scenario;
 use crate::admin::Chore;
-use crate::workload::{Client, PARTITIONS, TOPICS, Task};
+use crate::workload::{PARTITIONS, TOPICS, Task};
 use crate::world::{Astray, CLIENTS};
 use crate::{Host, Network, SimDisk};
 
@@ -187,7 +187,7 @@ impl Scenario {
             Fault::Elect => {
                 for topic in TOPICS {
                     for partition in 0..PARTITIONS {
-                        self.world.tell(self.admin, Task::Do(Chore::Elect(topic.into(), partition)));
+                        self.world.tell(self.clients.admin, Task::Do(Chore::Elect(topic.into(), partition)));
                     }
                 }
                 true
@@ -225,12 +225,12 @@ impl Scenario {
         // and then waits to be cancelled.
         let hosts = self.hosts();
         let known = newest(&hosts).and_then(|newest| newest.image.topic(topic)?.partitions.get(&partition));
-        let is_idle = self.world.program(self.admin).is_some_and(Client::is_idle);
+        let is_idle = self.clients.is_admin_idle(&self.world);
         if !is_idle || known.is_none_or(PartitionRegistration::is_reassigning) {
             return false;
         }
         let chore = Chore::Reassign((*topic).into(), partition, replicas);
-        self.world.tell(self.admin, Task::Do(chore));
+        self.world.tell(self.clients.admin, Task::Do(chore));
         true
     }
 

@@ -7,6 +7,7 @@ use ottla_base::rng::Rng;
 use ottla_client::Target;
 use ottla_node::config::BrokerConfig;
 use ottla_node::config::zookeeper::ZOOKEEPER_PORT;
+use ottla_node::metadata::MetadataVersion;
 use ottla_node::quorum::format::initial_voter;
 use ottla_node::quorum::{FirstVoters, FormatOptions};
 use ottla_protocol::Uuid;
@@ -72,6 +73,16 @@ impl Shape {
 
     /// Configures and formats every node.
     pub fn build(&self, rng: &mut Rng, planted: Planted) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
+        self.build_at(MetadataVersion::LATEST, rng, planted)
+    }
+
+    /// The same at a version of the metadata.
+    pub fn build_at(
+        &self,
+        version: MetadataVersion,
+        rng: &mut Rng,
+        planted: Planted,
+    ) -> Vec<(Arc<BrokerConfig>, SimDisk)> {
         let directory_ids: Vec<Uuid> = self.controllers.iter().map(|_| rng.uuid()).collect();
         let more = self.settings(rng);
         let nodes = self.nodes();
@@ -81,7 +92,10 @@ impl Shape {
                 let directories = &DIRECTORIES[..1 + usize::from(rng.chance(1, 2))];
                 let config = configured(rng, directories, &self.settings_of(*id, &more));
                 let mut disk = SimDisk::with_directories(directories);
-                self.format(rng, &config, &mut disk, &directory_ids);
+                let options = self.format_options(&config, version, &directory_ids);
+                if let Err(reason) = disk.format(rng, &config, &options) {
+                    panic!("node {id} cannot be formatted: {reason}");
+                }
                 disk.plant(planted);
                 (config, disk)
             })
@@ -145,7 +159,12 @@ impl Shape {
         own.into_iter().chain(zookeeper).chain(common.iter().cloned()).collect()
     }
 
-    fn format(&self, rng: &mut Rng, config: &BrokerConfig, disk: &mut SimDisk, directory_ids: &[Uuid]) {
+    fn format_options(
+        &self,
+        config: &BrokerConfig,
+        metadata_version: MetadataVersion,
+        directory_ids: &[Uuid],
+    ) -> FormatOptions {
         let named = self.controllers.iter().zip(directory_ids).filter_map(|(id, directory)| {
             initial_voter(config, &format!("{id}@{}:{CONTROLLER_PORT}:{directory}", host(*id)))
         });
@@ -154,10 +173,13 @@ impl Shape {
             (false, true) => FirstVoters::Initial(named.collect()),
             (false, false) => FirstVoters::Unknown,
         };
-        let options =
-            FormatOptions { cluster_id: Some(CLUSTER_ID.to_owned()), voters, ..FormatOptions::default() };
-        if let Err(reason) = disk.format(rng, config, &options) {
-            panic!("node {} cannot be formatted: {reason}", config.node_id);
+        FormatOptions {
+            cluster_id: Some(CLUSTER_ID.to_owned()),
+            metadata_version,
+            // Kafka 4.0 has them only on request, and a power loss may cost records without them.
+            features: vec![("eligible.leader.replicas.version".to_owned(), 1)],
+            voters,
+            ..FormatOptions::default()
         }
     }
 }

@@ -21,7 +21,7 @@ pub enum Protocols {
 
 impl Protocols {
     /// The protocol of the member with this number.
-    pub(super) fn of(self, number: usize) -> GroupProtocol {
+    pub(crate) fn of(self, number: usize) -> GroupProtocol {
         if self == Self::Classic || self == Self::Mixed && number % 2 == 1 {
             return GroupProtocol::Classic;
         }

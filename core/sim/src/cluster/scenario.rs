@@ -1,14 +1,14 @@
 //! A cluster run: load, faults, and the checks after recovery.
 
+use std::sync::Arc;
+
 use ottla_base::ids::TopicPartition;
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_client::Target;
-use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
-use ottla_node::metadata::Published;
+use ottla_node::metadata::{MetadataVersion, Published};
 
 use super::checkers::{Promise, Promises, is_registered, newest, unwell};
 use super::disks::BadDisk;
@@ -17,10 +17,10 @@ use super::nodes::Shape;
 use super::protocols::{Protocols, check_owners};
 use crate::admin::Chore;
 use crate::checkers::{Checker, Checkers};
-use crate::workload::{
-    Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, ProducerKind, Read, TOPICS, Tag, Task, is_compacted,
-};
-use crate::{Network, ProcessId, SimDisk, Tally, World, WorldConfig};
+use crate::clients::Clients;
+use crate::workload::{Client, GROUPS, KEYS, Order, PARTITIONS, ProducerKind, TOPICS, Task, is_compacted};
+use crate::world::older_metadata_version;
+use crate::{Network, SimDisk, Tally, World, WorldConfig};
 
 /// Steps with load and faults.
 const STEPS: u32 = 28;
@@ -85,12 +85,7 @@ pub struct Scenario {
     pub(super) rng: Rng,
     pub(super) checkers: Checkers,
     pub(super) promises: Promises,
-    bootstrap: Vec<Target>,
-    producers: Vec<(ProcessId, u32)>,
-    consumers: Vec<Member>,
-    next_member: usize,
-    protocols: Protocols,
-    pub(super) admin: ProcessId,
+    pub(super) clients: Clients,
     /// Those that this run may meet.
     pub(super) faults_met: Vec<Fault>,
     pub(super) faults: BTreeMap<Fault, u64>,
@@ -113,13 +108,6 @@ pub struct Scenario {
     known: BTreeMap<TopicPartition, String>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Member {
-    process: ProcessId,
-    group: &'static str,
-    number: usize,
-}
-
 impl Scenario {
     /// A cluster that has just been started, and its clients.
     pub fn new(seed: u64, mutation: Option<Mutation>, trim: Trim) -> Self {
@@ -134,18 +122,23 @@ impl Scenario {
         let mut world = World::new(WorldConfig { seed: rng.next_u64(), ..WorldConfig::default() });
         world.plant(planted);
         let mut promises = Promises::default();
-        for (config, disk) in shape.build(&mut rng, planted) {
+        // Drawn apart, so that stored seeds keep their stories.
+        let mut release = Rng::from_seed(!seed);
+        let older = pick(&mut release, &shape.nodes()).copied().filter(|_| release.chance(1, 8));
+        older.into_iter().for_each(|id| world.make_older(id));
+        let version = older.map_or(MetadataVersion::LATEST, |_| older_metadata_version());
+        for (mut config, disk) in shape.build_at(version, &mut rng, planted) {
             let id = config.node_id;
+            if protocols != Protocols::Classic {
+                // A group changes its protocol in one batch, which has to fit into a segment.
+                Arc::make_mut(&mut config).topic_defaults.segment_bytes *= 4;
+            }
             let started = world.add_host(config, disk);
             promises.check(Promise::NodesRun, started.is_ok(), || {
                 format!("the first start of {id}: {started:?}")
             });
         }
-        let bootstrap = shape.bootstrap();
-        let admin = world.spawn(Client::admin(&bootstrap, 3));
-        for topic in TOPICS.into_iter().chain([OFFSETS_TOPIC]) {
-            world.tell(admin, Task::Do(Chore::CreateTopic(topic.into(), PARTITIONS)));
-        }
+        let clients = Clients::new(&mut world, shape.bootstrap(), 3, protocols);
         let faults_met = Fault::some(&mut rng);
         let mut scenario = Self {
             seed,
@@ -154,11 +147,7 @@ impl Scenario {
             world,
             checkers: Checkers::of_cluster(),
             promises,
-            producers: Vec::new(),
-            consumers: Vec::new(),
-            next_member: 0,
-            protocols,
-            admin,
+            clients,
             faults_met,
             faults: BTreeMap::new(),
             down: BTreeMap::new(),
@@ -171,26 +160,12 @@ impl Scenario {
             seen_offset: -1,
             journal: Vec::new(),
             known: BTreeMap::new(),
-            bootstrap,
             rng,
         };
         scenario.pass(CREATION_US);
-        let created = scenario.world.program(admin).is_some_and(Client::is_idle);
+        let created = scenario.clients.is_admin_idle(&scenario.world);
         scenario.promises.check(Promise::NodesRun, created, || "the topics were not created".to_owned());
-        for (id, _) in (0..).zip(PRODUCERS) {
-            let process =
-                scenario.world.spawn(Client::producer(&scenario.bootstrap, id, scenario.rng.fork()));
-            scenario.producers.push((process, id));
-        }
-        for (group, members) in GROUPS {
-            for _ in 0..members {
-                let number = scenario.next_member;
-                scenario.next_member += 1;
-                let client = Client::member(&scenario.bootstrap, group, number, protocols.of(number));
-                let process = scenario.world.spawn(client);
-                scenario.consumers.push(Member { process, group, number });
-            }
-        }
+        scenario.clients.start(&mut scenario.world, &mut scenario.rng);
         scenario
     }
 
@@ -217,11 +192,12 @@ impl Scenario {
         if self.trim.without & (1 << self.step) == 0 && strikes.chance(3, 4) {
             self.strike(&mut strikes);
         }
-        if self.protocols != Protocols::Classic && rng.chance(1, 5) {
+        if self.clients.protocols != Protocols::Classic && rng.chance(1, 5) {
             // Faults alone seldom end a member, and groups are to rebalance during them.
             self.listen();
             self.checkers.starts_again();
-            self.replace_member(rng.below(self.consumers.len() as u64) as usize);
+            let index = rng.below(self.clients.member_count() as u64) as usize;
+            self.clients.replace_member(&mut self.world, index);
         }
         self.pass(rng.below(STEP_MAX_US));
         self.step += 1;
@@ -249,7 +225,7 @@ impl Scenario {
 
     fn produce(&mut self, rng: &mut Rng) {
         for _ in 0..rng.below(7) {
-            let Some((producer, id)) = pick(rng, &self.producers).copied() else { return };
+            let Some((producer, id)) = pick(rng, &self.clients.producers).copied() else { return };
             for _ in 0..=rng.below(4) {
                 // Records that only the leader has may be lost, which would leave a key's newest
                 // value uncertain.
@@ -277,7 +253,7 @@ impl Scenario {
             2 => Chore::DeleteOffset(group, partition),
             _ => return,
         };
-        self.world.tell(self.admin, Task::Do(chore));
+        self.world.tell(self.clients.admin, Task::Do(chore));
     }
 
     /// Lets time pass; nodes that are to start do, and everybody is looked at now and then.
@@ -352,6 +328,7 @@ impl Scenario {
     fn watch(&mut self) {
         self.listen();
         let hosts: BTreeMap<_, _> = self.world.hosts().collect();
+        let news = newest(&hosts).filter(|newest| newest.offset > self.seen_offset);
         if let Some(newest) = newest(&hosts) {
             self.seen_offset = self.seen_offset.max(newest.offset);
             self.weak.retain(|id| {
@@ -366,7 +343,7 @@ impl Scenario {
         }
         self.promises.watch(&hosts);
         check_owners(&mut self.checkers, &hosts);
-        for (name, state) in newest(&hosts).map(states).unwrap_or_default() {
+        for (name, state) in news.map(states).unwrap_or_default() {
             if self.known.get(&name) != Some(&state) {
                 self.journal.push(format!("{} {name}: {state}", self.world.now().monotonic.0));
                 self.known.insert(name, state);
@@ -385,7 +362,7 @@ impl Scenario {
     }
 
     fn listen(&mut self) {
-        for (process, id) in &self.producers {
+        for (process, id) in &self.clients.producers {
             let Some(Client::Producer(client)) = self.world.program_mut(*process) else { continue };
             let acknowledged = client.take_acknowledged();
             if ProducerKind::of(*id) == ProducerKind::LeaderOnly {
@@ -396,27 +373,7 @@ impl Scenario {
             }
             self.checkers.acknowledged(acknowledged);
         }
-        for index in 0..self.consumers.len() {
-            let Member { process, group, number } = self.consumers[index];
-            if let Some(Client::Consumer(client)) = self.world.program_mut(process) {
-                let read = client.take_read().into_iter().map(|event| match event {
-                    // An empty group that changes its protocol counts its generations anew.
-                    Read::Assigned { .. } if self.protocols == Protocols::Mixed => Read::Revoked,
-                    other => other,
-                });
-                self.checkers.read(group, number, read.collect());
-                if client.is_refused() {
-                    self.replace_member(index);
-                }
-            }
-        }
-        if let Some(Client::Admin(client)) = self.world.program_mut(self.admin) {
-            for (chore, error) in client.take_refused() {
-                self.checkers.check(Checker::AcknowledgedTopics, false, || {
-                    format!("{chore:?} was refused: {error:?}")
-                });
-            }
-        }
+        self.clients.listen(&mut self.world, &mut self.checkers);
     }
 
     fn inspect(&mut self) {
@@ -430,25 +387,7 @@ impl Scenario {
         self.listen();
         // What a member that is dead has sent may arrive after another has taken its place.
         self.checkers.starts_again();
-        let index = rng.below((self.producers.len() + self.consumers.len()) as u64);
-        let index = usize::try_from(index).unwrap_or(0);
-        if let Some((process, id)) = self.producers.get_mut(index) {
-            self.world.reap(*process);
-            *id += PRODUCERS.len() as u32;
-            *process = self.world.spawn(Client::producer(&self.bootstrap, *id, rng.fork()));
-        } else {
-            self.replace_member(index - self.producers.len());
-        }
-    }
-
-    fn replace_member(&mut self, index: usize) {
-        let Some(member) = self.consumers.get_mut(index) else { return };
-        self.world.reap(member.process);
-        member.number = self.next_member;
-        self.next_member += 1;
-        let protocol = self.protocols.of(member.number);
-        member.process =
-            self.world.spawn(Client::member(&self.bootstrap, member.group, member.number, protocol));
+        self.clients.replace_one(&mut self.world, rng);
     }
 
     /// No more faults: everybody finds back, sends and reads again.
@@ -467,24 +406,13 @@ impl Scenario {
         self.hand_over();
         self.pass(12_000_000);
         self.lead_one_astray();
-        let mut last = Vec::new();
-        for topic in TOPICS {
-            for partition in 0..PARTITIONS {
-                for (producer, id) in self.producers.clone() {
-                    if ProducerKind::of(id) == ProducerKind::LeaderOnly {
-                        continue;
-                    }
-                    last.extend(self.world.program(producer).and_then(Client::next_tag));
-                    let key = is_compacted(topic).then_some(KEYS + u64::from(id));
-                    let order = Order { topic, partition, key, padding: Some(10) };
-                    self.world.tell(producer, Task::Send(order));
-                }
-            }
-        }
+        let is_safe = |_, _, id| ProducerKind::of(id) != ProducerKind::LeaderOnly;
+        let last = self.clients.send_last(&mut self.world, is_safe);
         let mut waiting = Vec::new();
         for _ in 0..RECOVERY_MAX_S {
             self.pass(1_000_000);
-            waiting = self.waiting(&last);
+            waiting = self.clients.waiting(&self.world, &self.checkers, &last);
+            waiting.extend(unwell(&self.hosts()));
             if waiting.is_empty() || self.is_broken() {
                 break;
             }
@@ -500,30 +428,13 @@ impl Scenario {
         self.listen();
         let now = self.world.now().wall;
         let hosts: BTreeMap<_, _> = self.world.hosts().collect();
-        if let Some(Client::Admin(client)) = self.world.program(self.admin) {
+        if let Some(Client::Admin(client)) = self.world.program(self.clients.admin) {
             self.checkers.told(client.ledger());
         }
         if let Some(end) = self.promises.inspect(&mut self.checkers, &hosts, now) {
             self.checkers.finish(&end, &GROUPS);
         }
         self.promises.finish(&hosts, &mut self.checkers, now);
-    }
-
-    /// Describes the work that is still outstanding.
-    fn waiting(&self, last: &[Tag]) -> Vec<String> {
-        let is_busy = |process| !self.world.program(process).is_some_and(Client::is_idle);
-        let producers = self.producers.iter().filter(|(process, _)| is_busy(*process));
-        let admin = match self.world.program(self.admin) {
-            Some(Client::Admin(client)) => client.chore().map(|chore| format!("{chore:?} is not done")),
-            _ => None,
-        };
-        let unread = last.iter().find(|tag| !self.checkers.all_have_read(**tag, &GROUPS));
-        producers
-            .map(|(_, id)| format!("producer {id} is busy"))
-            .chain(admin)
-            .chain(unread.map(|tag| format!("{tag:?} was not read by all")))
-            .chain(unwell(&self.hosts()))
-            .collect()
     }
 }
 

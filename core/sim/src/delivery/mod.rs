@@ -30,6 +30,7 @@ const POLL_MS: i64 = 25;
 /// `request.timeout.ms` of all clients.
 const REQUEST_TIMEOUT_MS: i64 = 1_000;
 const FAULTS_PER_RUN: usize = 5;
+const HANG_MS: u64 = 28_000;
 /// The time that the application has to finish in after the last fault.
 const RECOVERY_MAX_S: usize = 120;
 
@@ -53,10 +54,12 @@ pub enum Fault {
     WorkerKilled,
     /// A worker stands still for longer than its timeouts, and goes on beside its successor.
     Zombie,
+    /// A node stands still for nearly `request.timeout.ms` of the other nodes.
+    Hang,
 }
 
 impl Fault {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Crash,
         Self::PowerLoss,
         Self::Stop,
@@ -69,6 +72,7 @@ impl Fault {
         Self::LateResponse,
         Self::WorkerKilled,
         Self::Zombie,
+        Self::Hang,
     ];
 }
 
@@ -115,12 +119,14 @@ pub fn run<A: Application>(seed: u64, mutation: Option<Mutation>) -> Report<A::P
     let mut application = A::start(&mut stage);
     stage.pass(&mut application, 3_000, true, None);
     // A few kinds in each run, so that faults of one kind meet.
-    let kinds = [(); 4].map(|()| stage.pick(&Fault::ALL));
+    let kinds = [(); 4].map(|()| stage.pick(&Fault::ALL[..Fault::Hang as usize]));
     // A late request does harm only at the right moment, so some runs try nothing else.
     let kinds = if seed % 16 == 14 { [Fault::LateRequest; 4] } else { kinds };
     let mut faults = BTreeMap::new();
-    for _ in 0..FAULTS_PER_RUN {
-        let fault = stage.pick(&kinds);
+    // A hang takes longer than all other faults together, so few runs end with one.
+    let hangs = Rng::from_seed(!seed).chance(1, 12);
+    for round in 0..FAULTS_PER_RUN + usize::from(hangs) {
+        let fault = if round < FAULTS_PER_RUN { stage.pick(&kinds) } else { Fault::Hang };
         stage.strike(&mut application, fault);
         *faults.entry(fault).or_default() += 1;
     }
@@ -193,13 +199,14 @@ impl<P: Program> Stage<P> {
 
     fn strike<A: Application<Program = P>>(&mut self, application: &mut A, fault: Fault) {
         let (id, lasts_ms) = (self.pick(&NODES), 300 + self.rng.below(3_000));
+        let lasts_ms = if fault == Fault::Hang { HANG_MS } else { lasts_ms };
         self.note(format_args!("{fault:?} (of {id}, if it is of a node) for {lasts_ms} ms"));
         let mut late = None;
         match fault {
             Fault::PowerLoss if self.syncs_first => self.world.power_loss(id),
             Fault::Crash | Fault::PowerLoss => self.world.crash_host(id),
             Fault::Stop => self.world.stop_host(id),
-            Fault::Pause => self.world.pause_host(id, lasts_ms * 1_000),
+            Fault::Pause | Fault::Hang => self.world.pause_host(id, lasts_ms * 1_000),
             Fault::Isolate => NODES.into_iter().filter(|other| *other != id).for_each(|other| {
                 self.world.cut(id, other);
                 self.world.cut(other, id);

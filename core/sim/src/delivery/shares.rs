@@ -7,8 +7,8 @@ use ottla_client::Destination;
 use ottla_client::share_consumer::{
     AcknowledgeType, Receipt, ShareConsumer, ShareConsumerConfig, ShareEvent,
 };
-use ottla_node::config::{ShareGroupConfig, ShareOffsetReset};
 use ottla_node::metadata::ConfigResourceType;
+use ottla_node::metadata::group_configs::{ShareGroupConfig, ShareOffsetReset};
 use ottla_protocol::messages::IncrementalAlterConfigsRequest;
 use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_protocol::{ApiKey, ErrorCode};

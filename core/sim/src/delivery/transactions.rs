@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_base::ids::TopicPartition;
+use ottla_base::ids::{TopicIdPartition, TopicPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_client::assignor::Assignor;
@@ -15,17 +15,20 @@ use ottla_client::{
 use ottla_node::broker::internal_topics::TRANSACTION_TOPIC;
 use ottla_node::coordinator::group::partition_for;
 use ottla_node::coordinator::transaction::{Transaction, TransactionRecord};
+use ottla_node::partition::Partition;
 use ottla_protocol::{ApiKey, Str};
 
 use super::feeder::{Feeder, INPUT, number, record};
 use super::{Application, COORDINATORS, Client, NODES, Report, Stage};
-use crate::ProcessId;
 use crate::checks::Checks;
+use crate::{ProcessId, SimDisk};
 
 const OUTPUT: &str = "output";
 const GROUP: &str = "copiers";
 const SLOTS: [usize; 2] = [0, 1];
 const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
+/// The time-out, and the failovers of a coordinator and of leaders under faults in a row.
+const OPEN_MAX_MS: i64 = 24_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
@@ -37,11 +40,19 @@ pub enum Promise {
     NothingLost,
     /// In the end every last stable offset is the high watermark.
     NoneHangs,
+    /// A transaction holds a last stable offset no longer than its time-out and failovers take.
+    StableOffsetsMove,
 }
 
 impl Promise {
-    pub const ALL: [Self; 5] =
-        [Self::AbortedUnseen, Self::CommittedWhole, Self::NothingTwice, Self::NothingLost, Self::NoneHangs];
+    pub const ALL: [Self; 6] = [
+        Self::AbortedUnseen,
+        Self::CommittedWhole,
+        Self::NothingTwice,
+        Self::NothingLost,
+        Self::NoneHangs,
+        Self::StableOffsetsMove,
+    ];
 }
 
 /// Runs a seed, with a bug planted or without.
@@ -55,6 +66,8 @@ struct Copiers {
     workers: Vec<Worker>,
     attempts: Vec<Attempt>,
     copied: BTreeSet<u64>,
+    /// Last stable offsets below their high watermarks, and since when.
+    held: BTreeMap<(TopicIdPartition, i64), Instant>,
     checks: Checks<Promise>,
 }
 
@@ -104,6 +117,7 @@ impl Application for Copiers {
             workers: SLOTS.into_iter().zip(ids).map(|(slot, id)| Worker::start(stage, slot, id)).collect(),
             attempts: Vec::new(),
             copied: BTreeSet::new(),
+            held: BTreeMap::new(),
             checks: Checks::default(),
         }
     }
@@ -121,6 +135,14 @@ impl Application for Copiers {
             });
         }
         stage.world.tell(self.reader, ());
+        let now = stage.world.now().monotonic;
+        for partition in unstable(stage) {
+            let offset = partition.log().last_stable_offset();
+            let ms = now.ms_since(*self.held.entry((partition.id(), offset)).or_insert(now));
+            self.checks.check(Promise::StableOffsetsMove, ms <= OPEN_MAX_MS, || {
+                format!("{} has stood at {offset} for {ms} ms", partition.name())
+            });
+        }
     }
 
     fn replace_worker(&mut self, stage: &mut Stage, is_killed: bool) {
@@ -149,11 +171,11 @@ impl Application for Copiers {
     fn is_done(&self, stage: &Stage) -> bool {
         self.copied.len() as u64 == self.feeder.count
             && self.workers.iter().all(|worker| worker.attempt.is_none())
-            && unstable(stage).is_empty()
+            && unstable(stage).next().is_none()
     }
 
     fn judge(mut self, stage: &Stage) -> Checks<Promise> {
-        let unstable = unstable(stage);
+        let unstable: Vec<_> = unstable(stage).map(|it| it.name().to_string()).collect();
         self.checks.check(Promise::NoneHangs, unstable.is_empty(), || format!("still open in {unstable:?}"));
         for (index, it) in self.attempts.iter().enumerate() {
             let sentence = || format!("transaction {index}: {it:?}");
@@ -302,13 +324,18 @@ fn join(stage: &mut Stage, slot: usize) -> ProcessId {
     stage.world.spawn(Client::Consumer(Consumer::subscribe(config, vec![INPUT.into()])))
 }
 
-/// The partitions whose leader has an open transaction.
-fn unstable(stage: &Stage) -> Vec<String> {
-    let shards = stage.world.hosts().filter_map(|(_, host)| host.node()).flat_map(|node| &node.shards);
-    let led = shards.flat_map(|shard| shard.partitions()).filter(|partition| partition.is_leader());
-    led.filter(|it| it.log().last_stable_offset() < it.high_watermark())
-        .map(|it| it.name().to_string())
-        .collect()
+/// The leaders that have an open transaction, without those that have been replaced.
+fn unstable(stage: &Stage) -> impl Iterator<Item = &Partition<SimDisk>> {
+    let nodes = || stage.world.hosts().filter_map(|(_, host)| host.node());
+    let newest = nodes().map(|node| &node.published).max_by_key(|published| published.offset);
+    let is_current = move |it: &Partition<SimDisk>| {
+        let known = newest.and_then(|newest| newest.image.partition(it.id().topic_id, it.id().partition));
+        known.is_some_and(|known| known.leader_epoch == it.leader_epoch())
+    };
+    let replicas = nodes().flat_map(|node| &node.shards).flat_map(|shard| shard.partitions());
+    replicas.filter(move |it| {
+        it.is_leader() && it.log().last_stable_offset() < it.high_watermark() && is_current(it)
+    })
 }
 
 /// Gives the ids a past that leaves them a few epochs: written into the log, read at a restart.

@@ -8,6 +8,7 @@ use ottla_node::quorum::raft::{ReplicaKey, Request, Response, RoleName};
 use super::ledger::Ledger;
 use super::node::{Asker, Node};
 use super::world::vote_asked;
+use crate::agenda::Digest;
 
 /// A promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,12 +107,6 @@ pub struct Checkers {
 /// Old requests do not name directories.
 fn is_same(one: ReplicaKey, other: ReplicaKey) -> bool {
     one.stands_for(other) || other.stands_for(one)
-}
-
-fn digest(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    })
 }
 
 impl Checkers {
@@ -301,7 +296,7 @@ impl Checkers {
         let committed = Committed {
             next_offset: batch.next_offset(),
             epoch: batch.partition_leader_epoch,
-            digest: digest(batch.bytes()),
+            digest: Digest::of(batch.bytes()),
         };
         if let Some(before) = self.committed.get(&batch.base_offset).copied() {
             self.check(Checker::CommittedPrefixKept, before == committed, || {
@@ -333,7 +328,7 @@ impl Checkers {
     pub fn log_is(&mut self, id: i32, bytes: &Bytes) {
         for batch in batches(bytes).map_while(Result::ok) {
             let found = self.committed.get(&batch.base_offset).map(|committed| committed.digest);
-            let own = digest(batch.bytes());
+            let own = Digest::of(batch.bytes());
             self.check(Checker::LogsIdentical, found == Some(own), || {
                 format!("the log of {id} has other bytes at {} than others have", batch.base_offset)
             });

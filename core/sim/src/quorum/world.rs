@@ -21,14 +21,16 @@ use super::checkers::Checkers;
 use super::ledger::Ledger;
 use super::network::Network;
 use super::node::{Asker, Node};
+use crate::agenda::{Agenda, Digest};
 use crate::{Losses, SimDisk};
+use ottla_base::time::Instant;
 
 /// Bytes read at a time by the state machine above.
 const READ_BYTES: u64 = 1 << 16;
 /// Lines of the journal.
 const JOURNAL_MAX: usize = 60;
 /// Events at one instant, at most: with more a replica asks to be woken again and again.
-const EVENTS_AT_ONCE_MAX: u64 = 20_000;
+const EVENTS_AT_ONCE_MAX: u32 = 20_000;
 /// The port that replicas listen on.
 pub const PORT: u16 = 9093;
 
@@ -110,12 +112,11 @@ pub struct World {
     pub journal: VecDeque<String>,
     /// One in so many syncs takes long.
     pub slow_syncs: u64,
-    queue: BTreeMap<(u64, u64), Happening>,
-    next_number: u64,
+    queue: Agenda<Happening>,
     next_request: u64,
     rng: Rng,
     planted: Planted,
-    hash: u64,
+    hash: Digest,
 }
 
 impl World {
@@ -129,18 +130,17 @@ impl World {
             counts: Counts::default(),
             journal: VecDeque::new(),
             slow_syncs: 0,
-            queue: BTreeMap::new(),
-            next_number: 0,
+            queue: Agenda::new(),
             next_request: 0,
             rng,
             planted,
-            hash: 0xcbf2_9ce4_8422_2325,
+            hash: Digest::EMPTY,
         }
     }
 
     /// A digest of everything that happened.
     pub fn hash(&self) -> u64 {
-        self.hash
+        self.hash.0
     }
 
     /// The bug that all have.
@@ -157,37 +157,26 @@ impl World {
     }
 
     fn note(&mut self, what: u64) {
-        for byte in what.to_be_bytes() {
-            self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
+        self.hash.add(&what.to_be_bytes());
     }
 
     fn at(&mut self, at_us: u64, happening: Happening) -> u64 {
-        let number = self.next_number;
-        self.next_number += 1;
-        self.queue.insert((at_us, number), happening);
-        number
+        self.queue.plan(Instant(at_us), happening).1
     }
 
     /// Lets time pass.
     pub fn run(&mut self, microseconds: u64) {
         let end = self.now_us + microseconds;
-        let mut at_once = 0;
-        while let Some((&(at_us, number), _)) = self.queue.first_key_value() {
-            if at_us > end {
-                break;
-            }
-            let Some(happening) = self.queue.remove(&(at_us, number)) else { break };
-            at_once = if at_us > self.now_us { 0 } else { at_once + 1 };
+        while let Some(((Instant(at_us), number), happening)) = self.queue.take_due(Instant(end)) {
             self.now_us = at_us.max(self.now_us);
-            if at_once > EVENTS_AT_ONCE_MAX {
+            if self.queue.taken_at_once() > EVENTS_AT_ONCE_MAX {
                 self.checkers.failed(happening.node(), &format!("time stands still at {happening:?}"));
                 return;
             }
             let paused_until = self.nodes.get(&happening.node()).map_or(0, |node| node.paused_until_us);
             if paused_until > self.now_us {
                 // It has its place among what waits.
-                self.queue.insert((paused_until, number), happening);
+                self.queue.insert((Instant(paused_until), number), happening);
                 continue;
             }
             self.counts.events += 1;
@@ -447,8 +436,8 @@ impl World {
             return;
         }
         let before = node.wake;
-        if let Some(before) = before {
-            self.queue.remove(&before);
+        if let Some((at_us, number)) = before {
+            self.queue.remove(&(Instant(at_us), number));
         }
         let number = self.at(due, Happening::Wake { node: id, life });
         if let Some(node) = self.nodes.get_mut(&id) {

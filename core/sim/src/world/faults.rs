@@ -102,7 +102,7 @@ impl<S: Disk, P: Program> World<S, P> {
         self.cut.remove(&(from, to));
         self.slow.remove(&(from, to));
         for event in self.held.remove(&(from, to)).unwrap_or_default() {
-            self.schedule(self.now, event);
+            self.queue.plan(self.now, event);
         }
     }
 
@@ -155,7 +155,7 @@ impl<S: Disk, P: Program> World<S, P> {
         self.slow.clear();
         self.astray.clear();
         for event in std::mem::take(&mut self.held).into_values().flatten() {
-            self.schedule(self.now, event);
+            self.queue.plan(self.now, event);
         }
     }
 

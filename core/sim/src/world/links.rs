@@ -14,6 +14,7 @@ use ottla_protocol::Str;
 
 use super::faults::Astray;
 use super::flights::{Asked, Flight, Party};
+use super::older::with_older_versions;
 use super::{Event, ProcessId, Program, ProgramEvent, World};
 use crate::{Disk, Host, Network};
 
@@ -59,6 +60,8 @@ pub(super) struct Link {
     pub last_to_host: Instant,
     pub last_to_opener: Instant,
     asked: Asked,
+    /// The host has answered the first request, which asks for its API versions.
+    has_versions: bool,
 }
 
 /// All connections.
@@ -177,7 +180,7 @@ impl<S: Disk, P: Program> World<S, P> {
         let listener = self.hosts.get_mut(&host_id).and_then(|host| host.admits(port));
         let Some(listener) = listener else {
             if let Some(at) = self.arrival(connection, false) {
-                self.schedule(at, Event::Refused { connection });
+                self.queue.plan(at, Event::Refused { connection });
             }
             return;
         };
@@ -199,7 +202,7 @@ impl<S: Disk, P: Program> World<S, P> {
     fn opened(&mut self, connection: ConnectionId) {
         let id = self.links.get(connection).map(|link| link.link);
         if let (Some(id), Some(at)) = (id, self.arrival(connection, false)) {
-            self.schedule(at, Event::ToOpener { connection, event: LinkEvent::Opened(id), flight: 0 });
+            self.queue.plan(at, Event::ToOpener { connection, event: LinkEvent::Opened(id), flight: 0 });
         }
     }
 
@@ -219,12 +222,12 @@ impl<S: Disk, P: Program> World<S, P> {
         let Some(at) = self.arrival(connection, false) else { return };
         let Some(link) = self.links.get(connection) else { return };
         let event = LinkEvent::Closed(link.link, reason.to_owned());
-        self.schedule(at, Event::ToOpener { connection, event, flight: 0 });
+        self.queue.plan(at, Event::ToOpener { connection, event, flight: 0 });
     }
 
     pub(super) fn closed_by_opener(&mut self, connection: ConnectionId) {
         if let Some(at) = self.arrival(connection, true) {
-            self.schedule(at, Event::CloseAtHost { connection });
+            self.queue.plan(at, Event::CloseAtHost { connection });
         }
     }
 
@@ -233,7 +236,7 @@ impl<S: Disk, P: Program> World<S, P> {
         let gone = self.links.remove(connection)?;
         let at = Instant(self.now.0 + self.config.network.delay_max_us);
         let (opener, link) = (gone.opener, gone.link);
-        self.schedule(at, Event::Gone { opener, link, reason: "connection reset".to_owned() });
+        self.queue.plan(at, Event::Gone { opener, link, reason: "connection reset".to_owned() });
         Some(gone)
     }
 
@@ -266,10 +269,15 @@ impl<S: Disk, P: Program> World<S, P> {
             }
         }
         let Some(at) = self.arrival(connection, false) else { return };
-        let Some(link) = self.links.get(connection).map(|link| link.link) else { return };
-        let frame = Bytes::from(bytes).slice(LENGTH_PREFIX..);
+        let Some(ends) = self.links.all.get_mut(&connection) else { return };
+        let (link, mut frame) = (ends.link, Bytes::from(bytes).slice(LENGTH_PREFIX..));
+        if !std::mem::replace(&mut ends.has_versions, true)
+            && [ends.host, ends.opener.place()].iter().any(|end| self.older.contains(end))
+        {
+            frame = with_older_versions(&frame).expect("the first response names API versions");
+        }
         let flight = self.frame_sent(at, connection, &frame, false);
-        self.schedule(at, Event::ToOpener { connection, event: LinkEvent::Received(link, frame), flight });
+        self.queue.plan(at, Event::ToOpener { connection, event: LinkEvent::Received(link, frame), flight });
     }
 
     /// Does what a process or a machine asks of its links.
@@ -283,7 +291,7 @@ impl<S: Disk, P: Program> World<S, P> {
                 {
                     let frame = frame.slice(LENGTH_PREFIX..);
                     let flight = self.frame_sent(at, connection, &frame, true);
-                    self.schedule(at, Event::ToHost { connection, frame, flight });
+                    self.queue.plan(at, Event::ToHost { connection, frame, flight });
                 }
             }
             LinkEffect::Close { link } => {
@@ -323,7 +331,8 @@ impl<S: Disk, P: Program> World<S, P> {
         let Some(host) = self.resolve(target).filter(|host| !is_nameless(host)) else {
             let at = Instant(self.now.0 + self.config.network.delay_max_us);
             let reason = format!("{}:{}: connection refused", target.host, target.port);
-            return self.schedule(at, Event::Gone { opener, link, reason });
+            self.queue.plan(at, Event::Gone { opener, link, reason });
+            return;
         };
         let now = self.now;
         let entry = Link {
@@ -335,10 +344,11 @@ impl<S: Disk, P: Program> World<S, P> {
             last_to_host: now,
             last_to_opener: now,
             asked: Asked::default(),
+            has_versions: false,
         };
         let connection = self.links.insert(entry);
         if let Some(at) = self.arrival(connection, true) {
-            self.schedule(at, Event::Connect { connection });
+            self.queue.plan(at, Event::Connect { connection });
         }
     }
 

@@ -3,6 +3,7 @@
 mod faults;
 mod flights;
 mod links;
+mod older;
 mod outside;
 
 use std::sync::Arc;
@@ -14,7 +15,6 @@ use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now, Timestamp};
 use ottla_base::trace::TraceEvent;
-use ottla_base::tree::BTreeMap;
 use ottla_client::{LinkEffect, LinkEvent, LinkId};
 use ottla_log::record::Compressors;
 use ottla_node::config::BrokerConfig;
@@ -26,7 +26,9 @@ use self::flights::Flights;
 pub use self::flights::{Flight, Party, Question};
 pub use self::links::CLIENTS;
 use self::links::{End, Links};
+pub use self::older::older_metadata_version;
 use self::outside::Outside;
+use super::agenda::{Agenda, Digest};
 use super::{Disk, Host, Losses, Network};
 
 /// How long a disk takes to sync, in microseconds: at least, at most.
@@ -94,8 +96,7 @@ pub struct World<S: Disk, P> {
     now: Instant,
     config: WorldConfig,
     rng: Rng,
-    queue: BTreeMap<(Instant, u64), Event<S::Pending>>,
-    next_event: u64,
+    queue: Agenda<Event<S::Pending>>,
     hosts: SmallMap<i32, Host<S>>,
     host_ticks: SmallMap<i32, Instant>,
     last_sync: SmallMap<i32, Instant>,
@@ -114,13 +115,14 @@ pub struct World<S: Disk, P> {
     astray: SmallMap<i32, Astray>,
     /// Hosts to which nothing happens until then.
     paused: SmallMap<i32, Instant>,
+    /// Hosts of the release before.
+    older: SmallSet<i32>,
     /// Why brokers could not go on.
     halts: Vec<(i32, String)>,
     traces: Vec<(Instant, i32, TraceEvent)>,
     planted: Planted,
     tally: Tally,
-    hash: u64,
-    at_this_instant: u32,
+    hash: Digest,
 }
 
 /// What happened to messages and disks so far.
@@ -205,8 +207,7 @@ impl<S: Disk, P: Program> World<S, P> {
             now: Instant(0),
             rng: Rng::from_seed(config.seed),
             config,
-            queue: BTreeMap::new(),
-            next_event: 0,
+            queue: Agenda::new(),
             hosts: SmallMap::new(),
             host_ticks: SmallMap::new(),
             last_sync: SmallMap::new(),
@@ -220,12 +221,12 @@ impl<S: Disk, P: Program> World<S, P> {
             slow: SmallMap::new(),
             astray: SmallMap::new(),
             paused: SmallMap::new(),
+            older: SmallSet::new(),
             halts: Vec::new(),
             traces: Vec::new(),
             planted: Planted::default(),
             tally: Tally::default(),
-            hash: 0xcbf2_9ce4_8422_2325,
-            at_this_instant: 0,
+            hash: Digest::EMPTY,
         }
     }
 
@@ -249,7 +250,7 @@ impl<S: Disk, P: Program> World<S, P> {
 
     /// A digest of everything that happened so far.
     pub fn trace_hash(&self) -> u64 {
-        self.hash
+        self.hash.0
     }
 
     /// What happened to messages and disks so far.
@@ -280,6 +281,11 @@ impl<S: Disk, P: Program> World<S, P> {
     /// Every machine set up from now on has this bug.
     pub fn plant(&mut self, planted: Planted) {
         self.planted = planted;
+    }
+
+    /// Has a host speak the API versions of the release before, as in a rolling upgrade.
+    pub fn make_older(&mut self, id: i32) {
+        self.older.insert(id);
     }
 
     /// Sets up a machine and starts its broker.
@@ -326,7 +332,7 @@ impl<S: Disk, P: Program> World<S, P> {
         let id = ProcessId(self.next_process);
         self.next_process += 1;
         self.processes.insert(id, Process { program, tick_at: Some(self.now) });
-        self.schedule(self.now, Event::ProcessTick { process: id });
+        self.queue.plan(self.now, Event::ProcessTick { process: id });
         id
     }
 
@@ -374,23 +380,18 @@ impl<S: Disk, P: Program> World<S, P> {
     /// Lets the next event happen; false when there is none up to `until`, where the clock then
     /// stands.
     pub fn step(&mut self, until: Instant) -> bool {
-        match self.queue.first_key_value() {
-            Some(((at, _), _)) if *at <= until => {}
-            _ => {
-                self.now = self.now.max(until);
-                return false;
-            }
-        }
-        let Some(((at, number), event)) = self.queue.pop_first() else { return false };
-        self.at_this_instant = if at > self.now { 0 } else { self.at_this_instant + 1 };
+        let Some(((at, number), event)) = self.queue.take_due(until) else {
+            self.now = self.now.max(until);
+            return false;
+        };
         assert!(
-            self.at_this_instant < EVENTS_PER_INSTANT_MAX,
+            self.queue.taken_at_once() < EVENTS_PER_INSTANT_MAX,
             "time stands still at {:?}: somebody asks to be woken and does nothing, lately {event:?}",
             self.now
         );
         self.now = self.now.max(at);
-        self.digest(&at.0.to_le_bytes());
-        self.digest(&number.to_le_bytes());
+        self.hash.add(&at.0.to_le_bytes());
+        self.hash.add(&number.to_le_bytes());
         self.tally.events += 1;
         if let Some(way) = self.way(&event).filter(|way| self.cut.contains(way)) {
             self.held.or_default(way).push(event);
@@ -406,17 +407,6 @@ impl<S: Disk, P: Program> World<S, P> {
     /// Lets everything happen up to `until`.
     pub fn run_until(&mut self, until: Instant) {
         while self.step(until) {}
-    }
-
-    fn digest(&mut self, bytes: &[u8]) {
-        self.hash = bytes
-            .iter()
-            .fold(self.hash, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3));
-    }
-
-    fn schedule(&mut self, at: Instant, event: Event<S::Pending>) {
-        self.queue.insert((at, self.next_event), event);
-        self.next_event += 1;
     }
 
     /// Until when something has to wait for a process that stands still.
@@ -455,7 +445,7 @@ impl<S: Disk, P: Program> World<S, P> {
             Event::Connect { connection } => self.connected(connection),
             Event::ToHost { connection, frame, flight } => {
                 self.flights.end(flight);
-                self.digest(&frame);
+                self.hash.add(&frame);
                 let Some(host) = self.host_of(connection) else { return self.tally.frames_lost += 1 };
                 let now = self.now_at(host);
                 let effects = self.hosts.get_mut(&host).map(|host| host.received(now, connection, frame));
@@ -475,7 +465,7 @@ impl<S: Disk, P: Program> World<S, P> {
                     return self.tally.frames_lost += u64::from(matches!(event, LinkEvent::Received(..)));
                 };
                 if let LinkEvent::Received(_, frame) = &event {
-                    self.digest(frame);
+                    self.hash.add(frame);
                 }
                 if matches!(event, LinkEvent::Closed(..)) {
                     self.links.remove(connection);
@@ -537,10 +527,10 @@ impl<S: Disk, P: Program> World<S, P> {
                     let at = at.max(*last);
                     *last = at;
                     let host = host_id;
-                    self.schedule(at, Event::Synced { host, incarnation, completion: then, pending });
+                    self.queue.plan(at, Event::Synced { host, incarnation, completion: then, pending });
                 }
                 Effect::Halt { reason } => {
-                    self.digest(reason.as_bytes());
+                    self.hash.add(reason.as_bytes());
                     self.tally.halts += 1;
                     self.halts.push((host_id, reason));
                     self.crash_host(host_id);
@@ -577,7 +567,7 @@ impl<S: Disk, P: Program> World<S, P> {
         {
             let at = deadline.max(self.now);
             self.host_ticks.insert(host_id, at);
-            self.schedule(at, Event::HostTick { host: host_id });
+            self.queue.plan(at, Event::HostTick { host: host_id });
         }
     }
 
@@ -602,7 +592,7 @@ impl<S: Disk, P: Program> World<S, P> {
         {
             let at = deadline.max(self.now);
             process.tick_at = Some(at);
-            self.schedule(at, Event::ProcessTick { process: id });
+            self.queue.plan(at, Event::ProcessTick { process: id });
         }
         for effect in effects {
             if let Some(effect) = self.outside.take(id, effect) {

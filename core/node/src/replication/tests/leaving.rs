@@ -1,5 +1,7 @@
 //! Requests in flight while a stopping leader hands over.
 
+use ottla_base::planted::{Mutation, Planted};
+use ottla_base::rng::Rng;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::metadata::{BrokerRegistrationChangeRecord, PartitionChangeRecord};
 
@@ -79,6 +81,48 @@ fn what_the_next_leader_has_deleted_is_not_taken_for_committed() {
     cluster.advance(2_000);
     assert_eq!(cluster.replica(1).log_start_offset(), 2);
     assert_eq!(cluster.produced(number).unwrap().unwrap_err().code, ErrorCode::NotLeaderOrFollower);
+}
+
+/// Writes, cuts and deletions around a hand-over. Returns an offset that was acknowledged twice.
+fn acknowledged_twice(seed: u64, planted: Planted) -> Option<i64> {
+    let (mut rng, mut cluster) = (Rng::from_seed(seed), Cluster::of("t", planted, |_| {}));
+    cluster.settle();
+    cluster.rounds = Some(rng.below(3) as usize);
+    let mut numbers = vec![cluster.produce(1, -1, 10)];
+    cluster.publish(leaving());
+    cluster.rounds = None;
+    if rng.chance(1, 2) {
+        cluster.cut(1, 2);
+    }
+    for _ in 0..12 {
+        match rng.below(8) {
+            0 => numbers.push(cluster.produce(1, -1, 10)),
+            1..4 => numbers.push(cluster.produce(2, -1, 10)),
+            4 | 5 => cluster.advance(100 * rng.below(6)),
+            6 => {
+                let parts = vec![DeleteRecordsPart { index: 0, partition: ID, offset: cluster.ends(2).1 }];
+                cluster.ask(2, DataRequest::DeleteRecords { timeout_ms: 1_000, parts });
+            }
+            _ => cluster.cut.clear(),
+        }
+    }
+    cluster.cut.clear();
+    cluster.advance(6_000);
+    let answers = numbers.into_iter().map(|number| cluster.produced(number).expect("an answer"));
+    let mut offsets: Vec<i64> = answers.flatten().map(|produced| produced.base_offset).collect();
+    offsets.sort_unstable();
+    offsets.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0])
+}
+
+#[test]
+fn no_offset_is_acknowledged_by_both_leaders() {
+    const SEEDS: std::ops::Range<u64> = 0..60;
+    for seed in SEEDS {
+        assert_eq!(acknowledged_twice(seed, Planted::default()), None, "seed {seed}");
+    }
+    let planted = Planted::new(Some(Mutation::DeletedTakenForCommitted));
+    let found: Vec<_> = SEEDS.filter(|seed| acknowledged_twice(*seed, planted).is_some()).collect();
+    assert_eq!(found, [0]);
 }
 
 #[test]

@@ -1,0 +1,148 @@
+//! [`Clients`]: the processes of the workload, for a lone broker and for a cluster alike.
+
+use ottla_base::rng::Rng;
+use ottla_client::Target;
+use ottla_node::broker::cluster_view::OFFSETS_TOPIC;
+
+use crate::admin::Chore;
+use crate::checkers::{Checker, Checkers};
+use crate::cluster::Protocols;
+use crate::workload::{
+    Client, GROUPS, KEYS, Order, PARTITIONS, PRODUCERS, Read, TOPICS, Tag, Task, is_compacted,
+};
+use crate::{ProcessId, SimDisk};
+
+type World = crate::World<SimDisk, Client>;
+
+#[derive(Clone, Debug)]
+pub struct Clients {
+    bootstrap: Vec<Target>,
+    pub protocols: Protocols,
+    pub admin: ProcessId,
+    /// With the ids that their records are tagged with.
+    pub producers: Vec<(ProcessId, u32)>,
+    members: Vec<Member>,
+    next_member: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Member {
+    process: ProcessId,
+    group: &'static str,
+    /// Tells members apart that were in the same place one after the other.
+    number: usize,
+}
+
+impl Clients {
+    /// Only the administrator, which begins to create the topics.
+    pub fn new(world: &mut World, bootstrap: Vec<Target>, replicas: i16, protocols: Protocols) -> Self {
+        let admin = world.spawn(Client::admin(&bootstrap, replicas));
+        for topic in TOPICS.into_iter().chain([OFFSETS_TOPIC]) {
+            world.tell(admin, Task::Do(Chore::CreateTopic(topic.into(), PARTITIONS)));
+        }
+        Self { bootstrap, protocols, admin, producers: Vec::new(), members: Vec::new(), next_member: 0 }
+    }
+
+    /// Starts the producers and the groups.
+    pub fn start(&mut self, world: &mut World, rng: &mut Rng) {
+        for (id, _) in (0..).zip(PRODUCERS) {
+            self.producers.push((world.spawn(Client::producer(&self.bootstrap, id, rng.fork())), id));
+        }
+        for group in GROUPS.into_iter().flat_map(|(group, members)| std::iter::repeat_n(group, members)) {
+            let member = self.spawn_member(world, group);
+            self.members.push(member);
+        }
+    }
+
+    pub fn is_admin_idle(&self, world: &World) -> bool {
+        world.program(self.admin).is_some_and(Client::is_idle)
+    }
+
+    pub fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Gives the checkers what members have read, and what the administrator was refused.
+    pub fn listen(&mut self, world: &mut World, checkers: &mut Checkers) {
+        for index in 0..self.members.len() {
+            let Member { process, group, number } = self.members[index];
+            let Some(Client::Consumer(client)) = world.program_mut(process) else { continue };
+            let read = client.take_read().into_iter().map(|event| match event {
+                // An empty group that changes its protocol counts its generations anew.
+                Read::Assigned { .. } if self.protocols == Protocols::Mixed => Read::Revoked,
+                other => other,
+            });
+            checkers.read(group, number, read.collect());
+            if client.is_refused() {
+                self.replace_member(world, index);
+            }
+        }
+        if let Some(Client::Admin(client)) = world.program_mut(self.admin) {
+            for (chore, error) in client.take_refused() {
+                checkers.check(Checker::AcknowledgedTopics, false, || {
+                    format!("{chore:?} was refused: {error:?}")
+                });
+            }
+        }
+    }
+
+    /// A producer or a member dies without a word, and another takes its place.
+    pub fn replace_one(&mut self, world: &mut World, rng: &mut Rng) {
+        let index = rng.below((self.producers.len() + self.members.len()) as u64) as usize;
+        let Some((process, id)) = self.producers.get_mut(index) else {
+            return self.replace_member(world, index - self.producers.len());
+        };
+        world.reap(*process);
+        *id += PRODUCERS.len() as u32;
+        *process = world.spawn(Client::producer(&self.bootstrap, *id, rng.fork()));
+    }
+
+    pub fn replace_member(&mut self, world: &mut World, index: usize) {
+        world.reap(self.members[index].process);
+        self.members[index] = self.spawn_member(world, self.members[index].group);
+    }
+
+    fn spawn_member(&mut self, world: &mut World, group: &'static str) -> Member {
+        let number = self.next_member;
+        self.next_member += 1;
+        let client = Client::member(&self.bootstrap, group, number, self.protocols.of(number));
+        Member { process: world.spawn(client), group, number }
+    }
+
+    /// One more record of each producer in each partition, where `is_wanted`. All groups must
+    /// come to read them.
+    pub fn send_last(
+        &self,
+        world: &mut World,
+        is_wanted: impl Fn(&'static str, i32, u32) -> bool,
+    ) -> Vec<Tag> {
+        let mut last = Vec::new();
+        for (topic, partition) in
+            TOPICS.into_iter().flat_map(|topic| (0..PARTITIONS).map(move |it| (topic, it)))
+        {
+            for &(producer, id) in self.producers.iter().filter(|(_, id)| is_wanted(topic, partition, *id)) {
+                last.extend(world.program(producer).and_then(Client::next_tag));
+                // A key of its own: nothing takes its place.
+                let key = is_compacted(topic).then_some(KEYS + u64::from(id));
+                world.tell(producer, Task::Send(Order { topic, partition, key, padding: Some(10) }));
+            }
+        }
+        last
+    }
+
+    /// Describes the work that is still outstanding.
+    pub fn waiting(&self, world: &World, checkers: &Checkers, last: &[Tag]) -> Vec<String> {
+        let is_busy = |process| !world.program(process).is_some_and(Client::is_idle);
+        let producers = self.producers.iter().filter(|(process, _)| is_busy(*process));
+        let chore = match world.program(self.admin) {
+            Some(Client::Admin(client)) => client.chore(),
+            _ => None,
+        };
+        let unread = last.iter().find(|tag| !checkers.all_have_read(**tag, &GROUPS));
+        producers
+            .map(|(_, id)| format!("producer {id} is busy"))
+            .chain(chore.map(|chore| format!("{chore:?} is not done")))
+            .chain(unread.map(|tag| format!("{tag:?} was not read by all")))
+            .collect()
+    }
+}

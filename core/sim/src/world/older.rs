@@ -1,0 +1,40 @@
+//! A node of the release before: it and its peers agree on older versions of their requests.
+
+use bytes::Bytes;
+use ottla_node::metadata::MetadataVersion;
+use ottla_protocol::messages::ApiVersionsResponse;
+use ottla_protocol::{ApiKey, Decoder, Encoder, Message as _};
+
+/// The version at which clients and nodes of this release ask for API versions.
+const ASKED_AT: i16 = 4;
+const CORRELATION_ID_BYTES: usize = 4;
+
+/// The newest versions of Apache Kafka 4.0, where they differ and the simulator uses them.
+const NEWEST: [(ApiKey, i16); 7] = [
+    (ApiKey::Produce, 12),
+    (ApiKey::Fetch, 17),
+    (ApiKey::ListOffsets, 10),
+    (ApiKey::OffsetCommit, 9),
+    (ApiKey::OffsetFetch, 9),
+    (ApiKey::BrokerHeartbeat, 1),
+    (ApiKey::AlterPartitionReassignments, 0),
+];
+
+/// A cluster's metadata stays at the version of its oldest node.
+pub fn older_metadata_version() -> MetadataVersion {
+    MetadataVersion::from_release("4.0").expect("a release")
+}
+
+/// The first response of a connection, as it is when one of its ends is older.
+pub(super) fn with_older_versions(frame: &Bytes) -> Option<Bytes> {
+    let (correlation_id, body) = frame.split_at_checked(CORRELATION_ID_BYTES)?;
+    let mut response =
+        ApiVersionsResponse::decode(&mut Decoder::new(frame.slice_ref(body)), ASKED_AT).ok()?;
+    for api in &mut response.api_keys {
+        let newest = NEWEST.iter().find(|(key, _)| key.key() == api.api_key);
+        api.max_version = newest.map_or(api.max_version, |(_, version)| api.max_version.min(*version));
+    }
+    let mut encoder = Encoder::new();
+    response.encode(&mut encoder, ASKED_AT).ok()?;
+    Some([correlation_id, &encoder.into_bytes().ok()?].concat().into())
+}
