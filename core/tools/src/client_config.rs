@@ -72,7 +72,10 @@ impl Properties {
             && !protocol.eq_ignore_ascii_case("PLAINTEXT")
             && !environment.files.contains_key(SECURED)
         {
-            let sentence = format!("security.protocol {protocol} cannot be used here: only PLAINTEXT can");
+            let sentence = match protocol {
+                "" => "security.protocol is empty: write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".into(),
+                _ => format!("security.protocol {protocol} cannot be used here: only PLAINTEXT can"),
+            };
             return Err(properties.at("security.protocol", sentence));
         }
         Ok(properties)
@@ -282,6 +285,7 @@ mod tests {
             ("\n\nacks=2", "acks"),
             ("\n\nenable.auto.commit=yes", "enable.auto.commit"),
             ("\n\nsecurity.protocol=SSL", "security.protocol"),
+            ("\n\nsecurity.protocol=", "security.protocol is empty"),
             (not_text.as_str(), "group.id"),
         ] {
             let of_both =

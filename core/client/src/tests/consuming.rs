@@ -6,14 +6,19 @@ use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, EndTxnMarker};
 use ottla_protocol::messages::fetch_response::{
     AbortedTransaction, FetchResponse, FetchableTopicResponse, PartitionData,
 };
+use ottla_protocol::messages::find_coordinator_response::Coordinator;
 use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
-use ottla_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
-use ottla_protocol::{ApiKey, Message as _, Records};
+use ottla_protocol::messages::{
+    FetchRequest, FindCoordinatorResponse, JoinGroupRequest, JoinGroupResponse, OffsetForLeaderEpochRequest,
+    SyncGroupResponse,
+};
+use ottla_protocol::{ApiKey, ErrorCode, Message as _, Records, Str};
 
 use super::brokers::{Asked, Brokers};
-use crate::{Consumer, ConsumerConfig, ConsumerEvent};
+use crate::assignor::Assignor;
+use crate::{Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig};
 
 fn consumer(read_committed: bool) -> Consumer {
     let config = ConsumerConfig { session: Brokers::session(), read_committed, ..ConsumerConfig::default() };
@@ -135,4 +140,44 @@ fn a_record_that_cannot_be_read_is_not_skipped_in_silence() {
     });
     assert_eq!(read(&mut consumer), ["a"]);
     assert!(matches!(consumer.take_events()[..], [ConsumerEvent::Corrupt(..)]));
+}
+
+#[test]
+fn a_member_of_an_old_generation_keeps_its_id_and_an_unknown_one_does_not() {
+    for (error, next_id) in [(ErrorCode::IllegalGeneration, "m"), (ErrorCode::UnknownMemberId, "")] {
+        let membership = Some(MembershipConfig {
+            group_id: "g".into(),
+            group_instance_id: None,
+            session_timeout_ms: 6_000,
+            heartbeat_interval_ms: 500,
+            rebalance_timeout_ms: 3_000,
+            assignors: vec![Assignor::Range],
+        });
+        let config = ConsumerConfig { session: Brokers::session(), membership, ..ConsumerConfig::default() };
+        let (mut consumer, mut ids) = (Consumer::subscribe(config, vec!["t".into()]), Vec::new());
+        Brokers::new(&[(1, 0)]).pass(&mut consumer, 1_000, |asked| match asked.api {
+            ApiKey::FindCoordinator => {
+                let (key, host, node_id, port) = ("g".into(), Str::from("b"), 1, 9091);
+                let found = Coordinator { key, host: host.clone(), node_id, port, ..Default::default() };
+                let coordinators = vec![found];
+                let answer = match asked.version {
+                    ..4 => FindCoordinatorResponse { host, node_id, port, ..Default::default() },
+                    _ => FindCoordinatorResponse { coordinators, ..Default::default() },
+                };
+                Some(asked.with(&answer))
+            }
+            ApiKey::JoinGroup => {
+                ids.push(JoinGroupRequest::decode(&mut asked.body, asked.version).unwrap().member_id);
+                let (member_id, protocol_name) = ("m".into(), Some("range".into()));
+                let joined =
+                    JoinGroupResponse { member_id, protocol_name, generation_id: 1, ..Default::default() };
+                (ids.len() == 1).then(|| asked.with(&joined))
+            }
+            ApiKey::SyncGroup => {
+                Some(asked.with(&SyncGroupResponse { error_code: error.code(), ..Default::default() }))
+            }
+            _ => None,
+        });
+        assert_eq!(ids, ["", next_id]);
+    }
 }

@@ -99,6 +99,9 @@ fn silent_producers_are_forgotten_but_not_in_a_transaction() {
     log.remove_expired_producers(1_000 + 600_000);
     log.remove_expired_producers(1_000 + 85_800_000);
     assert_eq!(log.producers().producers().count(), 2);
+    let mut producers = log.producers().clone();
+    producers.remove_expired(1_000 + 86_399_999, 86_400_000);
+    assert_eq!(producers.producers().count(), 2);
     log.remove_expired_producers(1_000 + 86_400_000);
     assert_eq!(log.producers().producers().map(|(id, _)| id).collect::<Vec<_>>(), [8]);
 }
