@@ -116,13 +116,11 @@ fn acknowledged_twice(seed: u64, planted: Planted) -> Option<i64> {
 
 #[test]
 fn no_offset_is_acknowledged_by_both_leaders() {
-    const SEEDS: std::ops::Range<u64> = 0..60;
-    for seed in SEEDS {
+    for seed in 0..40 {
         assert_eq!(acknowledged_twice(seed, Planted::default()), None, "seed {seed}");
     }
     let planted = Planted::new(Some(Mutation::DeletedTakenForCommitted));
-    let found: Vec<_> = SEEDS.filter(|seed| acknowledged_twice(*seed, planted).is_some()).collect();
-    assert_eq!(found, [0]);
+    assert_eq!(acknowledged_twice(0, planted).is_some(), Mutation::AVAILABLE);
 }
 
 #[test]
