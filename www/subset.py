@@ -20,7 +20,7 @@ from fontTools.varLib.instancer import instantiateVariableFont
 HERE = Path(__file__).parent / "fonts"
 SENTENCES = HERE.parent.parent / "web" / "src"
 LESSONS = HERE.parent / "lessons"
-SHELL = HERE.parent.parent / "core" / "playground" / "src" / "shell"
+ENGINE = HERE.parent.parent / "core" / "playground" / "src"
 # The sentences of the first screen, by their keys.
 FIRST = re.compile(
     r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|Groups"
@@ -34,7 +34,7 @@ WEIGHTS = (400, 400, 600)
 
 
 def main() -> None:
-    own = letters(LESSONS, "*.json") | letters(SENTENCES, "*.rs") | letters(SHELL, "*.rs")
+    own = letters(LESSONS, "*.json") | letters(SENTENCES, "*.rs") | letters(ENGINE / "shell", "*.rs") | letters(ENGINE, "program.rs")
     first = {letter for letter in own if not "가" <= letter <= "힣"} | set(map(chr, range(0x20, 0x7F)))
     first |= set("".join(FIRST.findall((SENTENCES / "i18n" / "ko.rs").read_text())))
     first |= letters(SENTENCES, "lessons.rs") | letters(SENTENCES, "header.rs")

@@ -223,6 +223,12 @@ impl Playground {
     /// event, so the result does not depend on how often a view is taken.
     fn notice(&mut self) {
         for terminal in &mut self.terminals {
+            let process = terminal.process().filter(|_| terminal.running() == Some(transactor::PROGRAM));
+            if let Some(program) = process.and_then(|id| self.world.program(id)) {
+                for end in transactor::ends(&program.output.stdout) {
+                    self.watcher.note(self.world.now().monotonic.0, MomentKind::Command, end.to_owned());
+                }
+            }
             if let Some((tool, code)) = terminal
                 .listen(&mut self.world, &mut self.files)
                 .filter(|(_, code)| ![0, INTERRUPTED].contains(code))

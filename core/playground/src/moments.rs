@@ -14,7 +14,7 @@ use super::{LossView, Machines, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MomentKind {
-    /// The visitor typed a command.
+    /// The visitor typed a command, or a typed `commit` or `abort` has ended a transaction.
     Command,
     /// A broker's process ended or stands still, or nothing reaches it.
     Fault,

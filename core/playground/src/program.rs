@@ -11,8 +11,11 @@ use crate::job::Job;
 /// Keys of `sim producer`. Letters cannot be taken for offsets, and these fill three partitions.
 const KEYS: [char; 7] = ['D', 'H', 'A', 'G', 'F', 'B', 'M'];
 /// Lines of `sim producer --words`.
-const ORDERS: [&str; 7] =
-    ["coffee milk", "tea cake", "coffee bread", "milk", "latte cake", "tea milk", "cake"];
+pub const ORDERS: &[&str] =
+    &["coffee milk", "tea cake", "coffee bread", "milk", "latte cake", "tea milk", "cake"];
+/// Those of `--words=ko`.
+pub const KOREAN_ORDERS: &[&str] =
+    &["커피 우유", "차 케이크", "커피 빵", "우유", "라떼 케이크", "차 우유", "케이크"];
 const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means the time between subsequent \
     calls to poll() was longer than the configured max.poll.interval.ms\n";
 const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \
@@ -34,8 +37,8 @@ pub struct ToolProgram {
 /// An application that drives a console tool.
 #[derive(Clone, Copy, Debug)]
 pub enum Script {
-    /// Writes `rate` records a second.
-    Writes { rate: u32, written: usize, has_words: bool },
+    /// Writes `rate` records a second: these lines in turn, or else records with keys.
+    Writes { rate: u32, written: usize, lines: Option<&'static [&'static str]> },
     /// Works on a record for longer than `max.poll.interval.ms`, and so has to leave its group.
     Overruns { poll_interval_ms: i64, work_ms: i64 },
     /// Has left its group, and still works on the record.
@@ -64,13 +67,13 @@ impl ToolProgram {
         let has_polled = matches!(&self.job, Job::Tool(Tool::ConsoleConsumer(consumer)) if !consumer.first_read().is_empty());
         let cx = &mut ToolCx { now, compressors, output: &mut self.output };
         match self.script.filter(|_| self.due.is_none()) {
-            Some(Script::Writes { rate, written, has_words }) => {
-                let line = match has_words {
-                    true => ORDERS[written % ORDERS.len()].to_owned(),
-                    false => format!("{}:order-{written}", KEYS[written % KEYS.len()]),
+            Some(Script::Writes { rate, written, lines }) => {
+                let line = match lines {
+                    Some(lines) => lines[written % lines.len()].to_owned(),
+                    None => format!("{}:order-{written}", KEYS[written % KEYS.len()]),
                 };
                 self.job.handle(cx, ToolEvent::Line(line));
-                self.script = Some(Script::Writes { rate, written: written + 1, has_words });
+                self.script = Some(Script::Writes { rate, written: written + 1, lines });
                 self.due = Some(Instant(now.monotonic.0 + 1_000_000 / u64::from(rate)));
             }
             Some(Script::Overruns { poll_interval_ms, work_ms }) if is_due => {

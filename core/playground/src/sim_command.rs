@@ -18,9 +18,9 @@ sim heal [--from N --to N]      all links are whole and fast
 sim drop message N              a frame on its way is lost, and its connection with it
 sim delay message N --ms MS     it takes longer, and all behind it
 sim clock broker N --seconds S  its wall clock jumps, back with -S
-sim producer --topic T --rate N   writes N records with keys a second, or with --words lines of words
+sim producer --topic T --rate N   writes N records with keys a second, or with --words[=ko] lines of words
 sim streams count|copy|join|windows   a Streams application; `sim streams` lists the options
-sim transaction --topic T [--id ID]   writes typed lines in transactions, which `commit` or `abort` ends
+sim transaction --topic T [--id ID] [--keys]   writes typed lines until `commit` or `abort`; --keys: by first letter
 sim consumer --topic T --group G --work-ms MS --commit before|after   reads records that take their time";
 
 /// Slower links than that are no links.

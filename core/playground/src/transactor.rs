@@ -13,12 +13,18 @@ use ottla_tools::{ToolCx, ToolEvent};
 
 /// The most that a broker allows by default: learners take their time.
 const TIMEOUT_MS: i32 = 900_000;
+/// Its name in a terminal.
+pub const PROGRAM: &str = "transactional-producer";
+const COMMITTED: &str = "committed\n";
+const ABORTED: &str = "aborted\n";
 
 /// The lines `commit` and `abort` end a transaction. Any other is a record, and begins one.
 #[derive(Clone, Debug)]
 pub struct Transactor {
     producer: Producer,
     topic: Str,
+    /// The first letter of a line is its key.
+    has_keys: bool,
     /// Lines wait here while a transaction ends.
     lines: VecDeque<String>,
     is_ending: bool,
@@ -27,7 +33,7 @@ pub struct Transactor {
 }
 
 impl Transactor {
-    pub fn new(topic: &str, id: &str, rng: Rng) -> Self {
+    pub fn new(topic: &str, id: &str, has_keys: bool, rng: Rng) -> Self {
         let mut config = ProducerConfig { linger_ms: 0, ..ProducerConfig::default() };
         config.session.bootstrap =
             (9092..=9094).map(|port| Target { host: "localhost".into(), port }).collect();
@@ -36,6 +42,7 @@ impl Transactor {
         Self {
             producer: Producer::transactional(config, transactions, rng),
             topic: topic.into(),
+            has_keys,
             lines: VecDeque::new(),
             is_ending: false,
             has_all_lines: false,
@@ -55,7 +62,7 @@ impl Transactor {
             }
             TransactionStatus::Ready(outcome) if std::mem::take(&mut self.is_ending) => {
                 let is_committed = outcome == Some(TransactionOutcome::Committed);
-                cx.output.stdout.push_str(if is_committed { "committed\n" } else { "aborted\n" });
+                cx.output.stdout.push_str(if is_committed { COMMITTED } else { ABORTED });
             }
             TransactionStatus::Ready(_) | TransactionStatus::Open => {}
         }
@@ -70,12 +77,22 @@ impl Transactor {
             }
             "abort" => self.is_ending = self.producer.abort_transaction(),
             _ => {
+                let key = line.chars().next().filter(|_| self.has_keys).map(|it| it.to_string().into());
                 let (topic, value) = (self.topic.clone(), Some(line.into()));
-                self.producer.send(cx.now, ProducerRecord { topic, value, ..ProducerRecord::default() });
+                self.producer.send(cx.now, ProducerRecord { topic, key, value, ..ProducerRecord::default() });
             }
         }
         Some(())
     }
+}
+
+/// The lines `commit` and `abort` that its output confirms.
+pub fn ends(stdout: &str) -> impl Iterator<Item = &'static str> {
+    stdout.split_inclusive('\n').filter_map(|line| match line {
+        COMMITTED => Some("commit"),
+        ABORTED => Some("abort"),
+        _ => None,
+    })
 }
 
 impl Machine for Transactor {

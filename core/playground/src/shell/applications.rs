@@ -7,8 +7,8 @@ use super::Terminal;
 use crate::Machines;
 use crate::files::Files;
 use crate::job::Job;
-use crate::program::Script;
-use crate::transactor::Transactor;
+use crate::program::{KOREAN_ORDERS, ORDERS, Script};
+use crate::transactor::{self, Transactor};
 
 /// The default of `sim consumer --work-ms`.
 const WORK_MS: u32 = 1_000;
@@ -30,9 +30,14 @@ impl Terminal {
     /// `sim producer`: a console producer that writes records by itself.
     pub(super) fn producer(&mut self, world: &mut Machines, files: &Files, options: &[String]) {
         let (mut arguments, mut rate) = (split(PRODUCER), Some(2));
-        let has_words = options.iter().any(|word| word == "--words");
-        arguments.extend(split(if has_words { WITHOUT_KEYS } else { WITH_KEYS }));
-        let mut words = options.iter().filter(|word| *word != "--words");
+        let orders = |word: &String| match word.as_str() {
+            "--words" => Some(ORDERS),
+            "--words=ko" => Some(KOREAN_ORDERS),
+            _ => None,
+        };
+        let lines = options.iter().find_map(orders);
+        arguments.extend(split(if lines.is_some() { WITHOUT_KEYS } else { WITH_KEYS }));
+        let mut words = options.iter().filter(|word| orders(word).is_none());
         while let Some(word) = words.next() {
             match word.as_str() {
                 "--rate" => rate = words.next().and_then(|rate| rate.parse().ok()),
@@ -44,7 +49,7 @@ impl Terminal {
         };
         self.run(world, files, "kafka-console-producer", &arguments);
         if let Some(program) = self.process().and_then(|id| world.program_mut(id)) {
-            program.script = Some(Script::Writes { rate, written: 0, has_words });
+            program.script = Some(Script::Writes { rate, written: 0, lines });
         }
     }
 
@@ -84,17 +89,19 @@ impl Terminal {
 
     /// `sim transaction`: a transactional producer of typed lines.
     pub(super) fn transaction(&mut self, world: &mut Machines, options: &[String]) {
-        let (topic, id) = match options.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        let (keys, others): (Vec<_>, Vec<_>) =
+            options.iter().map(String::as_str).partition(|word| *word == "--keys");
+        let (topic, id) = match others[..] {
             ["--topic", topic] => (topic, format!("{topic}-tx")),
             ["--topic", topic, "--id", id] | ["--id", id, "--topic", topic] => (topic, id.to_owned()),
-            _ => return self.fail(2, "usage: sim transaction --topic T [--id TRANSACTIONAL_ID]"),
+            _ => return self.fail(2, "usage: sim transaction --topic T [--id TRANSACTIONAL_ID] [--keys]"),
         };
         self.explain(
             "한 줄이 레코드 하나입니다. commit 또는 abort를 입력하면 transaction이 끝납니다.",
             "Each line is a record. Type commit or abort to end the transaction.",
         );
-        let transactor = Box::new(Transactor::new(topic, &id, world.rng().fork()));
-        self.spawn(world, "transactional-producer", Job::Tool(Tool::Machine(transactor)), options);
+        let producer = Box::new(Transactor::new(topic, &id, !keys.is_empty(), world.rng().fork()));
+        self.spawn(world, transactor::PROGRAM, Job::Tool(Tool::Machine(producer)), options);
     }
 
     /// `python SCRIPT` and `pip`: a console tool does the work of the two scripts of the notes.
