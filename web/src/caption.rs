@@ -159,15 +159,15 @@ fn of_topics(lang: Lang, view: &View) -> (String, String) {
 /// A log that ends with a transaction. Its offsets count markers too, so no records are counted.
 fn of_transaction(lang: Lang, view: &View) -> Option<(String, String)> {
     partitions(view).filter_map(|(_, partition)| partition.led()).find_map(|log| {
-        let state = match log.fate(log.cells.last()?)? {
-            _ if log.last_stable_offset < log.high_watermark => Text::StillOpen,
-            Fate::Open => Text::StillOpen,
-            Fate::Committed => Text::WasCommitted,
-            Fate::Aborted => Text::WasAborted,
+        let (sentence, numbers) = match log.fate(log.cells.last()?)? {
+            _ if log.last_stable_offset < log.high_watermark => (Text::WaitsAt, Text::IsOpen),
+            Fate::Open => (Text::WaitsAt, Text::IsOpen),
+            Fate::Committed => (Text::EndedInCommit, Text::ReadsUpTo),
+            Fate::Aborted => (Text::EndedInAbort, Text::ReadsUpTo),
         };
         Some((
-            lang.fill(Text::WaitsAt, &[&log.last_stable_offset]),
-            format!("transaction {}", lang.text(state)),
+            lang.fill(sentence, &[&log.last_stable_offset]),
+            lang.fill(numbers, &[&log.last_stable_offset]),
         ))
     })
 }

@@ -17,6 +17,8 @@ const MARK_GAP: f64 = 8.0;
 const FOLD_MIN: f64 = 76.0;
 /// Letters of a name.
 const NAME_MAX: usize = 26;
+/// The end of a program after `kill -9`.
+const KILLED: &str = "exit code 137";
 
 /// Virtual time as a length: even between two moments, and folded where nothing happens.
 #[derive(Clone, Debug, PartialEq)]
@@ -114,14 +116,21 @@ fn name(lang: Lang, moment: &Moment) -> String {
         Some(Event::Isr { from, to, .. }) => format!("ISR {from} → {to}"),
         Some(Event::Rebalanced { .. }) => "rebalance".to_owned(),
         None if moment.what.contains("--create") => lang.fill(Text::MarkTopic, &[]),
-        None if moment.kind == MomentKind::Command => {
-            let command = moment.what.strip_prefix("sim ").unwrap_or(&moment.what);
-            let word = command.split_whitespace().next().unwrap_or_default();
-            let word = word.rsplit('/').next().unwrap_or(word);
-            shorten(&word.replace("kafka-", "").replace("console-", "").replace(".sh", ""), NAME_MAX)
+        None if moment.what.starts_with("sim add broker") => lang.fill(Text::MarkAdded, &[]),
+        None if moment.kind == MomentKind::Command => program(&moment.what),
+        None if moment.kind == MomentKind::Error => {
+            let text = if moment.what.ends_with(KILLED) { Text::MarkKilled } else { Text::MarkFailed };
+            lang.fill(text, &[&program(&moment.what)])
         }
         Some(Event::Controls(_)) | None => shorten(&moment.what, NAME_MAX),
     }
+}
+
+/// The short name of the program that a line begins with.
+fn program(line: &str) -> String {
+    let word = line.strip_prefix("sim ").unwrap_or(line).split_whitespace().next().unwrap_or_default();
+    let word = word.rsplit('/').next().unwrap_or(word);
+    shorten(&word.replace("kafka-", "").replace("console-", "").replace(".sh", ""), NAME_MAX)
 }
 
 #[cfg(test)]

@@ -141,8 +141,22 @@ pub fn prose(tag: &'static str, text: &str) -> Html {
         let parts = part
             .split('`')
             .enumerate()
-            .map(|(at, part)| if at % 2 == 0 { part.into() } else { words("code", "", part) });
+            .map(|(at, part)| if at % 2 == 0 { unbroken(part).into() } else { words("code", "", part) });
         element(if at % 2 == 0 { "span" } else { "b" }, "", parts.collect())
     });
     element(tag, "", parts.collect())
+}
+
+/// No line breaks between a broker or an offset and its number.
+fn unbroken(text: &str) -> String {
+    let mut joined = String::new();
+    for word in text.split_inclusive(' ') {
+        let is_number = word.starts_with(|letter: char| letter.is_ascii_digit());
+        if is_number && (joined.ends_with("broker ") || joined.ends_with("offset ")) {
+            joined.pop();
+            joined.push('\u{a0}');
+        }
+        joined.push_str(word);
+    }
+    joined
 }

@@ -143,16 +143,18 @@ pub fn legend(lang: Lang) -> Html {
     const ROUND: &str = "M3 8a5 5 0 1 0 10 0A5 5 0 1 0 3 8";
     let marks = [
         ("", "M1 1h14v14H1zM6 4v8h5", lang.text(Text::LegendLeader)),
+        ("trail", "M1 8h13M10 4l4 4-4 4", lang.text(Text::LegendSuccession)),
         ("hatch", "M1 3h14v10H1zM1 9l6-6M3 13L13 3M9 13l6-6", lang.text(Text::LegendOut)),
         ("hw", "M8 0v16", lang.text(Text::LegendWatermark)),
+        ("lso", "M8 0v16", lang.text(Text::LegendStable)),
         ("caret", "M8 5l5 6H3z", lang.text(Text::LegendEnd)),
         ("outline", "M2 1h12v14H2z", lang.text(Text::LegendUncommitted)),
         ("cross", "M2 1h12v14H2zl12 14M14 1L2 15", lang.text(Text::LostRecord)),
-        ("banner", "M13 2v13m0-13H3l3 3.5L3 9h10", lang.text(Text::Committed)),
-        ("hollow", "M3 2v13M3 2h10l-3 3.5L13 9H3", lang.text(Text::Position)),
-        ("trail", "M3 3h10v10H3z", "produce"),
-        ("trail", ROUND, "fetch"),
-        ("trail", "M8 2l6 6-6 6-6-6z", "control"),
+        ("banner", "M13 2v13m0-13H3l3 3.5L3 9h10", lang.text(Text::LegendCommitted)),
+        ("hollow", "M3 2v13M3 2h10l-3 3.5L13 9H3", lang.text(Text::LegendPosition)),
+        ("trail", "M3 3h10v10H3z", lang.text(Text::LegendProduce)),
+        ("trail", ROUND, lang.text(Text::LegendFetch)),
+        ("trail", "M8 2l6 6-6 6-6-6z", lang.text(Text::LegendControl)),
         ("trail filled", ROUND, lang.text(Text::Response)),
     ];
     element(

@@ -41,7 +41,7 @@ impl Lang {
     }
 
     /// A sentence with values in the places `{0}`, `{1}`. `{0이}`, `{0을}` and `{0은}` add the form
-    /// of that particle which fits the value.
+    /// of that particle which fits the value, and `{0 record}` that form of an English noun.
     pub fn fill(self, key: Text, values: &[&dyn Display]) -> String {
         let mut parts = self.text(key).split('{');
         let mut sentence = parts.next().unwrap_or_default().to_owned();
@@ -52,7 +52,9 @@ impl Lang {
                 "을" => particle::with(&value, Particle::Object),
                 "은" => particle::with(&value, Particle::Topic),
                 "로" => particle::with(&value, Particle::Toward),
-                _ => value,
+                "" => value,
+                noun if value == "1" => value + noun,
+                noun => value + noun + "s",
             };
             sentence += rest;
         }
@@ -334,4 +336,20 @@ pub enum Text {
     Received,
     WaitsAtLso,
     GotAborted,
+    TaskCount,
+    IsOpen,
+    EndedInCommit,
+    EndedInAbort,
+    ReadsUpTo,
+    ProjectorKeys,
+    LegendSuccession,
+    LegendCommitted,
+    LegendPosition,
+    LegendStable,
+    LegendProduce,
+    LegendFetch,
+    LegendControl,
+    MarkAdded,
+    MarkFailed,
+    MarkKilled,
 }
