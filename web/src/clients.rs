@@ -24,6 +24,20 @@ pub fn name(view: &View, client: &ClientView) -> String {
     }
 }
 
+/// The clients of a topic in one line, writers first: `producer → c1 c2`.
+pub fn of_topic(view: &View, topic: &str) -> String {
+    let names = |does: fn(&ClientView) -> bool| {
+        let users = view.clients.iter().filter(|it| does(it) && it.topic.as_deref() == Some(topic));
+        let mut names: Vec<_> = users.map(|it| name(view, it)).collect();
+        names.dedup();
+        names.join(" ")
+    };
+    match (names(writes), names(reads)) {
+        (writers, readers) if writers.is_empty() && readers.is_empty() => String::new(),
+        (writers, readers) => format!("{writers} → {readers}"),
+    }
+}
+
 /// The few words behind its name: its rate, its partitions, or its terminal.
 pub fn doing(lang: Lang, client: &ClientView) -> String {
     if let Some(number) = client.instance {

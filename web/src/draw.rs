@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::clients;
 use crate::playground::{CellView, LossView, PartitionView, ReplicaView, View};
+use crate::readers::Reader;
 
 /// From one narrow cell to the next.
 pub const PITCH: f64 = CELL + BETWEEN;
@@ -124,6 +125,12 @@ impl Hues {
     }
 }
 
+/// Whether a cell shows its value: it has no key, or is an entry such as `M-30` in a transaction,
+/// which begins with its key.
+pub fn shows_value(cell: &CellView) -> bool {
+    cell.key.as_ref().is_none_or(|key| cell.transactional.is_some() && cell.value.starts_with(key.as_str()))
+}
+
 /// The one or two letters of a key inside its cell.
 pub fn letters(key: Option<&str>) -> String {
     let Some(key) = key else { return "–".to_owned() };
@@ -165,7 +172,8 @@ pub fn readers(view: &View, topic: &str, index: i32) -> Vec<Flag> {
             flags.push((Some(&group.id), flag));
         }
     }
-    for client in &view.clients {
+    // A consumer with a row of its own has its flag there.
+    for client in view.clients.iter().filter(|client| Reader::of(view, client).is_none()) {
         let Some(at) = client.positions.iter().find(|at| at.topic == topic && at.partition == index) else {
             continue;
         };
@@ -236,7 +244,7 @@ impl Scale {
             (((width - room - END_ROOM.min(width / 4.0)) / (cell + BETWEEN)) as usize).saturating_sub(behind)
         };
         // Offsets are never shortened. Values are, unless the whole log fits in wider cells.
-        let values = cells().filter(|cell| cell.key.is_none()).chain(ghosts());
+        let values = cells().filter(|cell| shows_value(cell)).chain(ghosts());
         let wanted = values.map(|cell| text_width(&cell.value) + 4.0).fold(0.0, f64::max);
         let wider = [(58.0, 44.0), (44.0, CELL)]
             .into_iter()

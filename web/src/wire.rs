@@ -19,6 +19,8 @@ pub const SPEED_MAX: f64 = 1.2;
 const CROWD: f64 = 9.0;
 /// The stretch of a wire that lights up behind a frame.
 const TRAIL: f64 = 56.0;
+/// From a rail up to the middle of its lanes.
+const LANE_MIDDLE: f64 = 42.0;
 
 /// A client in the picture: producers stand above the brokers, consumers below.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,6 +79,23 @@ impl Line {
         });
         format!("M{}{}L{}", point(first), corners.collect::<String>(), point(last))
     }
+}
+
+/// The way from a partition's former leader to its new one, lane to lane. It passes under the lanes
+/// of the brokers between them.
+pub fn succession(layout: &Layout, partition: &str, from: i32, to: i32) -> Option<Line> {
+    let rail = layout.rails.iter().find(|rail| rail.partition == partition)?;
+    let (from, to) = (layout.column(from)?, layout.column(to)?);
+    let side = (to.x - from.x).signum();
+    let (a, b) = (from.middle() + side * from.width / 2.0, to.middle() - side * to.width / 2.0);
+    let (y, below) = (rail.y - LANE_MIDDLE, rail.y + 1.0);
+    let mut corners = vec![(a - side * 7.0, y)];
+    if (a - b).abs() > HEAD {
+        let (down, up) = (a + side * 12.0, b - side * 14.0);
+        corners.extend([(down, y), (down, below), (up, below), (up, y)]);
+    }
+    corners.push((b + side * 8.0, y));
+    Some(Line(corners))
 }
 
 fn distance(a: (f64, f64), b: (f64, f64)) -> f64 {
@@ -287,7 +306,7 @@ fn share(flight: &FlightView, clock: Clock) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::Room;
+    use crate::layout::{Rail, Room};
 
     fn flight(from: Place, to: Place, sent_us: u64) -> FlightView {
         FlightView {
@@ -339,6 +358,18 @@ mod tests {
         };
         assert_eq!((mark.at.1, mark.trail.length().round()), (TOP, TRAIL));
         assert!(mark.trail.0.windows(2).all(|pair| pair[0].0 == pair[1].0 || pair[0].1 == pair[1].1));
+    }
+
+    #[test]
+    fn the_arrow_to_a_new_leader_is_straight_unless_a_broker_stands_between() {
+        let mut layout = Layout::new(&crate::opening::view(), &Room { width: 1_000.0, ..Room::default() });
+        layout.rails.push(Rail { partition: "t-0".into(), y: 176.0, brokers: Vec::new() });
+        let heights = |from, to| {
+            succession(&layout, "t-0", from, to).map(|line| line.0.iter().map(|(_, y)| *y).collect())
+        };
+        assert_eq!(heights(1, 2), Some(vec![134.0, 134.0]));
+        assert_eq!(heights(3, 1), Some(vec![134.0, 134.0, 177.0, 177.0, 134.0, 134.0]));
+        assert_eq!((heights(-1, 2), heights(2, -1)), (None, None));
     }
 
     #[test]

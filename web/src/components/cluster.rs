@@ -5,7 +5,7 @@ use std::rc::Rc;
 use yew::prelude::*;
 
 use super::mirror::Mirror;
-use super::parts::{choice, element, emits, types, words};
+use super::parts::{choice, drawing, element, emits, path, types, words};
 use super::steps::CREATE_TOPIC;
 use super::{broker, lane, reader};
 use crate::draw::{Flag, Hues, Px, Scale, readers, shorten};
@@ -15,6 +15,7 @@ use crate::infra::seen::use_seen;
 use crate::layout::{Layout, NAME_MAX};
 use crate::playground::{Event, LossView, PartitionView, Subject, TopicView, View};
 use crate::readers::Reader;
+use crate::{clients, wire};
 
 /// Of a topic with more partitions only those in sight are drawn.
 const DRAWN_PARTITIONS_MAX: usize = 24;
@@ -69,9 +70,22 @@ pub fn Cluster(props: &ClusterProps) -> Html {
             element("div", "grid heads", heads),
             topics,
             element("div", "readers", readers),
+            succession(props).unwrap_or_default(),
             html! { <Mirror {lang} view={view.clone()} /> },
         ],
     )
+}
+
+/// An arrow to the new leader, while the caption tells of its election.
+fn succession(ClusterProps { view, layout, event, .. }: &ClusterProps) -> Option<Html> {
+    let Some(Event::Elected { topic, partition, leader, before, .. }) = event else { return None };
+    let partitions = &view.topics.iter().find(|it| it.name == *topic)?.partitions;
+    partitions.iter().find(|it| !layout.is_stacked && (it.index, it.leader) == (*partition, *leader))?;
+    let line = wire::succession(layout, &format!("{topic}-{partition}"), *before, *leader)?;
+    let (x, y) = *line.0.last()?;
+    let back = 8.0 * (line.0[0].0 - x).signum();
+    let shapes = vec![path("", &line.path(), &[]), path("tip", "M# #l# -4v8z", &[x + back / 4.0, y, back])];
+    Some(drawing(classes!("succession"), layout.width, layout.foot, shapes))
 }
 
 fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
@@ -111,8 +125,14 @@ fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
             { words("span", "", &lang.fill(if topic.internal { Text::Internal } else { Text::Replicas }, &[&replicas])) }
         </button>
     };
+    // A stack has no room for clients and their wires.
+    let users = words(
+        "span",
+        "users",
+        &if layout.is_stacked { clients::of_topic(view, &topic.name) } else { String::new() },
+    );
     let class = if topic.internal { "topic internal" } else { "topic" };
-    element("section", class, vec![element("h2", "", vec![name]), element("div", "", rows.collect())])
+    element("section", class, vec![element("h2", "", vec![name, users]), element("div", "", rows.collect())])
 }
 
 /// All that the drawing of a partition depends on.
@@ -175,11 +195,10 @@ fn name(row: &Row) -> Html {
         parts.push(words("span", "less lost", &row.lang.fill(Text::LostCount, &[&lost])));
     }
     if row.is_stacked {
-        parts.push(words(
-            "span",
-            if row.former_leader.is_some() { "epoch news" } else { "epoch" },
-            &format!("epoch {leader_epoch}"),
-        ));
+        parts.push(match row.former_leader {
+            Some(_) => words("span", "epoch news", &format!("epoch {} → {leader_epoch}", leader_epoch - 1)),
+            None => words("span", "epoch", &format!("epoch {leader_epoch}")),
+        });
     }
     element("div", "row-name", parts)
 }

@@ -4,7 +4,7 @@ use yew::prelude::*;
 
 use super::cluster::Row;
 use super::parts::{drawing, element, emits, group, label, path, rect, target};
-use crate::draw::{Labels, Lane, Missing, Scale, Strip, fit, letters, mono_width, text_width};
+use crate::draw::{Labels, Lane, Missing, Scale, Strip, fit, letters, mono_width, shows_value, text_width};
 use crate::i18n::Text;
 use crate::playground::{CellView, Fate, ReplicaView, Subject};
 
@@ -81,11 +81,11 @@ pub fn ring(width: f64) -> Html {
     rect("ring", [0.0, 0.0, width, 31.0], 3.0)
 }
 
-/// The letters of a key, or without one the start of the value.
+/// The start of the value, or the letters of the key.
 pub fn cell_text(record: &CellView, width: f64) -> String {
-    match &record.key {
-        None if !record.value.is_empty() => fit(&record.value, width - 2.0).to_owned(),
-        key => letters(key.as_deref()),
+    match shows_value(record) && !record.value.is_empty() {
+        true => fit(&record.value, width - 2.0).to_owned(),
+        false => letters(record.key.as_deref()),
     }
 }
 
@@ -193,10 +193,13 @@ impl Replica<'_> {
                 labels.place(text_width(text), &edges).map(|x| label("fault halo", x, FOOT + 1.0, text)),
             );
         } else if self.leads && self.log.log_end_offset == 0 {
-            let outline = |at: f64| {
-                rect("outline", [lane.log_end_x + 4.0 + at * (cell + 2.5), CELL_TOP + 1.0, cell, 30.0], 3.0)
-            };
-            shapes.extend([0.0, 1.0, 2.0].map(outline));
+            for (at, offset) in [(0.0, "0"), (1.0, "1"), (2.0, "2")] {
+                let parts = vec![
+                    rect("outline", [0.0, 1.0, cell, 30.0], 3.0),
+                    label("offset dim", cell / 2.0, 13.5, offset),
+                ];
+                shapes.push(group("to-come", lane.log_end_x + 4.0 + at * (cell + 2.5), CELL_TOP, parts));
+            }
         }
         if let Some(x) = lane.last_stable_x {
             let text = format!("LSO {}", self.log.last_stable_offset);
@@ -318,7 +321,7 @@ impl Replica<'_> {
             let Some(x) = x_of(flag.committed.or(flag.first).or(flag.position)) else { continue };
             let (lag, end) = (format!("lag {}", flag.lag), self.lane.high_watermark_x);
             if flag.lag > 0 {
-                let edges = [end + 13.0, end + 5.0, end - 5.0 - text_width(&lag)];
+                let edges = [end + 15.0, end + 5.0, end - 5.0 - text_width(&lag)];
                 shapes.extend(
                     labels.place(text_width(&lag), &edges).map(|x| label("group lag", x, FOOT, &lag)),
                 );

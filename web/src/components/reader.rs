@@ -48,8 +48,10 @@ fn lane(props: &ClusterProps, reader: &Reader<'_>, width: f64) -> Vec<Html> {
     let scale = Scale::new(reader.partition, &losses.cloned().collect::<Vec<_>>(), width);
     let lane = Lane::new(reader.log, &scale, &props.hues);
     let mut shapes = vec![rect("lane", [0.0, 0.0, width, 41.0], 5.0)];
-    shapes.extend(lane.last_stable_x.map(|x| path("lso", "M# -7v48", &[x])));
-    shapes.push(path("hw", "M# -7v48", &[lane.high_watermark_x]));
+    // The lines reach up to the row above, unless a stack has its names there.
+    let top = if props.layout.is_stacked { 0.0 } else { -7.0 };
+    shapes.extend(lane.last_stable_x.map(|x| path("lso", "M# #V41", &[x, top])));
+    shapes.push(path("hw", "M# #V41", &[lane.high_watermark_x, top]));
     for (x, cell) in &lane.cells {
         let absent = |word: Text, sign: &'static str| {
             let word = Some(props.lang.text(word)).filter(|word| text_width(word) <= scale.cell);
