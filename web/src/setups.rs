@@ -1,6 +1,6 @@
 //! Worlds in which something goes on already: lines that were typed before a visitor comes.
 
-use crate::i18n::Text;
+use crate::i18n::{Lang, Text};
 use crate::playground::View;
 
 /// One of them; the first is what the page opens with.
@@ -44,6 +44,12 @@ impl Setup {
             Setup::More => Text::SetupMore,
             Setup::Streams => Text::SetupStreams,
         }
+    }
+
+    /// Its lines for a page in that language: a Korean one counts Korean words.
+    pub fn lines_in(self, lang: Lang) -> Vec<String> {
+        let ending = |line: &str| if lang == Lang::Ko && line.ends_with("--words") { "=ko" } else { "" };
+        self.lines().iter().map(|line| format!("{line}{}", ending(line))).collect()
     }
 
     /// As a lesson has them. The first terminal is left for the visitor, and the topic of the first

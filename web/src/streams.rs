@@ -36,6 +36,11 @@ pub fn task(part: &SubtopologyView, partition: usize) -> Option<&TaskView> {
     part.tasks.iter().find(|task| task.partition as usize == partition)
 }
 
+/// The instance of each task, by partition.
+pub fn owners(view: &View, part: &SubtopologyView) -> Vec<Option<u8>> {
+    (0..task_count(view, part)).map(|at| task(part, at).map(|it| it.instance)).collect()
+}
+
 /// Whether the application both writes and reads a topic.
 pub fn is_between(application: &ApplicationView, topic: &String) -> bool {
     let parts = || application.subtopologies.iter();
@@ -73,7 +78,7 @@ fn of_application(lang: Lang, view: &View, it: &ApplicationView) -> (String, Str
     let orphans = tasks.clone().filter(|(part, at)| task(part, *at).is_none());
     let orphans: Vec<_> = orphans.map(|(part, at)| format!("{}_{at}", part.id)).collect();
     if !orphans.is_empty() {
-        return (lang.fill(Text::TasksWait, &[]), shorten(&orphans.join(" "), 24));
+        return (lang.fill(Text::TasksWait, &[]), shorten(&orphans.join(", "), 24));
     }
     // A store's first key seldom changes, so the sentence can be read.
     let gathered = tasks.clone().filter(|(part, _)| part.sources.iter().any(|name| is_between(it, name)));

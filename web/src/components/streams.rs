@@ -6,7 +6,7 @@ use yew::prelude::*;
 
 use super::lane::{ring, tile};
 use super::parts::{drawing, element, emits, label, path, rect, target, words};
-use super::task::task;
+use super::task::{Card, card, task};
 use crate::caption::own_topics;
 use crate::draw::{Hues, Px, fit, mono_width, shorten, text_width};
 use crate::i18n::{Lang, Text};
@@ -18,12 +18,14 @@ use crate::wire::Line;
 
 /// As in `streams.css`: the rows' names with the margins, and the gap between two columns.
 const AROUND: f64 = 204.0;
-const GAP: f64 = 16.0;
+const GAP: f64 = 22.0;
+/// The margins alone, in a narrow room.
+const MARGINS: f64 = 32.0;
 /// Narrower columns wrap instead, without wires. The picture grows while they stay wide.
 const COLUMN_MIN: f64 = 150.0;
 const COLUMN_WIDE: f64 = 380.0;
 /// The height of a word count.
-const HEIGHT: f64 = 440.0;
+const HEIGHT: f64 = 462.0;
 const COLUMNS_MAX: usize = 24;
 const HEAD: &str = "m-4-6l4 6 4-6";
 
@@ -67,8 +69,7 @@ impl<'a> Sheet<'a> {
             used.max().or(own_topics(view).map(|it| it.partitions.len()).max()).unwrap_or(1).max(1) as f64;
         let zoom = (room.width / (AROUND + COLUMN_WIDE * count.max(2.0))).min(room.height / HEIGHT);
         let zoom = (zoom.clamp(1.0, if room.is_presented { 2.4 } else { 1.3 }) * 10.0).floor() / 10.0;
-        let width =
-            (room.width / zoom - if room.width < NARROW { 2.0 * GAP } else { AROUND }).max(COLUMN_MIN);
+        let width = (room.width / zoom - if room.width < NARROW { MARGINS } else { AROUND }).max(COLUMN_MIN);
         let abreast = ((width + GAP) / (COLUMN_MIN + GAP)).floor().min(count);
         let column = ((width + GAP) / abreast - GAP).floor();
         set_variable("--zoom", &Px(zoom).to_string());
@@ -79,7 +80,7 @@ impl<'a> Sheet<'a> {
     fn application(&self, it: &ApplicationView) -> Html {
         let StreamsProps { lang, ref view, ref hues, .. } = *self.props;
         let mut rows = vec![words("h3", if view.applications.len() > 1 { "" } else { "unseen" }, &it.id)];
-        for part in &it.subtopologies {
+        for (row, part) in it.subtopologies.iter().enumerate() {
             // A repartition topic stands right under the tasks that write it.
             for is_first in [true, false] {
                 let sources = part.sources.iter().filter(|name| is_between(it, name) == is_first);
@@ -87,7 +88,9 @@ impl<'a> Sheet<'a> {
             }
             let (count, name) = (task_count(view, part), format!("sub-topology {}", part.id));
             rows.push(self.arrows(count));
-            rows.push(tier(&name, lang.text(Text::TaskEach), count, &|at| task(lang, hues, part, at)));
+            rows.push(tier(&name, lang.text(Text::TaskEach), count, &|at| {
+                card(lang, self.card(it, row, at), task(lang, hues, part, at))
+            }));
             let (onward, results): (Vec<_>, Vec<_>) =
                 part.outputs.iter().partition(|name| is_between(it, name));
             if !results.is_empty() {
@@ -96,6 +99,20 @@ impl<'a> Sheet<'a> {
             rows.extend(onward.iter().map(|name| self.shuffle(part, name)));
         }
         element("section", "", rows)
+    }
+
+    /// Neighbouring tasks of an instance share a card, as do rows that are shared out alike.
+    fn card(&self, it: &ApplicationView, row: usize, at: usize) -> Card {
+        let owners = |row: usize| Some(streams::owners(&self.props.view, it.subtopologies.get(row)?));
+        let here = owners(row).unwrap_or_default();
+        let is_alike = |row: usize| owners(row).as_ref() == Some(&here);
+        let is_shared = |other: usize| here.get(other) == here.get(at);
+        let goes_on =
+            [row > 0 && is_alike(row - 1), is_shared(at + 1), is_alike(row + 1), at > 0 && is_shared(at - 1)];
+        let instance = here.get(at).copied().flatten();
+        let all = it.subtopologies.iter().flat_map(|part| &part.tasks);
+        let tasks = all.filter(|task| Some(task.instance) == instance).count();
+        Card { instance, goes_on: goes_on.map(|goes_on| goes_on && !self.wraps), tasks }
     }
 
     fn topic(&self, name: &str, reader: Option<&SubtopologyView>) -> Html {

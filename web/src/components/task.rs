@@ -1,4 +1,4 @@
-//! One task of a Streams application: its instance, its processors, and its stores' tables.
+//! One task of a Streams application, on the card of its instance: its processors, and its stores.
 
 use yew::prelude::*;
 
@@ -9,14 +9,43 @@ use crate::i18n::{Lang, Text};
 use crate::playground::{StoreView, SubtopologyView};
 use crate::streams;
 
+/// The piece of an instance's card that lies under one task.
+#[derive(Clone, Copy, Debug)]
+pub struct Card {
+    pub instance: Option<u8>,
+    /// The sides on which the card goes on: above, to the right, below, to the left.
+    pub goes_on: [bool; 4],
+    /// Of the instance, in all subtopologies.
+    pub tasks: usize,
+}
+
+pub fn card(lang: Lang, Card { instance, goes_on, tasks }: Card, task: Html) -> Html {
+    let [above, .., left] = goes_on;
+    let name = match instance {
+        _ if above || left => Vec::new(),
+        Some(number) => vec![
+            words("b", "", &format!("instance {number}")),
+            words("span", "", &lang.fill(Text::TaskCount, &[&tasks])),
+        ],
+        None => vec![words("b", "", lang.text(Text::NoInstance))],
+    };
+    let sides = ["above", "right", "below", "left"].into_iter().zip(goes_on);
+    let mut class: Classes = sides.filter(|(_, goes_on)| *goes_on).map(|(side, _)| side).collect();
+    class.push(if instance.is_some() { "instance" } else { "instance nobody" });
+    html! { <div {class}>{ element("p", "", name) }{ task }</div> }
+}
+
 pub fn task(lang: Lang, hues: &Hues, part: &SubtopologyView, partition: usize) -> Html {
     let task = streams::task(part, partition);
-    let (class, owner) = match task {
-        None => ("task orphan", lang.fill(Text::NoInstance, &[])),
-        Some(it) if it.positions.is_some() => ("task", format!("instance {}", it.instance)),
-        Some(it) => ("task restoring", format!("instance {} · {}", it.instance, lang.text(Text::Restoring))),
+    let (class, state) = match task {
+        None => ("task orphan", ""),
+        Some(it) if it.positions.is_some() => ("task", ""),
+        Some(_) => ("task restoring", lang.text(Text::Restoring)),
     };
-    let name = vec![words("code", "", &format!("{}_{partition}", part.id)), words("b", "", &owner)];
+    // A screen reader does not see the card.
+    let owner = task.map_or(lang.fill(Text::NoInstance, &[]), |it| format!("instance {}", it.instance));
+    let id = format!("{}_{partition}", part.id);
+    let name = vec![words("code", "", &id), words("span", "unseen", &owner), words("span", "", state)];
     let mut parts = vec![element("p", "", name)];
     for chain in &part.chains {
         parts.push(element(

@@ -61,7 +61,7 @@ impl App {
 
     fn start_world(&mut self) {
         self.puts_away = true;
-        let setup = self.settings.setup.lines().iter().copied().map(str::to_owned).collect();
+        let setup = self.settings.setup.lines_in(self.settings.lang);
         self.send(&Command::Start { seed: self.settings.seed, setup });
     }
 
