@@ -59,6 +59,13 @@ impl App {
         html! { <select key={lesson} class="choose" aria-label={lang.text(Text::Lessons)} {onchange}>{ for options }</select> }
     }
 
+    /// Beside the goals on a projector: the way to the timeline and the tabs.
+    pub(super) fn remote(&self) -> Html {
+        let (name, pane) =
+            if self.pane == Pane::More { (Text::Close, Pane::Stage) } else { (Text::More, Pane::More) };
+        element("div", "remote", vec![button("next", self.text(name), self.click(Msg::Pane(pane)))])
+    }
+
     pub(super) fn tabs(&self) -> Html {
         let tab = |(tab, _): &(Tab, _)| {
             choice(

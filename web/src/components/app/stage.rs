@@ -8,7 +8,7 @@ use super::header::tab_name;
 use super::{App, Msg, Pane, REDUCED_MOTION};
 use crate::caption::told;
 use crate::components::inspector::inspector;
-use crate::components::parts::{element, may_emit, region};
+use crate::components::parts::{element, may_emit, region, words};
 use crate::components::scenes::scene;
 use crate::components::streams::Streams;
 use crate::components::{Cluster, Frames, Lag, SpaceTime, Wire};
@@ -56,7 +56,9 @@ impl App {
             self.tabs(),
             self.utilities(),
             self.steps(),
+            self.remote(),
             main,
+            words("p", "shortcuts", lang.text(Text::ProjectorKeys)),
             self.dock(),
             self.question().unwrap_or_default(),
         ];
