@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { BROKER, DIST, HANGS, LAPTOP, ROOT, input, launch, open, produce, resolved, says, type } from "./page.mjs";
+import { BROKER, DIST, HANGS, LAPTOP, PHONE, ROOT, input, launch, open, produce, resolved, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
@@ -47,6 +47,10 @@ function walk() {
   for (const part of document.querySelectorAll("html, .steps, .stage:has(.picture, .streams)")) {
     if (part.scrollWidth > part.clientWidth + 1) faults.add(`scrolls sideways: ${part.className}`);
   }
+  for (const card of document.querySelectorAll(".narrow .instance")) {
+    const name = card.closest(".tier").firstElementChild;
+    if (card.getBoundingClientRect().top < name.getBoundingClientRect().bottom) faults.add(`under a card: ${name.textContent}`);
+  }
   const stage = document.querySelector(".stage:has(.cluster:not(.stacked))");
   const hasFew = document.querySelectorAll(".partition").length <= 3;
   if (stage && hasFew && stage.scrollHeight > stage.clientHeight + 1) faults.add("the picture does not fit its stage");
@@ -85,6 +89,24 @@ const caption = (page, text) => page.locator(".say h2").filter({ hasText: text }
 const counts = (page, wanted) => page.waitForFunction((wanted) => wanted.every(([selector, count]) => document.querySelectorAll(selector).length === count), Object.entries(wanted));
 const reached = (page, goals) => page.locator(".goals .done").nth(goals - 1).waitFor();
 
+const texts = (page, selector) => page.locator(selector).allTextContents();
+const marked = (page, name) => page.locator(".moment text").filter({ hasText: name }).waitFor();
+
+/** Waits for so many seconds of the page's own clock, within its first minute. */
+async function passes(page, seconds) {
+  const until = parseFloat(await page.locator(".clock").textContent()) + seconds;
+  await page.waitForFunction((until) => parseFloat(document.querySelector(".clock").textContent) >= until, until);
+}
+
+/** The arrow of an election leads from the former leader's lane to the new one's. */
+async function pointsToNewLeader(page) {
+  const [arrow, tip, former, fresh] = await Promise.all(
+    [".succession path:not(.tip)", ".succession .tip", ".row:has(.former) .lane", ".fresh .lane"].map((selector) => page.locator(selector).boundingBox()),
+  );
+  const apart = (a, b) => Math.max(a.x - b.x - b.width, b.x - a.x - a.width, a.y - b.y - b.height, b.y - a.y - a.height);
+  assert.ok(apart(arrow, former) < 8 && apart(tip, fresh) < 8, "the arrow joins both lanes");
+}
+
 /** How each scene is opened, and what the visitor does in it. */
 const SCENES = {
   first: [{ start: "group" }, async (page) => {
@@ -93,7 +115,15 @@ const SCENES = {
     await page.locator(".kill").click();
     await page.locator(".slowly").waitFor();
     await page.locator(".gone .gap").first().waitFor();
+    await pointsToNewLeader(page);
+    await page.locator(".play").click();
     await look(page, "killed");
+    await page.locator(".theme").click();
+    await look(page, "killed-dark");
+    for (const meaning of await texts(page, ".legend li")) assert.match(meaning, /[가-힣]/);
+    await page.setViewportSize(PHONE);
+    await page.locator(".epoch.news").filter({ hasText: "epoch 0 → 1" }).waitFor();
+    assert.deepEqual(await texts(page, ".users"), ["producer → c1 c2"]);
   }],
   tabs: [{ start: "group", query: "&tab=groups", theme: "dark" }, async (page) => {
     await page.locator(".chosen tbody tr").first().waitFor();
@@ -116,6 +146,7 @@ const SCENES = {
     await look(page, "nothing");
     await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic exam-topic --partitions 3 --replication-factor 3`);
     await says(page, "Created topic", HANGS);
+    await counts(page, { ".leads .to-come .offset": 9 });
     await look(page, "empty");
   }],
   five: [{ start: "five" }, (page) => look(page, "five")],
@@ -127,6 +158,9 @@ const SCENES = {
     await reached(page, 2);
     for (const hint of [0, 1]) await page.locator(".hint-head").nth(hint).click();
     await look(page, "lesson");
+    await page.locator(".language:not([aria-current])").click();
+    await caption(page, "Read 2 records from offset 3");
+    assert.deepEqual(await texts(page, ".topic h2 button span"), ["1 replica"]);
   }],
   question: [{ query: "&lesson=12" }, async (page) => {
     await produce(page, "exam-topic", ["cart", "cart"]);
@@ -135,6 +169,8 @@ const SCENES = {
     await produce(page, "exam-topic", ["paid"]);
     await type(page, "docker kill kafka-1");
     await page.locator(".predict").waitFor();
+    assert.match(await page.locator(".predict h2").textContent(), /broker\u00a04/);
+    await marked(page, "broker 추가");
     await look(page, "question");
     await page.keyboard.press("2");
     await page.locator(".predict .go").click();
@@ -147,7 +183,11 @@ const SCENES = {
   }],
   transactions: [{}, async (page) => {
     await type(page, `kafka-topics.sh --create --bootstrap-server ${BROKER} --topic payments --replica-assignment 1`);
-    for (const line of ["sim transaction --topic payments", "M-30", "J+30", "commit", "M-50", "J+50", "abort", "M-20", "J+20"]) await type(page, line);
+    for (const line of ["sim transaction --topic payments --keys", "M-30", "J+30", "commit", "M-50", "J+50", "abort", "M-20", "J+20"]) {
+      await type(page, line);
+      // The timeline names only marks that stand apart.
+      if (line.startsWith("J")) await passes(page, 3);
+    }
     await counts(page, { ".cell": 8 });
     await page.locator(".transaction.open").waitFor();
     await page.locator(".aborted").first().waitFor();
@@ -158,17 +198,27 @@ const SCENES = {
     }
     await counts(page, { ".received": 8, ".skipped": 2, ".held": 2 });
     await page.locator(".cell").filter({ hasText: "J+20" }).waitFor();
+    await counts(page, { ".cell .k1": 3, ".cell .k2": 3, ".received .k1": 4, ".received .k2": 4, ".row .hollow": 0, ".reader .hollow": 2 });
+    for (const end of ["commit", "abort"]) await marked(page, end);
+    await caption(page, "transaction이 아직 열려 있습니다");
     await look(page, "transactions");
     await page.locator(".say .go").click();
     await counts(page, { ".received": 10, ".skipped": 2, ".held": 0 });
+    await caption(page, "transaction이 commit되었습니다");
   }],
   topology: [{ start: "streams" }, async (page) => {
     await counts(page, { ".task:not(.orphan, .restoring)": 4, ".store li": 6, ".flow .trail": 1 });
+    for (const key of await texts(page, ".store li span")) assert.match(key, /^[가-힣]+$/);
+    const cards = async () => [...new Set(await texts(page, ".instance > p b"))].sort();
+    assert.deepEqual(await cards(), ["instance 1", "instance 2"]);
     await look(page, "topology");
     await page.locator(".kill").click();
-    await counts(page, { ".orphan": 2 });
+    await counts(page, { ".nobody .orphan": 2 });
+    await marked(page, "orders-count 강제 종료");
     await look(page, "topology-killed");
     await counts(page, { ".orphan": 0, ".store li": 6 });
+    assert.deepEqual(await texts(page, ".instance > p:not(:empty)"), ["instance 1태스크 4개"], "one card holds all tasks");
+    await look(page, "topology-alone");
     await page.locator(".say .go").click();
     await page.locator(".task").filter({ hasText: "instance 2" }).first().waitFor();
   }],
@@ -184,6 +234,7 @@ const SCENES = {
     await look(page, "windows");
   }],
   present: [{ start: "group", query: "&present" }, async (page) => {
+    assert.ok(await page.locator(".shortcuts").isVisible());
     await look(page, "present-first");
     await page.locator(".choose").selectOption("8");
     await reached(page, 1);
@@ -193,6 +244,12 @@ const SCENES = {
     await reached(page, 2);
     await input(page).press("Escape");
     await look(page, "present");
+    const bars = () => Promise.all([".clock", ".timeline", ".panes", ".present"].map((part) => page.locator(part).isVisible()));
+    assert.deepEqual(await bars(), [true, false, false, false], "the goals are the only bar");
+    await page.locator(".remote button").click();
+    await page.locator(".timeline").waitFor();
+    assert.deepEqual(await bars(), [true, true, true, true]);
+    await look(page, "present-more");
   }],
 };
 
