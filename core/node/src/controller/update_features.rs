@@ -120,6 +120,9 @@ fn update_feature(
                 .to_owned(),
         );
     }
+    if level > current && upgrade_type != UPGRADE {
+        return refuse("Can't downgrade to a newer version.".to_owned());
+    }
     if level < current && **name == *KRAFT_VERSION {
         return refuse("Can't downgrade the version of this feature.".to_owned());
     }

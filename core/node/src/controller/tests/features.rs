@@ -97,3 +97,15 @@ fn what_changes() {
     assert_eq!(update(&mut world, elr, 1, 1).0, 0);
     assert_eq!(world.image().features().level(elr), 1);
 }
+
+#[test]
+fn a_downgrade_raises_no_level() {
+    let mut world = World::new();
+    let elr = "eligible.leader.replicas.version";
+    assert_eq!(update(&mut world, elr, 0, 2).0, 0);
+    for upgrade_type in [2, 3] {
+        let (code, said) = update(&mut world, elr, 1, upgrade_type);
+        assert!(code == 95 && said.ends_with("Can't downgrade to a newer version."), "{said}");
+    }
+    assert_eq!(world.image().features().level(elr), 0);
+}
