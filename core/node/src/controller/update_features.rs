@@ -18,6 +18,8 @@ use crate::request::ApiError;
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
+/// The first `metadata.version` whose records have eligible leader replicas (4.0-IV1).
+const ELIGIBLE_LEADERS_LEVEL: i16 = 23;
 
 /// What the quorum is, as features have to do with it.
 #[derive(Clone, Debug, Default)]
@@ -47,8 +49,12 @@ pub fn update_features(
 ) -> (FeatureChanges, UpdateFeaturesResponse) {
     let mut changes = FeatureChanges::default();
     let mut results = Vec::new();
+    // Other features depend on the level that holds after the whole request.
+    let asked = request.feature_updates.iter().rfind(|update| *update.feature == *METADATA_VERSION);
+    let metadata_level =
+        asked.map_or(cluster.image.features.level(METADATA_VERSION), |it| it.max_version_level);
     for update in &request.feature_updates {
-        match update_feature(cluster, quorum, update) {
+        match update_feature(cluster, quorum, update, metadata_level) {
             Ok(FeatureChanges { mut records, kraft_version }) => {
                 changes.records.append(&mut records);
                 changes.kraft_version = changes.kraft_version.or(kraft_version);
@@ -82,6 +88,7 @@ fn update_feature(
     cluster: Cluster<'_>,
     quorum: &QuorumFacts,
     update: &FeatureUpdateKey,
+    metadata_level: i16,
 ) -> Result<FeatureChanges, ApiError> {
     let (image, node_id) = (cluster.image, cluster.config.node_id);
     let (name, level) = (&update.feature, update.max_version_level);
@@ -140,6 +147,12 @@ fn update_feature(
     }
     let mut records = Vec::new();
     if **name == *ELIGIBLE_LEADER_REPLICAS_VERSION && level > 0 {
+        if metadata_level < ELIGIBLE_LEADERS_LEVEL {
+            return refuse(format!(
+                "{name} could not be set to {level} because it depends on {METADATA_VERSION} level \
+                 {ELIGIBLE_LEADERS_LEVEL}"
+            ));
+        }
         records = min_isr_of_the_cluster(cluster);
     }
     records.push(FeatureLevelRecord { name: name.detached(), feature_level: level }.into());

@@ -1,7 +1,9 @@
 //! UpdateFeatures.
 
 use ottla_protocol::messages::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_protocol::records::metadata::FeatureLevelRecord;
 
+use super::house::House;
 use super::*;
 
 fn update(world: &mut World, feature: &str, max_version_level: i16, upgrade_type: i8) -> (i16, String) {
@@ -108,4 +110,30 @@ fn a_downgrade_raises_no_level() {
         assert!(code == 95 && said.ends_with("Can't downgrade to a newer version."), "{said}");
     }
     assert_eq!(world.image().features().level(elr), 0);
+}
+
+#[test]
+fn eligible_leader_replicas_need_a_metadata_version_that_stores_them() {
+    let mut house = House::with(&[], false);
+    house.write(vec![FeatureLevelRecord { name: "metadata.version".into(), feature_level: 22 }.into()]);
+    let mut upgrade = |levels: &[(&str, i16)]| {
+        let updates = levels.iter().map(|&(feature, max_version_level)| FeatureUpdateKey {
+            feature: feature.into(),
+            max_version_level,
+            upgrade_type: 1,
+            ..FeatureUpdateKey::default()
+        });
+        let request =
+            UpdateFeaturesRequest { feature_updates: updates.collect(), ..UpdateFeaturesRequest::default() };
+        match house.ask(ControllerRequest::UpdateFeatures(request)) {
+            ControllerResponse::UpdateFeatures(response) => {
+                response.error_message.map(String::from).unwrap_or_default()
+            }
+            other => panic!("{other:?}"),
+        }
+    };
+    let elr = ("eligible.leader.replicas.version", 1);
+    let said = upgrade(&[elr]);
+    assert!(said.ends_with("because it depends on metadata.version level 23"), "{said}");
+    assert_eq!(upgrade(&[elr, ("metadata.version", 23)]), "");
 }
