@@ -77,6 +77,9 @@ struct Queue {
 impl Verifications {
     /// A marker was appended: an answer on its way may speak of the transaction that it ended.
     pub(super) fn ended(&mut self, partition: TopicIdPartition, end: TxnEnd) {
+        // The log knows the producer now. Once it has forgotten it, any sequence is a first one.
+        let producer = Producer { id: end.producer_id, epoch: end.producer_epoch };
+        self.first_sequences.remove(&(producer, partition));
         // A marker with an epoch of its own makes the log refuse such a write.
         if i16::from(end.transaction_version) < EPOCH_BUMP_VERSION
             && let Some(queue) = self.queues.get_mut(&end.producer_id)
@@ -288,5 +291,26 @@ impl Dialect {
             ),
             _ => ProduceError::of(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_log::record::EndTxnMarker;
+    use ottla_protocol::Uuid;
+
+    use super::{Producer, TopicIdPartition, TxnEnd, Verifications};
+
+    #[test]
+    fn a_first_sequence_does_not_outlive_its_transaction() {
+        let producer = Producer { id: 7, epoch: 3 };
+        let [ended, other] =
+            [0, 1].map(|partition| TopicIdPartition { topic_id: Uuid::from_u128(100), partition });
+        let first_sequences = [((producer, ended), 0), ((producer, other), 0)].into();
+        let mut verifications = Verifications { first_sequences, ..Verifications::default() };
+        let marker = EndTxnMarker { is_commit: true, coordinator_epoch: 0 };
+        verifications
+            .ended(ended, TxnEnd { producer_id: 7, producer_epoch: 3, marker, transaction_version: 0 });
+        assert_eq!(verifications.first_sequences.into_keys().collect::<Vec<_>>(), [(producer, other)]);
     }
 }
