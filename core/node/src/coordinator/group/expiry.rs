@@ -11,6 +11,7 @@ use super::record::GroupRecord;
 use super::state::GroupState;
 use super::timers::Timer;
 use super::{Cx, Decided, GroupCoordinator, GroupKind, ModernGroup, Undo};
+use crate::metadata::MetadataImage;
 
 /// Tombstones in one write; a sweep that needs more goes on with another.
 const TOMBSTONES_MAX: usize = 1_000;
@@ -69,7 +70,8 @@ impl GroupCoordinator {
                 self.topic_sweep = Sweep::default();
                 return self.swept(records);
             };
-            if !delete_topics(cx.tip, &id, &self.topic_sweep.deleted_topics, &mut records) {
+            let image = &self.cluster.published.image;
+            if !delete_topics(cx.tip, image, &id, &self.topic_sweep.deleted_topics, &mut records) {
                 break;
             }
             if let Some(group) = cx.tip.modern_group(&id).filter(|group| group.kind == GroupKind::Share) {
@@ -212,6 +214,7 @@ impl Base {
 /// finished.
 fn delete_topics(
     state: &GroupState,
+    image: &MetadataImage,
     group: &Str,
     topics: &BTreeSet<Str>,
     records: &mut Vec<GroupRecord>,
@@ -220,8 +223,10 @@ fn delete_topics(
     let pending = state.transactional_offsets().filter_map(|offsets| offsets.of_group(group));
     let mut gone = BTreeSet::new();
     for offsets in committed.into_iter().chain(pending) {
-        for (topic, partition, _) in partitions(offsets).filter(|(topic, ..)| topics.contains(*topic)) {
-            if !gone.insert((topic.clone(), partition)) {
+        for (topic, partition, offset) in partitions(offsets).filter(|(topic, ..)| topics.contains(*topic)) {
+            // A sweep may be late, and the name may belong to a new topic by then.
+            let is_of_successor = image.topic(topic).is_some_and(|it| it.id == offset.topic_id);
+            if is_of_successor || !gone.insert((topic.clone(), partition)) {
                 continue;
             }
             if records.len() >= TOMBSTONES_MAX {

@@ -6,7 +6,7 @@ use ottla_protocol::records::metadata::AccessControlEntryRecord;
 use super::*;
 use crate::authorizer::Operation;
 use crate::config::{BrokerConfig, file_settings};
-use crate::coordinator::group::tests::harness::{Log, Member, replayed};
+use crate::coordinator::group::tests::harness::{Log, Member, commit_request, replayed};
 use crate::coordinator::group::{GroupConfig, GroupCoordinator};
 use crate::metadata::acls::LITERAL;
 
@@ -63,6 +63,20 @@ fn an_empty_group_goes_with_its_last_offset() {
     assert_eq!((house.group().state(), house.committed(GROUP, "t")), ("Empty", 7));
     house.pass(2 * 24 * 3_600_000);
     assert_eq!(replayed(&house.log), Default::default());
+}
+
+#[test]
+fn a_late_sweep_spares_the_offsets_of_a_new_topic_with_the_same_name() {
+    let mut house = House::new().with_topic(1);
+    for (group, topic_id) in [("old", Uuid::from_u128(99)), ("new", T)] {
+        let mut request = commit_request(&Member { group, ..Member::new() }, "t", 7);
+        request.topics[0].topic_id = topic_id;
+        assert_eq!(house.commit_with(request, 9), ErrorCode::None);
+    }
+    let instant = now(house.now_ms).monotonic;
+    house.runtime.coordinator_mut().topics_deleted(instant, [Str::from("t")]);
+    house.pass(0);
+    assert_eq!((house.committed("old", "t"), house.committed("new", "t")), (-1, 7));
 }
 
 #[test]
