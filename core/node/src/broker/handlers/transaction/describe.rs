@@ -11,10 +11,10 @@ use ottla_protocol::messages::{
     ListTransactionsResponse,
 };
 use ottla_protocol::{ErrorCode, Str};
-use regex_lite::Regex;
 
 use super::{Checked, Env};
 use crate::broker::internal_topics::TRANSACTION_TOPIC;
+use crate::coordinator::group::topic_regex;
 use crate::coordinator::transaction::{
     Transaction, TransactionRequest, TransactionResponse, TransactionState,
 };
@@ -69,7 +69,7 @@ pub fn listed(
     let refusal =
         |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
     let pattern = asked.transactional_id_pattern.as_ref().filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose() else {
+    let Ok(pattern) = pattern.map(|pattern| topic_regex(pattern)).transpose() else {
         return refusal(ErrorCode::InvalidRegularExpression);
     };
     let states: BTreeSet<&str> = asked.state_filters.iter().map(|name| &**name).collect();
@@ -102,4 +102,21 @@ pub fn listed(
     let unknown = states.iter().filter(|name| !TransactionState::is_name(name));
     let unknown_state_filters = unknown.map(|name| Str::from(*name)).collect();
     ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ErrorCode, ListTransactionsRequest, listed};
+
+    #[test]
+    fn a_pattern_has_the_syntax_of_re2() {
+        let codes = [r"\Qshop.eu\E-.*", "a)(b"].map(|pattern| {
+            let asked = ListTransactionsRequest {
+                transactional_id_pattern: Some(pattern.into()),
+                ..Default::default()
+            };
+            listed(&asked, 0, Vec::new()).error_code
+        });
+        assert_eq!(codes, [0, ErrorCode::InvalidRegularExpression.code()]);
+    }
 }
