@@ -83,6 +83,23 @@ impl LegacyError {
 /// Reads all whole messages of `bytes`, or the one wrapper; a cut last one is left out. Checksums
 /// are checked.
 pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
+    read_set(bytes, Inner::SameFormat, compressors)
+}
+
+/// [`message_set`] for an entry of a log. An early cleaner of Kafka's could put messages into
+/// a wrapper of the other format (KAFKA-4298).
+pub(super) fn stored_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
+    read_set(bytes, Inner::EitherFormat, compressors)
+}
+
+/// The messages that a wrapper may hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Inner {
+    SameFormat,
+    EitherFormat,
+}
+
+fn read_set(bytes: &Bytes, allowed: Inner, compressors: &Compressors) -> Result<MessageSet, LegacyError> {
     let mut set = MessageSet::default();
     let (mut rest, mut magic) = (bytes.clone(), None);
     while let Some(message) = Message::read(&rest)? {
@@ -103,7 +120,7 @@ pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSe
         if compression == CompressionType::None {
             set.records.push(message.record());
         } else {
-            open_wrapper(&message, compression, compressors, &mut set.records)?;
+            open_wrapper(&message, compression, allowed, compressors, &mut set.records)?;
         }
     }
     Ok(set)
@@ -112,6 +129,7 @@ pub fn message_set(bytes: &Bytes, compressors: &Compressors) -> Result<MessageSe
 fn open_wrapper(
     wrapper: &Message,
     compression: CompressionType,
+    allowed: Inner,
     compressors: &Compressors,
     records: &mut Vec<LegacyRecord>,
 ) -> Result<(), LegacyError> {
@@ -126,7 +144,8 @@ fn open_wrapper(
         if message.compression()? != CompressionType::None {
             return Err(LegacyError::NestedTooDeep);
         }
-        if message.magic != wrapper.magic || records.len() == WRAPPED_MAX {
+        let is_foreign = allowed == Inner::SameFormat && message.magic != wrapper.magic;
+        if is_foreign || records.len() == WRAPPED_MAX {
             return Err(LegacyError::InvalidWrapper);
         }
         let mut record = message.record();

@@ -88,7 +88,7 @@ impl Batch {
 /// One message, or one wrapper, as a batch with the same offsets, timestamps and codec.
 fn convert(message: &Bytes) -> Option<Batch> {
     let compressors = Compressors::default();
-    let set = legacy::message_set(message, &compressors).ok()?;
+    let set = legacy::stored_set(message, &compressors).ok()?;
     let (first, last) = (set.records.first()?, set.records.last()?);
     let rises = first.offset >= 0 && set.records.is_sorted_by(|one, next| one.offset < next.offset);
     if !rises || last.offset.checked_sub(first.offset)? > i32::MAX.into() {
@@ -127,8 +127,10 @@ pub fn up_convert(log: &[u8]) -> Result<Option<Vec<u8>>, BatchError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 mod tests {
+    use super::super::CompressionType;
     use super::super::tests::fixture;
     use super::*;
+    use crate::crc::{CrcAlgorithm, checksum};
 
     #[test]
     fn kafkas_messages_read_as_batches_of_the_same_records() {
@@ -159,5 +161,30 @@ mod tests {
         batch[14..].fill(0);
         assert_eq!(BatchHeader::read_stored(&batch), Err(BatchError::UnsupportedMagic { magic: 0 }));
         assert_eq!(up_convert(&batch), Err(BatchError::UnsupportedMagic { magic: 0 }));
+    }
+
+    #[test]
+    fn a_stored_wrapper_may_hold_messages_of_the_other_format() {
+        let compressors = Compressors::default();
+        for (magic, inner) in [(0_u8, "v1-none"), (1, "v0-none")] {
+            let mut packed = Vec::new();
+            compressors.compress(CompressionType::Gzip.into(), &fixture(inner), &mut packed);
+            let mut body = vec![magic, 1];
+            if magic == 1 {
+                body.extend(NO_TIMESTAMP.to_be_bytes());
+            }
+            body.extend((-1_i32).to_be_bytes());
+            body.extend((packed.len() as i32).to_be_bytes());
+            body.extend(packed);
+            let mut wrapper = 23_i64.to_be_bytes().to_vec();
+            wrapper.extend((body.len() as i32 + 4).to_be_bytes());
+            wrapper.extend((checksum(CrcAlgorithm::Crc32IsoHdlc, &body) as u32).to_be_bytes());
+            wrapper.extend(body);
+            let wrapper = Bytes::from(wrapper);
+            let (batch, _) = Batch::read_stored(&wrapper).unwrap();
+            let offsets = batch.records(&compressors).unwrap().map(|record| record.unwrap().offset);
+            assert!(offsets.eq(20_i64..24), "{inner}");
+            assert_eq!(legacy::message_set(&wrapper, &compressors), Err(legacy::LegacyError::InvalidWrapper));
+        }
     }
 }
