@@ -41,7 +41,8 @@ pub fn down_convert(
                 let wrapper = wrapped(magic, batch.timestamp_type(), record, compressors);
                 set = if wrapper.len() <= bytes_max { wrapper } else { set };
             }
-            return Ok(set.into());
+            // The message that did not fit may be huge, and its room is given back.
+            return Ok(set.into_boxed_slice().into());
         }
     }
     Ok(set.into())
@@ -145,5 +146,12 @@ mod tests {
         let set = legacy::message_set(&converted(&log, 1, 0, usize::MAX), &Compressors::default()).unwrap();
         assert_eq!((set.timestamp_type, set.records.len()), (TimestampType::LogAppendTime, 4));
         assert!(set.records.iter().all(|record| record.timestamp == set.records[0].timestamp));
+    }
+
+    #[test]
+    fn a_message_that_is_left_out_holds_no_memory() {
+        let set = converted(&log(CompressionType::Gzip), 1, 20, fixture("v1-none").len() - 1);
+        let len = set.len();
+        assert_eq!(Vec::<u8>::from(set).capacity(), len);
     }
 }

@@ -42,11 +42,16 @@ pub fn down_convert_all<S: LogStore>(
             }
         }
         if version < WHOLE_VERSION {
-            set.truncate(limit);
+            set = cut_off(set, limit);
         }
         bytes_max = bytes_max.saturating_sub(set.len());
         answer.records = Records::Bytes(set);
     }
+}
+
+/// The first `limit` bytes, copied: a view of them would keep all of a huge message in memory.
+fn cut_off(set: Bytes, limit: usize) -> Bytes {
+    if set.len() > limit { Bytes::copy_from_slice(&set.slice(..limit)) } else { set }
 }
 
 fn message_set<S: LogStore>(
@@ -63,4 +68,15 @@ fn message_set<S: LogStore>(
     let set = convert(limit.min(share))?;
     // One large record may take more than its share, compressed, rather than be cut off.
     if set.len() > limit && share < limit { convert(limit) } else { Ok(set) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_message_that_is_cut_off_holds_no_memory() {
+        let set = Vec::<u8>::from(cut_off(Bytes::from(vec![7_u8; 1_000]), 10));
+        assert_eq!((set.len(), set.capacity()), (10, 10));
+    }
 }
