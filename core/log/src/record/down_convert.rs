@@ -7,7 +7,7 @@ use super::header::{MAGIC_V0, TimestampType};
 use super::legacy::LOG_APPEND_TIME;
 use super::records::RecordError;
 use super::varint::length_i32;
-use super::{CompressionType, Compressors, Record, batches};
+use super::{BatchError, CompressionType, Compressors, Record, batches};
 use crate::crc::{CrcAlgorithm, checksum};
 
 /// Bytes of a message beside its key and value, at most.
@@ -24,7 +24,15 @@ pub fn down_convert(
     compressors: &Compressors,
 ) -> Result<Bytes, RecordError> {
     let mut set = Vec::new();
-    for batch in batches(log).map_while(Result::ok).filter(|batch| !batch.is_control()) {
+    for batch in batches(log) {
+        let batch = match batch {
+            Ok(batch) if batch.is_control() => continue,
+            Ok(batch) => batch,
+            Err(BatchError::Incomplete { .. }) => break,
+            // An empty answer would have the consumer ask again for ever, without a word.
+            Err(_) if set.is_empty() => return Err(RecordError::Malformed { index: 0 }),
+            Err(_) => break,
+        };
         for record in batch.records(compressors)? {
             let record = record?;
             if record.offset < offset {
@@ -153,5 +161,15 @@ mod tests {
         let set = converted(&log(CompressionType::Gzip), 1, 20, fixture("v1-none").len() - 1);
         let len = set.len();
         assert_eq!(Vec::<u8>::from(set).capacity(), len);
+    }
+
+    #[test]
+    fn a_damaged_message_is_an_error_once_it_is_the_next() {
+        let mut log = fixture("v1-none").to_vec();
+        *log.last_mut().unwrap() ^= 1;
+        let log = Bytes::from(log);
+        let sound = log.len() - 334;
+        assert_eq!(converted(&log, 1, 20, usize::MAX), log.slice(..sound));
+        assert!(down_convert(&log.slice(sound..), 1, 23, usize::MAX, &Compressors::default()).is_err());
     }
 }
