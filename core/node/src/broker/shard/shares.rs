@@ -9,7 +9,7 @@ mod sessions;
 
 use std::collections::VecDeque;
 
-use ottla_base::ids::{ConnectionId, TopicIdPartition};
+use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -22,7 +22,7 @@ use self::sessions::Sessions;
 use super::Shard;
 use super::errands::Errand;
 use crate::broker::courier::EndCall;
-use crate::broker::{Answer, Message};
+use crate::broker::{Answer, Message, ShardEvent};
 use crate::coordinator::Token;
 use crate::coordinator::share::{Operation, ShareKey, ShareState, StateRequest, StateResponse};
 use crate::coordinator::timers::Timers;
@@ -54,6 +54,8 @@ pub enum ShareRequest {
     },
     /// The member's session is closed: its records go to others. Not answered.
     Leave(ShareMember),
+    /// From the first shard: the last session of this group on the broker has ended. Not answered.
+    GroupGone(Str),
     /// For the coordinator beside this partition of `__share_group_state`.
     Coordinate {
         partition: i32,
@@ -83,6 +85,8 @@ struct SharePartition {
     leader_epoch: i32,
     /// The members that fetch here, with their connections.
     members: BTreeMap<Str, ConnectionId>,
+    /// The group has had a session on this broker ever since its last fetch here.
+    has_sessions: bool,
     /// The request of each connection that waits for records.
     waiting: BTreeMap<ConnectionId, u64>,
     /// The read or write under way, and the acknowledgements in it.
@@ -123,6 +127,12 @@ impl Shares {
 }
 
 impl SharePartition {
+    /// A start offset that is not saved yet waits for the next member. Found anew, `latest` would
+    /// skip the records that were written between the two members.
+    fn is_needed(&self) -> bool {
+        !self.members.is_empty() || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
+    }
+
     fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         for (connection, request) in std::mem::take(&mut self.waiting) {
             cx.effects.tell(Message::answer(Token { connection, request }, Answer::ShareNews));
@@ -141,7 +151,11 @@ impl<S: LogStore> Shard<S> {
         match request {
             ShareRequest::Session(member, step) => {
                 let max = self.config.group_share_max_share_sessions.try_into().unwrap_or(0);
+                let closes = step.epoch == SessionStep::CLOSE;
                 let partitions = self.shares.sessions.step(&member, token.connection, step, max);
+                if closes && partitions.is_ok() && !self.shares.sessions.has_group(&member.group) {
+                    self.tell_group_gone(cx, token.connection, &member.group);
+                }
                 cx.effects.tell(Message::answer(token, Answer::ShareSession(partitions)));
             }
             ShareRequest::Acknowledge(ShareMember { group, id }, partition, words) => {
@@ -163,6 +177,7 @@ impl<S: LogStore> Shard<S> {
             ShareRequest::Leave(member) => {
                 self.end_members(cx, |group, id, _| (group, id) == (&member.group, &member.id));
             }
+            ShareRequest::GroupGone(group) => self.end_share_group(cx, &group),
             ShareRequest::Coordinate { partition, request } => {
                 self.coordinate(cx, |it| &mut it.shares, token, partition, request);
             }
@@ -188,11 +203,12 @@ impl<S: LogStore> Shard<S> {
             state_epoch: -1,
             leader_epoch: partition.leader_epoch(),
             members: BTreeMap::new(),
+            has_sessions: true,
             waiting: BTreeMap::new(),
             asked: None,
             unsaved: Vec::new(),
         });
-        share.config = config;
+        (share.config, share.has_sessions) = (config, true);
         share.members.insert(member.clone(), token.connection);
         let acquired = match &mut share.window {
             Some(Ok(window)) if appetite.records > 0 => partition
@@ -260,7 +276,7 @@ impl<S: LogStore> Shard<S> {
                 self.persist(cx, token, StateRequest { key: key.clone(), operation, state });
             }
             // An administrator may now set another start offset, which the next member has to read.
-            None if share.members.is_empty() => _ = self.shares.partitions.remove(key),
+            None if !share.is_needed() => _ = self.shares.partitions.remove(key),
             None => {}
         }
     }
@@ -297,9 +313,29 @@ impl<S: LogStore> Shard<S> {
 
     /// A session ends with the connection that it was opened on.
     pub(super) fn close_share_sessions(&mut self, cx: &mut Cx<'_, S>, closed: ConnectionId) {
-        self.shares.sessions.connection_closed(closed);
+        for group in self.shares.sessions.connection_closed(closed) {
+            self.tell_group_gone(cx, closed, &group);
+        }
         self.shares.partitions.values_mut().for_each(|share| _ = share.waiting.remove(&closed));
         self.end_members(cx, |_, _, connection| connection == closed);
+    }
+
+    fn tell_group_gone(&self, cx: &mut Cx<'_, S>, connection: ConnectionId, group: &Str) {
+        let token = Token { connection, request: 0 };
+        for shard in 0..self.shards {
+            let request = Box::new(ShareRequest::GroupGone(group.clone()));
+            cx.effects.tell(Message::Shard(ShardId(shard), ShardEvent::Share { token, request }));
+        }
+    }
+
+    /// Drops the share-partitions that were kept only for the group's next member.
+    fn end_share_group(&mut self, cx: &mut Cx<'_, S>, group: &Str) {
+        let mut changed = Vec::new();
+        for (key, share) in self.shares.partitions.iter_mut().filter(|(key, _)| key.group == *group) {
+            share.has_sessions = false;
+            changed.push(key.clone());
+        }
+        changed.iter().for_each(|key| self.save_share(cx, key));
     }
 
     /// Releases the records of the members that `is_gone` names by group, id and connection.
@@ -366,4 +402,39 @@ fn for_clients(error: ApiError) -> ApiError {
         _ => ErrorCode::UnknownServerError,
     };
     ApiError { code, ..error }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::group_configs::ShareOffsetReset;
+
+    fn without_members(start_offset: i64, has_sessions: bool) -> SharePartition {
+        let state = ShareState { start_offset, ..ShareState::default() };
+        SharePartition {
+            window: Some(Ok(InFlight::new(&state, 7))),
+            config: ShareGroupConfig {
+                auto_offset_reset: ShareOffsetReset::Latest,
+                delivery_count_limit: 5,
+                is_read_committed: false,
+                partition_max_record_locks: 2_000,
+                record_lock_duration_ms: 30_000,
+                renew_acknowledge_enable: true,
+            },
+            state_epoch: 1,
+            leader_epoch: 0,
+            members: BTreeMap::new(),
+            has_sessions,
+            waiting: BTreeMap::new(),
+            asked: None,
+            unsaved: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn an_unsaved_start_offset_is_kept_while_the_group_has_sessions() {
+        assert!(without_members(-1, true).is_needed());
+        assert!(!without_members(-1, false).is_needed());
+        assert!(!without_members(7, true).is_needed(), "the coordinator has it");
+    }
 }

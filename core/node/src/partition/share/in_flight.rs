@@ -65,6 +65,11 @@ impl InFlight {
         window
     }
 
+    /// Whether the start offset is known only here, because no record was delivered yet.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
     fn end_offset(&self) -> i64 {
         self.runs.last().map_or(self.start_offset, |run| run.offsets.end)
     }

@@ -2,7 +2,7 @@
 
 use ottla_base::ids::{ConnectionId, TopicIdPartition};
 use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, Str};
 
 use super::ShareMember;
 
@@ -69,7 +69,34 @@ impl Sessions {
         Ok(session.partitions.iter().copied().collect())
     }
 
-    pub fn connection_closed(&mut self, connection: ConnectionId) {
-        self.0.retain(|_, session| session.connection != connection);
+    pub fn has_group(&self, group: &Str) -> bool {
+        let first = ShareMember { group: group.clone(), id: Str::default() };
+        self.0.range(first..).next().is_some_and(|(member, _)| member.group == *group)
+    }
+
+    /// The groups that have lost their last session with it.
+    pub fn connection_closed(&mut self, connection: ConnectionId) -> BTreeSet<Str> {
+        let ended = self.0.extract_if(.., |_, session| session.connection == connection);
+        let mut groups: BTreeSet<Str> = ended.map(|(member, _)| member.group).collect();
+        groups.retain(|group| !self.has_group(group));
+        groups
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_gone_with_its_last_session() {
+        let mut sessions = Sessions::default();
+        for (group, id, connection) in [("g", "a", 1), ("g", "b", 2), ("h", "a", 3)] {
+            let member = ShareMember { group: group.into(), id: id.into() };
+            let step = SessionStep { epoch: SessionStep::OPEN, added: Vec::new(), forgotten: Vec::new() };
+            sessions.step(&member, ConnectionId(connection), step, 10).unwrap();
+        }
+        assert_eq!(sessions.connection_closed(ConnectionId(1)), BTreeSet::new());
+        assert_eq!(sessions.connection_closed(ConnectionId(2)), BTreeSet::from([Str::from("g")]));
+        assert!(sessions.has_group(&Str::from("h")));
     }
 }
