@@ -182,3 +182,33 @@ fn a_fetch_session_neither_outlives_a_permission_nor_makes_a_follower() {
         (0, 29)
     );
 }
+
+#[test]
+fn a_share_session_does_not_outlive_a_permission() {
+    use ottla_protocol::messages::ShareFetchRequest;
+    use ottla_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+    let it = Secured::start(Kind::Ottla, "");
+    let acl = "--allow-principal User:bob --operation Read";
+    it.tool("alice", "kafka-topics --create --topic t").ok();
+    it.tool("alice", &format!("kafka-acls --add {acl} --topic t --group g")).ok();
+    let (mut bob, _) = plain_login(it.clear, "bob", "secret");
+    let known = bob.call(&MetadataRequest { topics: None, ..Default::default() }, 12).unwrap().topics;
+    let topic_id = known.iter().find(|topic| topic.name.as_deref() == Some("t")).unwrap().topic_id;
+    let named = || vec![FetchTopic { topic_id, partitions: vec![FetchPartition::default()] }];
+    let mut fetch = |share_session_epoch: i32, topics: Vec<FetchTopic>| -> Vec<i16> {
+        let request = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some("m".into()),
+            share_session_epoch,
+            max_records: 1,
+            topics,
+            ..Default::default()
+        };
+        let answer = bob.call(&request, 1).unwrap();
+        answer.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
+    };
+    assert_eq!(fetch(0, named()), [0]);
+    it.tool("alice", &format!("kafka-acls --remove --force {acl} --topic t")).ok();
+    assert_eq!(fetch(1, Vec::new()), [29]);
+    assert_eq!(fetch(2, named()), [29], "refused once");
+}

@@ -1,6 +1,6 @@
 //! The rules of requests about groups of every kind, and their offsets.
 
-use ottla_base::tree::BTreeMap;
+use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_protocol::messages::*;
 use ottla_protocol::{Str, Uuid};
 
@@ -259,6 +259,18 @@ pub fn share_fetch(check: &mut Check<'_, ShareFetchResponse>, asked: &mut ShareF
         partition.acknowledge_error_code = partition.error_code;
         partition.records = bytes::Bytes::new().into();
     }
+    // The handler refuses the session's partitions too, but has not seen their acknowledgements.
+    let refused: BTreeSet<(Uuid, i32)> = refusals
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index)))
+        .collect();
+    check.amend(move |_, answer| {
+        answer.responses.retain_mut(|topic| {
+            let id = topic.topic_id;
+            topic.partitions.retain(|it| !refused.contains(&(id, it.partition_index)));
+            !topic.partitions.is_empty()
+        });
+    });
     check.add(|it| &mut it.responses, refusals);
     Ok(())
 }

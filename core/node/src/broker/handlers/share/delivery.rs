@@ -11,6 +11,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::responses::{self, Told};
 use super::{Env, Outcome, Resume, Waiting, acknowledgements, tell};
+use crate::authorizer::{Access, Operation, Resource};
 use crate::broker::Answer;
 use crate::broker::fan_out::{FanOut, led_here_by_id};
 use crate::broker::handlers::group_heartbeat::check_enabled;
@@ -137,7 +138,7 @@ impl<S: LogStore> Delivery<S> {
             (Stage::Session(words), Resume::Answer(Answer::ShareSession(session))) => match session {
                 Ok(partitions) => {
                     let words = std::mem::take(words);
-                    self.plan(env, partitions);
+                    self.plan(env, request, partitions);
                     self.acknowledge(env, request, words);
                 }
                 Err(ErrorCode::ShareSessionLimitReached) => self.stage = Stage::NoRoom,
@@ -166,15 +167,16 @@ impl<S: LogStore> Delivery<S> {
     }
 
     /// Another partition is first in each request, so that a busy one does not starve the others.
-    fn plan(&mut self, env: &Env<'_, '_, S>, mut partitions: Vec<TopicIdPartition>) {
+    fn plan(&mut self, env: &Env<'_, '_, S>, request: &Request, mut partitions: Vec<TopicIdPartition>) {
         if self.appetite.records <= 0 || partitions.is_empty() {
             return;
         }
         let first = usize::try_from(self.epoch).unwrap_or(0) % partitions.len();
         partitions.rotate_left(first);
         let mut fan_out = FanOut::over(env.shards);
+        let access = env.access(&request.context);
         for &partition in &partitions {
-            match led_here(env, partition) {
+            match may_read(access, partition).and_then(|()| led_here(env, partition)) {
                 Ok(()) => fan_out.add(partition, partition),
                 Err(error) => self.told.entry(partition).or_default().fetched = Some(Err(error)),
             }
@@ -220,7 +222,7 @@ impl<S: LogStore> Delivery<S> {
                 ShareRequest::Acquire { member: self.member.clone(), config, partitions, appetite },
             );
             self.stage = Stage::Acquiring { next: next + 1 };
-        } else if is_late || self.shards.is_empty() || self.told.values().any(|told| told.fetched.is_some()) {
+        } else if is_late || self.shards.is_empty() || self.told.values().any(Told::ends_wait) {
             for shard in (0..env.shards).filter(|_| self.epoch == SessionStep::CLOSE) {
                 tell(env, request, ShardId(shard), ShareRequest::Leave(self.member.clone()));
             }
@@ -231,6 +233,17 @@ impl<S: LogStore> Delivery<S> {
             self.stage = Stage::Idle;
         }
         Waiting::Delivery(self).wait()
+    }
+}
+
+/// Asked at every ShareFetch for every partition of its session, so that a revoked permission
+/// holds before records are locked.
+fn may_read(access: Access<'_>, id: TopicIdPartition) -> Result<(), ApiError> {
+    match access.image.topic_by_id(id.topic_id) {
+        Some(topic) if !access.allows(Operation::Read, Resource::Topic(&topic.name)) => {
+            Err(ApiError::standard(ErrorCode::TopicAuthorizationFailed))
+        }
+        _ => Ok(()),
     }
 }
 

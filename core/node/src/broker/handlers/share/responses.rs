@@ -31,6 +31,16 @@ impl<S: LogStore> Default for Told<S> {
     }
 }
 
+impl<S: LogStore> Told<S> {
+    /// A forbidden topic stays in the session, and does not cut short the wait for the others.
+    pub fn ends_wait(&self) -> bool {
+        match &self.fetched {
+            Some(Err(error)) => error.code != ErrorCode::TopicAuthorizationFailed,
+            fetched => fetched.is_some(),
+        }
+    }
+}
+
 pub fn refusal<S: LogStore>(request: &Request, error: ErrorCode) -> Outcome<S> {
     respond(request, ShareFetchResponse { error_code: error.code(), ..Default::default() }, Vec::new())
 }
