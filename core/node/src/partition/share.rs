@@ -103,7 +103,8 @@ impl<S: LogStore> Partition<S> {
         };
         let until = cx.now.monotonic.plus_ms(turn.config.record_lock_duration_ms.into());
         let (mut position, mut held, mut ranges) = (at.position, None::<Range<u64>>, Vec::new());
-        let mut wanted = Wanted { records: turn.appetite.records, is_exact: turn.appetite.is_exact };
+        let mut wanted =
+            Wanted { records: turn.appetite.records, is_exact: turn.appetite.is_exact, is_throttled: false };
         while position < at.position.saturating_add(read.size)
             && wanted.records > 0
             && turn.window.available(offset, turn.config).is_some()
@@ -137,6 +138,8 @@ impl<S: LogStore> Partition<S> {
 struct Wanted {
     records: i64,
     is_exact: bool,
+    /// A portion of records that keep coming back was begun.
+    is_throttled: bool,
 }
 
 impl Acquisition<'_> {
@@ -161,7 +164,10 @@ impl Acquisition<'_> {
                     Some((_, last)) if *last == count => wanted.records,
                     Some(_) => 0,
                 };
-                *wanted = Wanted { records: records.min(wanted.records), is_exact: true };
+                *wanted = Wanted { records: records.min(wanted.records), is_exact: true, is_throttled: true };
+            } else if wanted.is_throttled && deliveries == 0 {
+                // Fresh records would lose a delivery beside one that kills its consumer.
+                wanted.records = 0;
             }
             let end = match wanted.is_exact {
                 true => free.end.min(free.start.saturating_add(wanted.records)),
@@ -189,5 +195,40 @@ impl Acquisition<'_> {
         let (deliveries, limit) = (i32::from(deliveries), self.config.delivery_count_limit);
         let halvings = u32::try_from(deliveries - ((limit + 1) / 2).max(2)).ok()? + 1;
         Some(if deliveries + 1 >= limit { 1 } else { neighbours.checked_shr(halvings).unwrap_or(0).max(1) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::share::{ShareState, StateBatch};
+
+    #[test]
+    fn a_portion_is_not_filled_up_with_fresh_records() {
+        let config = ShareGroupConfig {
+            auto_offset_reset: ShareOffsetReset::Latest,
+            delivery_count_limit: 5,
+            is_read_committed: false,
+            partition_max_record_locks: 2_000,
+            record_lock_duration_ms: 30_000,
+            renew_acknowledge_enable: true,
+        };
+        let back = StateBatch {
+            first_offset: 9,
+            last_offset: 9,
+            delivery_state: StateBatch::AVAILABLE,
+            delivery_count: 3,
+        };
+        let state = ShareState { start_offset: 9, batches: vec![back], ..ShareState::default() };
+        let (mut window, member) = (InFlight::new(&state, 0), Str::from("m"));
+        let mut appetite =
+            Appetite { records: 500, bytes: 1_000, min_bytes: 0, is_exact: false, is_first: true };
+        let mut turn =
+            Acquisition { window: &mut window, config: &config, member: &member, appetite: &mut appetite };
+        let mut wanted = Wanted { records: 500, is_exact: false, is_throttled: false };
+        let mut ranges = Vec::new();
+        assert!(turn.take(0..10, Instant(0), &mut wanted, &mut ranges));
+        assert!(!turn.take(10..20, Instant(0), &mut wanted, &mut ranges));
+        assert_eq!(ranges, [(9..10, 4)]);
     }
 }
