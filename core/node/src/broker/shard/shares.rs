@@ -29,7 +29,9 @@ use crate::coordinator::timers::Timers;
 use crate::machine::Cx;
 use crate::metadata::group_configs::ShareGroupConfig;
 use crate::partition::api::DataResponse;
-use crate::partition::share::{Acknowledgements, Acquired, Acquisition, Appetite, InFlight, not_in_flight};
+use crate::partition::share::{
+    AcknowledgeType, Acknowledgements, Acquired, Acquisition, Appetite, InFlight, not_in_flight,
+};
 use crate::request::ApiError;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -237,6 +239,10 @@ impl<S: LogStore> Shard<S> {
     ) {
         let taken = match self.shares.partitions.get_mut(key) {
             Some(SharePartition { window: Some(Ok(window)), config, unsaved, .. }) => {
+                // A member that only renews acquires nothing, which would bring new settings.
+                if words.iter().any(|(_, word)| *word == AcknowledgeType::Renew) {
+                    *config = ShareGroupConfig::of(&self.config, &self.published.image, &key.group);
+                }
                 window.acknowledge(cx.now.monotonic, config, member, words).map(|()| unsaved.push(token))
             }
             _ => Err(not_in_flight()),
@@ -406,8 +412,94 @@ fn for_clients(error: ApiError) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use ottla_base::rng::Rng;
+    use ottla_base::time::Now;
+    use ottla_base::trace::Traces;
+    use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+    use ottla_log::sim_disk::SimDisk;
+    use ottla_protocol::Uuid;
+    use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
+
     use super::*;
+    use crate::broker::log_dirs::LogDirs;
+    use crate::config::BrokerConfig;
+    use crate::machine::{Effects, Machine as _};
     use crate::metadata::group_configs::ShareOffsetReset;
+    use crate::metadata::{MetadataImage, Published};
+    use crate::partition::api::{DataRequest, ProducePart};
+
+    const PARTITION: TopicIdPartition = TopicIdPartition { topic_id: Uuid([7; 16]), partition: 0 };
+
+    fn token() -> Token {
+        Token { connection: ConnectionId(1), request: 1 }
+    }
+
+    fn key() -> ShareKey {
+        ShareKey { partition: PARTITION, group: "g".into() }
+    }
+
+    fn member() -> ShareMember {
+        ShareMember { group: "g".into(), id: "m".into() }
+    }
+
+    /// A shard that leads a partition of one record.
+    fn with_shard(test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
+        let config = Arc::new(BrokerConfig {
+            node_id: 1,
+            ottla_shards: 1,
+            log_dirs: vec!["data".to_owned()],
+            ottla_log_reserve_bytes: 0,
+            ..BrokerConfig::default()
+        });
+        let (mut image, topic_id) = (MetadataImage::default(), PARTITION.topic_id);
+        image.replay(&TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
+        let record = PartitionRecord {
+            partition_id: 0,
+            topic_id,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: 1,
+            leader_epoch: 0,
+            ..PartitionRecord::default()
+        };
+        image.replay(&record.into()).unwrap();
+        let (mut disk, compressors) = (SimDisk::with_directory("data"), Compressors::default());
+        let (mut effects, mut traces) = (Effects::default(), Traces::default());
+        let mut cx: Cx<'_, SimDisk> = Cx {
+            now: Now::default(),
+            store: &mut disk,
+            compressors: &compressors,
+            effects: &mut effects,
+            traces: &mut traces,
+        };
+        let checkpoints = Arc::new(LogDirs::open(&mut cx, &config).unwrap().1);
+        let mut shard: Shard<SimDisk> =
+            Shard::new(ShardId(0), 1, config, Some(checkpoints), Instant(0), Rng::from_seed(1));
+        shard.handle(&mut cx, ShardEvent::Metadata(Published::first(image, 1, 1, 0)));
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.append(0, None, Some(b"job".as_slice()), &[]);
+        let parts = vec![ProducePart { index: 0, partition: PARTITION, records: batch.build(&compressors) }];
+        let request =
+            DataRequest::Produce { version: 9, acks: -1, timeout_ms: 30_000, may_pass_on: true, parts };
+        shard.handle(&mut cx, ShardEvent::Data { token: token(), request });
+        test(&mut shard, &mut cx);
+    }
+
+    fn fetch(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>, config: ShareGroupConfig) {
+        let appetite = Appetite { records: 1, bytes: 1_000, min_bytes: 0, is_exact: false, is_first: true };
+        let request =
+            ShareRequest::Acquire { member: member(), config, partitions: vec![PARTITION], appetite };
+        shard.share(cx, token(), request);
+    }
+
+    /// The coordinator answers the first fetch's read: the group is at offset 0.
+    fn load(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) {
+        let errand = shard.shares.partitions.get(&key()).unwrap().asked.as_ref().unwrap().0;
+        let state = ShareState { start_offset: 0, ..ShareState::default() };
+        shard.share_persisted(cx, errand, StateResponse { key: key(), outcome: Ok(state) });
+    }
 
     fn without_members(start_offset: i64, has_sessions: bool) -> SharePartition {
         let state = ShareState { start_offset, ..ShareState::default() };
@@ -436,5 +528,20 @@ mod tests {
         assert!(without_members(-1, true).is_needed());
         assert!(!without_members(-1, false).is_needed());
         assert!(!without_members(7, true).is_needed(), "the coordinator has it");
+    }
+
+    #[test]
+    fn a_renewal_lasts_as_long_as_the_settings_say_now() {
+        with_shard(|shard, cx| {
+            let earlier =
+                ShareGroupConfig { record_lock_duration_ms: 15_000, ..without_members(0, true).config };
+            fetch(shard, cx, earlier);
+            load(shard, cx);
+            fetch(shard, cx, earlier);
+            assert_eq!(shard.shares.deadline(), Some(Instant(0).plus_ms(15_000)));
+            let words = vec![(0..1, AcknowledgeType::Renew)];
+            shard.share(cx, token(), ShareRequest::Acknowledge(member(), PARTITION, words));
+            assert_eq!(shard.shares.deadline(), Some(Instant(0).plus_ms(30_000)));
+        });
     }
 }
