@@ -308,7 +308,10 @@ impl<S: LogStore> Shard<S> {
             (window, read) => {
                 *window = Some(read.and_then(|state| {
                     share.state_epoch = state.state_epoch;
-                    let reset = partition.reset_offset(cx, share.config.auto_offset_reset);
+                    let reset = match state.start_offset {
+                        ..0 => partition.reset_offset(cx, share.config.auto_offset_reset),
+                        stored => Ok(stored),
+                    };
                     Ok(InFlight::new(&state, reset.map_err(ApiError::standard)?))
                 }));
             }
@@ -418,7 +421,7 @@ mod tests {
     use ottla_base::time::Now;
     use ottla_base::trace::Traces;
     use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
-    use ottla_log::sim_disk::SimDisk;
+    use ottla_log::sim_disk::{SimDisk, Trouble};
     use ottla_protocol::Uuid;
     use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 
@@ -542,6 +545,17 @@ mod tests {
             let words = vec![(0..1, AcknowledgeType::Renew)];
             shard.share(cx, token(), ShareRequest::Acknowledge(member(), PARTITION, words));
             assert_eq!(shard.shares.deadline(), Some(Instant(0).plus_ms(30_000)));
+        });
+    }
+
+    #[test]
+    fn the_log_is_not_searched_for_a_start_offset_that_is_stored() {
+        with_shard(|shard, cx| {
+            let auto_offset_reset = ShareOffsetReset::ByDuration(0);
+            fetch(shard, cx, ShareGroupConfig { auto_offset_reset, ..without_members(0, true).config });
+            cx.store.trouble(0, Some(Trouble::Dead));
+            load(shard, cx);
+            assert!(matches!(shard.shares.partitions.get(&key()).unwrap().window, Some(Ok(_))));
         });
     }
 }
