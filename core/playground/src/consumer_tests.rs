@@ -90,3 +90,30 @@ fn consumer_and_share_groups_are_in_the_picture() {
     let seen = groups.iter().map(|it| (&*it.id, &*it.state, &*it.protocol, it.members[0].partitions.len()));
     assert_eq!(seen.collect::<Vec<_>>(), [("new", "Stable", "uniform", 2), ("queue", "Stable", "share", 2)]);
 }
+
+#[test]
+fn a_running_share_group_gets_a_record_written_between_two_members() {
+    // The seeds give the topics other ids, and so other shards.
+    for seed in 1..=3 {
+        let mut playground = Playground::with_brokers(seed, 1);
+        (1..=2).for_each(|terminal| playground.input(Input::OpenTerminal { terminal }));
+        say(&mut playground, 0, "kafka-server-stop.sh", 10_000);
+        let start = "kafka-server-start.sh -daemon ../config/server-1.properties --override ottla.shards=4";
+        say(&mut playground, 0, start, 20_000);
+        let shards = playground.world.hosts().find_map(|(_, host)| Some(host.node()?.shards.len()));
+        assert_eq!(shards, Some(4), "{:?}", printed(&playground, 0));
+        for topic in ["a", "b"] {
+            say(&mut playground, 0, &format!("kafka-topics.sh --create --topic {topic} {AT}"), 5_000);
+        }
+        let consume =
+            |topic: &str| format!("kafka-console-share-consumer.sh --topic {topic} --group queue {AT}");
+        say(&mut playground, 2, &consume("b"), 15_000);
+        say(&mut playground, 1, &consume("a"), 15_000);
+        playground.input(Input::Interrupt { terminal: 1 });
+        wait(&mut playground, 3_000);
+        say(&mut playground, 0, &format!("kafka-console-producer.sh --topic a {AT}"), 2_000);
+        say(&mut playground, 0, "between", 3_000);
+        say(&mut playground, 1, &consume("a"), 15_000);
+        assert_eq!(count(&playground, 1, "between"), 1, "seed {seed}: {:?}", printed(&playground, 1));
+    }
+}
