@@ -9,7 +9,7 @@ mod sessions;
 
 use std::collections::VecDeque;
 
-use ottla_base::ids::{ConnectionId, TopicIdPartition};
+use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
 use ottla_base::planted::Mutation;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -22,14 +22,16 @@ use self::sessions::Sessions;
 use super::Shard;
 use super::errands::Errand;
 use crate::broker::courier::EndCall;
-use crate::broker::{Answer, Message};
+use crate::broker::{Answer, Message, ShardEvent};
 use crate::coordinator::Token;
 use crate::coordinator::share::{Operation, ShareKey, ShareState, StateRequest, StateResponse};
 use crate::coordinator::timers::Timers;
 use crate::machine::Cx;
 use crate::metadata::group_configs::ShareGroupConfig;
 use crate::partition::api::DataResponse;
-use crate::partition::share::{Acknowledgements, Acquired, Acquisition, Appetite, InFlight, not_in_flight};
+use crate::partition::share::{
+    AcknowledgeType, Acknowledgements, Acquired, Acquisition, Appetite, InFlight, not_in_flight,
+};
 use crate::request::ApiError;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +56,8 @@ pub enum ShareRequest {
     },
     /// The member's session is closed: its records go to others. Not answered.
     Leave(ShareMember),
+    /// From the first shard: the last session of this group on the broker has ended. Not answered.
+    GroupGone(Str),
     /// For the coordinator beside this partition of `__share_group_state`.
     Coordinate {
         partition: i32,
@@ -83,6 +87,8 @@ struct SharePartition {
     leader_epoch: i32,
     /// The members that fetch here, with their connections.
     members: BTreeMap<Str, ConnectionId>,
+    /// The group has had a session on this broker ever since its last fetch here.
+    has_sessions: bool,
     /// The request of each connection that waits for records.
     waiting: BTreeMap<ConnectionId, u64>,
     /// The read or write under way, and the acknowledgements in it.
@@ -123,6 +129,12 @@ impl Shares {
 }
 
 impl SharePartition {
+    /// A start offset that is not saved yet waits for the next member. Found anew, `latest` would
+    /// skip the records that were written between the two members.
+    fn is_needed(&self) -> bool {
+        !self.members.is_empty() || (self.has_sessions && self.window.iter().flatten().any(InFlight::is_new))
+    }
+
     fn wake<S: LogStore>(&mut self, cx: &mut Cx<'_, S>) {
         for (connection, request) in std::mem::take(&mut self.waiting) {
             cx.effects.tell(Message::answer(Token { connection, request }, Answer::ShareNews));
@@ -141,7 +153,11 @@ impl<S: LogStore> Shard<S> {
         match request {
             ShareRequest::Session(member, step) => {
                 let max = self.config.group_share_max_share_sessions.try_into().unwrap_or(0);
+                let closes = step.epoch == SessionStep::CLOSE;
                 let partitions = self.shares.sessions.step(&member, token.connection, step, max);
+                if closes && partitions.is_ok() && !self.shares.sessions.has_group(&member.group) {
+                    self.tell_group_gone(cx, token.connection, &member.group);
+                }
                 cx.effects.tell(Message::answer(token, Answer::ShareSession(partitions)));
             }
             ShareRequest::Acknowledge(ShareMember { group, id }, partition, words) => {
@@ -163,6 +179,7 @@ impl<S: LogStore> Shard<S> {
             ShareRequest::Leave(member) => {
                 self.end_members(cx, |group, id, _| (group, id) == (&member.group, &member.id));
             }
+            ShareRequest::GroupGone(group) => self.end_share_group(cx, &group),
             ShareRequest::Coordinate { partition, request } => {
                 self.coordinate(cx, |it| &mut it.shares, token, partition, request);
             }
@@ -188,11 +205,12 @@ impl<S: LogStore> Shard<S> {
             state_epoch: -1,
             leader_epoch: partition.leader_epoch(),
             members: BTreeMap::new(),
+            has_sessions: true,
             waiting: BTreeMap::new(),
             asked: None,
             unsaved: Vec::new(),
         });
-        share.config = config;
+        (share.config, share.has_sessions) = (config, true);
         share.members.insert(member.clone(), token.connection);
         let acquired = match &mut share.window {
             Some(Ok(window)) if appetite.records > 0 => partition
@@ -221,6 +239,10 @@ impl<S: LogStore> Shard<S> {
     ) {
         let taken = match self.shares.partitions.get_mut(key) {
             Some(SharePartition { window: Some(Ok(window)), config, unsaved, .. }) => {
+                // A member that only renews acquires nothing, which would bring new settings.
+                if words.iter().any(|(_, word)| *word == AcknowledgeType::Renew) {
+                    *config = ShareGroupConfig::of(&self.config, &self.published.image, &key.group);
+                }
                 window.acknowledge(cx.now.monotonic, config, member, words).map(|()| unsaved.push(token))
             }
             _ => Err(not_in_flight()),
@@ -260,7 +282,7 @@ impl<S: LogStore> Shard<S> {
                 self.persist(cx, token, StateRequest { key: key.clone(), operation, state });
             }
             // An administrator may now set another start offset, which the next member has to read.
-            None if share.members.is_empty() => _ = self.shares.partitions.remove(key),
+            None if !share.is_needed() => _ = self.shares.partitions.remove(key),
             None => {}
         }
     }
@@ -286,7 +308,10 @@ impl<S: LogStore> Shard<S> {
             (window, read) => {
                 *window = Some(read.and_then(|state| {
                     share.state_epoch = state.state_epoch;
-                    let reset = partition.reset_offset(cx, share.config.auto_offset_reset);
+                    let reset = match state.start_offset {
+                        ..0 => partition.reset_offset(cx, share.config.auto_offset_reset),
+                        stored => Ok(stored),
+                    };
                     Ok(InFlight::new(&state, reset.map_err(ApiError::standard)?))
                 }));
             }
@@ -297,9 +322,29 @@ impl<S: LogStore> Shard<S> {
 
     /// A session ends with the connection that it was opened on.
     pub(super) fn close_share_sessions(&mut self, cx: &mut Cx<'_, S>, closed: ConnectionId) {
-        self.shares.sessions.connection_closed(closed);
+        for group in self.shares.sessions.connection_closed(closed) {
+            self.tell_group_gone(cx, closed, &group);
+        }
         self.shares.partitions.values_mut().for_each(|share| _ = share.waiting.remove(&closed));
         self.end_members(cx, |_, _, connection| connection == closed);
+    }
+
+    fn tell_group_gone(&self, cx: &mut Cx<'_, S>, connection: ConnectionId, group: &Str) {
+        let token = Token { connection, request: 0 };
+        for shard in 0..self.shards {
+            let request = Box::new(ShareRequest::GroupGone(group.clone()));
+            cx.effects.tell(Message::Shard(ShardId(shard), ShardEvent::Share { token, request }));
+        }
+    }
+
+    /// Drops the share-partitions that were kept only for the group's next member.
+    fn end_share_group(&mut self, cx: &mut Cx<'_, S>, group: &Str) {
+        let mut changed = Vec::new();
+        for (key, share) in self.shares.partitions.iter_mut().filter(|(key, _)| key.group == *group) {
+            share.has_sessions = false;
+            changed.push(key.clone());
+        }
+        changed.iter().for_each(|key| self.save_share(cx, key));
     }
 
     /// Releases the records of the members that `is_gone` names by group, id and connection.
@@ -366,4 +411,151 @@ fn for_clients(error: ApiError) -> ApiError {
         _ => ErrorCode::UnknownServerError,
     };
     ApiError { code, ..error }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_base::rng::Rng;
+    use ottla_base::time::Now;
+    use ottla_base::trace::Traces;
+    use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+    use ottla_log::sim_disk::{SimDisk, Trouble};
+    use ottla_protocol::Uuid;
+    use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
+
+    use super::*;
+    use crate::broker::log_dirs::LogDirs;
+    use crate::config::BrokerConfig;
+    use crate::machine::{Effects, Machine as _};
+    use crate::metadata::group_configs::ShareOffsetReset;
+    use crate::metadata::{MetadataImage, Published};
+    use crate::partition::api::{DataRequest, ProducePart};
+
+    const PARTITION: TopicIdPartition = TopicIdPartition { topic_id: Uuid([7; 16]), partition: 0 };
+
+    fn token() -> Token {
+        Token { connection: ConnectionId(1), request: 1 }
+    }
+
+    fn key() -> ShareKey {
+        ShareKey { partition: PARTITION, group: "g".into() }
+    }
+
+    fn member() -> ShareMember {
+        ShareMember { group: "g".into(), id: "m".into() }
+    }
+
+    /// A shard that leads a partition of one record.
+    fn with_shard(test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
+        let config = Arc::new(BrokerConfig {
+            node_id: 1,
+            ottla_shards: 1,
+            log_dirs: vec!["data".to_owned()],
+            ottla_log_reserve_bytes: 0,
+            ..BrokerConfig::default()
+        });
+        let (mut image, topic_id) = (MetadataImage::default(), PARTITION.topic_id);
+        image.replay(&TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
+        let record = PartitionRecord {
+            partition_id: 0,
+            topic_id,
+            replicas: vec![1],
+            isr: vec![1],
+            leader: 1,
+            leader_epoch: 0,
+            ..PartitionRecord::default()
+        };
+        image.replay(&record.into()).unwrap();
+        let (mut disk, compressors) = (SimDisk::with_directory("data"), Compressors::default());
+        let (mut effects, mut traces) = (Effects::default(), Traces::default());
+        let mut cx: Cx<'_, SimDisk> = Cx {
+            now: Now::default(),
+            store: &mut disk,
+            compressors: &compressors,
+            effects: &mut effects,
+            traces: &mut traces,
+        };
+        let checkpoints = Arc::new(LogDirs::open(&mut cx, &config).unwrap().1);
+        let mut shard: Shard<SimDisk> =
+            Shard::new(ShardId(0), 1, config, Some(checkpoints), Instant(0), Rng::from_seed(1));
+        shard.handle(&mut cx, ShardEvent::Metadata(Published::first(image, 1, 1, 0)));
+        let mut batch = BatchBuilder::new(BatchOptions::default());
+        batch.append(0, None, Some(b"job".as_slice()), &[]);
+        let parts = vec![ProducePart { index: 0, partition: PARTITION, records: batch.build(&compressors) }];
+        let request =
+            DataRequest::Produce { version: 9, acks: -1, timeout_ms: 30_000, may_pass_on: true, parts };
+        shard.handle(&mut cx, ShardEvent::Data { token: token(), request });
+        test(&mut shard, &mut cx);
+    }
+
+    fn fetch(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>, config: ShareGroupConfig) {
+        let appetite = Appetite { records: 1, bytes: 1_000, min_bytes: 0, is_exact: false, is_first: true };
+        let request =
+            ShareRequest::Acquire { member: member(), config, partitions: vec![PARTITION], appetite };
+        shard.share(cx, token(), request);
+    }
+
+    /// The coordinator answers the first fetch's read: the group is at offset 0.
+    fn load(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) {
+        let errand = shard.shares.partitions.get(&key()).unwrap().asked.as_ref().unwrap().0;
+        let state = ShareState { start_offset: 0, ..ShareState::default() };
+        shard.share_persisted(cx, errand, StateResponse { key: key(), outcome: Ok(state) });
+    }
+
+    fn without_members(start_offset: i64, has_sessions: bool) -> SharePartition {
+        let state = ShareState { start_offset, ..ShareState::default() };
+        SharePartition {
+            window: Some(Ok(InFlight::new(&state, 7))),
+            config: ShareGroupConfig {
+                auto_offset_reset: ShareOffsetReset::Latest,
+                delivery_count_limit: 5,
+                is_read_committed: false,
+                partition_max_record_locks: 2_000,
+                record_lock_duration_ms: 30_000,
+                renew_acknowledge_enable: true,
+            },
+            state_epoch: 1,
+            leader_epoch: 0,
+            members: BTreeMap::new(),
+            has_sessions,
+            waiting: BTreeMap::new(),
+            asked: None,
+            unsaved: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn an_unsaved_start_offset_is_kept_while_the_group_has_sessions() {
+        assert!(without_members(-1, true).is_needed());
+        assert!(!without_members(-1, false).is_needed());
+        assert!(!without_members(7, true).is_needed(), "the coordinator has it");
+    }
+
+    #[test]
+    fn a_renewal_lasts_as_long_as_the_settings_say_now() {
+        with_shard(|shard, cx| {
+            let earlier =
+                ShareGroupConfig { record_lock_duration_ms: 15_000, ..without_members(0, true).config };
+            fetch(shard, cx, earlier);
+            load(shard, cx);
+            fetch(shard, cx, earlier);
+            assert_eq!(shard.shares.deadline(), Some(Instant(0).plus_ms(15_000)));
+            let words = vec![(0..1, AcknowledgeType::Renew)];
+            shard.share(cx, token(), ShareRequest::Acknowledge(member(), PARTITION, words));
+            assert_eq!(shard.shares.deadline(), Some(Instant(0).plus_ms(30_000)));
+        });
+    }
+
+    #[test]
+    fn the_log_is_not_searched_for_a_start_offset_that_is_stored() {
+        with_shard(|shard, cx| {
+            let auto_offset_reset = ShareOffsetReset::ByDuration(0);
+            fetch(shard, cx, ShareGroupConfig { auto_offset_reset, ..without_members(0, true).config });
+            cx.store.trouble(0, Some(Trouble::Dead));
+            load(shard, cx);
+            assert!(matches!(shard.shares.partitions.get(&key()).unwrap().window, Some(Ok(_))));
+        });
+    }
 }
