@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_node::config::BrokerConfig;
-use ottla_node::security::jaas::Module;
+use ottla_node::security::jaas::{self, Module};
 use ottla_node::security::oauth::JWKS_URL;
 use ottla_node::security::realm::Realm;
 use ottla_node::security::{Keys, Mechanism};
@@ -169,6 +169,8 @@ fn dialer(config: &BrokerConfig, keys: &Keys, listener: &str, choice: &str) -> R
         keys.set(choice, first, "built-in");
     }
     let file = jaas_file()?;
-    let login = Source::new(&keys, choice, file.of_listener(listener)).unwrap_or_else(Source::Missing);
+    let section = file.of_listener(listener);
+    let login =
+        Source::new(&jaas::of_server(&keys, section), choice, section).unwrap_or_else(Source::Missing);
     Ok(Dialer { tls, login: Some(login) })
 }

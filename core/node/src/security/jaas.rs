@@ -8,6 +8,12 @@ use super::{Keys, Mechanism};
 /// The key of a JAAS line.
 pub const KEY: &str = "sasl.jaas.config";
 
+/// The keys of a listener beside its section of the JAAS file. Kafka's brokers ignore a JAAS line
+/// that names no mechanism, so it counts only where the file has no section.
+pub fn of_server(keys: &Keys, section: &[Module]) -> Keys {
+    if section.is_empty() { keys.clone() } else { keys.without(KEY) }
+}
+
 /// A login module with its options.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Module {

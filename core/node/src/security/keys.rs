@@ -61,6 +61,14 @@ impl Keys {
         keys
     }
 
+    /// The same keys but one.
+    #[must_use]
+    pub fn without(&self, key: &str) -> Self {
+        let mut keys = self.clone();
+        keys.0.remove(key);
+        keys
+    }
+
     /// A value, which may be empty.
     pub fn written(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(|given| given.value.as_str())

@@ -5,6 +5,7 @@ use super::jaas::{self, File, Module};
 use super::realm::Realm;
 use super::scram::{Hello, Scram};
 use super::{Keys, Mechanism, oauth};
+use crate::metadata::MetadataImage;
 
 fn keys(text: &str) -> Keys {
     let mut keys = Keys::default();
@@ -51,6 +52,26 @@ fn a_listeners_own_jaas_comes_before_the_others() {
     for end in 0..text.len() {
         assert!(File::parse("f", &text[..end]).err().is_none_or(|it| !it.contains("scram")));
     }
+}
+
+/// Whether a listener with these JAAS lines and this file takes each `(name, password)` by PLAIN.
+fn takes<const N: usize>(lines: &str, file: &str, logins: [(&str, &str); N]) -> [bool; N] {
+    let keys = keys(&format!("sasl.enabled.mechanisms=PLAIN\n{lines}")).of_listener("OUTER");
+    let file = File::parse("f", file).unwrap();
+    let realm =
+        Realm::new(&keys, file.of_listener("OUTER"), |_| unreachable!("there is no key set")).unwrap();
+    logins.map(|(name, password)| realm.check_password(&MetadataImage::default(), name, password).is_some())
+}
+
+#[test]
+fn a_jaas_line_without_a_mechanism_yields_to_the_file() {
+    let file = "KafkaServer { a.PlainLoginModule required user_kim=new; };";
+    let line = "sasl.jaas.config=a.PlainLoginModule required user_kim=old;";
+    let logins = [("kim", "new"), ("kim", "old")];
+    assert_eq!(takes(line, file, logins), [true, false]);
+    assert_eq!(takes(&format!("listener.name.outer.{line}"), file, logins), [true, false]);
+    assert_eq!(takes(&format!("listener.name.outer.plain.{line}"), file, logins), [false, true]);
+    assert_eq!(takes(line, "", logins), [false, true]);
 }
 
 #[test]
