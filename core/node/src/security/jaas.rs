@@ -32,9 +32,17 @@ impl Module {
             Some(line) => Reader(line).modules().map_err(|sentence| keys.blame(KEY, sentence))?,
             None => section.to_vec(),
         };
+        let mut own = modules.iter().filter(|module| module.class.ends_with(mechanism.login_module()));
         // In Java any module that gives a name and a password serves PLAIN and SCRAM alike.
-        let own = modules.iter().find(|module| module.class.ends_with(mechanism.login_module()));
-        Ok(own.or(modules.first()).cloned())
+        let Some(mut found) = own.next().or(modules.first()).cloned() else { return Ok(None) };
+        // The users of PLAIN may be spread over several modules. The first entry of a name holds.
+        for (name, password) in own.flat_map(|module| module.prefixed("user_")) {
+            let option = format!("user_{name}");
+            if found.option(&option).is_none() {
+                found.options.insert(option, password.to_owned());
+            }
+        }
+        Ok(Some(found))
     }
 
     /// The value of an option.

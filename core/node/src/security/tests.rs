@@ -75,6 +75,15 @@ fn a_jaas_line_without_a_mechanism_yields_to_the_file() {
 }
 
 #[test]
+fn the_users_of_plain_are_those_of_all_its_modules() {
+    let file = "KafkaServer { a.PlainLoginModule required user_kim=one;\n\
+                a.ScramLoginModule required user_park=one;\n\
+                a.PlainLoginModule required user_kim=two user_lee=two; };";
+    let logins = [("kim", "one"), ("kim", "two"), ("lee", "two"), ("park", "one")];
+    assert_eq!(takes("", file, logins), [true, false, true, false]);
+}
+
+#[test]
 fn unsigned_tokens_are_taken_where_jaas_asks_for_them() {
     let keys = keys(
         "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=a required unsecuredLoginStringClaim_sub=kim;",
