@@ -20,6 +20,8 @@ use crate::tls::Connector;
 use crate::{link, links};
 
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// A client's id and secret are encoded before they are joined (RFC 6749, section 2.3.1).
+const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
 const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// Tokens with unknown keys have the provider asked no more often than this.
@@ -122,8 +124,12 @@ impl Tokens {
         let endpoint = Endpoint::new(keys, TOKEN_URL, module)?;
         let given = |key, option| keys.get(&format!("sasl.oauthbearer.{key}")).or(module.option(option));
         let id = given("client.credentials.client.id", "clientId");
+        let encodes = keys.get(URLENCODE).is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+        let written = |text: &str| if encodes { form_encoded(text) } else { text.to_owned() };
         let client = match (id, given("client.credentials.client.secret", "clientSecret"), &endpoint) {
-            (Some(id), Some(secret), _) => BASE64_STANDARD.encode(format!("{id}:{secret}")),
+            (Some(id), Some(secret), _) => {
+                BASE64_STANDARD.encode(format!("{}:{}", written(id), written(secret)))
+            }
             (_, _, Endpoint::File(_)) => String::new(),
             _ => {
                 return Err(keys
@@ -155,6 +161,19 @@ impl Tokens {
         }
         Ok(held.0.clone())
     }
+}
+
+/// As `application/x-www-form-urlencoded` writes a value.
+fn form_encoded(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        match byte {
+            b' ' => encoded.push('+'),
+            _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => encoded.push(char::from(byte)),
+            _ => encoded.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    encoded
 }
 
 impl std::fmt::Debug for Tokens {
@@ -237,7 +256,21 @@ fn body_of(mut rest: &[u8]) -> Option<Result<String, String>> {
 
 #[cfg(test)]
 mod tests {
-    use super::body_of;
+    use super::*;
+
+    #[test]
+    fn a_clients_id_and_secret_are_encoded_on_request() {
+        for (flag, expected) in [("false", "a:b:c+ d-e"), ("true", "a%3Ab:c%2B+d-e")] {
+            let mut keys = Keys::default();
+            keys.set(TOKEN_URL, "http://localhost/token", "f");
+            keys.set("sasl.oauthbearer.client.credentials.client.id", "a:b", "f");
+            keys.set("sasl.oauthbearer.client.credentials.client.secret", "c+ d-e", "f");
+            keys.set(URLENCODE, flag, "f");
+            let headers = Tokens::new(&keys, &Module::default()).unwrap().headers;
+            let line = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(expected));
+            assert!(headers.starts_with(&line), "{flag}");
+        }
+    }
 
     #[test]
     fn answers_come_whole_or_in_chunks() {
