@@ -150,9 +150,14 @@ impl Reader<'_> {
             word.push(match letters.next()? {
                 letter if letter == quote => break,
                 '\\' => match letters.next()? {
+                    'a' => '\u{7}',
+                    'b' => '\u{8}',
+                    'f' => '\u{c}',
                     'n' => '\n',
                     'r' => '\r',
                     't' => '\t',
+                    'v' => '\u{b}',
+                    first @ '0'..='7' => octal(first, &mut letters)?,
                     letter => letter,
                 },
                 letter => letter,
@@ -161,6 +166,19 @@ impl Reader<'_> {
         self.0 = letters.as_str();
         Some(word)
     }
+}
+
+/// An escape of up to three octal digits, and at most 377.
+fn octal(first: char, letters: &mut std::str::Chars<'_>) -> Option<char> {
+    let mut code = first.to_digit(8)?;
+    for _ in 0..2 {
+        match letters.clone().next().and_then(|next| next.to_digit(8)) {
+            Some(digit) if code < 0o40 => code = code * 8 + digit,
+            _ => break,
+        }
+        letters.next();
+    }
+    char::from_u32(code)
 }
 
 impl std::fmt::Debug for Module {

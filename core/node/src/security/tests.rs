@@ -54,6 +54,12 @@ fn a_listeners_own_jaas_comes_before_the_others() {
     }
 }
 
+#[test]
+fn quoted_words_have_the_escapes_of_java() {
+    let file = File::parse("f", r#"A { a required b="\a\b\f\v\1011\477\18\q\\\7"; };"#).unwrap();
+    assert_eq!(file.section("A")[0].option("b"), Some("\u{7}\u{8}\u{c}\u{b}A1'7\u{1}8q\\\u{7}"));
+}
+
 /// Whether a listener with these JAAS lines and this file takes each `(name, password)` by PLAIN.
 fn takes<const N: usize>(lines: &str, file: &str, logins: [(&str, &str); N]) -> [bool; N] {
     let keys = keys(&format!("sasl.enabled.mechanisms=PLAIN\n{lines}")).of_listener("OUTER");
