@@ -9,6 +9,9 @@ use ottla_node::security::{Keys, Mechanism, oauth};
 use crate::identity_provider::{TOKEN_URL, Tokens};
 use crate::process::now_ms;
 
+/// The variables that hold Java's options.
+const OPTIONS: [&str; 3] = ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"];
+
 /// The source of a login's credentials.
 #[derive(Clone, Debug)]
 pub enum Source {
@@ -68,11 +71,27 @@ pub fn jaas_file() -> Result<jaas::File, String> {
     let Some(path) = jaas_path() else { return Ok(jaas::File::default()) };
     let text = crate::text::read(&path)
         .map_err(|error| format!("java.security.auth.login.config={path}: {error}"))?;
-    jaas::File::parse(&path, &text)
+    jaas::File::parse(&path, &text)?.expanded(property).map_err(|sentence| format!("{path}: {sentence}"))
+}
+
+/// A system property of Java: given with `-D`, or one of those that paths are written with.
+fn property(name: &str) -> Option<String> {
+    let prefix = format!("-D{name}=");
+    let given = OPTIONS.into_iter().find_map(|variable| {
+        let options = std::env::var(variable).ok()?;
+        options.split_whitespace().rev().find_map(|it| it.strip_prefix(prefix.as_str())).map(str::to_owned)
+    });
+    given.or_else(|| match name {
+        "/" | "file.separator" => Some("/".to_owned()),
+        "user.dir" => Some(std::env::current_dir().ok()?.display().to_string()),
+        "user.home" => std::env::var("HOME").ok(),
+        "user.name" => std::env::var("USER").ok(),
+        _ => None,
+    })
 }
 
 pub fn jaas_path() -> Option<String> {
-    ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"].into_iter().find_map(|variable| {
+    OPTIONS.into_iter().find_map(|variable| {
         let options = std::env::var(variable).ok()?;
         let path = options.rsplit_once("-Djava.security.auth.login.config=")?.1.split_whitespace().next()?;
         Some(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned())

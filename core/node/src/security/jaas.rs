@@ -66,6 +66,18 @@ impl File {
         })
     }
 
+    /// Replaces each `${name}` in the options' values by that property, as Java does in files only.
+    pub fn expanded(mut self, property: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        for (section, modules) in &mut self.0 {
+            for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
+                *value = expand(value, &property).ok_or_else(|| {
+                    format!("an option of {section} has a ${{name}} without a -Dname=value in KAFKA_OPTS")
+                })?;
+            }
+        }
+        Ok(self)
+    }
+
     /// The modules of a section, such as `KafkaClient`.
     pub fn section(&self, name: &str) -> &[Module] {
         self.0.get(name).map_or(&[], Vec::as_slice)
@@ -78,6 +90,24 @@ impl File {
             own => own,
         }
     }
+}
+
+/// `None` if a property is missing, or if nothing is left of the value. `${{…}}` is text.
+fn expand(value: &str, property: &impl Fn(&str) -> Option<String>) -> Option<String> {
+    let (mut expanded, mut rest) = (String::new(), value);
+    while let Some((before, after)) = rest.split_once("${") {
+        let is_text = after.starts_with('{');
+        let Some((name, after)) = after.split_once(if is_text { "}}" } else { "}" }) else { break };
+        if is_text {
+            expanded.push_str(&rest[..rest.len() - after.len()]);
+        } else {
+            expanded.push_str(before);
+            expanded.push_str(&property(name)?);
+        }
+        rest = after;
+    }
+    expanded.push_str(rest);
+    (value.is_empty() || !expanded.is_empty()).then_some(expanded)
 }
 
 /// The text that is not read yet.

@@ -60,6 +60,23 @@ fn quoted_words_have_the_escapes_of_java() {
     assert_eq!(file.section("A")[0].option("b"), Some("\u{7}\u{8}\u{c}\u{b}A1'7\u{1}8q\\\u{7}"));
 }
 
+#[test]
+fn the_values_of_a_jaas_file_may_name_properties() {
+    let password = |written: &str| {
+        let file = File::parse("f", &format!("A {{ a required password=\"{written}\"; }};")).unwrap();
+        let file = file.expanded(|name| match name {
+            "p" => Some("${x}".to_owned()),
+            "empty" => Some(String::new()),
+            _ => None,
+        });
+        file.map(|file| file.section("A")[0].option("password").unwrap().to_owned())
+    };
+    assert_eq!(password("a${p}b${empty}${{p}}$p${p").unwrap(), "a${x}b${{p}}$p${p");
+    assert_eq!(password("").unwrap(), "");
+    assert!(password("${empty}").is_err());
+    assert!(!password("${hunter2}").unwrap_err().contains("hunter2"));
+}
+
 /// Whether a listener with these JAAS lines and this file takes each `(name, password)` by PLAIN.
 fn takes<const N: usize>(lines: &str, file: &str, logins: [(&str, &str); N]) -> [bool; N] {
     let keys = keys(&format!("sasl.enabled.mechanisms=PLAIN\n{lines}")).of_listener("OUTER");
