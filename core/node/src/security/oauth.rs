@@ -74,6 +74,9 @@ impl Validator {
         if time(&claims, "nbf").is_some_and(|first| first.saturating_sub(self.skew_ms) > now) {
             return Err("the token is not valid yet");
         }
+        if !self.is_unsigned() && time(&claims, "iat").is_none() {
+            return Err("the token has no iat");
+        }
         if self.issuer.is_some() && claims.text("iss") != self.issuer.as_deref() {
             return Err("the token's iss is not sasl.oauthbearer.expected.issuer");
         }

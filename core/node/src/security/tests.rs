@@ -1,4 +1,6 @@
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 
 use super::first_user::FirstUser;
 use super::jaas::{self, File, Module};
@@ -118,6 +120,26 @@ fn unsigned_tokens_are_taken_where_jaas_asks_for_them() {
     assert_eq!(user.principal, "User:kim");
     assert_eq!(realm.lifetime_ms(Mechanism::OAuthBearer, &user, 600_000), Some(3_000_000));
     assert_eq!(realm.check_token(&token, 3_630_000), Err("the token has expired"));
+}
+
+#[test]
+fn a_signed_token_says_when_it_was_issued() {
+    #[derive(Debug)]
+    struct Credulous;
+    impl oauth::Signers for Credulous {
+        fn have_signed(&self, _: &str, _: Option<&str>, _: &[u8], _: &[u8]) -> bool {
+            true
+        }
+    }
+    let validator = oauth::Validator::new(&Keys::default(), None, Some(Arc::new(Credulous))).unwrap();
+    let refusal = |more: &str| {
+        let header = BASE64_URL_SAFE_NO_PAD.encode(r#"{"alg":"RS256"}"#);
+        let claims = BASE64_URL_SAFE_NO_PAD.encode(format!(r#"{{"sub":"kim","exp":900{more}}}"#));
+        validator.validate(&format!("{header}.{claims}.AAAA"), 0).err()
+    };
+    assert_eq!(refusal(r#","iat":0"#), None);
+    assert_eq!(refusal(""), Some("the token has no iat"));
+    assert_eq!(refusal(r#","iat":0,"nbf":600"#), Some("the token is not valid yet"));
 }
 
 #[test]
