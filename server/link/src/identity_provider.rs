@@ -20,7 +20,7 @@ use crate::tls::Connector;
 use crate::{link, links};
 
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
-/// A client's id and secret are encoded before they are joined (RFC 6749, section 2.3.1).
+/// A client's id, secret and scope are encoded before they are sent (RFC 6749, section 2.3.1).
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
 const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
@@ -139,7 +139,7 @@ impl Tokens {
         let mut form = "grant_type=client_credentials".to_owned();
         if let Some(scope) = given("scope", "scope") {
             form.push_str("&scope=");
-            form.extend(scope.bytes().map(|byte| format!("%{byte:02X}")));
+            form.push_str(&written(scope.trim()));
         }
         let headers =
             format!("Authorization: Basic {client}\r\nContent-Type: application/x-www-form-urlencoded\r\n");
@@ -269,6 +269,18 @@ mod tests {
             let headers = Tokens::new(&keys, &Module::default()).unwrap().headers;
             let line = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(expected));
             assert!(headers.starts_with(&line), "{flag}");
+        }
+    }
+
+    #[test]
+    fn a_scope_is_encoded_on_request() {
+        for (flag, expected) in [("false", "a%20b:c"), ("true", "a%2520b%3Ac")] {
+            let mut keys = Keys::default();
+            keys.set(TOKEN_URL, "file:token", "f");
+            keys.set("sasl.oauthbearer.scope", "a%20b:c", "f");
+            keys.set(URLENCODE, flag, "f");
+            let form = Tokens::new(&keys, &Module::default()).unwrap().form;
+            assert_eq!(form, format!("grant_type=client_credentials&scope={expected}"));
         }
     }
 
