@@ -39,7 +39,8 @@ pub fn create_acls(
     for creation in &request.creations {
         let outcome = check_creation(creation).map(|()| {
             let acl = entry(creation);
-            let is_known = added.contains(&acl) || image.acls.values().any(|known| *known == acl);
+            let is_known = added.contains(&acl)
+                || image.acl_index.of(acl.resource_type, &acl.resource_name).any(|known| *known == acl);
             if !is_known {
                 records.push(acl.to_record(rng.uuid()).into());
                 added.push(acl);
@@ -192,5 +193,32 @@ fn matches_pattern(pattern_type: i8, name: Option<&Str>, acl: &Acl) -> bool {
         (MATCH, PREFIXED) => name.starts_with(&*acl.resource_name),
         (ANY, _) => *name == acl.resource_name,
         (wanted, own) => wanted == own && *name == acl.resource_name,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_stored_once() {
+        let creation = |(name, resource_pattern_type): (&'static str, i8)| AclCreation {
+            resource_type: 2,
+            resource_name: name.into(),
+            resource_pattern_type,
+            principal: "User:kim".into(),
+            host: "*".into(),
+            operation: 3,
+            permission_type: 3,
+        };
+        let patterns = [("a", PREFIXED), ("*", LITERAL), ("ab", PREFIXED), ("ab", LITERAL)];
+        let (mut image, mut rng) = (MetadataImage::default(), Rng::from_seed(1));
+        for count in 1..=patterns.len() {
+            let request =
+                CreateAclsRequest { creations: patterns.into_iter().take(count).map(creation).collect() };
+            let (records, _) = create_acls(&image, &mut rng, &request);
+            assert_eq!(records.len(), 1);
+            image.replay(&records[0]).unwrap();
+        }
     }
 }
