@@ -91,17 +91,7 @@ impl<'a> Certificate<'a> {
 
     /// The subject as Java writes it (RFC 2253): `CN=alice,OU=shop,C=KR`.
     pub fn distinguished_name(&self) -> Option<String> {
-        let (mut subject, mut parts) = (Der(self.subject), Vec::new());
-        while !subject.0.is_empty() {
-            let (mut set, mut attributes) = (subject.take(SET)?, Vec::new());
-            while !set.0.is_empty() {
-                let (oid, value) = set.identified()?;
-                attributes.push(attribute(&oid, value));
-            }
-            parts.push(attributes.join("+"));
-        }
-        parts.reverse();
-        Some(parts.join(","))
+        written_name(self.subject)
     }
 
     fn extension(&self, oid: &str) -> Option<Der<'a>> {
@@ -111,6 +101,21 @@ impl<'a> Certificate<'a> {
         found.take(BOOLEAN);
         found.take(OCTET_STRING)?.take(SEQUENCE)
     }
+}
+
+/// A subject or an issuer as Java writes it.
+pub fn written_name(name: &[u8]) -> Option<String> {
+    let (mut rest, mut parts) = (Der(name), Vec::new());
+    while !rest.0.is_empty() {
+        let (mut set, mut attributes) = (rest.take(SET)?, Vec::new());
+        while !set.0.is_empty() {
+            let (oid, value) = set.identified()?;
+            attributes.push(attribute(&oid, value));
+        }
+        parts.push(attributes.join("+"));
+    }
+    parts.reverse();
+    Some(parts.join(","))
 }
 
 fn attribute(oid: &str, value: Der<'_>) -> String {

@@ -3,6 +3,7 @@
 
 mod certificate;
 mod der;
+mod offer;
 mod passwords;
 mod principals;
 mod store;
@@ -22,6 +23,7 @@ use tokio::net::TcpStream;
 
 use self::certificate::Certificate;
 use self::der::{Der, SECOND, SEQUENCE};
+use self::offer::Offer;
 use self::principals::Rules;
 use self::store::Store;
 use self::trust::Trust;
@@ -70,7 +72,7 @@ impl Acceptor {
                 builder.with_client_cert_verifier(Arc::new(Trust::new(trusted, &provider, needs_certificate)))
             }
         };
-        let mut config = builder.with_cert_resolver(own);
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
         // A resumed session would outlive its certificate, and Kafka's connections are long.
         (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
         let rules = Rules::parse(keys.get(RULES).unwrap_or("DEFAULT")).map_err(|it| keys.blame(RULES, it))?;
@@ -104,7 +106,7 @@ impl Connector {
         Self::with(keys, None)
     }
 
-    fn with(keys: &Keys, own: Option<Arc<SingleCertAndKey>>) -> Result<Self, String> {
+    fn with(keys: &Keys, own: Option<CertifiedKey>) -> Result<Self, String> {
         let provider = provider(keys)?;
         let checks_host = keys.written("ssl.endpoint.identification.algorithm") != Some("");
         let trust = Trust::new(trusted(keys)?.unwrap_or_else(system_authorities), &provider, checks_host);
@@ -112,7 +114,7 @@ impl Connector {
         let builder = builder.map_err(|error| keys.blame(SUITES, error))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
         Ok(Self(Arc::new(match own {
-            Some(own) => builder.with_client_cert_resolver(own),
+            Some(own) => builder.with_client_cert_resolver(Arc::new(Offer::new(own))),
             None => builder.with_no_client_auth(),
         })))
     }
@@ -163,7 +165,7 @@ fn store<'a>(keys: &Keys, inline: &[&'a str], location: &'a str) -> Result<Optio
 }
 
 /// The private key with its chain of certificates.
-fn identity(keys: &Keys, provider: &CryptoProvider) -> Result<Option<Arc<SingleCertAndKey>>, String> {
+fn identity(keys: &Keys, provider: &CryptoProvider) -> Result<Option<CertifiedKey>, String> {
     let inline = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
     let Some((store, place)) = store(keys, &inline, KEY_STORE)? else { return Ok(None) };
     let passwords =
@@ -185,7 +187,7 @@ fn identity(keys: &Keys, provider: &CryptoProvider) -> Result<Option<Arc<SingleC
         all.clone().find(|(_, it)| it.subject == last.issuer && last.subject != last.issuer)
     });
     let chain = chain.take(all.clone().count()).map(|(bytes, _)| bytes.clone().into()).collect();
-    Ok(Some(Arc::new(CertifiedKey::new(chain, key).into())))
+    Ok(Some(CertifiedKey::new(chain, key)))
 }
 
 /// Java writes an elliptic key without its public point, and ring wants both. This is the key with
