@@ -8,6 +8,12 @@ use super::{Keys, Mechanism};
 /// The key of a JAAS line.
 pub const KEY: &str = "sasl.jaas.config";
 
+/// The keys of a listener beside its section of the JAAS file. Kafka's brokers ignore a JAAS line
+/// that names no mechanism, so it counts only where the file has no section.
+pub fn of_server(keys: &Keys, section: &[Module]) -> Keys {
+    if section.is_empty() { keys.clone() } else { keys.without(KEY) }
+}
+
 /// A login module with its options.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Module {
@@ -26,9 +32,17 @@ impl Module {
             Some(line) => Reader(line).modules().map_err(|sentence| keys.blame(KEY, sentence))?,
             None => section.to_vec(),
         };
+        let mut own = modules.iter().filter(|module| module.class.ends_with(mechanism.login_module()));
         // In Java any module that gives a name and a password serves PLAIN and SCRAM alike.
-        let own = modules.iter().find(|module| module.class.ends_with(mechanism.login_module()));
-        Ok(own.or(modules.first()).cloned())
+        let Some(mut found) = own.next().or(modules.first()).cloned() else { return Ok(None) };
+        // The users of PLAIN may be spread over several modules. The first entry of a name holds.
+        for (name, password) in own.flat_map(|module| module.prefixed("user_")) {
+            let option = format!("user_{name}");
+            if found.option(&option).is_none() {
+                found.options.insert(option, password.to_owned());
+            }
+        }
+        Ok(Some(found))
     }
 
     /// The value of an option.
@@ -52,6 +66,18 @@ impl File {
         })
     }
 
+    /// Replaces each `${name}` in the options' values by that property, as Java does in files only.
+    pub fn expanded(mut self, property: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        for (section, modules) in &mut self.0 {
+            for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
+                *value = expand(value, &property).ok_or_else(|| {
+                    format!("an option of {section} has a ${{name}} without a -Dname=value in KAFKA_OPTS")
+                })?;
+            }
+        }
+        Ok(self)
+    }
+
     /// The modules of a section, such as `KafkaClient`.
     pub fn section(&self, name: &str) -> &[Module] {
         self.0.get(name).map_or(&[], Vec::as_slice)
@@ -64,6 +90,24 @@ impl File {
             own => own,
         }
     }
+}
+
+/// `None` if a property is missing, or if nothing is left of the value. `${{…}}` is text.
+fn expand(value: &str, property: &impl Fn(&str) -> Option<String>) -> Option<String> {
+    let (mut expanded, mut rest) = (String::new(), value);
+    while let Some((before, after)) = rest.split_once("${") {
+        let is_text = after.starts_with('{');
+        let Some((name, after)) = after.split_once(if is_text { "}}" } else { "}" }) else { break };
+        if is_text {
+            expanded.push_str(&rest[..rest.len() - after.len()]);
+        } else {
+            expanded.push_str(before);
+            expanded.push_str(&property(name)?);
+        }
+        rest = after;
+    }
+    expanded.push_str(rest);
+    (value.is_empty() || !expanded.is_empty()).then_some(expanded)
 }
 
 /// The text that is not read yet.
@@ -136,9 +180,14 @@ impl Reader<'_> {
             word.push(match letters.next()? {
                 letter if letter == quote => break,
                 '\\' => match letters.next()? {
+                    'a' => '\u{7}',
+                    'b' => '\u{8}',
+                    'f' => '\u{c}',
                     'n' => '\n',
                     'r' => '\r',
                     't' => '\t',
+                    'v' => '\u{b}',
+                    first @ '0'..='7' => octal(first, &mut letters)?,
                     letter => letter,
                 },
                 letter => letter,
@@ -147,6 +196,19 @@ impl Reader<'_> {
         self.0 = letters.as_str();
         Some(word)
     }
+}
+
+/// An escape of up to three octal digits, and at most 377.
+fn octal(first: char, letters: &mut std::str::Chars<'_>) -> Option<char> {
+    let mut code = first.to_digit(8)?;
+    for _ in 0..2 {
+        match letters.clone().next().and_then(|next| next.to_digit(8)) {
+            Some(digit) if code < 0o40 => code = code * 8 + digit,
+            _ => break,
+        }
+        letters.next();
+    }
+    char::from_u32(code)
 }
 
 impl std::fmt::Debug for Module {

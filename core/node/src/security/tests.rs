@@ -1,10 +1,13 @@
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 
 use super::first_user::FirstUser;
 use super::jaas::{self, File, Module};
 use super::realm::Realm;
 use super::scram::{Hello, Scram};
 use super::{Keys, Mechanism, oauth};
+use crate::metadata::MetadataImage;
 
 fn keys(text: &str) -> Keys {
     let mut keys = Keys::default();
@@ -54,6 +57,58 @@ fn a_listeners_own_jaas_comes_before_the_others() {
 }
 
 #[test]
+fn quoted_words_have_the_escapes_of_java() {
+    let file = File::parse("f", r#"A { a required b="\a\b\f\v\1011\477\18\q\\\7"; };"#).unwrap();
+    assert_eq!(file.section("A")[0].option("b"), Some("\u{7}\u{8}\u{c}\u{b}A1'7\u{1}8q\\\u{7}"));
+}
+
+#[test]
+fn the_values_of_a_jaas_file_may_name_properties() {
+    let password = |written: &str| {
+        let file = File::parse("f", &format!("A {{ a required password=\"{written}\"; }};")).unwrap();
+        let file = file.expanded(|name| match name {
+            "p" => Some("${x}".to_owned()),
+            "empty" => Some(String::new()),
+            _ => None,
+        });
+        file.map(|file| file.section("A")[0].option("password").unwrap().to_owned())
+    };
+    assert_eq!(password("a${p}b${empty}${{p}}$p${p").unwrap(), "a${x}b${{p}}$p${p");
+    assert_eq!(password("").unwrap(), "");
+    assert!(password("${empty}").is_err());
+    assert!(!password("${hunter2}").unwrap_err().contains("hunter2"));
+}
+
+/// Whether a listener with these JAAS lines and this file takes each `(name, password)` by PLAIN.
+fn takes<const N: usize>(lines: &str, file: &str, logins: [(&str, &str); N]) -> [bool; N] {
+    let keys = keys(&format!("sasl.enabled.mechanisms=PLAIN\n{lines}")).of_listener("OUTER");
+    let file = File::parse("f", file).unwrap();
+    let realm =
+        Realm::new(&keys, file.of_listener("OUTER"), |_| unreachable!("there is no key set")).unwrap();
+    logins.map(|(name, password)| realm.check_password(&MetadataImage::default(), name, password).is_some())
+}
+
+#[test]
+fn a_jaas_line_without_a_mechanism_yields_to_the_file() {
+    let file = "KafkaServer { a.PlainLoginModule required user_kim=new; };";
+    let line = "sasl.jaas.config=a.PlainLoginModule required user_kim=old;";
+    let logins = [("kim", "new"), ("kim", "old")];
+    assert_eq!(takes(line, file, logins), [true, false]);
+    assert_eq!(takes(&format!("listener.name.outer.{line}"), file, logins), [true, false]);
+    assert_eq!(takes(&format!("listener.name.outer.plain.{line}"), file, logins), [false, true]);
+    assert_eq!(takes(line, "", logins), [false, true]);
+}
+
+#[test]
+fn the_users_of_plain_are_those_of_all_its_modules() {
+    let file = "KafkaServer { a.PlainLoginModule required user_kim=one;\n\
+                a.ScramLoginModule required user_park=one;\n\
+                a.PlainLoginModule required user_kim=two user_lee=two; };";
+    let logins = [("kim", "one"), ("kim", "two"), ("lee", "two"), ("park", "one")];
+    assert_eq!(takes("", file, logins), [true, false, true, false]);
+}
+
+#[test]
 fn unsigned_tokens_are_taken_where_jaas_asks_for_them() {
     let keys = keys(
         "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.jaas.config=a required unsecuredLoginStringClaim_sub=kim;",
@@ -65,6 +120,26 @@ fn unsigned_tokens_are_taken_where_jaas_asks_for_them() {
     assert_eq!(user.principal, "User:kim");
     assert_eq!(realm.lifetime_ms(Mechanism::OAuthBearer, &user, 600_000), Some(3_000_000));
     assert_eq!(realm.check_token(&token, 3_630_000), Err("the token has expired"));
+}
+
+#[test]
+fn a_signed_token_says_when_it_was_issued() {
+    #[derive(Debug)]
+    struct Credulous;
+    impl oauth::Signers for Credulous {
+        fn have_signed(&self, _: &str, _: Option<&str>, _: &[u8], _: &[u8]) -> bool {
+            true
+        }
+    }
+    let validator = oauth::Validator::new(&Keys::default(), None, Some(Arc::new(Credulous))).unwrap();
+    let refusal = |more: &str| {
+        let header = BASE64_URL_SAFE_NO_PAD.encode(r#"{"alg":"RS256"}"#);
+        let claims = BASE64_URL_SAFE_NO_PAD.encode(format!(r#"{{"sub":"kim","exp":900{more}}}"#));
+        validator.validate(&format!("{header}.{claims}.AAAA"), 0).err()
+    };
+    assert_eq!(refusal(r#","iat":0"#), None);
+    assert_eq!(refusal(""), Some("the token has no iat"));
+    assert_eq!(refusal(r#","iat":0,"nbf":600"#), Some("the token is not valid yet"));
 }
 
 #[test]
