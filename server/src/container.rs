@@ -55,21 +55,20 @@ pub fn run(command: &[String]) -> ExitCode {
         _ => return execute(command),
     };
     let file = command.get(1).map(String::as_str).filter(|file| !file.starts_with('-'));
-    let own = file.map(text::read).and_then(Result::ok).filter(|text| !OWN_FILES.contains(&text.as_str()));
-    let mounted =
-        MOUNTED.iter().filter(|_| own.is_none() && !is_zookeeper).find(|path| Path::new(path).exists());
-    let own = match mounted.map(|path| (path, text::read(path))) {
-        Some((path, Err(error))) => return refuse(&format!("{path}: {error}")),
-        Some((_, Ok(text))) => Some(text),
-        None => own,
+    let mounted: &[&str] = if is_zookeeper { &[] } else { &MOUNTED };
+    let found = match own_file(file, mounted) {
+        Ok(found) => found,
+        Err(sentence) => return refuse(&sentence),
     };
+    let is_mounted = found.as_ref().is_some_and(|(path, _)| Some(*path) != file);
+    let own = found.map(|(_, text)| text);
     own.iter().for_each(|text| variables.lay_over(text));
     let properties = match is_zookeeper {
         true => variables.zookeeper_properties(data_directory().as_deref()),
         false => variables.broker_properties(own.is_some(), data_directory().as_deref()),
     };
     variables.ignored().iter().for_each(|sentence| eprintln!("{sentence}"));
-    let Some(properties) = properties.or(mounted.map(|_| String::new())) else {
+    let Some(properties) = properties.or(is_mounted.then(String::new)) else {
         return if command.is_empty() {
             refuse("USAGE: ottla entrypoint COMMAND...")
         } else {
@@ -84,6 +83,21 @@ pub fn run(command: &[String]) -> ExitCode {
         Err(sentence) => return refuse(&sentence),
     };
     start(&variables, &path, command.get(2..).unwrap_or_default(), is_zookeeper)
+}
+
+/// Path and text of the first file that is not the image's own. Bitnami's directory is a link to
+/// the image's, so the image's file is found among the mounted ones too.
+fn own_file<'a>(named: Option<&'a str>, mounted: &[&'a str]) -> Result<Option<(&'a str, String)>, String> {
+    let mounted = mounted.iter().copied().filter(|path| Path::new(path).exists());
+    for path in named.into_iter().chain(mounted) {
+        match text::read(path) {
+            Ok(text) if OWN_FILES.contains(&text.as_str()) => {}
+            Ok(text) => return Ok(Some((path, text))),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(format!("{path}: cannot be read: {error}")),
+        }
+    }
+    Ok(None)
 }
 
 fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool) -> ExitCode {
@@ -172,4 +186,35 @@ fn execute(command: &[String]) -> ExitCode {
     let error = Command::new(program).args(arguments).exec();
     let _ = refuse(&format!("{program}: {error}"));
     ExitCode::from(if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_file_of_the_user_holds_beneath_the_variables() {
+        let directory = tempfile::tempdir().expect("directory");
+        let paths = ["image", "apache", "bitnami"].map(|name| directory.path().join(name));
+        let [image, apache, bitnami] = paths.each_ref().map(|path| path.to_str().expect("text"));
+        std::fs::write(image, OWN_FILES[0]).expect("written");
+        std::os::unix::fs::symlink(image, bitnami).expect("linked");
+        let mounted = [apache, bitnami];
+        assert_eq!(own_file(Some(image), &mounted), Ok(None));
+
+        std::fs::write(apache, "node.id=2").expect("written");
+        assert_eq!(own_file(Some(image), &mounted), Ok(Some((apache, "node.id=2".to_owned()))));
+        std::fs::write(image, "node.id=3").expect("written");
+        assert_eq!(own_file(Some(image), &mounted), Ok(Some((image, "node.id=3".to_owned()))));
+        assert_eq!(own_file(None, &[bitnami]), Ok(Some((bitnami, "node.id=3".to_owned()))));
+    }
+
+    #[test]
+    fn a_named_file_that_cannot_be_read_is_not_passed_over() {
+        // Docker mounts a directory where the file of the host is missing.
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().to_str().expect("text");
+        assert!(own_file(Some(path), &[]).expect_err("a directory").starts_with(path));
+        assert_eq!(own_file(Some(format!("{path}/nowhere").as_str()), &[]), Ok(None));
+    }
 }
