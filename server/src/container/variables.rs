@@ -313,14 +313,18 @@ impl Variables {
         if settings.is_empty() && self.servers().is_empty() {
             return None;
         }
+        settings.extend(self.servers());
+        let has_port = settings.iter().chain(&self.in_file).any(|(key, value)| {
+            key == "secureClientPort" || key.starts_with("server.") && value.contains(';')
+        });
         for (key, value) in
             [("clientPort", "2181"), ("maxClientCnxns", "0"), ("dataDir", data.unwrap_or(DATA))]
         {
-            if key != "clientPort" || !settings.contains_key("secureClientPort") {
+            let is_told = self.in_file.contains_key(key) || key == "clientPort" && has_port;
+            if !is_told {
                 settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
             }
         }
-        settings.extend(self.servers());
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
     }
 
@@ -499,5 +503,15 @@ mod tests {
         );
         assert_eq!((it.first_voters(), &*it.own_address()), (None, "localhost:9092"));
         assert_eq!(it.broker_properties(true, None).unwrap().lines().count(), 1);
+    }
+
+    #[test]
+    fn defaults_of_a_zookeeper_give_way_to_its_file_and_its_servers() {
+        let mut one = variables(&[("ZOOKEEPER_TICK_TIME", "2000")]);
+        one.lay_over("dataDir=/mine\nclientPort=2182\nmaxClientCnxns=9");
+        assert_eq!(one.zookeeper_properties(None).as_deref(), Some("tickTime=2000\n"));
+        let several = variables(&[("ZOO_MY_ID", "1"), ("ZOO_SERVERS", "server.1=a:2888:3888;2182")]);
+        let properties = several.zookeeper_properties(None).unwrap_or_default();
+        assert!(properties.contains(";2182") && !properties.contains("clientPort"), "{properties}");
     }
 }
