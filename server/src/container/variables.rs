@@ -182,14 +182,13 @@ impl Variables {
             settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
         };
         if !has_file {
-            add("log.dirs", data.unwrap_or(DATA));
+            if !self.settings.contains_key("log.dir") {
+                add("log.dirs", data.unwrap_or(DATA));
+            }
             add("ottla.http.listeners", "0.0.0.0:8080");
             if self.begins_with_kafkas_file() {
                 ONE_BROKER.iter().for_each(|(key, value)| add(key, value));
             }
-        }
-        if settings.contains_key("log.dir") {
-            settings.remove("log.dirs");
         }
         Some(settings.iter().map(|(key, value)| property_line(key, value)).collect())
     }
@@ -513,5 +512,12 @@ mod tests {
         let several = variables(&[("ZOO_MY_ID", "1"), ("ZOO_SERVERS", "server.1=a:2888:3888;2182")]);
         let properties = several.zookeeper_properties(None).unwrap_or_default();
         assert!(properties.contains(";2182") && !properties.contains("clientPort"), "{properties}");
+    }
+
+    #[test]
+    fn log_dirs_count_for_more_than_log_dir() {
+        assert!(!broker(&[("KAFKA_LOG_DIR", "/logs")]).contains("log.dirs"));
+        let both = broker(&[("KAFKA_LOG_DIR", "/logs"), ("KAFKA_LOG_DIRS", "/volume")]);
+        assert!(both.contains("log.dirs=/volume\n"), "{both}");
     }
 }
