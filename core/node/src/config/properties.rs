@@ -49,6 +49,11 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
             }
         }
         let (key, value) = split(&logical);
+        // Every key would be unknown, and the defaults would hold in place of the file.
+        if key.trim_end_matches('\0').contains('\0') {
+            let reason = "a key has zero bytes, as in UTF-16 or UTF-32: save the file as UTF-8";
+            return Err(PropertiesError { line, reason });
+        }
         let unescape = |text| unescape(text).map_err(|reason| PropertiesError { line, reason });
         properties.push(Property { key: unescape(key)?, value: unescape(value)?, line });
     }
@@ -208,5 +213,13 @@ mod tests {
         for text in ["a=1\nb=\\u12", "a=1\nb=\\u+123", "a=1\nb=\\ud800", "a=1\nb=\\u00é"] {
             assert_eq!(parse_properties(text).unwrap_err().line, 2, "{text:?}");
         }
+    }
+
+    #[test]
+    fn wide_characters_without_a_mark_are_refused() {
+        for text in ["#\0\n\0a\0=\0b\0", "\0#\0\n\0a\0=\0b", "a\0\0\0b\0\0\0=\0\0\0"] {
+            assert!(parse_properties(text).unwrap_err().reason.contains("UTF-8"), "{text:?}");
+        }
+        assert!(parse_properties("a=b\n\0\0\0").is_ok());
     }
 }
