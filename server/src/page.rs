@@ -17,10 +17,8 @@ static EMBEDDED: LazyLock<Vec<(&str, File)>> = LazyLock::new(|| {
 
 /// Where a binary without the page finds it. A folder `dist` of the working directory may be
 /// anybody's: only a debug build, which is one of this repository's, takes it unasked.
-static FOLDER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    let named = env::var_os("OTTLA_PAGE").map(PathBuf::from);
-    named.or_else(|| cfg!(debug_assertions).then(|| PathBuf::from("dist")))
-});
+static FOLDER: LazyLock<Option<PathBuf>> =
+    LazyLock::new(|| folder_of(env::var_os("OTTLA_PAGE").map(PathBuf::from), cfg!(debug_assertions)));
 
 /// In the page's folder while it is being built: how far that is.
 const BUILDING: &str = "building.txt";
@@ -91,6 +89,10 @@ fn answer(asked: &HeaderMap, path: &str, file: File, is_compressed: bool) -> Res
 fn listed(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).map(str::trim)
+}
+
+fn folder_of(named: Option<PathBuf>, is_debug_build: bool) -> Option<PathBuf> {
+    named.or_else(|| is_debug_build.then(|| PathBuf::from("dist")))
 }
 
 async fn find(path: &str) -> Option<File> {
@@ -214,5 +216,12 @@ mod tests {
         let body = to_bytes(response.into_body(), 4_096).await.expect("a body");
         let text = String::from_utf8(body.to_vec()).expect("text");
         assert!(text.contains("1 of 3: &lt;compiling>"), "{text}");
+    }
+
+    #[test]
+    fn a_release_serves_no_folder_unasked() {
+        assert_eq!(folder_of(None, false), None);
+        assert_eq!(folder_of(None, true), Some(PathBuf::from("dist")));
+        assert_eq!(folder_of(Some(PathBuf::from("mine")), false), Some(PathBuf::from("mine")));
     }
 }
