@@ -11,10 +11,10 @@ use crate::text;
 const KEY: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
-/// The core warns of these keys, since it reads neither files nor the environment.
+/// The keys of each provider have no row in the core's table, so the core calls them unknown.
 pub fn have_heeded(notice: &Notice) -> bool {
-    matches!(notice, Notice::UnknownKey { name, .. } | Notice::WithoutEffect { name, .. }
-        if name.strip_prefix(KEY).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')))
+    matches!(notice, Notice::UnknownKey { name, .. }
+        if name.strip_prefix(KEY).is_some_and(|rest| rest.starts_with('.')))
 }
 
 /// Those that a file names.
@@ -229,5 +229,11 @@ mod tests {
             _ => None,
         };
         assert!(Providers::of(other).expect_err("unknown").contains("com.example.Vault"));
+    }
+
+    #[test]
+    fn the_table_of_keys_calls_providers_honoured() {
+        let row = ottla_node::config::key(ottla_node::config::Scope::Broker, KEY).expect("a key");
+        assert_eq!(row.status, ottla_node::config::Status::Honoured);
     }
 }

@@ -453,6 +453,7 @@ mod tests {
             "advertised.listeners",
             "authorizer.class.name",
             "broker.id",
+            "config.providers",
             "controller.listener.names",
             "controller.quorum.bootstrap.servers",
             "controller.quorum.voters",

@@ -7,8 +7,8 @@ keys! { KEYS: Broker, internal = false;
     "alter.config.policy.class.name" Class = null, Any, Low, ReadOnly, NotBuilt;
     /// Whether a topic comes into being when a client first asks for it.
     "auto.create.topics.enable" Boolean = "true", Any, High, ReadOnly, Honoured;
-    /// Names of plugins that fill in values from elsewhere.
-    "config.providers" List = "", Distinct, Low, ClusterWide, Ignored(JVM);
+    /// Providers that fill in values from variables and files when the server reads its own file.
+    "config.providers" List = "", Distinct, Low, ClusterWide, Honoured;
     /// Plugin that may veto new topics.
     "create.topic.policy.class.name" Class = null, Any, Low, ReadOnly, NotBuilt;
     /// Whether topics can be deleted.
