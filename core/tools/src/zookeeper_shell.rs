@@ -38,6 +38,8 @@ pub struct ZooKeeperShell {
     /// The command of the arguments, after which it ends.
     only: Option<Vec<String>>,
     typed: VecDeque<String>,
+    /// The lines that were run, the current one last.
+    history: Vec<String>,
     is_at_end: bool,
     /// When the server has to have answered, or wants to hear something.
     wakes: Option<Instant>,
@@ -70,6 +72,7 @@ impl ZooKeeperShell {
             phase: Phase::Connecting,
             only: (!command.is_empty()).then(|| command.to_vec()),
             typed: VecDeque::new(),
+            history: Vec::new(),
             is_at_end: false,
             wakes: None,
             exit_code: None,
@@ -161,7 +164,13 @@ impl ZooKeeperShell {
             let typed = match &self.only {
                 Some(command) => command.clone(),
                 None => match self.typed.pop_front() {
-                    Some(line) => words(&line),
+                    Some(line) => {
+                        let typed = words(&line);
+                        if !typed.is_empty() {
+                            self.history.push(line);
+                        }
+                        typed
+                    }
                     None if self.is_at_end => vec!["quit".to_owned()],
                     None => return self.rest(cx.now.monotonic),
                 },
@@ -178,6 +187,21 @@ impl ZooKeeperShell {
                     cx.output.stdout.push_str(command::HELP);
                     self.done(0);
                 }
+                Some("history") => {
+                    cx.output.stdout.push_str(&recent(&self.history));
+                    self.done(0);
+                }
+                Some("redo") => match redone(&self.history, typed.get(1).map_or("", String::as_str)) {
+                    Ok(line) => {
+                        // The line takes the place of the `redo` in the history.
+                        self.history.pop();
+                        self.typed.push_front(line);
+                    }
+                    Err(reason) => {
+                        cx.output.stderr.push_str(&format!("{reason}\n"));
+                        self.done(1);
+                    }
+                },
                 Some(_) => match Command::parse(&typed) {
                     Ok((command, frame)) => {
                         self.send(cx.now.monotonic, frame);
@@ -197,6 +221,23 @@ impl ZooKeeperShell {
         let next = now.plus_ms(PING_MS);
         self.wakes = Some(self.wakes.map_or(next, |wakes| wakes.min(next)));
     }
+}
+
+/// The output of `history`: the current line and the ten before it.
+fn recent(history: &[String]) -> String {
+    let numbered = history.iter().enumerate().skip(history.len().saturating_sub(11));
+    let lines: Vec<String> = numbered.map(|(number, line)| format!("{number} - {line}\n")).collect();
+    lines.concat()
+}
+
+/// The earlier line that a `redo`, the last line of the history, asks for.
+fn redone(history: &[String], number: &str) -> Result<String, &'static str> {
+    let number = number.parse::<usize>().ok().filter(|number| *number < history.len().saturating_sub(1));
+    let line = number.and_then(|number| history.get(number)).ok_or("Command index out of range")?;
+    if words(line).first().is_some_and(|word| word == "redo") {
+        return Err("No redoing redos");
+    }
+    Ok(line.clone())
 }
 
 impl Machine for ZooKeeperShell {
@@ -243,5 +284,20 @@ impl Machine for ZooKeeperShell {
 
     fn reads_input(&self) -> bool {
         self.only.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_lines_are_listed_and_redone() {
+        let history = ["ls /", "redo 7", "redo 0"].map(str::to_owned);
+        assert_eq!(recent(&history), "0 - ls /\n1 - redo 7\n2 - redo 0\n");
+        assert_eq!(redone(&history, "0"), Ok("ls /".to_owned()));
+        assert_eq!(redone(&history, "1"), Err("No redoing redos"));
+        assert_eq!(redone(&history, "2"), Err("Command index out of range"));
+        assert_eq!(redone(&[], "0"), Err("Command index out of range"));
     }
 }

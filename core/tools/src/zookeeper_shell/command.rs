@@ -7,23 +7,51 @@ use crate::Output;
 
 pub const HELP: &str = "\
 ZooKeeper -server host:port cmd args
-\tcreate [-s] [-e] [-c] [-t ttl] path [data]
+\taddauth scheme auth
+\tcreate [-s] [-e] [-c] [-t ttl] path [data] [acl]
 \tdelete [-v version] path
 \tdeleteall path
 \tget [-s] path
+\tgetAcl [-s] path
+\thistory
 \tls [-s] [-R] path
+\tredo cmdno
 \tset [-s] [-v version] path data
+\tsetAcl [-s] [-v version] path acl
 \tstat path
+\tsync path
 \tquit
 ";
 /// Error codes, each with the message printed before the path.
-const ERRORS: [(i32, &str); 6] = [
+const ERRORS: [(i32, &str); 8] = [
     (-101, "Node does not exist: "),
     (-102, "Insufficient permission : "),
     (-103, "version No is not valid : "),
     (-108, "Ephemerals cannot have children: "),
     (-110, "Node already exists: "),
     (-111, "Node not empty: "),
+    (-114, "Acl is not valid : "),
+    (-115, "KeeperErrorCode = AuthFailed for "),
+];
+/// The letters of permissions with their bits, in the order in which they are printed.
+const PERMISSIONS: [(char, i32); 5] = [('c', 4), ('d', 8), ('r', 1), ('w', 2), ('a', 16)];
+/// The ACL of a znode that is created without one.
+const OPEN: &str = "world:anyone:cdrwa";
+/// Commands of ZooKeeper's own shell that this one refuses.
+const UNBUILT: [&str; 13] = [
+    "addWatch",
+    "config",
+    "connect",
+    "delquota",
+    "getAllChildrenNumber",
+    "getEphemerals",
+    "listquota",
+    "printwatches",
+    "reconfig",
+    "removewatches",
+    "setquota",
+    "version",
+    "whoami",
 ];
 
 /// A command under way.
@@ -49,6 +77,11 @@ enum Kind {
     Stat {
         is_silent: bool,
     },
+    GetAcl {
+        with_stat: bool,
+    },
+    AddAuth,
+    Sync,
     Create,
     Delete,
     /// `deleteall` looks for all of them first, those above before their children; so many have
@@ -76,6 +109,9 @@ impl Command {
     /// A command and its first request, or why there is none.
     pub fn parse(words: &[String]) -> Result<(Self, Writer), String> {
         let (name, rest) = words.split_first().ok_or(HELP)?;
+        if UNBUILT.contains(&name.as_str()) {
+            return Err(unbuilt(name));
+        }
         let (mut flags, mut values, mut operands) = (String::new(), Vec::new(), Vec::new());
         let mut rest = rest.iter();
         while let Some(word) = rest.next() {
@@ -103,6 +139,21 @@ impl Command {
                 frame.buffer(Some(data.as_bytes())).int(version);
                 (path, Kind::Stat { is_silent: !with_stat }, frame)
             }
+            ("getAcl", [path]) => (path, Kind::GetAcl { with_stat }, asking(op::GET_ACL, path)),
+            ("setAcl", _) if flags.contains('R') => return Err(unbuilt("setAcl -R")),
+            ("setAcl", [path, acl]) => {
+                let mut frame = asking(op::SET_ACL, path);
+                write_acl(&mut frame, acl)?;
+                frame.int(version);
+                (path, Kind::Stat { is_silent: !with_stat }, frame)
+            }
+            ("addauth", [scheme, auth @ ..]) => {
+                let mut frame = Writer::default();
+                frame.int(super::XID).int(op::AUTH).int(0).string(scheme);
+                frame.buffer(auth.first().map(|auth| auth.as_bytes()));
+                (scheme, Kind::AddAuth, frame)
+            }
+            ("sync", [path]) => (path, Kind::Sync, asking(op::SYNC, path)),
             ("create", [path, data @ ..]) => {
                 let mode = match (flags.contains('e'), with_stat, flags.contains('c'), value("t")) {
                     (_, _, true, _) => 4,
@@ -112,11 +163,9 @@ impl Command {
                     }
                 };
                 let mut frame = asking(if mode > 4 { op::CREATE_TTL } else { op::CREATE2 }, path);
-                let open = |frame: &mut Writer, perms| _ = frame.int(perms).string("world").string("anyone");
-                frame
-                    .buffer(data.first().map(|data| data.as_bytes()))
-                    .vector([31].into_iter(), open)
-                    .int(mode);
+                frame.buffer(data.first().map(|data| data.as_bytes()));
+                write_acl(&mut frame, data.get(1).copied().unwrap_or(OPEN))?;
+                frame.int(mode);
                 if mode > 4 {
                     frame.long(value("t").unwrap_or(-1));
                 }
@@ -177,7 +226,17 @@ impl Command {
                 output.stderr.push_str(&format!("Created {}\n", reader.string()?));
                 None
             }
-            Kind::Delete => None,
+            Kind::GetAcl { with_stat } => {
+                let entries = reader.vector(acl_entry)?.concat();
+                let stat = shown(*with_stat, stat(&mut reader)?);
+                output.stdout.push_str(&format!("{entries}{stat}"));
+                None
+            }
+            Kind::Sync => {
+                output.stdout.push_str("Sync is OK\n");
+                None
+            }
+            Kind::AddAuth | Kind::Delete => None,
             Kind::Find { found, listed } => {
                 found.extend(children(&mut reader)?.iter().map(|name| below(path, name)));
                 *listed += 1;
@@ -201,6 +260,39 @@ impl Command {
             None => Next::Done,
         })
     }
+}
+
+fn unbuilt(command: &str) -> String {
+    format!("{command} is not built into Ottla's zookeeper-shell: help lists the commands that are")
+}
+
+/// Writes `scheme:id:permissions,…`. One wrong entry refuses all, so that no znode gets a part.
+fn write_acl(frame: &mut Writer, acl: &str) -> Result<(), String> {
+    let mut entries = Vec::new();
+    for entry in acl.trim_end_matches(',').split(',') {
+        let malformed = || format!("{entry} does not have the form scheme:id:perm");
+        let (scheme, rest) = entry.split_once(':').ok_or_else(malformed)?;
+        let (id, letters) = rest.rsplit_once(':').ok_or_else(malformed)?;
+        let mut bits = 0;
+        for letter in letters.chars() {
+            let known = PERMISSIONS.iter().find(|(known, _)| *known == letter);
+            bits |= known.ok_or_else(|| format!("Unknown perm type: {letter}"))?.1;
+        }
+        entries.push((bits, scheme, id));
+    }
+    frame.vector(entries.into_iter(), |frame, (bits, scheme, id)| {
+        frame.int(bits).string(scheme).string(id);
+    });
+    Ok(())
+}
+
+/// One entry of an ACL, in the two lines that ZooKeeper's shell prints.
+fn acl_entry(reader: &mut Reader<'_>) -> Result<String, Malformed> {
+    let bits = reader.int()?;
+    let (scheme, id) = (reader.string()?.to_owned(), reader.string()?);
+    let granted = PERMISSIONS.iter().filter(|(_, bit)| bits & *bit != 0);
+    let letters: String = granted.map(|(letter, _)| *letter).collect();
+    Ok(format!("'{scheme},'{id}\n: {letters}\n"))
 }
 
 fn asking(op: i32, path: &str) -> Writer {
@@ -310,5 +402,27 @@ mod tests {
     fn quotes_hold_words_together() {
         assert_eq!(words(" create  /a \"two words\" 'x y'"), ["create", "/a", "two words", "x y"]);
         assert!(words("  ").is_empty());
+    }
+
+    #[test]
+    fn acls_are_sent_and_shown() {
+        let sent = |line: &str| Command::parse(&words(line)).map(|(_, frame)| frame.into_bytes());
+        let mut acl = Writer::default();
+        acl.int(1).int(5).string("digest").string("me:hash");
+        let acl = acl.into_bytes();
+        let set = sent("setAcl -v 2 /a digest:me:hash:rc").unwrap();
+        assert!(set.ends_with(&[acl.as_slice(), &[0, 0, 0, 2]].concat()));
+        let create = sent("create /a data digest:me:hash:rc").unwrap();
+        assert!(create.ends_with(&[acl.as_slice(), &[0, 0, 0, 0]].concat()));
+        assert!(sent("addauth digest me:secret").unwrap().ends_with(b"digest\0\0\0\x09me:secret"));
+        assert_eq!(sent("setAcl /a world:r").unwrap_err(), "world:r does not have the form scheme:id:perm");
+        assert_eq!(sent("setAcl /a world:anyone:x").unwrap_err(), "Unknown perm type: x");
+        assert!(sent("setquota -n 1 /a").unwrap_err().starts_with("setquota is not built"));
+
+        let (mut command, _) = Command::parse(&words("getAcl /a")).unwrap();
+        let mut output = Output::default();
+        let answer = [acl, vec![0; 68]].concat();
+        assert!(matches!(command.answered(0, &answer, &mut output), Next::Done));
+        assert_eq!(output.stdout, "'digest,'me:hash\n: cr\n");
     }
 }
