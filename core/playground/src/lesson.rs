@@ -93,6 +93,13 @@ impl Lesson {
         if text.len() > TEXT_MAX {
             return Err(LessonFault::Content(format!("it is longer than {TEXT_MAX} bytes")));
         }
+        // The page puts this character for bytes that it cannot decode.
+        if let Some(at) = text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(LessonFault::Content(format!(
+                "line {} is not UTF-8: save the file as UTF-8",
+                at + 1
+            )));
+        }
         let json =
             Json::read(text).map_err(|Unread { line, column, .. }| LessonFault::NotJson { line, column })?;
         Self::of(&json).map_err(LessonFault::Content)
@@ -268,8 +275,7 @@ pub fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
     let mut terminal = 0;
     for line in lines {
         let mut wait_us = LINE_US;
-        let number = |sign: char| line.strip_prefix(sign).and_then(|rest| rest.parse::<u8>().ok());
-        if let Some(number) = number('#') {
+        if let Some(number) = line.strip_prefix('#').and_then(|rest| rest.parse::<u8>().ok()) {
             terminal = number.saturating_sub(1);
             session.input(Input::OpenTerminal { terminal });
             continue;
@@ -277,13 +283,18 @@ pub fn type_slowly(session: &mut Session, lines: &[String], pause_us: u64) {
         match line.as_str() {
             "^C" => session.input(Input::Interrupt { terminal }),
             "^D" => session.input(Input::EndOfInput { terminal }),
-            _ => match number('+') {
-                Some(seconds) => wait_us = u64::from(seconds).min(WAIT_MAX) * 1_000_000,
+            _ => match seconds_to_wait(line) {
+                Some(seconds) => wait_us = seconds * 1_000_000,
                 None => session.input(Input::Line { terminal, text: line.clone() }),
             },
         }
         session.advance(session.now_us() + wait_us + pause_us);
     }
+}
+
+/// The wait that a line such as `+5` asks for.
+fn seconds_to_wait(line: &str) -> Option<u64> {
+    line.strip_prefix('+')?.parse::<u64>().ok().map(|seconds| seconds.min(WAIT_MAX))
 }
 
 /// A visitor's progress through a lesson.

@@ -55,3 +55,14 @@ fn errors_of_a_lesson_say_where() {
     assert_eq!(error.to_string(), "en: predict: right: a number from 1 to 2 is wanted");
     assert!(asking("").is_ok());
 }
+
+#[test]
+fn a_wait_lasts_up_to_ten_minutes() {
+    assert_eq!(["+5", "+300", "+9000", "+x"].map(seconds_to_wait), [Some(5), Some(300), Some(600), None]);
+}
+
+#[test]
+fn a_lesson_in_another_encoding_is_refused() {
+    let fault = Lesson::parse("{\n\"ko\": \"\u{fffd}\"}").unwrap_err();
+    assert_eq!(fault.to_string(), "line 2 is not UTF-8: save the file as UTF-8");
+}
