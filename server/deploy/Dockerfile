@@ -1,4 +1,5 @@
 # Ottla with Kafka's scripts in /opt/kafka. From the top of the repository:
+#   cargo xtask page    (without it the image has no page)
 #   docker build -f server/deploy/Dockerfile -t ottla/kafka .
 FROM rust:1.95-alpine AS build
 RUN apk add --no-cache musl-dev gcc
