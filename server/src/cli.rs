@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ottla_node::config::{self, BrokerConfig, Resolved, zookeeper};
+use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
 use ottla_tools::CHECK;
 
 use crate::{certs, container, format, install, joining, keys, providers, scripts, server, text, tools};
@@ -170,6 +170,7 @@ fn resolve(
         let text = text::read(path).map_err(|error| format!("{name}: cannot be read: {error}"))?;
         settings = config::file_settings(&name, &text)?;
     }
+    let in_file: Vec<String> = settings.iter().map(|(key, _)| key.clone()).collect();
     for argument in overrides {
         let setting = config::override_setting(argument);
         settings.push(setting.ok_or_else(|| format!("--override {argument}: it is not KEY=VALUE"))?);
@@ -180,8 +181,27 @@ fn resolve(
         true => zookeeper::controller_settings(settings, |path| text::read(path).ok())?,
         false => zookeeper::broker_settings(settings),
     };
-    let resolved = BrokerConfig::resolve(settings, file.is_none());
-    resolved.map(|resolved| (resolved, connection)).map_err(|errors| config::complaints(&errors))
+    let has_roles = settings.contains_key("process.roles");
+    let resolved =
+        BrokerConfig::resolve(settings, file.is_none()).map_err(|errors| config::complaints(&errors))?;
+    if let Some(path) = file.filter(|_| !has_roles) {
+        check_some_key_is_known(path, &in_file, &resolved.notices)?;
+    }
+    Ok((resolved, connection))
+}
+
+/// Refuses a file that has only unknown keys: the defaults would hold in its place.
+fn check_some_key_is_known(file: &Path, keys: &[String], notices: &[Notice]) -> Result<(), String> {
+    let mut lines = Vec::new();
+    for key in keys {
+        let is_about = |notice: &&Notice| matches!(notice, Notice::UnknownKey { name, .. } if name == key);
+        let Some(notice) = notices.iter().find(is_about) else { return Ok(()) };
+        lines.push(notice.to_string());
+    }
+    if lines.is_empty() {
+        return Ok(());
+    }
+    Err(format!("{}\n{}: none of its keys is known: see ottla config", lines.join("\n"), file.display()))
 }
 
 /// Follows the references of `config.providers`.
@@ -248,5 +268,17 @@ mod tests {
         let sentence = configuration(None, &["no-equals-sign".into()]).expect_err("wrong");
         assert!(sentence.contains("no-equals-sign"), "{sentence}");
         assert!(configuration(Some(&directory.path().join("nowhere")), &[]).is_err());
+    }
+
+    #[test]
+    fn a_file_without_a_known_key_is_refused() {
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("server.properties");
+        std::fs::write(&path, "NODE.ID=2\nLISTENERS=PLAINTEXT://127.0.0.1:1\n").expect("written");
+        let sentence = configuration(Some(&path), &[]).expect_err("unknown");
+        assert!(sentence.contains(":2: unknown key LISTENERS; is listeners meant?"), "{sentence}");
+        assert!(sentence.contains("none of its keys is known"), "{sentence}");
+        std::fs::write(&path, "NODE.ID=2\nnum.partitions=2\n").expect("written");
+        assert!(configuration(Some(&path), &[]).is_ok());
     }
 }
