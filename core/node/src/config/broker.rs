@@ -230,14 +230,14 @@ impl BrokerConfig {
             let id = old_name.unwrap_or(Setting { value: "1".into(), origin: Origin::SingleNode });
             fixed.insert("node.id".into(), id);
         }
-        // Kafka shows both names with the same value.
-        if let Some(id) = fixed.get("node.id").cloned() {
-            fixed.or_insert_with("broker.id".into(), || id);
-        }
-        let settings = Settings { fixed, ..Settings::default() };
+        let mut settings = Settings { fixed, ..Settings::default() };
         let (mut errors, mut notices) = settings.check();
         if !errors.is_empty() {
             return Err(errors);
+        }
+        // Kafka shows both names with the same value.
+        if let Some(id) = settings.fixed.get("node.id").cloned() {
+            settings.fixed.or_insert_with("broker.id".into(), || id);
         }
         match Self::build(&settings) {
             Ok(config) => {

@@ -201,6 +201,7 @@ mod tests {
     #[test]
     fn each_rule_names_file_and_line() {
         for (properties, expected) in [
+            ("node.id=x", "server.properties:1: Invalid value x for configuration node.id"),
             ("node.id=2\nbroker.id=3", "server.properties:2: broker.id=3 and node.id=2"),
             ("controller.quorum.voters=2@a:1", "server.properties:1: controller.quorum.voters does not name"),
             ("\n\nlisteners=CONTROLLER://:1", "server.properties:3: listeners leaves none"),

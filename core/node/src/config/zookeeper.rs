@@ -191,6 +191,11 @@ pub fn controller_settings(
     my_id: impl FnOnce(&str) -> Option<String>,
 ) -> Result<Given, String> {
     let mut given: Given = settings.into_iter().collect();
+    let file = given.values().find_map(|setting| match &setting.origin {
+        Origin::File { name, .. } => Some(format!("{name}: ")),
+        Origin::SingleNode | Origin::Override => None,
+    });
+    let file = file.unwrap_or_default();
     let mut node = secure_port(&mut given);
     let protects = |(key, setting): &(&String, &Setting)| {
         PROTECTIONS.iter().any(|prefix| key.starts_with(prefix)) && !HARMLESS.contains(&setting.value.trim())
@@ -210,7 +215,9 @@ pub fn controller_settings(
     let mut set = |key: &str, value: String, origin: Origin| {
         node.insert(key.to_owned(), Setting { value, origin });
     };
-    let directory = given.remove("dataDir").ok_or("dataDir is not set")?;
+    let directory = given
+        .remove("dataDir")
+        .ok_or_else(|| format!("{file}dataDir is not set: it is the directory for the data"))?;
     let host =
         given.remove("clientPortAddress").map_or_else(String::new, |host| host.value.trim().to_owned());
     let mut port = given.remove("clientPort").map(|port| (host, port));
@@ -229,8 +236,11 @@ pub fn controller_settings(
         let voters = servers.iter().map(|one| format!("{}@{}:{}", NODE_ID + one.number, one.host, one.port));
         set("controller.quorum.voters", voters.collect::<Vec<_>>().join(","), Origin::SingleNode);
     }
-    let (host, port) = port
-        .ok_or("clientPort is not set: it is where brokers and clients come to, usually clientPort=2181")?;
+    let (host, port) = port.ok_or_else(|| {
+        format!(
+            "{file}clientPort is not set: it is where brokers and clients come to, usually clientPort=2181"
+        )
+    })?;
     let mut listeners = format!("{ZOOKEEPER_LISTENER}://{host}:{}", port.value.trim());
     if let Some(ensemble) = ensemble {
         listeners = format!("{ENSEMBLE_LISTENER}://:{ensemble},{listeners}");
@@ -387,8 +397,8 @@ mod tests {
         assert_eq!(config.process_roles, Roles { broker: false, controller: true });
         assert_eq!((config.listeners[0].name.as_str(), config.listeners[0].port), (ZOOKEEPER_LISTENER, 2181));
         assert_eq!((config.log_dirs, config.ottla_http_listeners), (vec!["/z".to_owned()], Vec::new()));
-        assert_eq!(settings("clientPort=1"), Err("dataDir is not set".to_owned()));
-        assert!(settings("dataDir=/z").unwrap_err().starts_with("clientPort is not set"));
+        assert!(settings("clientPort=1").unwrap_err().starts_with("f: dataDir is not set"));
+        assert!(settings("dataDir=/z").unwrap_err().starts_with("f: clientPort is not set"));
     }
 
     #[test]
