@@ -104,8 +104,14 @@ fn wrong(sentence: String) -> Refusal {
     Refusal::new("AdminCommandFailedException", sentence)
 }
 
-/// The items of a member that need not be there.
+/// The items of a member that need not be there. One in other letter case is refused: Kafka's tool
+/// reads it as an empty list, and verifies nothing.
 fn list<'j>(plan: &'j Json, name: &str) -> Result<&'j [Json], Refusal> {
+    if let (None, Json::Object(members)) = (plan.get(name), plan)
+        && let Some((key, _)) = members.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))
+    {
+        return Err(wrong(format!("Unknown field {key}; is {name} meant?")));
+    }
     object(plan)?.get(name).map_or(Ok(&[]), array)
 }
 
@@ -207,5 +213,11 @@ mod tests {
             "Size of replicas list [1, 2] is different from size of log dirs list [any] for partition t-0"
         );
         assert_eq!(refused(r#"{"version":2}"#), "Not supported version field value 2");
+    }
+
+    #[test]
+    fn a_plan_in_capitals_is_not_an_empty_one() {
+        let refusal = Plan::parse(("f", r#"{"VERSION":1,"PARTITIONS":[]}"#)).unwrap_err();
+        assert_eq!(refusal.message, "Unknown field PARTITIONS; is partitions meant?");
     }
 }
