@@ -61,7 +61,7 @@ pub fn run(command: &[String]) -> ExitCode {
         Err(sentence) => return refuse(&sentence),
     };
     let is_mounted = found.as_ref().is_some_and(|(path, _)| Some(*path) != file);
-    let own = found.map(|(_, text)| text);
+    let (own_path, own) = found.unzip();
     own.iter().for_each(|text| variables.lay_over(text));
     let properties = match is_zookeeper {
         true => variables.zookeeper_properties(data_directory().as_deref()),
@@ -76,12 +76,16 @@ pub fn run(command: &[String]) -> ExitCode {
         };
     };
     // A mounted file applies, but the variables override it.
+    let own_lines = own.as_deref().map_or(0, |own| own.lines().count());
     let properties = own.map_or_else(String::new, |own| own + "\n") + &properties;
     let written = write(file.map(Path::new), &properties);
     let path = match written {
         Ok(path) => path,
         Err(sentence) => return refuse(&sentence),
     };
+    if let Some(own_path) = own_path {
+        eprintln!("{}: lines 1 to {own_lines} are those of {own_path}", path.display());
+    }
     start(&variables, &path, command.get(2..).unwrap_or_default(), is_zookeeper)
 }
 
@@ -102,6 +106,8 @@ fn own_file<'a>(named: Option<&'a str>, mounted: &[&'a str]) -> Result<Option<(&
 
 fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool) -> ExitCode {
     let file = path.to_string_lossy().into_owned();
+    // Wrong arguments are refused when the server starts.
+    let overrides = cli::parse_server(rest).unwrap_or_default().overrides;
     if let (true, Some(directory), Some(id)) = (is_zookeeper, &data_of(path), variables.zookeeper_id()) {
         let my_id = Path::new(directory).join("myid");
         let written =
@@ -111,22 +117,32 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
         }
     }
     if !is_zookeeper && let Some(id) = variables.cluster_id() {
-        let format = ["format", "--ignore-formatted", "--cluster-id", id.as_str(), "--config", &file];
+        let format = ["--ignore-formatted", "--cluster-id", id.as_str(), "--config", &file];
         let mut arguments: Vec<String> = format.map(str::to_owned).to_vec();
         arguments.extend(variables.first_voters().map(str::to_owned));
         arguments.extend(variables.first_users());
-        if tools::run(STORAGE, &arguments) != ExitCode::SUCCESS {
+        if format_with(arguments, &overrides) != ExitCode::SUCCESS {
             return ExitCode::FAILURE;
         }
     }
     if !is_zookeeper {
         let topics = variables.topics();
-        let secured = if topics.is_empty() { None } else { as_a_broker(path) };
+        let secured = if topics.is_empty() { None } else { as_a_broker(path, &overrides) };
         let (servers, dialer) = secured.unwrap_or_else(|| (variables.own_address(), Dialer::default()));
         std::thread::spawn(move || create(&topics, &servers, &dialer));
     }
     let arguments: Vec<String> = [file].into_iter().chain(rest.iter().cloned()).collect();
     cli::serve(&arguments, is_zookeeper, Instant::now())
+}
+
+/// Formats the directories that the server will use. Only `ottla format` takes overrides.
+fn format_with(mut arguments: Vec<String>, overrides: &[String]) -> ExitCode {
+    if overrides.is_empty() {
+        arguments.insert(0, "format".to_owned());
+        return tools::run(STORAGE, &arguments);
+    }
+    arguments.extend(overrides.iter().flat_map(|setting| ["--override".to_owned(), setting.clone()]));
+    crate::format::run(&arguments)
 }
 
 /// `KAFKA_CREATE_TOPICS`; the tool waits until the broker answers.
@@ -140,8 +156,8 @@ fn create(topics: &[Vec<String>], servers: &str, dialer: &Dialer) {
 }
 
 /// Where a listener has TLS or SASL: how the other brokers reach this one.
-fn as_a_broker(file: &Path) -> Option<(String, Dialer)> {
-    let config = cli::configuration(Some(file), &[]).ok()?.config;
+fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
+    let config = cli::configuration(Some(file), overrides).ok()?.config;
     config.listeners.iter().find(|it| it.security_protocol != SecurityProtocol::Plaintext)?;
     let own = config.advertised_listeners.iter().find(|it| it.name == config.inter_broker_listener_name)?;
     let host = if own.host.is_empty() { "localhost" } else { &own.host };
@@ -216,5 +232,17 @@ mod tests {
         let path = directory.path().to_str().expect("text");
         assert!(own_file(Some(path), &[]).expect_err("a directory").starts_with(path));
         assert_eq!(own_file(Some(format!("{path}/nowhere").as_str()), &[]), Ok(None));
+    }
+
+    #[test]
+    fn the_directory_of_an_override_is_formatted() {
+        let directory = tempfile::tempdir().expect("directory");
+        let paths = ["file", "named", "overridden"].map(|name| directory.path().join(name));
+        let [file, named, overridden] = paths.each_ref().map(|path| path.to_str().expect("text"));
+        std::fs::write(file, format!("node.id=1\nlog.dirs={named}\n")).expect("written");
+        let arguments = ["--standalone", "--cluster-id", "MkU3OEVBNTcwNTJENDM2Qk", "--config", file];
+        let ended = format_with(arguments.map(str::to_owned).to_vec(), &[format!("log.dirs={overridden}")]);
+        assert_eq!(ended, ExitCode::SUCCESS);
+        assert!(Path::new(overridden).join("meta.properties").exists() && !Path::new(named).exists());
     }
 }
