@@ -1,10 +1,15 @@
 # Ottla with Kafka's scripts in /opt/kafka. From the top of the repository:
-#   cargo xtask page    (without it the image has no page)
 #   docker build -f server/deploy/Dockerfile -t ottla/kafka .
+FROM rust:1.95-trixie AS page
+WORKDIR /ottla
+COPY . .
+RUN cargo xtask page
+
 FROM rust:1.95-alpine AS build
 RUN apk add --no-cache musl-dev gcc
 WORKDIR /ottla
 COPY . .
+COPY --from=page /ottla/dist dist
 RUN cargo build --release --package ottla-server
 
 FROM debian:stable-slim AS root

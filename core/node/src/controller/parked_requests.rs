@@ -1,5 +1,5 @@
-//! [`ParkedRequests`]: client requests that wait at a broker for the next active controller, as in Apache
-//! Kafka.
+//! [`ParkedRequests`]: client requests that wait at a broker for the next active controller, as in
+//! Apache Kafka.
 
 use ottla_base::ids::ConnectionId;
 use ottla_base::small_map::SmallMap;
