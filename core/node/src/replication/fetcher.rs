@@ -96,7 +96,9 @@ pub struct Fetcher {
     fetch: Option<RequestId>,
     is_second_link: bool,
     lookup: Option<(RequestId, Vec<TopicIdPartition>)>,
-    /// The broker did not answer: not before then.
+    /// Replicas whose last records are being synced.
+    syncing: BTreeSet<TopicIdPartition>,
+    /// The broker did not answer, or replicas are syncing: no Fetch before then.
     retry_at: Option<Instant>,
 }
 
@@ -129,6 +131,7 @@ impl Fetcher {
         self.leave(id);
         self.partitions.remove(&id);
         self.changed.insert(id);
+        self.stop_awaiting(id);
     }
 
     /// Whether it fetches nothing.
@@ -140,6 +143,20 @@ impl Fetcher {
     pub fn changed(&mut self, id: TopicIdPartition) {
         if self.partitions.contains_key(&id) {
             self.changed.insert(id);
+        }
+        self.stop_awaiting(id);
+    }
+
+    /// Holds the next Fetch until the replica has [changed](Fetcher::changed), or until `until`.
+    /// A Fetch without it would wait at the leader, and the acknowledgement of its records too.
+    pub fn await_sync(&mut self, id: TopicIdPartition, until: Instant) {
+        self.syncing.insert(id);
+        self.retry_at = Some(until);
+    }
+
+    fn stop_awaiting(&mut self, id: TopicIdPartition) {
+        if self.syncing.remove(&id) && self.syncing.is_empty() {
+            self.retry_at = None;
         }
     }
 
@@ -209,6 +226,7 @@ impl Fetcher {
             return None;
         }
         self.retry_at = None;
+        self.syncing.clear();
         let ripe: Vec<_> = self.paused.iter().take_while(|(at, _)| *at <= now).copied().collect();
         for (at, id) in ripe {
             // It stays in its state, so that the next pause is longer.

@@ -53,12 +53,14 @@ impl<S: LogStore> Shard<S> {
         let is_left = is_unable && others_have_it && is_counted_on;
         let directory = if is_left { DIRECTORY_LOST } else { actual };
         // A partition that this broker gave up as its last replica has no leader. Reporting the
-        // directory again makes the controller elect one.
+        // directory again makes the controller elect one. After a crash the broker is only the last
+        // known leader, which counts if its log has survived.
+        let was_last = registration.last_known_elr == [me] && self.checkpoints.has(name, id.topic_id);
         let is_stuck = !is_left
             && known == Some(actual)
             && !has_lead
             && image.broker(me).is_some_and(BrokerRegistration::is_active)
-            && (registration.isr.contains(&me) || registration.elr.contains(&me));
+            && (registration.isr.contains(&me) || registration.elr.contains(&me) || was_last);
         if known != Some(directory) || is_stuck {
             cx.effects.tell(Message::Lifecycle(LifecycleEvent::Placed(id, directory)));
         }

@@ -451,6 +451,9 @@ impl<S: LogStore> Shard<S> {
         match followed {
             Followed::On { has_committed } => {
                 fetcher.went_well(id);
+                if partition.unsynced().is_some() {
+                    fetcher.await_sync(id, now.plus_ms(self.config.replica_fetch_wait_max_ms.into()));
+                }
                 self.flush(cx, id);
                 if has_committed {
                     self.tell_watchers(cx, id, |_| true);

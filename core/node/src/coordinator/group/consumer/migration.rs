@@ -44,7 +44,11 @@ impl Draft {
                 format!("Cannot upgrade classic group {} to consumer group because {reason}.", self.id);
             return Err(ApiError::new(ErrorCode::GroupIdNotFound, sentence));
         }
-        let (number, metadata_hash) = (classic.generation_id, self.metadata_hash());
+        // In mid-rebalance the members' assignments are incomplete. Without a hash new targets are
+        // computed, also if the joining member only takes a static one's place.
+        let is_stable = classic.is(ClassicGroupState::Stable);
+        let (number, metadata_hash) =
+            (classic.generation_id, if is_stable { self.metadata_hash() } else { 0 });
         self.write(Change::Epoch(Some(GroupEpoch {
             number: number.max(1),
             metadata_hash,

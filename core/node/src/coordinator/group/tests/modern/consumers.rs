@@ -99,6 +99,26 @@ fn a_change_of_protocol_that_is_not_written_has_not_happened() {
     assert_eq!(house.described(GROUP), "PreparingRebalance 1");
 }
 
+#[test]
+fn a_static_member_that_upgrades_its_group_in_mid_rebalance_gets_partitions() {
+    let (mut house, mut old) = (House::new().with_topic(2), Member::fixed("i"));
+    old.protocols[0].1 = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".to_vec();
+    house.join(&old);
+    house.pass(3_000);
+    assert_eq!(house.described(GROUP), "CompletingRebalance 1");
+    let request = ConsumerGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "new".into(),
+        instance_id: Some("i".into()),
+        rebalance_timeout_ms: 10_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    house.answer(GroupRequest::ConsumerGroupHeartbeat(context(), request));
+    assert_eq!(house.group().members["new"].current.assigned.len(), 2);
+}
+
 /// The log after the cleaner has come as far as `end`.
 fn compacted(log: &Log, end: usize, keeps_tombstones: bool) -> Log {
     let (clean, dirty) = log.records.split_at(end);
