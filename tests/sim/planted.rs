@@ -29,6 +29,16 @@ pub fn hunt(kinds: &[Kind], from: u64) -> bool {
         known.into_iter().chain(from..from + kind.seeds_per_mutation).collect()
     };
     let Some(caught) = catch(kinds, seeds) else { return false };
+    for (kind, mutation) in kinds.iter().flat_map(|kind| kind.mutations.iter().map(move |it| (kind, it))) {
+        let seed = caught[&format!("{mutation:?}")];
+        if !run_guarded(kind, seed, None, Trim::default()).violations.is_empty() {
+            println!(
+                "seed {seed} fails without {mutation:?} too: cargo xtask sim {}--seed {seed}",
+                kind.option
+            );
+            return false;
+        }
+    }
     let text = caught.iter().fold(String::new(), |mut text, (name, seed)| {
         let _ = writeln!(text, "{name} {seed}");
         text

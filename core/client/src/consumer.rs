@@ -161,6 +161,8 @@ struct Position {
     look_up: Option<i64>,
     /// The leader epoch up to which the position is known to be on the leader's log (KIP-320).
     validated_epoch: i32,
+    /// Since then the metadata has named an older leader than a committed offset does.
+    doubted_since: Option<Instant>,
     /// The high watermark, or the last stable offset with `read_committed`.
     readable_end: Option<i64>,
     paused: bool,
@@ -177,6 +179,7 @@ impl Position {
             consumed_epoch: -1,
             look_up,
             validated_epoch: -1,
+            doubted_since: None,
             readable_end: None,
             paused: false,
             not_before: Instant(0),
@@ -331,6 +334,11 @@ impl Consumer {
     /// The next offset it hands out.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.positions.get(partition)?.consumed
+    }
+
+    /// The leader epoch of the record before [`Consumer::position`], or −1. It belongs to a commit.
+    pub fn position_epoch(&self, partition: &TopicPartition) -> i32 {
+        self.positions.get(partition).map_or(-1, |position| position.consumed_epoch)
     }
 
     /// What happened.

@@ -65,6 +65,8 @@ pub struct Session {
     cluster: Cluster,
     /// The next of the known addresses to be asked.
     turn: usize,
+    /// The broker of this turn is behind: the next one is asked for metadata.
+    is_behind: bool,
     refresh: Refresh,
     topics: Topics,
     allow_auto_create: bool,
@@ -104,6 +106,7 @@ impl Session {
             config,
             cluster: Cluster::default(),
             turn: 0,
+            is_behind: false,
             refresh: Refresh::Due(Instant(0)),
             topics: Topics::Named(Vec::new()),
             allow_auto_create: false,
@@ -171,6 +174,12 @@ impl Session {
     /// Refreshes the metadata after the back-off, because the cached metadata led to a failure.
     pub fn refresh_after_backoff(&mut self, now: Instant) {
         self.refresh_by(now.plus_ms(self.config.retry_backoff_ms));
+    }
+
+    /// The same from another broker, because this one is known to be behind.
+    pub(crate) fn refresh_elsewhere(&mut self, now: Instant) {
+        self.is_behind = true;
+        self.refresh_after_backoff(now);
     }
 
     /// Sends a request; `None` when its destination is unknown.
@@ -241,6 +250,7 @@ impl Session {
     }
 
     fn ask_metadata(&mut self, now: Instant) {
+        self.turn = self.turn.wrapping_add(std::mem::take(&mut self.is_behind).into());
         let Some(target) = self.any() else { return };
         let topics = match &self.topics {
             Topics::All => None,

@@ -7,10 +7,21 @@ use super::{Consumer, Position, TopicPartition, Topics};
 impl Consumer {
     /// Reads a partition from an offset, from its beginning (−2) or from its end (−1).
     pub fn add_partition(&mut self, now: Instant, partition: TopicPartition, from: i64) {
+        self.resume_partition(now, partition, from, -1);
+    }
+
+    /// The same from an offset that was committed with a leader epoch.
+    pub fn resume_partition(
+        &mut self,
+        now: Instant,
+        partition: TopicPartition,
+        from: i64,
+        leader_epoch: i32,
+    ) {
         self.remove_partition(&partition);
         let mut position = Position::new(Some(from));
         if from >= 0 {
-            position.begin_at(from, -1);
+            position.begin_at(from, leader_epoch);
         }
         self.positions.insert(partition, position);
         let mut topics: Vec<_> = self.positions.keys().map(|(topic, _)| topic.clone()).collect();

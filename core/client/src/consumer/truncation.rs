@@ -15,12 +15,14 @@ use crate::session::Destination;
 
 /// From version 3 on clients may ask.
 const VERSIONS: (i16, i16) = (3, 4);
+/// Metadata that stays older than a commit for this long is of a topic that was created again.
+const DOUBT_MAX_MS: i64 = 120_000;
 
 impl Consumer {
     /// Asks the leaders that are new where their logs end for the epochs of the positions.
     pub(super) fn validate_positions(&mut self, now: Instant) {
         let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i32)>> = SmallMap::new();
-        let mut moved = Vec::new();
+        let (mut moved, mut is_outdated) = (Vec::new(), false);
         let cluster = self.session.cluster();
         for (partition, position) in &mut self.positions {
             let epoch = cluster.leader_epoch(&partition.0, partition.1);
@@ -29,6 +31,14 @@ impl Consumer {
             }
             if position.consumed_epoch < 0 || position.consumed_epoch == epoch {
                 position.validated_epoch = epoch;
+                continue;
+            }
+            // A leader that does not know yet that it was replaced would call the offset out of
+            // range, and everything would be read again.
+            if epoch < position.consumed_epoch
+                && now.ms_since(*position.doubted_since.get_or_insert(now)) < DOUBT_MAX_MS
+            {
+                is_outdated = true;
                 continue;
             }
             if position.fetch != position.consumed {
@@ -46,6 +56,9 @@ impl Consumer {
             {
                 by_leader.or_default(leader).push((partition.clone(), epoch));
             }
+        }
+        if is_outdated {
+            self.session.refresh_elsewhere(now);
         }
         self.buffered.retain(|record| {
             !moved.iter().any(|(topic, partition)| (topic, *partition) == (&record.topic, record.partition))

@@ -34,6 +34,9 @@ pub struct GroupOffsets {
     pub offsets: Vec<(TopicPartition, i64)>,
     /// The text committed with each offset, in their order; may be empty.
     pub metadata: Vec<Str>,
+    /// The leader epoch of the last record before each offset; may be empty. Without it the next
+    /// reader may believe a replaced leader, and begin anew (KIP-320).
+    pub leader_epochs: Vec<i32>,
 }
 
 /// The calls that a transactional producer takes now.

@@ -181,3 +181,16 @@ fn a_member_of_an_old_generation_keeps_its_id_and_an_unknown_one_does_not() {
         assert_eq!(ids, ["", next_id]);
     }
 }
+
+#[test]
+fn a_leader_that_is_older_than_a_commit_is_not_asked() {
+    let (mut brokers, mut consumer, mut offsets) = (Brokers::new(&[(1, 3)]), consumer(false), Vec::new());
+    consumer.resume_partition(brokers.now().monotonic, ("t".into(), 0), 70, 4);
+    brokers.pass(&mut consumer, 2_000, |asked| panic!("{:?} went to a replaced leader", asked.api));
+    brokers.leaders = vec![(2, 4)];
+    brokers.pass(&mut consumer, 500, |asked| {
+        offsets.push(fetch_offset(asked));
+        None
+    });
+    assert_eq!(offsets, [70]);
+}

@@ -54,7 +54,7 @@ struct Line<C> {
 trait Carried {
     fn send(&mut self, now: Instant, network: &mut Network, timeout_ms: i64);
     fn replied(&mut self, reply: &Reply) -> Option<Vec<(Token, Answer)>>;
-    fn give_up(&self, target: &Target, network: &mut Network);
+    fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)>;
     fn is_empty(&self) -> bool;
 }
 
@@ -88,8 +88,8 @@ impl Courier {
 
     /// Fails the calls to a fenced broker, so that their callers turn to the next leader. A broker
     /// that hangs would keep them, and a transaction open, for `request.timeout.ms`.
-    pub fn give_up(&mut self, target: &Target, network: &mut Network) {
-        self.all().into_iter().for_each(|calls| calls.give_up(target, network));
+    pub fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)> {
+        self.all().into_iter().flat_map(|calls| calls.give_up(target, network)).collect()
     }
 
     /// The answers in a reply; `None` if the request was not the courier's.
@@ -139,10 +139,11 @@ impl<C: Call> Carried for Calls<C> {
         Some(batch.into_iter().map(|(token, call)| (token, call.answer(response))).collect())
     }
 
-    fn give_up(&self, target: &Target, network: &mut Network) {
-        if self.0.contains_key(target) {
-            network.disconnect(target, C::LANE, "the broker is fenced");
-        }
+    fn give_up(&mut self, target: &Target, network: &mut Network) -> Vec<(Token, Answer)> {
+        let Some(Line { queued, sent }) = self.0.remove(target) else { return Vec::new() };
+        network.disconnect(target, C::LANE, "the broker is fenced");
+        let calls = sent.into_iter().flat_map(|(_, batch)| batch).chain(queued);
+        calls.map(|(token, call)| (token, call.answer(Err(ErrorCode::NetworkException)))).collect()
     }
 
     fn is_empty(&self) -> bool {

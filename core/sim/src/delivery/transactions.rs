@@ -279,14 +279,15 @@ impl Worker {
         let mut offsets = BTreeMap::new();
         for it in &records {
             producer.send(now, record(OUTPUT, number(it.key.as_ref()), index as u64));
-            offsets
-                .insert(TopicPartition { topic: it.topic.clone(), partition: it.partition }, it.offset + 1);
+            let partition = TopicPartition { topic: it.topic.clone(), partition: it.partition };
+            offsets.insert(partition, (it.offset + 1, it.leader_epoch));
         }
-        let ends: Vec<_> = offsets.iter().map(|(at, offset)| (at.partition, *offset)).collect();
+        let ends: Vec<_> = offsets.iter().map(|(at, (offset, _))| (at.partition, *offset)).collect();
         producer.send_offsets(GroupOffsets {
             group_id: GROUP.into(),
             member,
-            offsets: offsets.into_iter().collect(),
+            leader_epochs: offsets.values().map(|(_, epoch)| *epoch).collect(),
+            offsets: offsets.into_iter().map(|(at, (offset, _))| (at, offset)).collect(),
             metadata: Vec::new(),
         });
         stage.note(format_args!("transaction {index} of worker {} copies up to {ends:?}", self.slot));

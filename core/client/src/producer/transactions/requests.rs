@@ -279,7 +279,7 @@ fn commit_of(offsets: &GroupOffsets) -> TxnOffsetCommitRequest {
                 partition_index,
                 committed_offset,
                 committed_metadata,
-                ..Default::default()
+                committed_leader_epoch: offsets.leader_epochs.get(index).copied().unwrap_or(-1),
             },
         )
     });

@@ -68,6 +68,8 @@ impl<S: LogStore> Shard<S> {
             }
         }
         self.published = published;
+        // Last, since coordinators that were loaded above have still called by the old metadata.
+        self.give_up_fenced(cx);
         self.send_answers(cx);
     }
 

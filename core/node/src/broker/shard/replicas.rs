@@ -20,7 +20,7 @@ use crate::broker::courier::Courier;
 use crate::broker::{LifecycleEvent, Message};
 use crate::controller::ControllerEvent;
 use crate::machine::{Cx, Effect, LinkOwner};
-use crate::metadata::{MetadataImage, PartitionRegistration};
+use crate::metadata::{MetadataImage, PartitionRegistration, Published};
 use crate::partition::api::{Reader, Replica, WatchPart};
 use crate::partition::{Followed, LeaderData};
 use crate::replication::fetcher::{
@@ -269,12 +269,6 @@ impl<S: LogStore> Shard<S> {
             if let Some(fetcher) = self.replicas.fetchers.get_mut(&broker) {
                 fetcher.source_changed();
             }
-            if image.broker(broker).is_some_and(|broker| broker.fenced)
-                && !cx.traces.planted().is(Mutation::FencedBrokerAwaited)
-                && let Some(target) = address(image, broker, &self.config.inter_broker_listener_name)
-            {
-                self.replicas.courier.give_up(&target, &mut self.replicas.network);
-            }
         }
         let mut committed = Vec::new();
         for (id, partition) in &mut self.partitions {
@@ -283,6 +277,22 @@ impl<S: LogStore> Shard<S> {
             }
         }
         committed.into_iter().for_each(|id| self.committed(cx, id));
+    }
+
+    /// Fails the calls to brokers that the newest metadata has fenced.
+    pub(super) fn give_up_fenced(&mut self, cx: &mut Cx<'_, S>) {
+        if cx.traces.planted().is(Mutation::FencedBrokerAwaited) {
+            return;
+        }
+        let Published { image, delta, .. } = &*self.published;
+        let Replicas { courier, network, links, .. } = &mut self.replicas;
+        let fenced = delta.brokers_changed.iter().filter(|id| image.broker(**id).is_some_and(|it| it.fenced));
+        for target in fenced.filter_map(|id| address(image, *id, &self.config.inter_broker_listener_name)) {
+            for (token, answer) in courier.give_up(&target, network) {
+                cx.effects.tell(Message::answer(token, answer));
+            }
+            links.extend(network.take_effects());
+        }
     }
 
     /// A link to another broker did something.
