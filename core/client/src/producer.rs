@@ -94,6 +94,45 @@ pub struct ProducerRecord {
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
+/// A [`ProducerRecord`] whose parts stay with the caller.
+#[derive(Clone, Copy, Debug)]
+pub struct BorrowedRecord<'a> {
+    pub topic: &'a Str,
+    pub partition: Option<i32>,
+    pub timestamp: Option<i64>,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(Bytes, Option<Bytes>)],
+}
+
+impl BorrowedRecord<'_> {
+    /// Copies the key and the value.
+    pub fn to_record(self) -> ProducerRecord {
+        ProducerRecord {
+            topic: self.topic.clone(),
+            partition: self.partition,
+            timestamp: self.timestamp,
+            key: self.key.map(Bytes::copy_from_slice),
+            value: self.value.map(Bytes::copy_from_slice),
+            headers: self.headers.to_vec(),
+        }
+    }
+}
+
+impl ProducerRecord {
+    /// For [`Producer::send_borrowed`].
+    pub fn borrowed(&self) -> BorrowedRecord<'_> {
+        BorrowedRecord {
+            topic: &self.topic,
+            partition: self.partition,
+            timestamp: self.timestamp,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &self.headers,
+        }
+    }
+}
+
 /// Names a record that was handed to the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId(pub u64);
@@ -222,9 +261,8 @@ impl Producer {
 
     /// Hands a record over; its [`Delivery`] follows.
     pub fn send(&mut self, now: Now, record: ProducerRecord) -> RecordId {
-        let id = RecordId(self.next_record);
-        self.next_record += 1;
-        if self.transaction_status().is_some_and(|status| status != TransactionStatus::Open) {
+        let id = self.next_id();
+        if !self.takes_records() {
             let outcome = Err(DeliveryError::Refused(ErrorCode::InvalidTxnState));
             self.deliveries.push(Delivery { id, topic: record.topic, outcome });
             return id;
@@ -236,6 +274,27 @@ impl Producer {
         let give_up = now.monotonic.plus_ms(self.config.max_block_ms);
         self.unassigned.push_back((id, record, give_up));
         id
+    }
+
+    /// The same, but straight into a batch unless the record has to wait for its topic.
+    pub fn send_borrowed(&mut self, now: Now, record: BorrowedRecord<'_>) -> RecordId {
+        let is_next =
+            self.unassigned.is_empty() && self.takes_records() && self.topics.contains(record.topic);
+        let Some(partitions) = self.partitions_for(record).filter(|_| is_next) else {
+            return self.send(now, record.to_record());
+        };
+        let id = self.next_id();
+        self.append(now, id, record, partitions);
+        id
+    }
+
+    fn next_id(&mut self) -> RecordId {
+        self.next_record += 1;
+        RecordId(self.next_record - 1)
+    }
+
+    fn takes_records(&self) -> bool {
+        self.transaction_status().is_none_or(|status| status == TransactionStatus::Open)
     }
 
     /// Sends what has gathered without waiting for more, from now on.
@@ -339,9 +398,8 @@ impl Producer {
     fn assign(&mut self, now: Now) {
         for _ in 0..self.unassigned.len() {
             let Some((id, record, give_up)) = self.unassigned.pop_front() else { return };
-            let partitions = self.session.cluster().partition_count(&record.topic);
-            if partitions > 0 && record.partition.is_none_or(|partition| partition < partitions) {
-                self.append(now, id, record, partitions);
+            if let Some(partitions) = self.partitions_for(record.borrowed()) {
+                self.append(now, id, record.borrowed(), partitions);
                 continue;
             }
             let error = self.session.cluster().topics.get(&record.topic).and_then(|topic| topic.error);
@@ -355,6 +413,12 @@ impl Producer {
         }
     }
 
+    /// The count of its topic's partitions, once the record's own is known.
+    fn partitions_for(&self, record: BorrowedRecord<'_>) -> Option<i32> {
+        let count = i32::try_from(self.session.cluster().topics.get(record.topic)?.partitions.len()).ok()?;
+        (count > 0 && record.partition.is_none_or(|partition| partition < count)).then_some(count)
+    }
+
     fn fail(&mut self, id: RecordId, topic: Str, error: DeliveryError) {
         if let Some(open) = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut()) {
             open.fail(&error);
@@ -362,18 +426,15 @@ impl Producer {
         self.deliveries.push(Delivery { id, topic, outcome: Err(error) });
     }
 
-    fn append(&mut self, now: Now, id: RecordId, record: ProducerRecord, partitions: i32) {
-        let ProducerRecord { topic, partition, timestamp, key, value, headers } = record;
+    fn append(&mut self, now: Now, id: RecordId, record: BorrowedRecord<'_>, partitions: i32) {
+        let BorrowedRecord { topic, partition, timestamp, key, value, headers } = record;
         let headers: Vec<_> = headers.iter().map(|(key, value)| (key.as_ref(), value.as_deref())).collect();
-        let (size, max) = (
-            estimate_size_upper_bound(key.as_deref(), value.as_deref(), &headers),
-            self.config.max_request_size,
-        );
+        let (size, max) = (estimate_size_upper_bound(key, value, &headers), self.config.max_request_size);
         if size > max {
-            return self.fail(id, topic, DeliveryError::TooLarge { bytes: size, max });
+            return self.fail(id, topic.clone(), DeliveryError::TooLarge { bytes: size, max });
         }
-        let bytes = key.as_ref().map_or(0, Bytes::len) + value.as_ref().map_or(0, Bytes::len);
-        let partition = match (partition, &key) {
+        let bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
+        let partition = match (partition, key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partition_for_key(key, partitions),
             (None, None) => {
@@ -384,8 +445,7 @@ impl Producer {
         };
         let timestamp = timestamp.unwrap_or(now.wall);
         let fresh = PartitionQueue { next_sequence: self.config.first_sequence, ..PartitionQueue::default() };
-        let queue = self.queues.entry((topic, partition)).or_insert(fresh);
-        let (key, value) = (key.as_deref(), value.as_deref());
+        let queue = self.queues.entry((topic.clone(), partition)).or_insert(fresh);
         let fits = |batch: &&mut Batch| {
             batch.sequence.is_none()
                 && batch.builder.has_room_for(self.config.batch_size, timestamp, key, value, &headers)

@@ -76,6 +76,21 @@ fn a_leader_that_cannot_be_reached_costs_no_attempt() {
 }
 
 #[test]
+fn a_borrowed_record_overtakes_none_that_waits() {
+    let mut brokers = Brokers::new(&[(1, 1)]);
+    let (mut producer, mut log) = (producer(0), Log::new(10));
+    for values in [["no metadata", "a", "b"], ["known topic", "c", "d"]] {
+        let [first, second, third] = values.map(|value| record(value.into()));
+        producer.send_borrowed(brokers.now(), first.borrowed());
+        producer.send(brokers.now(), second);
+        producer.send_borrowed(brokers.now(), third.borrowed());
+        brokers.pass(&mut producer, 1_000, |asked| log.append(asked));
+        assert_eq!(std::mem::take(&mut log.values), values);
+    }
+    assert!(producer.take_deliveries().iter().map(|delivery| delivery.id.0).eq(0..6));
+}
+
+#[test]
 fn a_batch_that_is_too_large_is_split() {
     let mut brokers = Brokers::new(&[(1, 1)]);
     let (mut producer, mut log) = (producer(0), Log::new(3));
