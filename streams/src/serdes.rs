@@ -16,6 +16,12 @@ pub trait Serde: Data {
 
     fn serialize(&self) -> Result<Option<Bytes>>;
 
+    /// Appends the bytes of [`serialize`](Self::serialize); false for a null. A type can spare an
+    /// allocation for each record here.
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        Ok(self.serialize()?.map(|own| bytes.extend_from_slice(&own)).is_some())
+    }
+
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self>;
 
     /// Whether it is written as null. Joins and aggregations skip null keys and values.
@@ -42,6 +48,12 @@ pub(crate) fn unreadable(cause: impl std::fmt::Display) -> crate::Error {
 /// The bytes of a part of a key or value, where a null has no form of its own.
 pub(crate) fn bytes_of(part: &impl Serde) -> Result<Bytes> {
     Ok(part.serialize()?.unwrap_or_default())
+}
+
+/// For a type that implements [`Serde::serialize_into`].
+fn serialized(value: &impl Serde) -> Result<Option<Bytes>> {
+    let mut bytes = Vec::new();
+    Ok(value.serialize_into(&mut bytes)?.then(|| bytes.into()))
 }
 
 /// Takes a field of `N` bytes off the front.
@@ -74,6 +86,10 @@ impl<T: Serde> Serde for Option<T> {
 
     fn serialize(&self) -> Result<Option<Bytes>> {
         self.as_ref().map_or(Ok(None), T::serialize)
+    }
+
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        self.as_ref().map_or(Ok(false), |value| value.serialize_into(bytes))
     }
 
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
@@ -110,6 +126,11 @@ impl Serde for String {
         Ok(Some(Bytes::copy_from_slice(self.as_bytes())))
     }
 
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        bytes.extend_from_slice(self.as_bytes());
+        Ok(true)
+    }
+
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
         let bytes = not_null(bytes)?;
         // The strict check is several times as fast.
@@ -132,6 +153,11 @@ impl Serde for Vec<u8> {
         Ok(Some(Bytes::copy_from_slice(self)))
     }
 
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        bytes.extend_from_slice(self);
+        Ok(true)
+    }
+
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
         not_null(bytes).map(Self::from)
     }
@@ -142,6 +168,11 @@ macro_rules! big_endian {
         impl Serde for $number {
             fn serialize(&self) -> Result<Option<Bytes>> {
                 Ok(Some(Bytes::copy_from_slice(&self.to_be_bytes())))
+            }
+
+            fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+                bytes.extend_from_slice(&self.to_be_bytes());
+                Ok(true)
             }
 
             fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
@@ -161,8 +192,12 @@ pub struct Json<T>(pub T);
 
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Data> Serde for Json<T> {
     fn serialize(&self) -> Result<Option<Bytes>> {
-        let text = serde_json::to_vec(&self.0).map_err(|cause| ErrorKind::Production.because(cause))?;
-        Ok(Some(text.into()))
+        serialized(self)
+    }
+
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        serde_json::to_writer(bytes, &self.0).map_err(|cause| ErrorKind::Production.because(cause))?;
+        Ok(true)
     }
 
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
@@ -191,7 +226,13 @@ impl<K: Serde> Serde for Windowed<K> {
     const WINDOW_BYTES: usize = 8;
 
     fn serialize(&self) -> Result<Option<Bytes>> {
-        Ok(Some([&bytes_of(&self.key)?[..], &self.start.to_be_bytes()].concat().into()))
+        serialized(self)
+    }
+
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        self.key.serialize_into(bytes)?;
+        bytes.extend_from_slice(&self.start.to_be_bytes());
+        Ok(true)
     }
 
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
@@ -217,8 +258,14 @@ impl<K: Serde> Serde for Session<K> {
     const WINDOW_BYTES: usize = 16;
 
     fn serialize(&self) -> Result<Option<Bytes>> {
-        let key = bytes_of(&self.key)?;
-        Ok(Some([&key[..], &self.end.to_be_bytes(), &self.start.to_be_bytes()].concat().into()))
+        serialized(self)
+    }
+
+    fn serialize_into(&self, bytes: &mut Vec<u8>) -> Result<bool> {
+        self.key.serialize_into(bytes)?;
+        bytes.extend_from_slice(&self.end.to_be_bytes());
+        bytes.extend_from_slice(&self.start.to_be_bytes());
+        Ok(true)
     }
 
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {

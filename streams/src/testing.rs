@@ -9,7 +9,7 @@ use ottla_protocol::Str;
 
 use crate::runtime::update_global;
 use crate::state::{Memory, Store, Stores};
-use crate::task::{Outgoing, Task};
+use crate::task::Task;
 use crate::topology::Plan;
 use crate::{ErrorKind, PunctuationType, Record, Result, Serde, StreamsConfig, TaskId, Topology, millis};
 
@@ -123,7 +123,8 @@ impl TopologyTest {
         loop {
             self.task.flush()?;
             self.task.stores.values_mut().try_for_each(Store::commit)?;
-            for Outgoing { record, .. } in std::mem::take(&mut self.task.output) {
+            let output = self.task.output.take();
+            for record in output.records().iter().map(|record| output.borrowed(record).to_record()) {
                 self.unread.entry(record.topic.clone()).or_default().push(record.clone());
                 self.append(record)?;
             }

@@ -1,45 +1,35 @@
 //! Stores in `state.dir`: one LSM database for an instance, a keyspace for each task's store.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::{env, fs};
 
-use bytes::Bytes;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions};
+use fjall::Database;
 use ottla_protocol::Uuid;
 
-use super::rows::Rows;
-use crate::config::number;
-use crate::state::{Backend, Entries, KeyRange, Storage, Writes};
+use super::rows::{Budget, Rows};
+use super::space::Space;
+use crate::config::{Settings, number};
+use crate::state::{Backend, Storage};
 use crate::{Error, ErrorKind, Result, StreamsConfig};
 
-const CHECKPOINT: &[u8] = &[0];
-/// The first byte of every entry's key, since the database takes no empty key.
-const ENTRY: &[u8] = &[1];
-const MEMTABLE_BYTES: u64 = 4 << 20;
 /// The least that the database allows. A start replays the journal.
 const JOURNAL_BYTES: u64 = 64 << 20;
 
 pub(super) struct Disk {
     database: Database,
-    row_bytes: Arc<usize>,
-    open: Mutex<BTreeMap<String, Weak<Space>>>,
-}
-
-struct Space {
-    database: Database,
-    keyspace: Keyspace,
-    rows: Mutex<Rows>,
+    row_budget: Arc<Budget>,
+    /// By the names of the stores that are open.
+    leases: Mutex<BTreeMap<String, Weak<()>>>,
 }
 
 impl Disk {
     /// Locks the application's directory. Returns its process id, which in a new one is `new_id`.
-    pub fn open(config: &StreamsConfig, application_id: &str, new_id: Uuid) -> Result<(Self, Uuid)> {
+    pub fn open(config: &StreamsConfig, settings: &Settings, new_id: Uuid) -> Result<(Self, Uuid)> {
         let root =
             config.0.get("state.dir").map_or_else(|| env::temp_dir().join("kafka-streams"), PathBuf::from);
-        let directory = root.join(application_id).join("ottla");
+        let directory = root.join(&*settings.application_id).join("ottla");
         let cache_bytes = number(&config.0, "ottla.block.cache.bytes", 32 << 20, 0..=i64::MAX);
         let cache_bytes =
             cache_bytes.map_err(|sentence| ErrorKind::Config.because(sentence))?.cast_unsigned();
@@ -49,7 +39,9 @@ impl Disk {
         fs::create_dir_all(&root)
             .and_then(|()| private.create(&directory))
             .map_err(|cause| failed(&cause))?;
+        // Of several workers the first one spins while the others are busy, so there are few.
         let builder = Database::builder(directory.join("stores"))
+            .worker_threads(settings.threads.min(4))
             .cache_size(cache_bytes)
             .max_journaling_size(JOURNAL_BYTES);
         let database = builder.open().map_err(|cause| match cause {
@@ -63,99 +55,107 @@ impl Disk {
                 fs::write(&id_file, new_id.to_string()).map(|()| new_id).map_err(|cause| failed(&cause))?
             }
         };
-        let row_bytes = Arc::new(cache_bytes.try_into().unwrap_or(usize::MAX));
-        Ok((Self { database, row_bytes, open: Mutex::default() }, id))
+        let row_budget = Budget::new(cache_bytes.try_into().unwrap_or(usize::MAX));
+        Ok((Self { database, row_budget, leases: Mutex::default() }, id))
     }
 }
 
 impl Storage for Disk {
     fn open(&self, name: &str) -> Result<Option<Arc<dyn Backend>>> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if open.get(name).is_some_and(|space| space.strong_count() > 0) {
+        let mut leases = self.leases.lock().unwrap_or_else(PoisonError::into_inner);
+        if leases.get(name).is_some_and(|lease| lease.strong_count() > 0) {
             return Ok(None);
         }
-        let options = || KeyspaceCreateOptions::default().max_memtable_size(MEMTABLE_BYTES);
-        let keyspace = self.database.keyspace(name, options).map_err(Error::state)?;
-        let rows = Mutex::new(Rows::new(self.row_bytes.clone()));
-        let space = Arc::new(Space { database: self.database.clone(), keyspace, rows });
-        open.insert(name.to_owned(), Arc::downgrade(&space));
-        Ok(Some(space))
+        let (lease, rows) = (Arc::new(()), Rows::new(self.row_budget.clone()));
+        leases.insert(name.to_owned(), Arc::downgrade(&lease));
+        Ok(Some(Arc::new(Space::open(&self.database, name, rows, lease)?)))
     }
-}
-
-impl Space {
-    fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn read(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.keyspace.get(key).map_err(Error::state)?.as_deref().map(Bytes::copy_from_slice))
-    }
-}
-
-impl Backend for Space {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let mut rows = self.rows();
-        if let Some(value) = rows.get(key) {
-            return Ok(value);
-        }
-        let value = entry(key).map_or(Ok(None), |key| self.read(&key))?;
-        rows.insert(key, value.clone());
-        Ok(value)
-    }
-
-    fn range(&self, (from, to): KeyRange) -> Entries<'_> {
-        // No stored key is as long as a bound that is cut here.
-        let cut = |key: Bytes| [ENTRY, &key[..key.len().min(usize::from(u16::MAX) - ENTRY.len())]].concat();
-        let from = if from == Bound::Unbounded { Bound::Included(Bytes::new()) } else { from };
-        Box::new(self.keyspace.range((from.map(cut), to.map(cut))).map(|found| {
-            let (key, value) = found.into_inner().map_err(Error::state)?;
-            Ok((Bytes::copy_from_slice(&key[ENTRY.len()..]), Bytes::copy_from_slice(&value)))
-        }))
-    }
-
-    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
-        let mut batch = self.database.batch();
-        for (key, value) in &writes {
-            match value {
-                Some(value) => batch.insert(&self.keyspace, entry(key)?, &**value),
-                None => batch.remove(&self.keyspace, entry(key)?),
-            }
-        }
-        batch.insert(&self.keyspace, CHECKPOINT, &*checkpoint);
-        let mut rows = self.rows();
-        batch.commit().map_err(Error::state)?;
-        writes.into_iter().for_each(|(key, value)| rows.update(&key, value));
-        Ok(())
-    }
-
-    fn checkpoint(&self) -> Result<Option<Bytes>> {
-        self.read(CHECKPOINT)
-    }
-
-    fn clear(&self) -> Result {
-        let mut rows = self.rows();
-        rows.clear();
-        // Every write leaves a checkpoint, so a keyspace without one is empty.
-        self.checkpoint()?.map_or(Ok(()), |_| self.keyspace.clear().map_err(Error::state))
-    }
-}
-
-fn entry(key: &[u8]) -> Result<Vec<u8>> {
-    let fits = ENTRY.len() + key.len() < u16::MAX.into();
-    fits.then(|| [ENTRY, key].concat())
-        .ok_or_else(|| Error::state(format!("a key of {} bytes is too long for a store on disk", key.len())))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Bound;
+
+    use bytes::Bytes;
+    use fjall::KeyspaceCreateOptions;
+
     use super::*;
+    use crate::native::space::TABLE_WRITES_MIN;
+    use crate::state::Writes;
+
+    fn open_in(directory: &tempfile::TempDir, id: u128) -> Result<(Disk, Uuid)> {
+        let config = StreamsConfig::new("app", "unused:1").set("state.dir", directory.path().display());
+        Disk::open(&config, &Settings::read(&config.0).unwrap(), Uuid::from_u128(id))
+    }
+
+    /// Enough writes for a table.
+    fn many(value: Option<&'static str>) -> Writes {
+        let keys = (0..TABLE_WRITES_MIN).map(|number| Bytes::from(number.to_string()));
+        keys.map(|key| (key, value.map(Bytes::from))).collect()
+    }
+
+    fn count(space: &dyn Backend) -> usize {
+        space.range((Bound::Unbounded, Bound::Unbounded)).count()
+    }
+
+    #[test]
+    fn tables_and_batches_keep_their_order_over_a_clear_and_restarts() -> Result {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || Ok::<_, Error>(Storage::open(&open_in(&directory, 1)?.0, "0_0.counts")?.unwrap());
+        let space = open()?;
+        space.write([("cleared".into(), Some("x".into()))].into(), "1".into())?;
+        space.clear()?;
+        space.write([("1".into(), Some("batch".into()))].into(), "2".into())?;
+        assert_eq!(space.get(b"1")?, Some("batch".into()));
+        space.write(many(Some("table")), "3".into())?;
+        assert_eq!(space.get(b"1")?, Some("table".into()));
+        space.write([("2".into(), None)].into(), "4".into())?;
+        drop(space);
+
+        let space = open()?;
+        assert_eq!((count(&*space), space.checkpoint()?), (TABLE_WRITES_MIN - 1, Some("4".into())));
+        assert_eq!((space.get(b"1")?, space.get(b"2")?), (Some("table".into()), None));
+        space.write(many(None), "5".into())?;
+        assert_eq!((space.get(b"3")?, space.checkpoint()?), (None, Some("5".into())));
+        drop(space);
+
+        let space = open()?;
+        assert_eq!((count(&*space), space.checkpoint()?), (0, Some("5".into())));
+        Ok(())
+    }
+
+    #[test]
+    fn no_write_follows_a_table_that_was_lost() -> Result {
+        let directory = tempfile::tempdir().unwrap();
+        let (disk, _) = open_in(&directory, 1)?;
+        let space = Storage::open(&disk, "0_0.counts")?.unwrap();
+        let keyspace = disk.database.keyspace("0_0.counts", KeyspaceCreateOptions::default).unwrap();
+        fs::remove_dir(keyspace.path().join("tables")).unwrap();
+        space.write(many(Some("x")), "1".into())?;
+        assert!(space.settle().is_err());
+        assert!(space.write([("a".into(), None)].into(), "2".into()).is_err());
+        drop(space);
+        assert_eq!(Storage::open(&disk, "0_0.counts")?.unwrap().checkpoint()?, None);
+        Ok(())
+    }
+
+    #[test]
+    fn a_store_that_an_earlier_version_has_cleared_loses_no_writes() -> Result {
+        let directory = tempfile::tempdir().unwrap();
+        let (disk, _) = open_in(&directory, 1)?;
+        disk.database.keyspace("0_0.counts", KeyspaceCreateOptions::default).unwrap().clear().unwrap();
+        let space = Storage::open(&disk, "0_0.counts")?.unwrap();
+        space.write(many(Some("x")), "1".into())?;
+        drop((space, disk));
+        let space = Storage::open(&open_in(&directory, 1)?.0, "0_0.counts")?.unwrap();
+        assert_eq!(count(&*space), TABLE_WRITES_MIN);
+        Ok(())
+    }
 
     #[test]
     fn a_directory_has_one_user_and_keeps_its_writes() -> Result {
         let directory = tempfile::tempdir().unwrap();
-        let config = StreamsConfig::default().set("state.dir", directory.path().display());
-        let open = |id| Disk::open(&config, "app", Uuid::from_u128(id));
+        let open = |id| open_in(&directory, id);
         let (disk, first_id) = open(1)?;
         assert!(open(2).is_err_and(|error| error.to_string().contains("its own state.dir")));
         let space = Storage::open(&disk, "0_0.counts")?.unwrap();

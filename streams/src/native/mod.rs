@@ -2,6 +2,8 @@
 
 mod disk;
 mod rows;
+mod space;
+mod table;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -51,7 +53,7 @@ impl KafkaStreams {
         let plan = Plan::new(topology, config)?;
         let dialer = Dialer::of_program(&config.0).map_err(|sentence| ErrorKind::Config.because(sentence))?;
         let mut rng = rng();
-        let (disk, process_id) = Disk::open(config, &plan.settings.application_id, rng.uuid())?;
+        let (disk, process_id) = Disk::open(config, &plan.settings, rng.uuid())?;
         let threads = StreamThread::all(&plan, process_id, &(Arc::new(disk) as _), &mut rng)?;
         let (workers, inboxes): (Vec<_>, Vec<_>) = threads.into_iter().map(Worker::new).unzip();
         let mut streams = Self { plan, closer: Closer::of(&workers), workers, threads: Vec::new() };

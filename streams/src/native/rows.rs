@@ -1,58 +1,124 @@
-//! The values that a store has read lately. The database takes microseconds to find one.
+//! The values that a store has used lately. The database takes microseconds to find one.
 
-use std::collections::HashMap;
+use std::cell::Cell;
+use std::cmp::Reverse;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use bytes::Bytes;
+use crate::state::ByteMap;
 
 /// The memory of an entry besides its bytes.
-const ENTRY_BYTES: usize = 96;
+const ENTRY_BYTES: usize = 64;
 
 /// `None` is a key without a value.
 pub(super) struct Rows {
-    values: HashMap<Box<[u8]>, Option<Bytes>>,
+    /// Each with the number of its last use.
+    values: ByteMap<Cell<u64>>,
+    uses: u64,
+    budget: Arc<Budget>,
+}
+
+/// The bytes of all stores together. Each open store has an equal share.
+pub(super) struct Budget {
     bytes: usize,
-    /// The bytes of all stores together. Each holder has an equal share.
-    budget: Arc<usize>,
+    stores: AtomicUsize,
+}
+
+impl Budget {
+    pub fn new(bytes: usize) -> Arc<Self> {
+        Arc::new(Self { bytes, stores: AtomicUsize::new(0) })
+    }
 }
 
 impl Rows {
-    pub fn new(budget: Arc<usize>) -> Self {
-        Self { values: HashMap::new(), bytes: 0, budget }
+    pub fn new(budget: Arc<Budget>) -> Self {
+        budget.stores.fetch_add(1, Relaxed);
+        Self { values: ByteMap::new(), uses: 0, budget }
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.values.get(key).cloned()
+    pub fn get(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
+        let slot = self.values.find(key)?;
+        self.uses += 1;
+        self.values.note(slot)?.set(self.uses);
+        Some(self.values.value(slot))
     }
 
-    pub fn insert(&mut self, key: &[u8], value: Option<Bytes>) {
-        self.bytes += ENTRY_BYTES + key.len() + size(&value);
-        self.values.insert(key.into(), value);
-        self.keep_bound();
+    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.uses += 1;
+        self.values.insert(key, value, Cell::new(self.uses));
+        let share = self.budget.bytes / self.budget.stores.load(Relaxed);
+        if self.values.size(ENTRY_BYTES) > share {
+            self.shrink_to(share / 2);
+        }
     }
 
-    /// Only a key that was read is kept, so restoring pushes none out.
-    pub fn update(&mut self, key: &[u8], value: Option<Bytes>) {
-        if let Some(old) = self.values.get_mut(key) {
-            self.bytes = self.bytes + size(&value) - size(old);
-            *old = value;
-            self.keep_bound();
+    /// A store that is only restored keeps nothing, and a deletion brings no key in.
+    pub fn update(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if self.uses > 0 && (value.is_some() || self.values.find(key).is_some()) {
+            self.insert(key, value);
         }
     }
 
     pub fn clear(&mut self) {
-        self.values.clear();
-        self.bytes = 0;
+        (self.values, self.uses) = (ByteMap::new(), 0);
     }
 
-    /// Keys in use come back with their next read, which is cheaper than tracking their order.
-    fn keep_bound(&mut self) {
-        if self.bytes > *self.budget / Arc::strong_count(&self.budget) {
-            self.clear();
-        }
+    /// Keeps the keys that were used last. Evicting many at once spares a list in that order.
+    fn shrink_to(&mut self, mut room: usize) {
+        let values = &self.values;
+        let size = |slot| ENTRY_BYTES + values.key(slot).len() + values.value(slot).map_or(0, <[u8]>::len);
+        let mut entries: Vec<_> = values.slots().map(|(slot, used)| (used.get(), size(slot))).collect();
+        entries.sort_unstable_by_key(|(used, _)| Reverse(*used));
+        let too_old =
+            entries.iter().find(|(_, size)| room.checked_sub(*size).map(|left| room = left).is_none());
+        self.values.retain(|used| too_old.is_none_or(|(limit, _)| used.get() > *limit));
     }
 }
 
-fn size(value: &Option<Bytes>) -> usize {
-    value.as_ref().map_or(0, Bytes::len)
+impl Drop for Rows {
+    fn drop(&mut self) {
+        self.budget.stores.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of a key of one byte without a value.
+    const ROW_BYTES: usize = ENTRY_BYTES + 1;
+
+    fn count(rows: &Rows) -> usize {
+        rows.values.slots().count()
+    }
+
+    #[test]
+    fn open_stores_share_the_whole_budget() {
+        let budget = Budget::new(10 * ROW_BYTES);
+        let mut rows = Rows::new(budget.clone());
+        drop(Rows::new(budget.clone()));
+        (0..10).for_each(|key| rows.insert(&[key], None));
+        assert_eq!(count(&rows), 10);
+        let _second = Rows::new(budget);
+        for key in 10..100 {
+            rows.insert(&[key], None);
+            assert!(count(&rows) <= 5);
+        }
+    }
+
+    #[test]
+    fn a_key_in_use_outlasts_those_that_are_read_once() {
+        let mut rows = Rows::new(Budget::new(10 * ROW_BYTES));
+        rows.update(b"restored", Some(b"x"));
+        assert_eq!(count(&rows), 0);
+        rows.insert(b"hot", Some(b"old"));
+        rows.update(b"hot", Some(b"newer"));
+        for key in 0..100 {
+            assert_eq!(rows.get(b"hot"), Some(Some(&b"newer"[..])));
+            rows.insert(&[key], None);
+        }
+        assert_eq!(rows.get(&[0]), None);
+        rows.update(b"hot", Some(&[0; 10 * ROW_BYTES]));
+        assert_eq!(rows.get(b"hot"), None);
+    }
 }

@@ -20,7 +20,7 @@ use crate::state::Store;
 use crate::task::{Queue, Task};
 
 /// A thread commits early when its stores hold this many uncommitted bytes.
-const PENDING_BYTES_MAX: usize = 32 << 20;
+pub(super) const PENDING_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Clone)]
 pub(super) enum Commit {
@@ -46,7 +46,8 @@ impl StreamThread {
         let has_moved =
             |queue: &Queue| self.position(queue).is_some_and(|offset| Some(offset) != queue.committed);
         let has_written = |task: &Task| {
-            !task.output.is_empty() || task.stores.values().any(|it| it.cache_bytes + it.pending_bytes > 0)
+            !task.output.records().is_empty()
+                || task.stores.values().any(|it| it.cache_bytes() + it.pending_bytes() > 0)
         };
         self.writer.is_dirty
             || self.running().any(|task| has_written(task) || task.inputs.queues.iter().any(has_moved))
@@ -54,7 +55,7 @@ impl StreamThread {
 
     pub(super) fn maybe_commit(&mut self) -> Result<(), Trouble> {
         let pending: usize =
-            self.running().flat_map(|task| task.stores.values()).map(|store| store.pending_bytes).sum();
+            self.running().flat_map(|task| task.stores.values()).map(Store::pending_bytes).sum();
         let is_urgent =
             pending > PENDING_BYTES_MAX || self.is_revoking() || self.running().any(|task| task.wants_commit);
         if self.commit.is_idle() && (is_urgent || self.next_commit <= self.now.monotonic) && self.is_dirty() {

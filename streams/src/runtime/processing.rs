@@ -6,7 +6,8 @@ use ottla_log::record::Compressors;
 
 use super::assigned::{Assigned, reset_offset};
 use super::restorer::{by_partition, out_of_range};
-use super::{Event, StreamThread};
+use super::{Event, StreamThread, Trouble};
+use crate::state::Store;
 use crate::task::Task;
 use crate::{PunctuationType, Result};
 
@@ -38,7 +39,7 @@ impl Pace {
 }
 
 impl StreamThread {
-    pub(super) fn process(&mut self, compressors: &Compressors) -> Result {
+    pub(super) fn process(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
         if !self.commit.is_idle() || self.is_revoking() || !self.writer.has_room() {
             return Ok(());
         }
@@ -51,7 +52,7 @@ impl StreamThread {
             it.task.wall_clock = self.now.wall;
             let mut left = self.pace.turn;
             while it.is_processable(&self.consumer, self.now.monotonic) {
-                if left == 0 || it.task.output.len() >= TURN_MAX {
+                if left == 0 || it.task.output.records().len() >= TURN_MAX {
                     (self.pace.is_busy, self.pace.has_backlog, self.has_work) = (true, true, true);
                     break;
                 }
@@ -61,7 +62,7 @@ impl StreamThread {
             it.task.punctuate(PunctuationType::WallClockTime)?;
         }
         let cached: usize =
-            self.running().flat_map(|task| task.stores.values()).map(|store| store.cache_bytes).sum();
+            self.running().flat_map(|task| task.stores.values()).map(Store::cache_bytes).sum();
         self.take_output(cached > self.plan.settings.cache_bytes_max)
     }
 
@@ -69,13 +70,15 @@ impl StreamThread {
         self.tasks.values().filter(|it| it.is_running()).map(|it| &it.task)
     }
 
-    pub(super) fn take_output(&mut self, flushes: bool) -> Result {
+    pub(super) fn take_output(&mut self, flushes: bool) -> Result<(), Trouble> {
         for Assigned { task, .. } in self.tasks.values_mut().filter(|it| it.is_running()) {
             if flushes {
                 task.flush()?;
             }
-            self.writer.send(task.output.drain(..));
+            self.writer.send(task.output.take());
             self.events.extend(task.skipped.drain(..).map(Event::Skipped));
+            // A record takes less memory in a batch, and a flush gives many.
+            self.writer.hand_over(self.now)?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::{Event, Trouble, refused};
 use crate::ErrorKind;
-use crate::task::{Outgoing, dead_letter};
+use crate::task::{Output, Route, dead_letter};
 use crate::topology::Plan;
 
 /// No input is processed while about this many bytes are unacknowledged.
@@ -30,7 +30,8 @@ pub(super) struct Writer {
     pub generation: u64,
     /// The producer before this one may have left a transaction open.
     pub is_aborting: bool,
-    outbox: VecDeque<Outgoing>,
+    /// Each with the count of its records that the producer has.
+    outbox: VecDeque<(Output, usize)>,
     /// Since then the first record has waited for its topic's count of partitions.
     blocked_since: Option<Instant>,
     unacknowledged: usize,
@@ -85,13 +86,12 @@ impl Writer {
         self.is_ready() && self.unacknowledged_bytes < UNACKNOWLEDGED_BYTES_MAX
     }
 
-    pub fn send(&mut self, records: impl IntoIterator<Item = Outgoing>) {
-        for outgoing in records {
-            let parts = outgoing.record.key.iter().chain(&outgoing.record.value);
-            self.unacknowledged_bytes += RECORD_BYTES + parts.map(bytes::Bytes::len).sum::<usize>();
-            self.unacknowledged += 1;
+    pub fn send(&mut self, output: Output) {
+        if let count @ 1.. = output.records().len() {
+            self.unacknowledged_bytes += count * RECORD_BYTES + output.size();
+            self.unacknowledged += count;
             self.is_dirty = true;
-            self.outbox.push_back(outgoing);
+            self.outbox.push_back((output, 0));
         }
     }
 
@@ -128,8 +128,8 @@ impl Writer {
     ) -> Result<(), Trouble> {
         if self.is_ready() {
             self.is_aborting = false;
-            self.hand_over(now)?;
         }
+        self.hand_over(now)?;
         self.producer.tick(now, compressors);
         if let Some(TransactionStatus::Failed(error)) = self.producer.transaction_status() {
             return Err(trouble(&self.transactional_id, &DeliveryError::Refused(error)));
@@ -154,19 +154,24 @@ impl Writer {
         Ok(())
     }
 
-    fn hand_over(&mut self, now: Now) -> Result<(), Trouble> {
-        if !self.outbox.is_empty() {
-            self.producer.begin_transaction();
+    /// Gives the producer as many records as it can take now.
+    pub fn hand_over(&mut self, now: Now) -> Result<(), Trouble> {
+        if self.outbox.is_empty() || !self.is_ready() {
+            return Ok(());
         }
-        while let Some(Outgoing { mut record, spread }) = self.outbox.pop_front() {
-            if let Some(number) = spread {
-                let Some(count) = self.partitions(now.monotonic, &record.topic)? else {
-                    self.outbox.push_front(Outgoing { record, spread });
-                    break;
-                };
-                record.partition = Some((number % count).cast_signed());
+        self.producer.begin_transaction();
+        while let Some((output, sent)) = self.outbox.pop_front() {
+            for (index, outgoing) in output.records().iter().enumerate().skip(sent) {
+                let mut record = output.borrowed(outgoing);
+                if let Route::Spread(number) = outgoing.route {
+                    let Some(count) = self.partitions(now.monotonic, record.topic)? else {
+                        self.outbox.push_front((output, index));
+                        return Ok(());
+                    };
+                    record.partition = Some((number % count).cast_signed());
+                }
+                self.producer.send_borrowed(now, record);
             }
-            self.producer.send(now, record);
         }
         Ok(())
     }
@@ -205,7 +210,9 @@ impl Writer {
             || changelogs.iter().flatten().chain(&settings.dead_letter_topic).any(|it| it == topic);
         match trouble(topic, error) {
             Trouble::Fatal(error) if !is_needed && settings.skipped.contains(&error.kind()) => {
-                self.send(dead_letter(settings, &error, None, None));
+                let mut letter = Output::default();
+                dead_letter(settings, &error, None, None, &mut letter);
+                self.send(letter);
                 events.push(Event::Skipped(error));
                 Ok(())
             }

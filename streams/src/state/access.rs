@@ -5,6 +5,8 @@ use crate::task::Task;
 use crate::topology::{NodeId, Plan, StoreId};
 use crate::{Error, ErrorKind, Headers, Result, Serde};
 
+const KEY_BYTES_USUAL: usize = 64;
+
 type Visitor<'a> = &'a mut dyn FnMut(&Store, Depth) -> Result;
 
 /// A holder of tasks.
@@ -106,11 +108,13 @@ impl<'a> ReadOnly<'a> {
 
     /// A value and its timestamp.
     pub(crate) fn get<V: Serde>(self, key: &impl Serde) -> Result<Option<(V, i64)>> {
-        let Some(key) = key.serialize()? else { return Ok(None) };
-        let (key, mut found) = (self.declared().layout.local_of_serialized(key, 0)?, None);
+        let (mut local, mut found) = (Vec::with_capacity(KEY_BYTES_USUAL), None);
+        if !self.declared().layout.local_of(key, 0, &mut local)? {
+            return Ok(None);
+        }
         self.visit(&mut |store, depth| {
             if found.is_none()
-                && let Some(it) = store.get(&key, depth)?
+                && let Some(it) = store.get(&local, depth)?
             {
                 found = Some((read(it.value())?, it.timestamp()));
             }

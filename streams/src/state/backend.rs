@@ -14,6 +14,8 @@ pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
 pub type Entries<'a, K = Bytes, V = Bytes> = Box<dyn Iterator<Item = Result<(K, V)>> + 'a>;
 /// `None` deletes a key.
 pub type Writes = BTreeMap<Bytes, Option<Bytes>>;
+/// One of those, borrowed.
+pub type Write<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// The place of an instance's persistent stores.
 pub trait Storage: Send + Sync {
@@ -34,6 +36,17 @@ pub trait Backend: Send + Sync {
 
     /// Applies all writes with their checkpoint, or none. A crash may lose the latest calls.
     fn write(&self, writes: Writes, checkpoint: Bytes) -> Result;
+
+    /// The same for borrowed writes, whose keys ascend.
+    fn write_sorted(&self, writes: &[Write<'_>], checkpoint: Bytes) -> Result {
+        let copy = Bytes::copy_from_slice;
+        self.write(writes.iter().map(|(key, value)| (copy(key), value.map(copy))).collect(), checkpoint)
+    }
+
+    /// Waits for a write that goes on in the background. Reads see it even before.
+    fn settle(&self) -> Result {
+        Ok(())
+    }
 
     /// The checkpoint of the last write.
     fn checkpoint(&self) -> Result<Option<Bytes>>;

@@ -13,7 +13,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::KeyRange;
-use crate::{Error, Result};
+use crate::{Error, Result, Serde};
 
 const PREFIX_BYTES: usize = 12;
 const SEGMENT_MS_MIN: i64 = 60_000;
@@ -59,27 +59,46 @@ impl Layout {
         time.max(0) / (self.retention_ms().unwrap_or(0) / 2).max(SEGMENT_MS_MIN)
     }
 
-    /// The backend's key for a key of the changelog.
-    pub fn local(self, logged: &[u8]) -> Result<Bytes> {
-        if self.suffix_bytes() == 0 {
-            return Ok(Bytes::copy_from_slice(logged));
-        }
-        let time = self.time(logged).ok_or_else(|| Error::state("a key has no window"))?;
-        let (key, suffix) = logged.split_at(logged.len() - self.suffix_bytes());
-        Ok(prefixed(self.segment(time), key, suffix))
+    /// Fills `local` with the backend's key for a key of the changelog.
+    pub fn local(self, logged: &[u8], local: &mut Vec<u8>) -> Result {
+        self.begin_key(local);
+        local.extend_from_slice(logged);
+        self.complete_key(local)
     }
 
-    /// The backend's key for a serialised key, [`Windowed`](crate::Windowed) or session.
-    pub fn local_of_serialized(self, key: Bytes, sequence: u32) -> Result<Bytes> {
-        match self {
-            Self::KeyValue | Self::Buffer => Ok(key),
-            Self::Window { .. } => self.local(&[&key[..], &sequence.to_be_bytes()].concat()),
-            Self::Session { .. } => self.local(&key),
+    /// The same for a key, [`Windowed`](crate::Windowed) or session; false if that is null.
+    pub fn local_of(self, key: &impl Serde, sequence: u32, local: &mut Vec<u8>) -> Result<bool> {
+        self.begin_key(local);
+        if !key.serialize_into(local)? {
+            return Ok(false);
         }
+        if matches!(self, Self::Window { .. }) {
+            local.extend_from_slice(&sequence.to_be_bytes());
+        }
+        self.complete_key(local).map(|()| true)
     }
 
-    pub fn logged(self, local: &Bytes) -> Bytes {
-        local.slice(if self.suffix_bytes() == 0 { 0 } else { PREFIX_BYTES }..)
+    fn prefix_bytes(self) -> usize {
+        if self.suffix_bytes() == 0 { 0 } else { PREFIX_BYTES }
+    }
+
+    fn begin_key(self, local: &mut Vec<u8>) {
+        local.clear();
+        local.resize(self.prefix_bytes(), 0);
+    }
+
+    fn complete_key(self, local: &mut [u8]) -> Result {
+        if self.prefix_bytes() > 0 {
+            let (prefix, logged) = local.split_at_mut(PREFIX_BYTES);
+            let time = self.time(logged).ok_or_else(|| Error::state("a key has no window"))?;
+            prefix[..8].copy_from_slice(&self.segment(time).to_be_bytes());
+            prefix[8..].copy_from_slice(&((logged.len() - self.suffix_bytes()) as u32).to_be_bytes());
+        }
+        Ok(())
+    }
+
+    pub fn logged(self, local: &[u8]) -> &[u8] {
+        &local[self.prefix_bytes()..]
     }
 
     pub fn serialized(self, local: &[u8]) -> &[u8] {

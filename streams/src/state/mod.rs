@@ -2,6 +2,7 @@
 
 mod access;
 mod backend;
+mod byte_map;
 mod forks;
 mod layout;
 mod store;
@@ -12,7 +13,8 @@ use std::time::Duration;
 pub use self::access::{ReadOnly, Stores, Writable};
 pub(crate) use self::access::{Visit, read};
 pub(crate) use self::backend::Memory;
-pub use self::backend::{Backend, Entries, InMemory, KeyRange, Storage, Writes};
+pub use self::backend::{Backend, Entries, InMemory, KeyRange, Storage, Write, Writes};
+pub(crate) use self::byte_map::{ByteMap, Slot};
 pub use self::forks::Forks;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::store::{Cached, Depth, Stamped, Store};

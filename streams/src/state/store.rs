@@ -4,6 +4,7 @@
 //! whose commit is still to come, and the *backend* the committed ones with their changelog offset.
 //! So a failed transaction or a crash never costs the local state.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
@@ -11,22 +12,24 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use ottla_client::ConsumerRecord;
 
-use super::{Backend, Entries, Forks, KeyRange, Layout, Writes};
+use super::{Backend, ByteMap, Entries, Forks, KeyRange, Layout, Slot};
 use crate::serdes::take;
-use crate::{Error, Headers, RecordMetadata, Result};
+use crate::{Error, Headers, RecordMetadata, Result, Serde};
 
-/// The memory that an entry of a map takes besides its bytes.
-const ENTRY_BYTES: usize = 128;
-/// Expired entries are deleted in batches of this many.
-const EXPIRED_MAX: usize = 10_000;
+/// The memory that an entry takes besides its bytes.
+const CACHED_ENTRY_BYTES: usize = 128;
+const PENDING_ENTRY_BYTES: usize = 48;
+/// A commit of so many writes leaves expired windows out. No read finds those, but a picture of a
+/// small store shows them.
+const LARGE_COMMIT_WRITES: usize = 4_096;
+/// Expired entries are deleted in batches of about this many bytes.
+const EXPIRED_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct Store {
     pub layout: Layout,
     backend: Arc<dyn Backend>,
-    pending: Writes,
-    pub pending_bytes: usize,
-    cache: BTreeMap<Bytes, (u64, Cached)>,
-    pub cache_bytes: usize,
+    pending: ByteMap,
+    cache: ByteMap<(u64, Cached)>,
     /// Numbers the cached writes, which are flushed in their order.
     writes: u64,
     /// The segments that have cached entries.
@@ -34,18 +37,19 @@ pub(crate) struct Store {
     /// As of the pending writes.
     pub checkpoint: Checkpoint,
     committed: Checkpoint,
+    /// The key and value of a restored record. It is kept for its memory.
+    buffer: Vec<u8>,
     /// The segments before this one are deleted.
     first_segment: i64,
 }
 
 /// A value with its timestamp in front.
-#[derive(Clone)]
-pub(crate) struct Stamped(Bytes);
+#[derive(Clone, Copy)]
+pub(crate) struct Stamped<B = Bytes>(pub B);
 
-/// A write, with the context of the record that caused it.
+/// The context of the record that caused a cached write.
 #[derive(Clone)]
 pub(crate) struct Cached {
-    pub value: Option<Stamped>,
     pub timestamp: i64,
     pub headers: Headers,
     pub metadata: Option<RecordMetadata>,
@@ -81,14 +85,13 @@ impl Store {
         Self {
             layout,
             backend,
-            pending: Writes::new(),
-            pending_bytes: 0,
-            cache: BTreeMap::new(),
-            cache_bytes: 0,
+            pending: ByteMap::new(),
+            cache: ByteMap::new(),
             writes: 0,
             cached_segments: BTreeSet::new(),
             committed: checkpoint.clone(),
             checkpoint,
+            buffer: Vec::new(),
             first_segment: 0,
         }
     }
@@ -106,6 +109,7 @@ impl Store {
             cached_segments: self.cached_segments.clone(),
             checkpoint: self.checkpoint.clone(),
             committed: self.committed.clone(),
+            buffer: Vec::new(),
             ..*self
         })
     }
@@ -116,17 +120,32 @@ impl Store {
         self.backend.clear()
     }
 
-    pub fn get(&self, key: &[u8], depth: Depth) -> Result<Option<Stamped>> {
-        if depth == Depth::Cache
-            && let Some((_, cached)) = self.cache.get(key)
+    pub fn cache_bytes(&self) -> usize {
+        self.cache.size(CACHED_ENTRY_BYTES)
+    }
+
+    pub fn pending_bytes(&self) -> usize {
+        self.pending.size(PENDING_ENTRY_BYTES)
+    }
+
+    pub fn get(&self, key: &[u8], depth: Depth) -> Result<Option<Stamped<Cow<'_, [u8]>>>> {
+        let time = self.layout.time(key);
+        let value = if depth == Depth::Cache
+            && let Some(slot) = self.cache.find(key)
         {
-            return Ok(cached.value.clone());
-        }
-        match self.pending.get(key).filter(|_| depth >= Depth::Pending) {
-            _ if self.layout.time(key).is_some_and(|time| time < self.live_from()) => Ok(None),
-            Some(value) => Ok(value.clone().map(Stamped)),
-            None => Ok(self.backend.get(key)?.map(Stamped)),
-        }
+            self.cache.value(slot).map(Cow::from)
+        } else if time.is_some_and(|time| time < self.live_from()) {
+            None
+        } else if depth >= Depth::Pending
+            && let Some(slot) = self.pending.find(key)
+        {
+            self.pending.value(slot).map(Cow::from)
+        } else if time.is_some_and(|time| time > self.committed.observed_time) {
+            None
+        } else {
+            self.backend.get(key)?.map(|value| Cow::Owned(value.into()))
+        };
+        Ok(value.map(Stamped))
     }
 
     pub fn range(&self, range: KeyRange, depth: Depth) -> Entries<'_, Bytes, Stamped> {
@@ -140,11 +159,10 @@ impl Store {
         }
         let mut entries = self.backend.range(range.clone());
         if depth >= Depth::Pending {
-            entries = overlay(entries, self.pending.range(range.clone()).map(|(key, it)| (key, it.as_ref())));
+            entries = overlay(entries, self.pending.range(range.clone()));
         }
         if depth == Depth::Cache {
-            let cached = self.cache.range(range);
-            entries = overlay(entries, cached.map(|(key, (_, it))| (key, it.value.as_ref().map(|it| &it.0))));
+            entries = overlay(entries, self.cache.range(range));
         }
         Box::new(entries.map(|entry| entry.map(|(key, value)| (key, Stamped(value)))))
     }
@@ -176,40 +194,49 @@ impl Store {
             .map_or(0, |ms| (self.checkpoint.observed_time - ms).saturating_add(1).max(0))
     }
 
-    /// The backend's key for a write. Each duplicate gets a key of its own.
-    pub fn key_for(&self, serialized: Bytes) -> Result<Bytes> {
+    /// Fills `local` with the backend's key for a write; false if the key is null.
+    pub fn key_for(&self, key: &impl Serde, local: &mut Vec<u8>) -> Result<bool> {
+        // Each duplicate gets a key of its own.
         let has_duplicates = matches!(self.layout, Layout::Window { has_duplicates: true, .. });
         let next = self.checkpoint.sequence.wrapping_add(1) & i32::MAX.cast_unsigned();
-        self.layout.local_of_serialized(serialized, if has_duplicates { next } else { 0 })
+        self.layout.local_of(key, if has_duplicates { next } else { 0 }, local)
     }
 
-    pub fn cache(&mut self, key: Bytes, write: Cached) {
-        let key_bytes = key.len() + ENTRY_BYTES;
-        let size = |write: &Cached| key_bytes + write.value.as_ref().map_or(0, |value| value.0.len());
-        self.cached_segments.extend(self.layout.time(&key).map(|time| self.layout.segment(time)));
+    pub fn cache(&mut self, key: &[u8], value: Option<Stamped<&[u8]>>, context: Cached) {
+        self.cached_segments.extend(self.layout.time(key).map(|time| self.layout.segment(time)));
         self.writes += 1;
-        self.cache_bytes += size(&write);
-        self.cache_bytes -= self.cache.insert(key, (self.writes, write)).map_or(0, |(_, old)| size(&old));
+        self.cache.insert(key, value.map(|value| value.0), (self.writes, context));
     }
 
     /// The cached keys, in the order of their last writes.
-    pub fn cached_keys(&self) -> Vec<Bytes> {
-        let mut entries: Vec<_> = self.cache.iter().collect();
-        entries.sort_unstable_by_key(|(_, (number, _))| *number);
-        entries.into_iter().map(|(key, _)| key.clone()).collect()
+    pub fn cached_slots(&self) -> Vec<Slot> {
+        let mut slots: Vec<_> = self.cache.slots().map(|(slot, (number, _))| (*number, slot)).collect();
+        slots.sort_unstable_by_key(|(number, _)| *number);
+        slots.into_iter().map(|(_, slot)| slot).collect()
     }
 
-    pub fn evict(&mut self, key: &[u8]) -> Option<Cached> {
-        let (_, write) = self.cache.remove(key)?;
+    /// Takes a write out of the cache. Its key and value are copied into `buffer`.
+    pub fn evict<'a>(
+        &mut self,
+        slot: Slot,
+        buffer: &'a mut Vec<u8>,
+    ) -> Option<(&'a [u8], Option<Stamped<&'a [u8]>>, Cached)> {
+        let (_, context) = self.cache.remove(slot)?;
+        let (key, value) = (self.cache.key(slot), self.cache.value(slot));
+        buffer.clear();
+        buffer.extend_from_slice(key);
+        buffer.extend_from_slice(value.unwrap_or_default());
+        let (key, stamped) = buffer.split_at(key.len());
+        let value = value.map(|_| Stamped(stamped));
         if self.cache.is_empty() {
-            self.cache_bytes = 0;
+            self.cache.clear();
             self.cached_segments.clear();
         }
-        Some(write)
+        Some((key, value, context))
     }
 
     /// A write that is on its way to the changelog, or comes from there.
-    pub fn put(&mut self, key: Bytes, value: Option<Stamped>) {
+    pub fn put(&mut self, key: &[u8], value: Option<Stamped<&[u8]>>) {
         if let (Layout::Window { has_duplicates: true, .. }, Some(sequence)) = (self.layout, key.last_chunk())
         {
             self.checkpoint.sequence = u32::from_be_bytes(*sequence);
@@ -217,46 +244,69 @@ impl Store {
                 return;
             }
         }
-        if let Some(time) = self.layout.time(&key) {
+        if let Some(time) = self.layout.time(key) {
             self.checkpoint.observed_time = self.checkpoint.observed_time.max(time);
             if time < self.live_from() {
                 return;
             }
         }
-        let (key_bytes, value) = (key.len() + ENTRY_BYTES, value.map(|value| value.0));
-        let size = |value: &Option<Bytes>| key_bytes + value.as_ref().map_or(0, Bytes::len);
-        self.pending_bytes += size(&value);
-        self.pending_bytes -= self.pending.insert(key, value).map_or(0, |old| size(&old));
+        self.pending.insert(key, value.map(|value| value.0), ());
     }
 
     pub fn restore(&mut self, record: &ConsumerRecord) -> Result {
         let Some(key) = &record.key else { return Ok(()) };
-        let value = record.value.as_ref().map(|value| Stamped::new(record.timestamp, value));
-        self.put(self.layout.local(key)?, value);
+        let value = record.value.as_deref();
+        let mut bytes = std::mem::take(&mut self.buffer);
+        self.layout.local(key, &mut bytes)?;
+        let key_len = bytes.len();
+        bytes.extend_from_slice(&record.timestamp.to_be_bytes());
+        bytes.extend_from_slice(value.unwrap_or_default());
+        let (key, stamped) = bytes.split_at(key_len);
+        self.put(key, value.map(|_| Stamped(stamped)));
+        self.buffer = bytes;
         Ok(())
     }
 
     /// The pending writes are in the changelog for good.
     pub fn commit(&mut self) -> Result {
-        if self.pending.is_empty() && self.checkpoint == self.committed {
-            return Ok(());
+        if !self.pending.is_empty() || self.checkpoint != self.committed {
+            let mut writes = self.pending.sorted();
+            if writes.len() >= LARGE_COMMIT_WRITES {
+                let live_from = self.live_from();
+                writes.retain(|(key, _)| self.layout.time(key).is_none_or(|time| time >= live_from));
+            }
+            self.backend.write_sorted(&writes, self.checkpoint.bytes())?;
+            self.committed = self.checkpoint.clone();
+            self.delete_expired()?;
+            if self.checkpoint.offsets.is_empty() {
+                // No changelog would make up for a write that a crash loses.
+                self.backend.settle()?;
+            }
         }
-        self.backend.write(std::mem::take(&mut self.pending), self.checkpoint.bytes())?;
-        (self.pending_bytes, self.committed) = (0, self.checkpoint.clone());
-        self.delete_expired()
+        self.pending.clear();
+        Ok(())
     }
 
     fn delete_expired(&mut self) -> Result {
         let (live, mut from) = (self.layout.segment(self.live_from()), Unbounded);
         while self.first_segment < live {
-            let expired = self.backend.range((from.clone(), Excluded(Layout::first_key(live))));
-            let deletions: Writes =
-                expired.take(EXPIRED_MAX).map(|it| Ok((it?.0, None))).collect::<Result<_>>()?;
-            match deletions.last_key_value() {
-                Some((last, _)) => from = Excluded(last.clone()),
-                None => self.first_segment = live,
+            let mut expired = self.backend.range((from.clone(), Excluded(Layout::first_key(live))));
+            let (mut keys, mut bytes) = (Vec::new(), 0);
+            while bytes < EXPIRED_BYTES_MAX
+                && let Some((key, _)) = expired.next().transpose()?
+            {
+                bytes += PENDING_ENTRY_BYTES + key.len();
+                keys.push(key);
             }
-            self.backend.write(deletions, self.checkpoint.bytes())?;
+            drop(expired);
+            if let Some(last) = keys.last() {
+                let deletions: Vec<_> = keys.iter().map(|key| (&key[..], None)).collect();
+                self.backend.write_sorted(&deletions, self.checkpoint.bytes())?;
+                from = Excluded(last.clone());
+            }
+            if bytes < EXPIRED_BYTES_MAX {
+                self.first_segment = live;
+            }
         }
         Ok(())
     }
@@ -265,7 +315,7 @@ impl Store {
 /// Lays newer writes over entries.
 fn overlay<'a>(
     below: Entries<'a>,
-    above: impl Iterator<Item = (&'a Bytes, Option<&'a Bytes>)> + 'a,
+    above: impl Iterator<Item = (&'a Bytes, Option<&'a [u8]>)> + 'a,
 ) -> Entries<'a> {
     let (mut below, mut above) = (below.peekable(), above.peekable());
     Box::new(std::iter::from_fn(move || {
@@ -276,25 +326,23 @@ fn overlay<'a>(
             let Some((key, value)) = above.next_if(is_next) else { return below.next() };
             below.next_if(|entry| entry.as_ref().is_ok_and(|(its, _)| its == key));
             if let Some(value) = value {
-                return Some(Ok((key.clone(), value.clone())));
+                return Some(Ok((key.clone(), Bytes::copy_from_slice(value))));
             }
         }
     }))
 }
 
-impl Stamped {
-    pub fn new(timestamp: i64, value: &[u8]) -> Self {
-        Self([&timestamp.to_be_bytes(), value].concat().into())
-    }
-
+impl<B: AsRef<[u8]>> Stamped<B> {
     pub fn timestamp(&self) -> i64 {
-        (&self.0[..]).get_i64()
+        self.0.as_ref().get_i64()
     }
 
     pub fn value(&self) -> &[u8] {
-        &self.0[8..]
+        &self.0.as_ref()[8..]
     }
+}
 
+impl Stamped {
     pub fn shared_value(&self) -> Bytes {
         self.0.slice(8..)
     }
@@ -330,8 +378,10 @@ impl Checkpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Windowed;
     use crate::state::Memory;
-    use crate::{Windowed, serdes::bytes_of};
+
+    const VALUE: Option<Stamped<&[u8]>> = Some(Stamped(b"\0\0\0\0\0\0\0\0x"));
 
     fn keys(store: &Store, depth: Depth) -> Vec<Bytes> {
         store.range((Unbounded, Unbounded), depth).map(|entry| entry.unwrap().0).collect()
@@ -341,14 +391,13 @@ mod tests {
     fn only_committed_writes_reach_the_backend() -> Result {
         let backend = Arc::new(Memory::default());
         let mut store = Store::open(Layout::KeyValue, backend.clone())?;
-        let value = || Some(Stamped::new(0, b"x"));
-        ["a", "c"].into_iter().for_each(|key| store.put(key.into(), value()));
+        [b"a", b"c"].into_iter().for_each(|key| store.put(key, VALUE));
         store.checkpoint.offsets.insert(3, 2);
         store.commit()?;
-        store.put("a".into(), None);
-        store.put("d".into(), value());
+        store.put(b"a", None);
+        store.put(b"d", VALUE);
         store.checkpoint.offsets.insert(3, 4);
-        store.cache("b".into(), Cached { value: value(), timestamp: 0, headers: Vec::new(), metadata: None });
+        store.cache(b"b", VALUE, Cached { timestamp: 0, headers: Vec::new(), metadata: None });
         assert_eq!(keys(&store, Depth::Cache), ["b", "c", "d"]);
         assert_eq!(keys(&store, Depth::Pending), ["c", "d"]);
         let again = Store::open(Layout::KeyValue, backend)?;
@@ -358,13 +407,32 @@ mod tests {
     }
 
     #[test]
+    fn a_large_commit_keeps_all_live_windows() -> Result {
+        let layout = Layout::Window { retention_ms: 1_000, has_duplicates: false };
+        let (mut store, mut key) = (Store::open(layout, Arc::new(Memory::default()))?, Vec::new());
+        for start in 0..LARGE_COMMIT_WRITES as i64 {
+            store.key_for(&Windowed { key: 7_i32, start, end: start }, &mut key)?;
+            store.put(&key, VALUE);
+        }
+        let before = store.windows(None, 0, i64::MAX, Depth::Pending)?;
+        store.commit()?;
+        assert_eq!(
+            keys(&store, Depth::Committed),
+            before.into_iter().map(|(key, _)| key).collect::<Vec<_>>()
+        );
+        Ok(())
+    }
+
+    #[test]
     fn expired_segments_are_deleted() -> Result {
         let layout = Layout::Window { retention_ms: 100_000, has_duplicates: false };
         let mut store = Store::open(layout, Arc::new(Memory::default()))?;
         for start in (0..=600_000).step_by(10_000) {
-            let key = store.key_for(bytes_of(&Windowed { key: 7_i32, start, end: start })?)?;
-            store.put(key, Some(Stamped::new(start, b"x")));
+            let mut key = Vec::new();
+            store.key_for(&Windowed { key: 7_i32, start, end: start }, &mut key)?;
+            store.put(&key, VALUE);
             store.commit()?;
+            assert!(store.get(&key, Depth::Committed)?.is_some());
         }
         assert_eq!(store.windows(Some(&7_i32.to_be_bytes()), 0, i64::MAX, Depth::Cache)?.len(), 10);
         assert_eq!(layout.time(&keys(&store, Depth::Committed)[0]), Some(480_000));

@@ -1,20 +1,19 @@
 //! The rules for errors, and the dead letter topic (KIP-1034).
 
-use ottla_client::{ConsumerRecord, ProducerRecord};
+use ottla_client::ConsumerRecord;
 use ottla_log::record::estimate_size_upper_bound;
 
-use super::{Outgoing, Task};
+use super::{Outgoing, Output, Route, Task};
 use crate::config::Settings;
-use crate::{Error, ErrorKind, RecordMetadata, Result};
+use crate::{Error, ErrorKind, Headers, RecordMetadata, Result};
 
 impl Task {
     /// Skips an error if its rule says to continue.
     pub(super) fn apply_rule(&mut self, outcome: Result) -> Result {
         match outcome {
             Err(error) if self.plan.settings.skipped.contains(&error.kind()) => {
-                let letter =
-                    dead_letter(&self.plan.settings, &error, self.metadata.as_ref(), self.input.as_ref());
-                self.output.extend(letter);
+                let (place, input) = (self.metadata.as_ref(), self.input.as_ref());
+                dead_letter(&self.plan.settings, &error, place, input, &mut self.output);
                 self.skipped.push(self.located(error));
                 Ok(())
             }
@@ -31,9 +30,11 @@ impl Task {
 
     /// A record that is too large fails here, where it can be skipped without an abort.
     pub fn send(&mut self, outgoing: Outgoing) -> Result {
-        let (bytes, max) = (size(&outgoing.record), self.plan.settings.producer.max_request_size);
+        let bytes =
+            size(self.output.bytes(&outgoing.key), self.output.bytes(&outgoing.value), &outgoing.headers);
+        let max = self.plan.settings.producer.max_request_size;
         if bytes > max {
-            let topic = outgoing.record.topic;
+            let topic = outgoing.topic;
             let sentence = format!("a record of {bytes} bytes for {topic} exceeds max.request.size of {max}");
             return Err(ErrorKind::Production.because(sentence));
         }
@@ -42,14 +43,15 @@ impl Task {
     }
 }
 
-/// The input that failed, as far as it is known and fits, with headers that say why.
+/// Writes the input that failed, as far as it is known and fits, with headers that say why.
 pub(crate) fn dead_letter(
     settings: &Settings,
     error: &Error,
     place: Option<&RecordMetadata>,
     input: Option<&ConsumerRecord>,
-) -> Option<Outgoing> {
-    let topic = settings.dead_letter_topic.clone()?;
+    output: &mut Output,
+) {
+    let Some(topic) = settings.dead_letter_topic.clone() else { return };
     let facts = [
         ("exception", Some(format!("{:?}", error.kind()))),
         ("message", Some(format!("{:.1000}", error.to_string()))),
@@ -57,20 +59,24 @@ pub(crate) fn dead_letter(
         ("partition", place.map(|it| it.partition.to_string())),
         ("offset", place.map(|it| it.offset.to_string())),
     ];
-    let headers = facts.map(|(name, fact)| (format!("__streams.errors.{name}").into(), fact.map(Into::into)));
-    let bare = ProducerRecord { topic, headers: headers.into(), ..ProducerRecord::default() };
-    let whole = input.map(|input| ProducerRecord {
-        key: input.key.clone(),
-        value: input.value.clone(),
-        timestamp: Some(input.timestamp).filter(|timestamp| *timestamp >= 0),
-        headers: [&input.headers[..], &bare.headers].concat(),
-        ..bare.clone()
-    });
-    let record = whole.filter(|whole| size(whole) <= settings.producer.max_request_size).unwrap_or(bare);
-    Some(Outgoing { record, spread: None })
+    let facts = facts.map(|(name, fact)| (format!("__streams.errors.{name}").into(), fact.map(Into::into)));
+    let whole = input.map(|input| (input, [&input.headers[..], &facts].concat()));
+    let fits = |(input, headers): &(&ConsumerRecord, Headers)| {
+        size(input.key.as_deref(), input.value.as_deref(), headers) <= settings.producer.max_request_size
+    };
+    let (input, headers) = whole.filter(fits).unzip();
+    let record = Outgoing {
+        topic,
+        route: Route::Any,
+        timestamp: input.map(|input| input.timestamp).filter(|timestamp| *timestamp >= 0),
+        key: output.copy(input.and_then(|input| input.key.as_deref())),
+        value: output.copy(input.and_then(|input| input.value.as_deref())),
+        headers: headers.unwrap_or_else(|| facts.into()),
+    };
+    output.push(record);
 }
 
-fn size(record: &ProducerRecord) -> usize {
-    let headers: Vec<_> = record.headers.iter().map(|(name, value)| (&**name, value.as_deref())).collect();
-    estimate_size_upper_bound(record.key.as_deref(), record.value.as_deref(), &headers)
+fn size(key: Option<&[u8]>, value: Option<&[u8]>, headers: &Headers) -> usize {
+    let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, value.as_deref())).collect();
+    estimate_size_upper_bound(key, value, &headers)
 }

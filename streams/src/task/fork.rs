@@ -34,6 +34,7 @@ impl Task {
             input: self.input.clone(),
             metadata: self.metadata.clone(),
             output: self.output.clone(),
+            buffer: Vec::new(),
             skipped: self.skipped.clone(),
             ..*self
         })

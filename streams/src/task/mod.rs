@@ -6,6 +6,7 @@
 mod errors;
 mod fork;
 mod inputs;
+mod output;
 mod schedule;
 mod writes;
 
@@ -13,11 +14,12 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_client::{ConsumerRecord, ProducerRecord};
+use ottla_client::ConsumerRecord;
 
 pub(crate) use self::errors::dead_letter;
 use self::fork::Notes;
 pub(crate) use self::inputs::{Inputs, Queue};
+pub(crate) use self::output::{Outgoing, Output, Route};
 use self::schedule::Schedule;
 pub use self::schedule::{Punctuation, PunctuationType};
 use crate::processor::{Call, Instance};
@@ -35,14 +37,6 @@ impl std::fmt::Display for TaskId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}_{}", self.subtopology, self.partition)
     }
-}
-
-/// A record for a sink's topic, a changelog or the dead letter topic.
-#[derive(Clone)]
-pub(crate) struct Outgoing {
-    pub record: ProducerRecord,
-    /// Its partition is this number modulo the topic's count.
-    pub spread: Option<u32>,
 }
 
 pub(crate) struct Task {
@@ -65,7 +59,9 @@ pub(crate) struct Task {
     pub input: Option<ConsumerRecord>,
     pub metadata: Option<RecordMetadata>,
     pub timestamp: i64,
-    pub output: Vec<Outgoing>,
+    pub output: Output,
+    /// The key and value of a write to a store. It is kept for its memory.
+    buffer: Vec<u8>,
     /// The errors that a rule has skipped.
     pub skipped: Vec<Error>,
     pub wants_commit: bool,
@@ -92,7 +88,8 @@ impl Task {
             input: None,
             metadata: None,
             timestamp: 0,
-            output: Vec::new(),
+            output: Output::default(),
+            buffer: Vec::new(),
             skipped: Vec::new(),
             wants_commit: false,
         }

@@ -1,9 +1,8 @@
 //! A write's way from a processor through the cache to the changelog.
 
 use bytes::Bytes;
-use ottla_client::ProducerRecord;
 
-use super::{Outgoing, Task};
+use super::{Outgoing, Route, Task};
 use crate::state::{Cached, Depth, Layout, Stamped, Store};
 use crate::topology::StoreId;
 use crate::{Error, Headers, Record, Result, Serde};
@@ -27,16 +26,24 @@ impl Task {
         timestamp: i64,
         headers: &Headers,
     ) -> Result {
-        let key = key.serialize()?.ok_or_else(|| Error::processing("a store takes no null key"))?;
-        self.write(id, key, value.serialize()?.map(|value| Stamped::new(timestamp, &value)), headers)
+        let mut buffer = std::mem::take(&mut self.buffer);
+        if !self.store(id).key_for(key, &mut buffer)? {
+            return Err(Error::processing("a store takes no null key"));
+        }
+        let key_len = buffer.len();
+        buffer.extend_from_slice(&timestamp.to_be_bytes());
+        let has_value = value.serialize_into(&mut buffer)?;
+        let (key, stamped) = buffer.split_at(key_len);
+        self.write(id, key, has_value.then_some(Stamped(stamped)), headers)?;
+        self.buffer = buffer;
+        Ok(())
     }
 
-    fn write(&mut self, id: StoreId, key: Bytes, value: Option<Stamped>, headers: &Headers) -> Result {
-        if key.len() > KEY_BYTES_MAX {
+    fn write(&mut self, id: StoreId, key: &[u8], value: Option<Stamped<&[u8]>>, headers: &Headers) -> Result {
+        let declared = &self.plan.topology.stores[id];
+        if declared.layout.serialized(key).len() > KEY_BYTES_MAX {
             return Err(Error::processing(format!("a store takes keys of up to {KEY_BYTES_MAX} bytes")));
         }
-        let key = self.store(id).key_for(key)?;
-        let declared = &self.plan.topology.stores[id];
         if !declared.is_cached {
             let headers = if declared.table.is_some() { Headers::new() } else { headers.clone() };
             self.log(id, key, value, self.timestamp, headers);
@@ -45,19 +52,22 @@ impl Task {
         // Copies, since a slice would keep a whole fetch in memory.
         let copy = Bytes::copy_from_slice;
         let headers = headers.iter().map(|(name, value)| (copy(name), value.as_deref().map(copy))).collect();
-        let write = Cached { value, timestamp: self.timestamp, headers, metadata: self.metadata.clone() };
-        self.store(id).cache(key, write);
+        let context = Cached { timestamp: self.timestamp, headers, metadata: self.metadata.clone() };
+        self.store(id).cache(key, value, context);
         Ok(())
     }
 
     /// Empties the caches: tables forward their latest values, and changelogs get them.
     pub fn flush(&mut self) -> Result {
+        let mut buffer = Vec::new();
         // A processor may write to a store that it shares with one upstream.
-        while let Some(&id) = self.flush_order.iter().find(|id| self.stores[*id].cache_bytes > 0) {
-            for key in self.store(id).cached_keys() {
-                let Some(mut write) = self.store(id).evict(&key) else { continue };
-                self.metadata = write.metadata.take();
-                self.release(id, key, write).map_err(|error| self.located(error))?;
+        while let Some(&id) = self.flush_order.iter().find(|id| self.stores[*id].cache_bytes() > 0) {
+            for slot in self.store(id).cached_slots() {
+                let Some((key, value, mut context)) = self.store(id).evict(slot, &mut buffer) else {
+                    continue;
+                };
+                self.metadata = context.metadata.take();
+                self.release(id, key, value, context).map_err(|error| self.located(error))?;
             }
         }
         self.metadata = None;
@@ -67,8 +77,9 @@ impl Task {
     fn release(
         &mut self,
         id: StoreId,
-        key: Bytes,
-        Cached { value, timestamp, headers, .. }: Cached,
+        key: &[u8],
+        value: Option<Stamped<&[u8]>>,
+        Cached { timestamp, headers, .. }: Cached,
     ) -> Result {
         let declared = &self.plan.topology.stores[id];
         let (layout, window_size_ms) = (declared.layout, declared.window_size_ms);
@@ -77,37 +88,46 @@ impl Task {
             return Ok(());
         };
         let sends_old = self.plan.topology.nodes[node].sends_old_values;
-        let old = if sends_old || value.is_none() { self.store(id).get(&key, Depth::Pending)? } else { None };
+        let old = if sends_old || value.is_none() { self.store(id).get(key, Depth::Pending)? } else { None };
+        let old = old.map(|old| Stamped(old.0.into_owned()));
         if value.is_none() && old.is_none() {
             return Ok(());
         }
-        self.log(id, key.clone(), value.clone(), timestamp, Headers::new());
+        self.log(id, key, value, timestamp, Headers::new());
         let own_time = match layout {
-            Layout::Session { .. } => layout.time(&key),
+            Layout::Session { .. } => layout.time(key),
             _ => value.as_ref().map(Stamped::timestamp),
         };
-        let change = [value.as_ref(), old.as_ref().filter(|_| sends_old)].map(|it| it.map(Stamped::value));
+        let change =
+            [value.as_ref().map(Stamped::value), old.as_ref().filter(|_| sends_old).map(Stamped::value)];
         let timestamp = own_time.unwrap_or(timestamp);
         listener(
             self,
             node,
             window_size_ms,
-            Record { key: layout.serialized(&key), value: change, timestamp, headers },
+            Record { key: layout.serialized(key), value: change, timestamp, headers },
         )
     }
 
-    fn log(&mut self, id: StoreId, key: Bytes, value: Option<Stamped>, timestamp: i64, headers: Headers) {
+    fn log(
+        &mut self,
+        id: StoreId,
+        key: &[u8],
+        value: Option<Stamped<&[u8]>>,
+        timestamp: i64,
+        headers: Headers,
+    ) {
         let layout = self.store(id).layout;
         if let Some(topic) = self.plan.changelogs[id].clone() {
-            let record = ProducerRecord {
+            let record = Outgoing {
                 topic,
-                partition: Some(self.id.partition),
+                route: Route::Partition(self.id.partition),
                 timestamp: Some(value.as_ref().map_or(timestamp, Stamped::timestamp)),
-                key: Some(layout.logged(&key)),
-                value: value.as_ref().map(Stamped::shared_value),
+                key: self.output.copy(Some(layout.logged(key))),
+                value: self.output.copy(value.as_ref().map(Stamped::value)),
                 headers,
             };
-            self.output.push(Outgoing { record, spread: None });
+            self.output.push(record);
         }
         self.store(id).put(key, value);
     }

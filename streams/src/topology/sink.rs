@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use ottla_client::ProducerRecord;
 use ottla_client::partitioner::murmur2;
 
 use super::{NodeKind, supplier};
 use crate::processor::Step;
-use crate::task::Outgoing;
+use crate::task::{Outgoing, Route};
 use crate::{Context, ErrorKind, Record, Result, Serde, Shared};
 
 /// The topic of a sink, and how records are spread over it. A topic's name converts into it.
@@ -46,9 +45,9 @@ impl<K: Serde, V: Serde> Produced<K, V> {
             Topic::Chosen(choose) => choose(&record).into(),
         };
         let unwritable = |cause| ErrorKind::Production.because(cause);
-        let (key, value) =
-            (record.key.serialize().map_err(unwritable)?, record.value.serialize().map_err(unwritable)?);
-        let spread = match (&self.partitioner, &key) {
+        let key = cx.task.output.serialize(&record.key).map_err(unwritable)?;
+        let value = cx.task.output.serialize(&record.value).map_err(unwritable)?;
+        let spread = match (&self.partitioner, cx.task.output.bytes(&key)) {
             (Some(number), _) => number(&record.key, &record.value),
             (None, Some(key)) if self.window_bytes > 0 => {
                 let inner = &key[..key.len().saturating_sub(self.window_bytes)];
@@ -56,9 +55,8 @@ impl<K: Serde, V: Serde> Produced<K, V> {
             }
             (None, _) => None,
         };
-        let (timestamp, headers) = (Some(record.timestamp), record.headers);
-        let record = ProducerRecord { topic, partition: None, timestamp, key, value, headers };
-        cx.task.send(Outgoing { record, spread })
+        let (route, timestamp) = (spread.map_or(Route::Any, Route::Spread), Some(record.timestamp));
+        cx.task.send(Outgoing { topic, route, timestamp, key, value, headers: record.headers })
     }
 }
 

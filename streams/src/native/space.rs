@@ -1,0 +1,191 @@
+//! [`Space`]: one task's store, as a keyspace of the instance's database.
+
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use fjall::compaction::Leveled;
+use fjall::{Database, Keyspace, KeyspaceCreateOptions};
+
+use super::rows::Rows;
+use super::table::{Table, TableContents};
+use crate::state::{Backend, Entries, KeyRange, Write, Writes};
+use crate::{Error, Result};
+
+const CHECKPOINT: &[u8] = &[0];
+/// Marks a keyspace that may take whole tables. Earlier versions emptied a keyspace by a record in
+/// the journal, whose replay at each start would drop later tables too.
+const TAKES_TABLES: &[u8] = &[0, 0];
+/// The first byte of every entry's key, since the database takes no empty key.
+const ENTRY: &[u8] = &[1];
+const MEMTABLE_BYTES: u64 = 4 << 20;
+/// So many writes cost less as a table of their own than in the journal and the memtable.
+pub(super) const TABLE_WRITES_MIN: usize = 4_096;
+/// So many new tables are compacted together.
+const NEW_TABLES: u8 = 8;
+/// While more wait for that, writes go through the journal, which can hold a writer up.
+const NEW_TABLES_MAX: usize = 20;
+
+pub(super) struct Space {
+    database: Database,
+    contents: Mutex<Contents>,
+    /// Is let go after the last table is written, so that the next user finds it.
+    _lease: Arc<()>,
+}
+
+struct Contents {
+    keyspace: Keyspace,
+    rows: Rows,
+    /// The last write, while the keyspace may lack it.
+    table: Option<Table>,
+    /// After a table is lost, no later checkpoint would be true.
+    health: Result,
+}
+
+impl Space {
+    pub fn open(database: &Database, name: &str, rows: Rows, lease: Arc<()>) -> Result<Self> {
+        let keyspace = open_keyspace(database, name).map_err(Error::state)?;
+        let contents = Mutex::new(Contents { keyspace, rows, table: None, health: Ok(()) });
+        Ok(Self { database: database.clone(), contents, _lease: lease })
+    }
+
+    fn contents(&self) -> MutexGuard<'_, Contents> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Once the keyspace has all writes.
+    fn settled(&self) -> Result<MutexGuard<'_, Contents>> {
+        let mut contents = self.contents();
+        contents.settle().map(|()| contents)
+    }
+
+    fn write_batch(&self, keyspace: &Keyspace, writes: &[Write<'_>], checkpoint: &[u8]) -> fjall::Result<()> {
+        let mut batch = self.database.batch();
+        for (key, value) in writes {
+            match value {
+                Some(value) => batch.insert(keyspace, [ENTRY, key].concat(), *value),
+                None => batch.remove(keyspace, [ENTRY, key].concat()),
+            }
+        }
+        batch.insert(keyspace, CHECKPOINT, checkpoint);
+        batch.commit()
+    }
+}
+
+impl Backend for Space {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let mut contents = self.contents();
+        if let Some(value) = contents.rows.get(key) {
+            return Ok(value.map(Bytes::copy_from_slice));
+        }
+        let value = if fits(key) { contents.read(&[ENTRY, key].concat())? } else { None };
+        contents.rows.insert(key, value.as_deref());
+        Ok(value)
+    }
+
+    fn range(&self, (from, to): KeyRange) -> Entries<'_> {
+        let contents = match self.settled() {
+            Ok(contents) => contents,
+            Err(error) => return Box::new(std::iter::once(Err(error))),
+        };
+        // No stored key is as long as a bound that is cut here.
+        let cut = |key: Bytes| [ENTRY, &key[..key.len().min(usize::from(u16::MAX) - ENTRY.len())]].concat();
+        let from = if from == Bound::Unbounded { Bound::Included(Bytes::new()) } else { from };
+        Box::new(contents.keyspace.range((from.map(cut), to.map(cut))).map(|found| {
+            let (key, value) = found.into_inner().map_err(Error::state)?;
+            Ok((Bytes::copy_from_slice(&key[ENTRY.len()..]), Bytes::copy_from_slice(&value)))
+        }))
+    }
+
+    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
+        let writes: Vec<_> = writes.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
+        self.write_sorted(&writes, checkpoint)
+    }
+
+    fn write_sorted(&self, writes: &[Write<'_>], checkpoint: Bytes) -> Result {
+        if let Some((key, _)) = writes.iter().find(|(key, _)| !fits(key)) {
+            let sentence = format!("a key of {} bytes is too long for a store on disk", key.len());
+            return Err(Error::state(sentence));
+        }
+        let Contents { keyspace, rows, table, .. } = &mut *self.settled()?;
+        if writes.len() >= TABLE_WRITES_MIN
+            && keyspace.l0_table_count() < NEW_TABLES_MAX
+            && keyspace.contains_key(TAKES_TABLES).map_err(Error::state)?
+        {
+            *table = Some(Table::write(keyspace.clone(), table_contents(writes, &checkpoint))?);
+        } else {
+            self.write_batch(keyspace, writes, &checkpoint).map_err(Error::state)?;
+        }
+        writes.iter().for_each(|(key, value)| rows.update(key, *value));
+        Ok(())
+    }
+
+    fn settle(&self) -> Result {
+        self.contents().settle()
+    }
+
+    fn checkpoint(&self) -> Result<Option<Bytes>> {
+        self.contents().read(CHECKPOINT)
+    }
+
+    fn clear(&self) -> Result {
+        let Contents { keyspace, rows, .. } = &mut *self.settled()?;
+        rows.clear();
+        // Every write leaves a checkpoint, so a keyspace without one is empty.
+        if keyspace.contains_key(CHECKPOINT).map_err(Error::state)? {
+            self.database.delete_keyspace(keyspace.clone()).map_err(Error::state)?;
+            *keyspace = open_keyspace(&self.database, keyspace.name()).map_err(Error::state)?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Space {
+    fn drop(&mut self) {
+        // The changelog makes up for a table that is lost.
+        let _ = self.settle();
+    }
+}
+
+impl Contents {
+    fn read(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
+        match self.table.as_ref().filter(|table| !table.is_finished()).map(|table| table.get(key)) {
+            Some(Some(value)) => return Ok(value.map(Bytes::copy_from_slice)),
+            Some(None) => {}
+            None => self.settle()?,
+        }
+        Ok(self.keyspace.get(key).map_err(Error::state)?.as_deref().map(Bytes::copy_from_slice))
+    }
+
+    fn settle(&mut self) -> Result {
+        if let Some(table) = self.table.take() {
+            self.health = table.wait();
+        }
+        self.health.clone()
+    }
+}
+
+fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
+    let is_new = !database.keyspace_exists(name);
+    let keyspace = database.keyspace(name, || {
+        let compaction = Arc::new(Leveled::default().with_l0_threshold(NEW_TABLES));
+        KeyspaceCreateOptions::default().max_memtable_size(MEMTABLE_BYTES).compaction_strategy(compaction)
+    })?;
+    if is_new {
+        keyspace.insert(TAKES_TABLES, [])?;
+    }
+    Ok(keyspace)
+}
+
+fn table_contents(writes: &[Write<'_>], checkpoint: &[u8]) -> TableContents {
+    let sizes = writes.iter().map(|(key, value)| ENTRY.len() + key.len() + value.map_or(0, <[u8]>::len));
+    let bytes = CHECKPOINT.len() + checkpoint.len() + sizes.sum::<usize>();
+    let mut contents = TableContents::with_capacity(1 + writes.len(), bytes);
+    contents.push(&[CHECKPOINT], Some(checkpoint));
+    writes.iter().for_each(|(key, value)| contents.push(&[ENTRY, key], *value));
+    contents
+}
+
+fn fits(key: &[u8]) -> bool {
+    ENTRY.len() + key.len() < u16::MAX.into()
+}

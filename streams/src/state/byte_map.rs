@@ -1,0 +1,315 @@
+//! [`ByteMap`]: keys and values in one buffer, found by their hashes.
+//!
+//! An entry costs no allocation. The order of the hashes is never shown.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, Hasher as _};
+
+use bytes::Bytes;
+use hashbrown::HashTable;
+
+use super::{KeyRange, Write};
+
+/// Keys come from records, so a process that can draw a secret seed does.
+#[cfg(feature = "native")]
+type Seed = std::hash::RandomState;
+#[cfg(not(feature = "native"))]
+type Seed = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
+
+/// A key has a value or `None`, and a note.
+#[derive(Clone)]
+pub(crate) struct ByteMap<Note = ()> {
+    seed: Seed,
+    index: HashTable<(Hash, Slot)>,
+    entries: Vec<Entry<Note>>,
+    bytes: Vec<u8>,
+    /// The bytes of the keys and values that are in the map. The buffer also has replaced ones.
+    used_bytes: usize,
+    len: usize,
+    /// Most stores are never asked for a range, so the first such question builds it.
+    order: OnceCell<BTreeMap<Bytes, Slot>>,
+}
+
+/// The place of a key. It stays the same while keys are inserted and removed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Slot(u32);
+
+/// Is kept in the index, which so grows without a look at the keys.
+#[derive(Clone, Copy, PartialEq)]
+struct Hash(u32);
+
+#[derive(Clone)]
+struct Entry<Note> {
+    /// The value follows the key.
+    start: usize,
+    key_len: u32,
+    value_len: usize,
+    has_value: bool,
+    /// `None` once the entry is removed.
+    note: Option<Note>,
+}
+
+impl<Note> ByteMap<Note> {
+    pub fn new() -> Self {
+        Self {
+            seed: Seed::default(),
+            index: HashTable::new(),
+            entries: Vec::new(),
+            bytes: Vec::new(),
+            used_bytes: 0,
+            len: 0,
+            order: OnceCell::new(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The bytes of all keys and values, and `entry_bytes` for each entry.
+    pub fn size(&self, entry_bytes: usize) -> usize {
+        self.used_bytes + self.len * entry_bytes
+    }
+
+    pub fn find(&self, key: &[u8]) -> Option<Slot> {
+        if self.is_empty() {
+            return None;
+        }
+        let hash = Hash::of(key, &self.seed);
+        let (_, slot) =
+            *self.index.find(hash.wide(), |(its, slot)| *its == hash && self.key(*slot) == key)?;
+        self.note(slot).map(|_| slot)
+    }
+
+    pub fn key(&self, slot: Slot) -> &[u8] {
+        self.entry(slot).key(&self.bytes)
+    }
+
+    pub fn value(&self, slot: Slot) -> Option<&[u8]> {
+        let entry = self.entry(slot);
+        entry.has_value.then(|| &self.bytes[entry.value_start()..][..entry.value_len])
+    }
+
+    pub fn note(&self, slot: Slot) -> Option<&Note> {
+        self.entry(slot).note.as_ref()
+    }
+
+    /// In the order in which the keys first came.
+    pub fn slots(&self) -> impl Iterator<Item = (Slot, &Note)> {
+        self.entries.iter().zip(0..).filter_map(|(entry, index)| Some((Slot(index), entry.note.as_ref()?)))
+    }
+
+    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>, note: Note) {
+        let Self { seed, index, entries, bytes, .. } = self;
+        let hash = Hash::of(key, seed);
+        let is_it = |(its, slot): &(Hash, Slot)| *its == hash && entries[slot.0 as usize].key(bytes) == key;
+        let next = u32::try_from(entries.len()).expect("a commit or a budget bounds the entries");
+        let found = index.entry(hash.wide(), is_it, |(hash, _)| hash.wide());
+        let (_, slot) = *found.or_insert((hash, Slot(next))).get();
+        if slot.0 == next {
+            let (start, key_len) = (bytes.len(), key.len() as u32);
+            entries.push(Entry { start, key_len, value_len: 0, has_value: false, note: None });
+            bytes.extend_from_slice(key);
+        }
+        let entry = &mut entries[slot.0 as usize];
+        if entry.note.replace(note).is_none() {
+            self.len += 1;
+            self.used_bytes += key.len() + entry.value_len;
+            if let Some(order) = self.order.get_mut() {
+                order.insert(Bytes::copy_from_slice(key), slot);
+            }
+        }
+        self.set_value(slot, value);
+    }
+
+    fn set_value(&mut self, slot: Slot, value: Option<&[u8]>) {
+        let (entry, new) = (&mut self.entries[slot.0 as usize], value.unwrap_or_default());
+        if new.len() <= entry.value_len {
+            self.bytes[entry.value_start()..][..new.len()].copy_from_slice(new);
+        } else {
+            let end = self.bytes.len();
+            if entry.value_start() + entry.value_len < end {
+                self.bytes.extend_from_within(entry.start..entry.value_start());
+                entry.start = end;
+            }
+            self.bytes.truncate(entry.value_start());
+            self.bytes.extend_from_slice(new);
+        }
+        self.used_bytes = self.used_bytes + new.len() - entry.value_len;
+        (entry.value_len, entry.has_value) = (new.len(), value.is_some());
+        if self.bytes.len() > 2 * self.used_bytes {
+            self.maybe_compact();
+        }
+    }
+
+    /// The slot still shows its key and value until the next change.
+    pub fn remove(&mut self, slot: Slot) -> Option<Note> {
+        let entry = &mut self.entries[slot.0 as usize];
+        let note = entry.note.take()?;
+        self.len -= 1;
+        self.used_bytes -= entry.key_len as usize + entry.value_len;
+        if let Some(order) = self.order.get_mut() {
+            order.remove(entry.key(&self.bytes));
+        }
+        Some(note)
+    }
+
+    /// The entries that stay get new slots.
+    pub fn retain(&mut self, keeps: impl Fn(&Note) -> bool) {
+        let is_kept = |entry: &Entry<Note>| entry.note.as_ref().is_some_and(&keeps);
+        let mut numbers = (0..).map(Slot);
+        let slots: Vec<_> = self.entries.iter().map(|it| is_kept(it).then(|| numbers.next())?).collect();
+        let kept: Vec<_> =
+            self.index.drain().filter_map(|(hash, old)| Some((hash, slots[old.0 as usize]?))).collect();
+        for (hash, slot) in kept {
+            self.index.insert_unique(hash.wide(), (hash, slot), |(hash, _)| hash.wide());
+        }
+        self.entries.retain(is_kept);
+        self.used_bytes = self.entries.iter().map(|entry| entry.key_len as usize + entry.value_len).sum();
+        (self.len, self.order) = (self.entries.len(), OnceCell::new());
+        self.maybe_compact();
+    }
+
+    /// Keeps the memory for about as many entries as there were.
+    pub fn clear(&mut self) {
+        self.index.clear();
+        self.index.shrink_to(2 * self.entries.len(), |(hash, _)| hash.wide());
+        self.entries.shrink_to(2 * self.entries.len());
+        self.entries.clear();
+        self.bytes.shrink_to(2 * self.bytes.len());
+        self.bytes.clear();
+        (self.used_bytes, self.len, self.order) = (0, 0, OnceCell::new());
+    }
+
+    /// The range must not be inverted.
+    pub fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
+        let order = self.order.get_or_init(|| {
+            self.slots().map(|(slot, _)| (Bytes::copy_from_slice(self.key(slot)), slot)).collect()
+        });
+        order.range(range).map(|(key, slot)| (key, self.value(*slot)))
+    }
+
+    /// All entries, in the order of their keys.
+    pub fn sorted(&self) -> Vec<Write<'_>> {
+        // The bytes after the prefix that all keys share decide most comparisons, as one number.
+        let keys = self.slots().map(|(slot, _)| self.key(slot));
+        let shared = keys.reduce(shared_prefix).map_or(0, <[u8]>::len);
+        let mut slots = Vec::with_capacity(self.len);
+        slots.extend(self.slots().map(|(slot, _)| (leading_number(&self.key(slot)[shared..]), slot)));
+        slots.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| self.key(a.1).cmp(self.key(b.1))));
+        slots.iter().map(|(_, slot)| (self.key(*slot), self.value(*slot))).collect()
+    }
+
+    fn entry(&self, slot: Slot) -> &Entry<Note> {
+        &self.entries[slot.0 as usize]
+    }
+
+    /// Drops the bytes of replaced values. Removed entries need theirs, and a clear follows them.
+    fn maybe_compact(&mut self) {
+        if self.len < self.entries.len() {
+            return;
+        }
+        let mut bytes = Vec::with_capacity(2 * self.used_bytes);
+        for entry in &mut self.entries {
+            let old = entry.start..entry.value_start() + entry.value_len;
+            entry.start = bytes.len();
+            bytes.extend_from_slice(&self.bytes[old]);
+        }
+        self.bytes = bytes;
+    }
+}
+
+impl<Note> Entry<Note> {
+    fn key<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        &bytes[self.start..self.value_start()]
+    }
+
+    fn value_start(&self) -> usize {
+        self.start + self.key_len as usize
+    }
+}
+
+impl Hash {
+    fn of(key: &[u8], seed: &Seed) -> Self {
+        let mut hasher = seed.build_hasher();
+        hasher.write(key);
+        Self(hasher.finish() as u32)
+    }
+
+    /// The index uses the lowest bits and the highest.
+    fn wide(self) -> u64 {
+        u64::from(self.0) << 32 | u64::from(self.0)
+    }
+}
+
+fn shared_prefix<'a>(a: &'a [u8], b: &'a [u8]) -> &'a [u8] {
+    if b.starts_with(a) { a } else { &a[..a.iter().zip(b).take_while(|(a, b)| a == b).count()] }
+}
+
+fn leading_number(key: &[u8]) -> u128 {
+    let (mut bytes, len) = ([0; 16], key.len().min(16));
+    bytes[..len].copy_from_slice(&key[..len]);
+    u128::from_be_bytes(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Bound::{Included, Unbounded};
+
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    #[test]
+    fn it_agrees_with_an_ordered_map() {
+        let (mut rng, mut steps) = (Rng::from_seed(1), BTreeMap::new());
+        let (mut map, mut model) = (ByteMap::new(), BTreeMap::<Vec<u8>, Option<Vec<u8>>>::new());
+        for step in 0..20_000_u32 {
+            // Keys that are empty, are prefixes of each other, or differ only late.
+            let mut key = vec![0; 9 * rng.below(4) as usize];
+            key.extend((0..rng.below(3)).map(|_| rng.below(3) as u8));
+            match rng.below(200) {
+                0 => {
+                    map.clear();
+                    model.clear();
+                }
+                15 => {
+                    map.retain(|step| step % 3 > 0);
+                    model.retain(|key, _| steps[key] % 3 > 0);
+                }
+                1..3 => {
+                    let removed = map.find(&key).and_then(|slot| map.remove(slot));
+                    assert_eq!(removed.is_some(), model.remove(&key).is_some());
+                }
+                3..5 => {
+                    let found = map.range((Included(key.clone().into()), Unbounded));
+                    let expected = model.range(key.clone()..).map(|(key, it)| (&key[..], it.as_deref()));
+                    assert!(found.map(|(key, value)| (&key[..], value)).eq(expected));
+                }
+                5..15 => {
+                    let expected = model.iter().map(|(key, it)| (&key[..], it.as_deref()));
+                    assert!(map.sorted().into_iter().eq(expected));
+                }
+                _ => {
+                    let value = (rng.below(5) > 0).then(|| vec![step as u8; rng.below(60) as usize]);
+                    map.insert(&key, value.as_deref(), step);
+                    steps.insert(key.clone(), step);
+                    model.insert(key.clone(), value);
+                }
+            }
+            assert_eq!(map.find(&key).map(|slot| map.value(slot)), model.get(&key).map(Option::as_deref));
+            let sizes = model.iter().map(|(key, value)| 1 + key.len() + value.as_ref().map_or(0, Vec::len));
+            assert_eq!(map.size(1), sizes.sum::<usize>());
+        }
+    }
+
+    #[test]
+    fn values_that_grow_leave_no_more_behind_than_they_hold() {
+        let mut map = ByteMap::new();
+        for len in 0..1_000 {
+            [b"a", b"b"].into_iter().for_each(|key| map.insert(key, Some(&vec![7; len]), ()));
+            assert!(map.bytes.len() <= 2 * map.size(0));
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! [`Output`]: records for sinks' topics, changelogs and the dead letter topic.
+
+use std::ops::Range;
+
+use ottla_client::producer::BorrowedRecord;
+use ottla_protocol::Str;
+
+use crate::{Headers, Result, Serde};
+
+const BURST_BYTES: usize = 512 << 10;
+
+/// Records whose keys and values share one buffer.
+#[derive(Clone, Default)]
+pub(crate) struct Output {
+    records: Vec<Outgoing>,
+    bytes: Vec<u8>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Outgoing {
+    pub topic: Str,
+    pub route: Route,
+    pub timestamp: Option<i64>,
+    pub key: Part,
+    pub value: Part,
+    pub headers: Headers,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Route {
+    /// The producer chooses, by the key if there is one.
+    Any,
+    Partition(i32),
+    /// This number modulo the topic's count of partitions.
+    Spread(u32),
+}
+
+/// The place of a key or value in its output's buffer.
+#[derive(Clone)]
+pub(crate) struct Part(Option<Range<usize>>);
+
+impl Output {
+    pub fn records(&self) -> &[Outgoing] {
+        &self.records
+    }
+
+    /// The bytes of all keys and values.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub fn copy(&mut self, bytes: Option<&[u8]>) -> Part {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(bytes.unwrap_or_default());
+        Part(bytes.map(|_| start..self.bytes.len()))
+    }
+
+    pub fn serialize(&mut self, value: &impl Serde) -> Result<Part> {
+        let start = self.bytes.len();
+        Ok(Part(value.serialize_into(&mut self.bytes)?.then_some(start..self.bytes.len())))
+    }
+
+    pub fn bytes(&self, part: &Part) -> Option<&[u8]> {
+        part.0.clone().map(|range| &self.bytes[range])
+    }
+
+    pub fn push(&mut self, record: Outgoing) {
+        self.records.push(record);
+    }
+
+    /// A record that is spread has no partition yet.
+    pub fn borrowed<'a>(&'a self, record: &'a Outgoing) -> BorrowedRecord<'a> {
+        BorrowedRecord {
+            topic: &record.topic,
+            partition: if let Route::Partition(partition) = record.route { Some(partition) } else { None },
+            timestamp: record.timestamp,
+            key: self.bytes(&record.key),
+            value: self.bytes(&record.value),
+            headers: &record.headers,
+        }
+    }
+
+    /// Leaves an empty output behind, with room for as much unless that was a burst.
+    pub fn take(&mut self) -> Self {
+        let (records, bytes) =
+            if self.size() > BURST_BYTES { (0, 0) } else { (self.records.len(), self.size()) };
+        let (records, bytes) = (Vec::with_capacity(records), Vec::with_capacity(bytes));
+        std::mem::replace(self, Self { records, bytes })
+    }
+}
