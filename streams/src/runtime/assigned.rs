@@ -152,6 +152,7 @@ impl StreamThread {
                 }
             } else if it.prepare(&mut self.restorer, &mut self.admin, &mut self.events)? && may_start {
                 it.stop_restoring(&mut self.restorer);
+                it.task.stores.values_mut().try_for_each(Store::commit)?;
                 for queue in &it.task.inputs.queues {
                     let from =
                         queue.committed.map_or_else(|| reset_offset(&self.plan, &queue.partition), Ok)?;

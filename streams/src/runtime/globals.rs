@@ -55,6 +55,10 @@ impl Globals {
             }
         }
         self.are_loaded |= are_loaded && missing.is_none();
+        if self.are_loaded {
+            // Tasks read only the committed contents.
+            self.stores.values_mut().try_for_each(Store::commit)?;
+        }
         self.obstacle.set(missing.filter(|_| admin.session.is_ready()), events);
         Ok(())
     }

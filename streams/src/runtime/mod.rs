@@ -166,9 +166,10 @@ impl StreamThread {
         self.member.tick(&self.plan, &mut self.admin, owned, &mut self.events)?;
         self.follow_assignment()?;
         if self.close_by.is_none() {
-            self.restorer.tick(self.now, compressors)?;
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;
             self.prepare_tasks()?;
+            // Stores take these records in the next tick, while the next fetch travels.
+            self.has_work |= self.restorer.tick(self.now, compressors)?;
             self.process(compressors)?;
         }
         self.maybe_commit()?;

@@ -11,6 +11,7 @@ use ottla_protocol::messages::list_offsets_request::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::admin::{Admin, Ask};
+use super::commit::PENDING_BYTES_MAX;
 use super::{Event, refused};
 use crate::state::Store;
 use crate::{ErrorKind, Result};
@@ -19,6 +20,8 @@ pub(super) const EARLIEST: i64 = -2;
 pub(super) const LATEST: i64 = -1;
 /// A changelog that stays shorter than its last commit for this long has lost records.
 const SHORT_CHANGELOG_MS: i64 = 120_000;
+/// A store that is behind its changelog gathers writes for at most this long.
+const GATHER_MS_MAX: i64 = 1_000;
 
 type Partition = (Str, i32);
 
@@ -39,6 +42,7 @@ struct Changelog {
     end: Option<i64>,
     ask: Ask,
     short_since: Option<Instant>,
+    next_commit: Option<Instant>,
 }
 
 impl Restorer {
@@ -48,7 +52,9 @@ impl Restorer {
         Self { consumer: Consumer::assign(config, Vec::new()), changelogs: BTreeMap::new() }
     }
 
-    pub fn tick(&mut self, now: Now, compressors: &Compressors) -> Result {
+    /// True if something has come for [`follow`](Self::follow).
+    pub fn tick(&mut self, now: Now, compressors: &Compressors) -> Result<bool> {
+        let before = self.progress();
         self.consumer.tick(now, compressors);
         for partition in out_of_range(&mut self.consumer)? {
             self.changelogs.entry(partition).and_modify(|changelog| changelog.is_out_of_range = true);
@@ -57,10 +63,20 @@ impl Restorer {
             self.changelogs.entry(partition).and_modify(|changelog| changelog.fetched.extend(records));
         });
         self.consumer.tick(now, compressors);
-        Ok(())
+        Ok(self.progress() != before)
     }
 
-    /// Applies and commits the records that have come for a store. The first call begins to read.
+    fn progress(&self) -> Vec<(Option<i64>, Option<i64>, bool)> {
+        let of = |(at, it): (_, &Changelog)| {
+            (self.consumer.position(at), self.consumer.lag(at), it.is_out_of_range)
+        };
+        self.changelogs.iter().map(of).collect()
+    }
+
+    /// Applies the records that have come for a store. The first call begins to read.
+    ///
+    /// While more are known to follow it commits only now and then, since a backend takes many
+    /// sorted writes faster than few.
     pub fn follow(
         &mut self,
         admin: &Admin,
@@ -80,6 +96,7 @@ impl Restorer {
             self.stop(partition);
         }
         let offset = store.checkpoint.offsets.get(&partition.1).copied();
+        let pending_bytes_max = PENDING_BYTES_MAX / self.changelogs.len().max(1);
         // The offsets differ if another partition of a global table has cleared the store.
         let Some(changelog) = self.changelogs.get_mut(partition).filter(|it| it.offset == offset) else {
             self.consumer.add_partition(admin.now, partition.clone(), offset.unwrap_or(EARLIEST));
@@ -92,7 +109,12 @@ impl Restorer {
         std::mem::take(&mut changelog.fetched).into_iter().try_for_each(|record| apply(store, record))?;
         changelog.offset = self.consumer.position(partition);
         store.checkpoint.offsets.extend(changelog.offset.map(|offset| (partition.1, offset)));
-        store.commit()
+        let is_due = *changelog.next_commit.get_or_insert(admin.now.plus_ms(GATHER_MS_MAX)) <= admin.now;
+        if is_due || self.consumer.lag(partition) == Some(0) || store.pending_bytes() > pending_bytes_max {
+            changelog.next_commit = None;
+            store.commit()?;
+        }
+        Ok(())
     }
 
     /// Whether a store has all that its changelog held at the first call.
