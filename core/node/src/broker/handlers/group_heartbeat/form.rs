@@ -71,9 +71,6 @@ pub fn streams(asked: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     topic_names(subtopologies)?;
     // The protocol has fields for these, and Apache Kafka 4.3 refuses them too.
     require(asked.instance_id.is_none(), "Static membership is not yet supported.")?;
-    require(asked.task_offsets.is_none(), "TaskOffsets are not supported yet.")?;
-    require(asked.task_end_offsets.is_none(), "TaskEndOffsets are not supported yet.")?;
-    require(asked.warmup_tasks.as_ref().is_none_or(Vec::is_empty), "WarmupTasks are not supported yet.")?;
     require(
         subtopologies.iter().all(|subtopology| subtopology.source_topic_regex.is_empty()),
         "Regular expressions for source topics are not supported yet.",

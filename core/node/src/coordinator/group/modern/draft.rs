@@ -12,7 +12,7 @@ use super::{Change, GroupEpoch, GroupKind, Member, MemberMetadata, ModernGroup, 
 use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::Token;
 use crate::coordinator::group::classic_group::ClassicGroupState;
-use crate::coordinator::group::streams::Layout;
+use crate::coordinator::group::streams::{Layout, Reports};
 use crate::coordinator::group::timers::Timer;
 use crate::coordinator::group::{Cx, Decided, GroupCoordinator, GroupRecord, GroupResponse, GroupState};
 use crate::metadata::{MetadataImage, Published};
@@ -40,6 +40,8 @@ pub struct Notes {
     pub delayed_until: Instant,
     /// The member that asked the whole stream application to stop.
     pub shutdown_by: Option<Str>,
+    /// How far the stores of a streams group's members are.
+    pub reports: Reports,
 }
 
 /// A group with the records that a decision has for it so far. Dropping it changes nothing.

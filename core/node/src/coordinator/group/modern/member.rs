@@ -52,6 +52,18 @@ impl Role {
     pub const ALL: [Self; 3] = [Self::Active, Self::Standby, Self::Warmup];
 }
 
+impl Unit {
+    /// The task in the role `to`, if this is a task in the role `from`.
+    pub fn recast(&self, from: Role, to: Role) -> Option<Self> {
+        match &self.source {
+            Source::Subtopology(role, id) if *role == from => {
+                Some(Source::Subtopology(to, id.clone()).unit(self.partition))
+            }
+            _ => None,
+        }
+    }
+}
+
 impl Source {
     /// The units with these indexes.
     pub fn units(self, partitions: &[i32]) -> impl Iterator<Item = Unit> {

@@ -72,7 +72,11 @@ impl Draft {
 
         // One revocation is finished before a newer target begins another.
         let is_revoking = may_own(&current.revoking);
-        let stays = |unit: &Unit| is_subscribed(unit) && (is_revoking || target.contains(unit));
+        // A warm-up task goes on until the moment at which it becomes active.
+        let takes_over =
+            |unit: &Unit| unit.recast(Role::Warmup, Role::Active).is_some_and(|it| target.contains(&it));
+        let stays =
+            |unit: &Unit| is_subscribed(unit) && (is_revoking || target.contains(unit) || takes_over(unit));
         let (mut assigned, mut revoking): (BTreeMap<_, _>, _) =
             current.assigned.clone().into_iter().partition(|(unit, _)| stays(unit));
         if is_revoking {
@@ -90,6 +94,9 @@ impl Draft {
                 state = MemberState::Unreleased;
             } else {
                 assigned.insert(unit.clone(), epoch);
+                if let Some(warm_up) = unit.recast(Role::Active, Role::Warmup) {
+                    assigned.remove(&warm_up);
+                }
             }
         }
         CurrentAssignment { epoch, previous_epoch, state, assigned, revoking: BTreeMap::new() }

@@ -25,9 +25,9 @@ pub(super) fn sticky(group: &ModernGroup, layout: &Layout) -> Vec<Units> {
 }
 
 /// Subtopology and partition.
-type Task<'a> = (&'a Str, i32);
+pub(super) type Task<'a> = (&'a Str, i32);
 
-fn unit(role: Role, (subtopology, partition): Task<'_>) -> Unit {
+pub(super) fn unit(role: Role, (subtopology, partition): Task<'_>) -> Unit {
     Unit { source: Source::Subtopology(role, subtopology.clone()), partition }
 }
 
@@ -72,7 +72,8 @@ impl<'a> Plan<'a> {
         let mut spare = (total % members).saturating_sub(above);
         // In this order a member that has too many keeps some tasks of every subtopology.
         tasks.sort_by_key(|(subtopology, partition)| (*partition, *subtopology));
-        for former_role in [Role::Active, Role::Standby] {
+        // A member that has warmed a task up comes before the one that kept it meanwhile.
+        for former_role in [Role::Warmup, Role::Active, Role::Standby] {
             tasks.retain(|task| {
                 let formers = self.previous.get(&unit(former_role, *task)).into_iter().flatten();
                 let formers = formers.filter(|member| self.fits(**member, *task));

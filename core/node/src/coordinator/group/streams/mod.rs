@@ -4,6 +4,7 @@ mod assignor;
 mod endpoints;
 mod layout;
 mod topology;
+mod warm_up;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{Status, TaskIds
 use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str};
 pub(super) use topology::inputs;
+pub use warm_up::Reports;
 
 use super::modern::{
     Draft, GroupEpoch, GroupKind, JOIN_EPOCH, MemberMetadata, Role, Source, Units, by_subtopology,
@@ -82,6 +84,8 @@ impl Draft {
         }
         let owned = owned_tasks(request);
         let old = self.sender(&member_id, member_epoch, owned.as_ref())?;
+        let metadata = described(&old.metadata, context, request);
+        warm_up::check(&metadata, request)?;
         self.check_room(&member_id)?;
         if let Some(topology) = &request.topology {
             self.accept_topology(topology)?;
@@ -90,9 +94,9 @@ impl Draft {
         check_tasks(&layout, owned.as_ref())?;
         self.delay_first_assignment();
 
-        let metadata = described(&old.metadata, context, request);
-        let topology_epoch = metadata.topology_epoch;
-        let has_changed = self.describe_member(&member_id, metadata);
+        let (topology_epoch, acceptable_lag) = (metadata.topology_epoch, warm_up::acceptable_lag(&metadata));
+        self.note_offsets(&member_id, request, &layout);
+        let has_changed = self.describe_member(&member_id, metadata) || self.has_warmed_up(&member_id);
         let facts = GroupEpoch {
             validated_topology_epoch: if layout.obstacle.is_none() { self.group.topology.epoch } else { -1 },
             standby_replicas: Some(self.setting("num.standby.replicas")),
@@ -105,6 +109,10 @@ impl Draft {
 
         response.member_epoch = current.epoch;
         response.heartbeat_interval_ms = self.setting("heartbeat.interval.ms");
+        if let Some(lag) = acceptable_lag {
+            response.acceptable_recovery_lag = lag;
+            response.task_offset_interval_ms = response.heartbeat_interval_ms;
+        }
         response.status = Some(self.statuses(topology_epoch, &layout));
         // A member that reports other tasks may have missed the answer that changed them.
         let may_have_missed = owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
@@ -149,7 +157,9 @@ impl Draft {
             && !self.is_delayed()
             && self.is_assignment_due()
         {
-            self.set_targets(assignor::sticky(&self.group, layout));
+            let mut targets = assignor::sticky(&self.group, layout);
+            self.notes.reports.delay_moves(&self.group, &mut targets);
+            self.set_targets(targets);
         }
     }
 

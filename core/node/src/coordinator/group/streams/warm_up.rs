@@ -1,0 +1,220 @@
+//! Warm-up tasks (KIP-441): a task with state moves only once its new member has nearly all of it.
+//!
+//! Apache Kafka 4.3 refuses the fields for this. So a member asks by a client tag, and learns from
+//! the answer that it may report offsets. Members without the tag see no difference.
+
+use std::sync::Arc;
+
+use ottla_base::tree::{BTreeMap, BTreeSet, IntoTree as _, RedBlackTreeMapSync as Map};
+use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
+use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::Layout;
+use super::assignor::{Task, unit};
+use crate::coordinator::group::modern::{
+    Draft, JOIN_EPOCH, MemberMetadata, ModernGroup, Role, Source, Unit, Units,
+};
+use crate::request::ApiError;
+
+/// Its value is the number of changelog records that the member may lack when it takes over.
+const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
+
+/// The members' last reports. A new coordinator has them again after one heartbeat of each.
+#[derive(Clone, Debug, Default)]
+pub struct Reports(Map<Str, Arc<Report>>);
+
+/// Sums over the changelogs of each task, by subtopology and partition.
+#[derive(Debug)]
+struct Report {
+    offsets: BTreeMap<(Str, i32), i64>,
+    ends: BTreeMap<(Str, i32), i64>,
+}
+
+/// `None` for a member that does not warm tasks up.
+pub(super) fn acceptable_lag(member: &MemberMetadata) -> Option<i32> {
+    member.client_tags.get(ACCEPTABLE_LAG_TAG)?.parse().ok().filter(|lag| *lag >= 0)
+}
+
+/// Refuses a member without the tag as Apache Kafka does.
+pub(super) fn check(member: &MemberMetadata, asked: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
+    let sentence = match asked {
+        _ if acceptable_lag(member).is_some() => return Ok(()),
+        _ if asked.task_offsets.is_some() => "TaskOffsets are not supported yet.",
+        _ if asked.task_end_offsets.is_some() => "TaskEndOffsets are not supported yet.",
+        _ if asked.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) => {
+            "WarmupTasks are not supported yet."
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(ErrorCode::InvalidRequest, sentence))
+}
+
+impl Draft {
+    /// Notes a heartbeat's offsets. Both lists replace the last ones, or neither does.
+    pub(super) fn note_offsets(
+        &mut self,
+        member_id: &Str,
+        asked: &StreamsGroupHeartbeatRequest,
+        layout: &Layout,
+    ) {
+        let known = |list: &[TaskOffset]| {
+            let entries = list.iter().filter_map(|it| {
+                let (id, count) = layout.tasks.get_key_value(&it.subtopology_id)?;
+                (0..*count).contains(&it.partition).then(|| ((id.clone(), it.partition), it.offset.max(0)))
+            });
+            entries.into_map()
+        };
+        let reports = &mut self.notes.reports.0;
+        if let (Some(offsets), Some(ends)) = (&asked.task_offsets, &asked.task_end_offsets) {
+            reports.insert_mut(
+                member_id.clone(),
+                Arc::new(Report { offsets: known(offsets), ends: known(ends) }),
+            );
+        } else if asked.member_epoch == JOIN_EPOCH {
+            reports.remove_mut(member_id);
+        }
+    }
+
+    /// Whether a task of the member is warm, so that the targets have to be computed again.
+    pub(super) fn has_warmed_up(&self, member_id: &Str) -> bool {
+        let is_warm = |task| self.notes.reports.is_behind(&self.group, member_id, task, None) == Some(false);
+        !self.group.needs_targets() && tasks(self.group.target(member_id), Role::Warmup).any(is_warm)
+    }
+}
+
+impl Reports {
+    /// Changes balanced targets so that a task stays with its owner while its new member is behind.
+    pub(super) fn delay_moves(&mut self, group: &ModernGroup, targets: &mut [Units]) {
+        let present = self.0.iter().filter(|(id, _)| group.members.contains_key(*id));
+        self.0 = present.map(|(id, report)| (id.clone(), report.clone())).collect();
+        let members: Vec<_> = group.members.iter().map(|(id, it)| (id, &it.metadata.process_id)).collect();
+        let owned = members.iter().enumerate().flat_map(|(place, (id, _))| {
+            tasks(group.target(id), Role::Active).map(move |task| (task, place))
+        });
+        let mut displaced = BTreeSet::new();
+        let owners = owned.into_map();
+        for (place, (id, process)) in members.iter().enumerate() {
+            for task in tasks(&targets[place].clone(), Role::Active) {
+                let Some((&task, &owner)) = owners.get_key_value(&task) else { continue };
+                let (owner_id, owner_process) = members[owner];
+                // The members of a process share their stores.
+                if owner_process != *process && self.has_to_wait(group, task, owner_id, id) {
+                    targets[place].remove(&unit(Role::Active, task));
+                    targets[place].insert(unit(Role::Warmup, task));
+                    targets[owner].insert(unit(Role::Active, task));
+                    displaced.insert((owner_process, unit(Role::Standby, task)));
+                }
+            }
+        }
+        // A process has a task in one role at most.
+        for (target, (_, process)) in targets.iter_mut().zip(members) {
+            target.retain(|unit| !displaced.contains(&(process, unit.clone())));
+        }
+    }
+
+    fn has_to_wait(&self, group: &ModernGroup, task: Task<'_>, owner: &Str, next: &Str) -> bool {
+        let end = self.0.get(owner).and_then(|report| report.ends.get(&(task.0.clone(), task.1))).copied();
+        let is_warming_up = || group.target(next).contains(&unit(Role::Warmup, task));
+        // An owner that is still restoring has no work that a move would interrupt.
+        self.is_behind(group, owner, task, None) != Some(true)
+            && self.is_behind(group, next, task, end).unwrap_or_else(is_warming_up)
+    }
+
+    /// `None` if the end of the task's changelogs is known neither to the member nor as `end`.
+    fn is_behind(&self, group: &ModernGroup, id: &Str, task: Task<'_>, end: Option<i64>) -> Option<bool> {
+        let Some(acceptable) = acceptable_lag(&group.members.get(id)?.metadata) else { return Some(false) };
+        let (report, task) = (self.0.get(id), (task.0.clone(), task.1));
+        let end = report.and_then(|it| it.ends.get(&task).copied()).or(end)?;
+        let offset = report.and_then(|it| it.offsets.get(&task).copied()).unwrap_or(0);
+        Some(end - offset > acceptable.into())
+    }
+}
+
+fn tasks(units: &Units, role: Role) -> impl Iterator<Item = Task<'_>> {
+    units.iter().filter_map(move |Unit { source, partition }| match source {
+        Source::Subtopology(its, id) if *its == role => Some((id, *partition)),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::records::group::streams_group_topology_value::{Subtopology, TopicInfo};
+
+    use super::super::assignor::sticky;
+    use super::*;
+    use crate::coordinator::group::modern::{Change, GroupKind};
+
+    /// The member "a" has two tasks, whose changelogs end at 100, when "b" joins with these tags.
+    fn joined_by(client_tags: &[(&str, &str)], standbys: i32) -> (ModernGroup, Reports) {
+        let mut group = ModernGroup::new(GroupKind::Streams);
+        group.epoch.standby_replicas = Some(standbys);
+        let state_changelog_topics = vec![TopicInfo::default()];
+        let subtopology =
+            Subtopology { subtopology_id: "0".into(), state_changelog_topics, ..Default::default() };
+        Arc::make_mut(&mut group.topology).subtopologies.push(subtopology);
+        let mut reports = Reports::default();
+        for (id, tags) in [("a", TAGGED), ("b", client_tags)] {
+            assign(&mut group, &mut reports);
+            let client_tags = tags.iter().map(|(key, value)| ((*key).into(), (*value).into())).into_map();
+            let metadata = MemberMetadata { process_id: id.into(), client_tags, ..Default::default() };
+            group.apply(Change::Member(id.into(), Some(Arc::new(metadata))));
+        }
+        report(&mut reports, "a", 100);
+        (group, reports)
+    }
+
+    const TAGGED: &[(&str, &str)] = &[(ACCEPTABLE_LAG_TAG, "10")];
+
+    fn report(reports: &mut Reports, member: &str, offset: i64) {
+        let of_both = |number| (0..2).map(|partition| (("0".into(), partition), number)).into_map();
+        reports
+            .0
+            .insert_mut(member.into(), Arc::new(Report { offsets: of_both(offset), ends: of_both(100) }));
+    }
+
+    /// The members' targets, such as "Active 0, Standby 1".
+    fn assign(group: &mut ModernGroup, reports: &mut Reports) -> Vec<String> {
+        let mut targets = sticky(group, &Layout { tasks: [("0".into(), 2)].into(), ..Layout::default() });
+        reports.delay_moves(group, &mut targets);
+        group.targets = group.members.keys().cloned().zip(targets.into_iter().map(Arc::new)).collect();
+        let words = |target: &Units| {
+            let of = |role| tasks(target, role).map(move |(_, partition)| format!("{role:?} {partition}"));
+            Role::ALL.into_iter().flat_map(of).collect::<Vec<_>>().join(", ")
+        };
+        group.targets.values().map(|target| words(target)).collect()
+    }
+
+    #[test]
+    fn a_task_moves_once_the_lag_is_acceptable() {
+        let (mut group, mut reports) = joined_by(TAGGED, 1);
+        let warming_up = ["Active 0, Active 1", "Standby 0, Warmup 1"];
+        assert_eq!(assign(&mut group, &mut reports), warming_up);
+        assert_eq!(assign(&mut group, &mut Reports::default()), warming_up, "at a new coordinator");
+        report(&mut reports, "b", 89);
+        assert_eq!(assign(&mut group, &mut reports), warming_up);
+        report(&mut reports, "b", 90);
+        assert_eq!(assign(&mut group, &mut reports), ["Active 0, Standby 1", "Active 1, Standby 0"]);
+    }
+
+    #[test]
+    fn a_task_without_its_owner_waits_for_nothing() {
+        let (mut group, mut reports) = joined_by(TAGGED, 0);
+        assert_eq!(assign(&mut group, &mut reports), ["Active 0, Active 1", "Warmup 1"]);
+        group.apply(Change::Member("a".into(), None));
+        assert_eq!(assign(&mut group, &mut reports), ["Active 0, Active 1"]);
+        assert!(reports.0.is_empty());
+    }
+
+    #[test]
+    fn a_task_moves_at_once_without_a_reason_to_wait() {
+        let tags: [&[_]; 3] = [&[], &[(ACCEPTABLE_LAG_TAG, "-1")], &[(ACCEPTABLE_LAG_TAG, "100")]];
+        let mut cases = tags.map(|tags| joined_by(tags, 0)).to_vec();
+        cases.extend([joined_by(TAGGED, 0), (joined_by(TAGGED, 0).0, Reports::default())]);
+        report(&mut cases[3].1, "a", 0);
+        for (mut group, mut reports) in cases {
+            assert_eq!(assign(&mut group, &mut reports), ["Active 0", "Active 1"]);
+        }
+    }
+}
