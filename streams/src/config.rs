@@ -52,6 +52,7 @@ pub(crate) struct Settings {
     pub transaction_timeout_ms: i32,
     pub rebalance_timeout_ms: i32,
     pub purge_interval_ms: i64,
+    pub acceptable_recovery_lag: i64,
     pub threads: usize,
     /// One thread's share of `statestore.cache.max.bytes`.
     pub cache_bytes_max: usize,
@@ -104,6 +105,8 @@ impl Settings {
             transaction_timeout_ms: transaction_timeout_ms as i32,
             rebalance_timeout_ms: number(of_consumer, "max.poll.interval.ms", 300_000, 1..=INT_MAX)? as i32,
             purge_interval_ms: number(keys, "repartition.purge.interval.ms", 30_000, 0..=i64::MAX)?,
+            acceptable_recovery_lag: number(keys, "acceptable.recovery.lag", 10_000, 0..=i64::MAX)?
+                .min(INT_MAX),
             threads: threads as usize,
             cache_bytes_max: (cache_bytes / threads).try_into().unwrap_or(usize::MAX),
             task_idle_ms_max: number(keys, "max.task.idle.ms", 0, -1..=i64::MAX)?,

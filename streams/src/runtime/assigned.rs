@@ -8,6 +8,7 @@ use ottla_client::AutoOffsetReset;
 use ottla_protocol::Str;
 
 use super::admin::{Admin, Ask};
+use super::member::Progress;
 use super::offsets::{self, Marks};
 use super::restorer::{EARLIEST, LATEST, Restorer};
 use super::{Event, Role, StreamThread, Trouble};
@@ -46,6 +47,18 @@ impl Assigned {
 
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self { task: self.task.fork(forks)?, phase: self.phase.clone(), ..*self })
+    }
+
+    /// `None` for a task without changelogs.
+    pub fn progress(&self, restorer: &Restorer) -> Option<Progress> {
+        let task = self.task.id;
+        let stores = self.task.stores.iter().filter_map(|(id, store)| {
+            let partition = (self.task.plan.changelogs[*id].clone()?, task.partition);
+            let offset = store.checkpoint.offsets.get(&task.partition).copied().unwrap_or(0);
+            Some((offset, if self.is_running() { Some(offset) } else { restorer.end(&partition) }))
+        });
+        let (offset, end) = stores.reduce(|a, b| (a.0 + b.0, a.1.zip(b.1).map(|(a, b)| a + b)))?;
+        Some(Progress { task, offset, end })
     }
 
     /// Takes the next steps; true if the task can start.

@@ -17,7 +17,7 @@ pub enum State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Follows the task's changelogs, to take over quickly.
+    /// Follows the task's changelogs, to take over quickly. A warm-up task has this role too.
     Standby,
     Active,
 }

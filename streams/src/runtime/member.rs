@@ -1,10 +1,12 @@
 //! A thread's membership in its streams group (KIP-1071).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::grouped;
-use ottla_protocol::messages::streams_group_heartbeat_request::{Endpoint, TaskIds};
-use ottla_protocol::messages::streams_group_heartbeat_response::EndpointToPartitions;
+use ottla_protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds, TaskOffset};
+use ottla_protocol::messages::streams_group_heartbeat_response::{
+    EndpointToPartitions, TaskIds as AssignedIds,
+};
 use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
@@ -19,10 +21,19 @@ const LEAVE_EPOCH: i32 = -1;
 /// The statuses that waiting does not mend.
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 const SHUTDOWN_APPLICATION: i8 = 4;
-/// The longest pause of a member that waits for tasks.
+/// The longest pause of a member that waits for tasks, or warms some up.
 const WAITING_INTERVAL_MS: i32 = 500;
+/// Asks Ottla's coordinator for warm-up tasks. Apache Kafka's only keeps the tag.
+const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 
 type Tasks = BTreeMap<TaskId, Role>;
+
+/// Sums over the changelogs of a task.
+pub(super) struct Progress {
+    pub task: TaskId,
+    pub offset: i64,
+    pub end: Option<i64>,
+}
 
 #[derive(Clone, Default)]
 pub(super) struct Member {
@@ -32,6 +43,10 @@ pub(super) struct Member {
     course: Course,
     /// The tasks that the thread is to have.
     pub target: Tasks,
+    /// The standbys among them that are to become active.
+    warm_ups: BTreeSet<TaskId>,
+    /// The coordinator has asked for offsets. One that has not would refuse them.
+    reports_offsets: bool,
     /// The tasks in the last heartbeat.
     reported: Tasks,
     ask: Ask,
@@ -83,6 +98,7 @@ impl Member {
         plan: &Plan,
         admin: &mut Admin,
         mut held: Tasks,
+        progress: impl FnOnce() -> Vec<Progress>,
         events: &mut Vec<Event>,
     ) -> Result<(), Trouble> {
         if plan.subtopologies.is_empty() || self.has_left() {
@@ -107,7 +123,7 @@ impl Member {
         if held != self.reported && !ask.is_under_way() {
             (ask.not_before, self.reported) = (admin.now, held);
         }
-        let answer = admin.poll_group(&mut ask, 0, |group_id| self.heartbeat(plan, group_id))?;
+        let answer = admin.poll_group(&mut ask, 0, |group_id| self.heartbeat(plan, group_id, progress))?;
         self.ask = ask;
         let Some(answer) = answer else { return Ok(()) };
         let error = ErrorCode::of(answer.error_code);
@@ -119,6 +135,10 @@ impl Member {
                     Some(format!("the group still has members of another protocol: {sentence}")),
                     events,
                 );
+            }
+            // The group has moved to a coordinator of an earlier version.
+            ErrorCode::InvalidRequest if self.reports_offsets => {
+                (self.reports_offsets, self.warm_ups) = (false, BTreeSet::new());
             }
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
                 self.rejoin();
@@ -159,13 +179,17 @@ impl Member {
         Ok(())
     }
 
-    fn heartbeat(&self, plan: &Plan, group_id: Str) -> StreamsGroupHeartbeatRequest {
-        let tasks = |role| {
-            let ids = self
-                .reported
-                .iter()
-                .filter(|(_, its)| **its == role)
-                .map(|(id, _)| (id.subtopology, id.partition));
+    fn heartbeat(
+        &self,
+        plan: &Plan,
+        group_id: Str,
+        progress: impl FnOnce() -> Vec<Progress>,
+    ) -> StreamsGroupHeartbeatRequest {
+        let tasks = |role, is_warm_up| {
+            let ids = self.reported.iter().filter(|(id, its)| {
+                **its == role && (role == Role::Standby && self.warm_ups.contains(id)) == is_warm_up
+            });
+            let ids = ids.map(|(id, _)| (id.subtopology, id.partition));
             Some(
                 grouped(ids)
                     .map(|(id, partitions)| TaskIds { subtopology_id: id.to_string().into(), partitions })
@@ -173,6 +197,15 @@ impl Member {
             )
         };
         let joins = self.epoch == JOIN_EPOCH;
+        let progress = (self.reports_offsets && !joins).then(progress);
+        let offsets = |of: fn(&Progress) -> Option<i64>| {
+            let entries = progress.as_ref()?.iter().filter_map(|it| {
+                let subtopology_id = it.task.subtopology.to_string().into();
+                Some(TaskOffset { subtopology_id, partition: it.task.partition, offset: of(it)? })
+            });
+            Some(entries.collect())
+        };
+        let lag = plan.settings.acceptable_recovery_lag;
         StreamsGroupHeartbeatRequest {
             group_id,
             member_id: self.id.clone(),
@@ -181,11 +214,14 @@ impl Member {
             rebalance_timeout_ms: if joins { plan.settings.rebalance_timeout_ms } else { -1 },
             topology: joins.then(|| plan.for_coordinator()),
             process_id: joins.then(|| self.process_id.clone()),
-            client_tags: joins.then(Vec::new),
+            client_tags: joins
+                .then(|| vec![KeyValue { key: ACCEPTABLE_LAG_TAG.into(), value: lag.to_string().into() }]),
             user_endpoint: plan.settings.endpoint.clone().map(|it| Endpoint { host: it.host, port: it.port }),
-            active_tasks: tasks(Role::Active),
-            standby_tasks: tasks(Role::Standby),
-            warmup_tasks: Some(Vec::new()),
+            active_tasks: tasks(Role::Active, false),
+            standby_tasks: tasks(Role::Standby, false),
+            warmup_tasks: tasks(Role::Standby, true),
+            task_offsets: offsets(|it| Some(it.offset)),
+            task_end_offsets: offsets(|it| it.end),
             ..Default::default()
         }
     }
@@ -197,7 +233,7 @@ impl Member {
         answer: StreamsGroupHeartbeatResponse,
         events: &mut Vec<Event>,
     ) -> Result {
-        self.epoch = answer.member_epoch;
+        (self.epoch, self.reports_offsets) = (answer.member_epoch, answer.task_offset_interval_ms > 0);
         if self.course == Course::Leave {
             return Ok(());
         }
@@ -217,7 +253,12 @@ impl Member {
         );
         let was_lost = std::mem::take(&mut self.ask.was_lost);
         if answer.active_tasks.is_some() || self.course == Course::Join {
-            (self.course, self.target) = (Course::Stay, assignment(plan, &answer)?);
+            self.warm_ups = task_ids(plan, answer.warmup_tasks.as_deref())?;
+            let standbys = &task_ids(plan, answer.standby_tasks.as_deref())? | &self.warm_ups;
+            let active =
+                task_ids(plan, answer.active_tasks.as_deref())?.into_iter().map(|id| (id, Role::Active));
+            self.target = standbys.into_iter().map(|id| (id, Role::Standby)).chain(active).collect();
+            self.course = Course::Stay;
         } else if was_lost {
             // Apache Kafka tells of an assignment once, and that may have been the lost answer.
             self.rejoin();
@@ -226,24 +267,21 @@ impl Member {
         if let Some(endpoints) = answer.partitions_by_user_endpoint {
             (self.endpoints, self.endpoints_epoch) = (endpoints, answer.endpoint_information_epoch);
         }
-        let longest_ms =
-            if self.target.is_empty() || self.obstacle.0.is_some() { WAITING_INTERVAL_MS } else { i32::MAX };
+        let is_waiting = self.target.is_empty() || !self.warm_ups.is_empty() || self.obstacle.0.is_some();
+        let longest_ms = if is_waiting { WAITING_INTERVAL_MS } else { i32::MAX };
         self.ask.not_before = admin.now.plus_ms(answer.heartbeat_interval_ms.min(longest_ms).into());
         Ok(())
     }
 }
 
-fn assignment(plan: &Plan, answer: &StreamsGroupHeartbeatResponse) -> Result<Tasks> {
-    let mut tasks = Tasks::new();
-    for (role, lists) in [(Role::Standby, &answer.standby_tasks), (Role::Active, &answer.active_tasks)] {
-        for list in lists.iter().flatten() {
-            let id = &list.subtopology_id;
-            let known = id.parse().ok().filter(|id| plan.subtopologies.contains_key(id));
-            let subtopology = known.ok_or_else(|| {
-                ErrorKind::Topology.because(format!("the group has another subtopology {id}"))
-            })?;
-            tasks.extend(list.partitions.iter().map(|&partition| (TaskId { subtopology, partition }, role)));
-        }
+fn task_ids(plan: &Plan, lists: Option<&[AssignedIds]>) -> Result<BTreeSet<TaskId>> {
+    let mut tasks = BTreeSet::new();
+    for list in lists.unwrap_or_default() {
+        let id = &list.subtopology_id;
+        let known = id.parse().ok().filter(|id| plan.subtopologies.contains_key(id));
+        let subtopology = known
+            .ok_or_else(|| ErrorKind::Topology.because(format!("the group has another subtopology {id}")))?;
+        tasks.extend(list.partitions.iter().map(|&partition| TaskId { subtopology, partition }));
     }
     Ok(tasks)
 }

@@ -163,7 +163,8 @@ impl StreamThread {
         self.writer.tick(self.now, compressors, &mut self.events)?;
         self.advance_commit()?;
         let owned = self.tasks();
-        self.member.tick(&self.plan, &mut self.admin, owned, &mut self.events)?;
+        let progress = || self.tasks.values().filter_map(|it| it.progress(&self.restorer)).collect();
+        self.member.tick(&self.plan, &mut self.admin, owned, progress, &mut self.events)?;
         self.follow_assignment()?;
         if self.close_by.is_none() {
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;

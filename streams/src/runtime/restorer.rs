@@ -155,6 +155,11 @@ impl Restorer {
         Ok(offset == end || offset > end && self.consumer.lag(partition).is_some())
     }
 
+    /// The end of a changelog that is being read, as of the last fetch.
+    pub fn end(&self, partition: &Partition) -> Option<i64> {
+        Some(self.consumer.position(partition)? + self.consumer.lag(partition)?)
+    }
+
     pub fn stop(&mut self, partition: &Partition) {
         self.changelogs.remove(partition);
         self.consumer.remove_partition(partition);

@@ -176,6 +176,8 @@ impl<const EXACTLY_ONCE: bool> Instances<EXACTLY_ONCE> {
             .set("commit.interval.ms", 600)
             .set("transaction.timeout.ms", 4_000)
             .set("repartition.purge.interval.ms", 3_000)
+            // Some instances warm their tasks up, and others take them at once.
+            .set("acceptable.recovery.lag", [0, 5, 10_000][stage.rng.below(3) as usize])
             // The simulated segments are small.
             .set("batch.size", 2_000);
         let mut threads =

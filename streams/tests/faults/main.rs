@@ -4,6 +4,7 @@
 
 mod application;
 mod process;
+mod warm_up;
 
 use std::collections::BTreeMap;
 
