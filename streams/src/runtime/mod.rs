@@ -163,12 +163,14 @@ impl StreamThread {
         self.writer.tick(self.now, compressors, &mut self.events)?;
         self.advance_commit()?;
         let owned = self.tasks();
-        self.member.tick(&self.plan, &mut self.admin, owned, &mut self.events)?;
+        let progress = || self.tasks.values().filter_map(|it| it.progress(&self.restorer)).collect();
+        self.member.tick(&self.plan, &mut self.admin, owned, progress, &mut self.events)?;
         self.follow_assignment()?;
         if self.close_by.is_none() {
-            self.restorer.tick(self.now, compressors)?;
             self.globals.advance(&self.plan, &mut self.restorer, &mut self.admin, &mut self.events)?;
             self.prepare_tasks()?;
+            // Stores take these records in the next tick, while the next fetch travels.
+            self.has_work |= self.restorer.tick(self.now, compressors)?;
             self.process(compressors)?;
         }
         self.maybe_commit()?;
