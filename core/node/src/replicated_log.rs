@@ -267,7 +267,7 @@ impl<S: LogStore> Written<S> {
     }
 
     /// A full disk only fails the request, since space may be freed later.
-    pub fn as_far_as_it_fits(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
+    pub fn even_if_full(self) -> Result<Vec<QuorumEffect<S>>, LogError> {
         Self(self.0, self.1.filter(|error| !matches!(error, LogError::Store(StoreError::NoSpace)))).whole()
     }
 }

@@ -169,7 +169,12 @@ impl StreamThread {
                 for queue in &it.task.inputs.queues {
                     let from =
                         queue.committed.map_or_else(|| reset_offset(&self.plan, &queue.partition), Ok)?;
-                    self.consumer.add_partition(self.now.monotonic, queue.partition.clone(), from);
+                    self.consumer.resume_partition(
+                        self.now.monotonic,
+                        queue.partition.clone(),
+                        from,
+                        queue.first_epoch,
+                    );
                 }
                 it.phase = Phase::Running;
                 it.task.start(&self.plan.subtopologies[&id.subtopology].nodes, self.now.wall)?;

@@ -105,17 +105,19 @@ impl StreamThread {
     /// The offsets of all running tasks, even if they have not moved: with them the group fences
     /// a transaction that holds only the output of punctuations.
     fn offsets(&self) -> GroupOffsets {
-        let (mut offsets, mut metadata) = (Vec::new(), Vec::new());
+        let (mut offsets, mut metadata, mut leader_epochs) = (Vec::new(), Vec::new(), Vec::new());
         for task in self.running() {
             for queue in &task.inputs.queues {
                 let (topic, partition) = queue.partition.clone();
-                offsets
-                    .extend(self.position(queue).map(|offset| (TopicPartition { topic, partition }, offset)));
+                let Some(offset) = self.position(queue) else { continue };
+                offsets.push((TopicPartition { topic, partition }, offset));
+                let next = queue.records.front().map(|record| record.leader_epoch);
+                leader_epochs.push(next.unwrap_or_else(|| self.consumer.position_epoch(&queue.partition)));
             }
             metadata.resize(offsets.len(), offsets::metadata(task));
         }
         let member = Some((self.member.id.clone(), self.member.epoch));
-        GroupOffsets { group_id: self.admin.group_id.clone(), member, offsets, metadata }
+        GroupOffsets { group_id: self.admin.group_id.clone(), member, offsets, metadata, leader_epochs }
     }
 
     fn complete_commit(&mut self) -> Result {
@@ -170,15 +172,18 @@ fn commit_offsets(
     admin: &mut Admin,
     ask: &mut Ask,
 ) -> Result<bool, Trouble> {
-    let partitions = all.offsets.iter().zip(&all.metadata).map(|((at, offset), metadata)| {
-        let partition = OffsetCommitRequestPartition {
-            partition_index: at.partition,
-            committed_offset: *offset,
-            committed_metadata: Some(metadata.clone()),
-            ..Default::default()
-        };
-        (at.topic.clone(), partition)
-    });
+    let partitions = all.offsets.iter().zip(&all.metadata).zip(&all.leader_epochs).map(
+        |(((at, offset), metadata), epoch)| {
+            let partition = OffsetCommitRequestPartition {
+                partition_index: at.partition,
+                committed_offset: *offset,
+                committed_leader_epoch: *epoch,
+                committed_metadata: Some(metadata.clone()),
+                ..Default::default()
+            };
+            (at.topic.clone(), partition)
+        },
+    );
     let answer = admin.poll_group(ask, 9, |group_id| OffsetCommitRequest {
         group_id,
         member_id: member.id.clone(),

@@ -86,7 +86,9 @@ pub(super) fn fetch(admin: &mut Admin, ask: &mut Ask, task: &mut Task) -> Result
     let mut marks = Marks::default();
     for (topic, it) in found().filter(|(_, it)| it.committed_offset >= 0) {
         let queues = task.inputs.queues.iter_mut().filter(|queue| queue.partition.0 == *topic);
-        queues.for_each(|queue| queue.committed = Some(it.committed_offset));
+        queues.for_each(|queue| {
+            (queue.committed, queue.first_epoch) = (Some(it.committed_offset), it.committed_leader_epoch);
+        });
         task.inputs.advance(it.metadata.as_ref().and_then(|text| marks.read(text)).unwrap_or(-1));
     }
     let nodes = task.plan.topology.nodes.iter().enumerate();

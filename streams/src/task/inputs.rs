@@ -23,6 +23,8 @@ pub(crate) struct Queue {
     pub records: VecDeque<ConsumerRecord>,
     /// The group's offset.
     pub committed: Option<i64>,
+    /// The leader epoch that the group's offset had when the task began, or −1.
+    pub first_epoch: i32,
 }
 
 impl Inputs {
@@ -32,6 +34,7 @@ impl Inputs {
             source,
             records: VecDeque::new(),
             committed: None,
+            first_epoch: -1,
         });
         Self { queues: queues.collect(), heap: Vec::new(), stream_time: -1 }
     }

@@ -103,12 +103,12 @@ impl<S: LogStore> MetadataReplica<S> {
             runtime.coordinator_mut().set_asker(asker);
             runtime.submit(now, log, token, request);
         });
-        Ok(written.as_far_as_it_fits()?)
+        Ok(written.even_if_full()?)
     }
 
     pub(super) fn tick_decisions(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Next<S> {
         let written = self.append(cx, self.metadata_version(), |runtime, now, log| runtime.tick(now, log));
-        Ok(written.as_far_as_it_fits()?)
+        Ok(written.even_if_full()?)
     }
 
     /// Writes records that belong to no request.

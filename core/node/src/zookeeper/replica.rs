@@ -306,7 +306,7 @@ impl<S: LogStore> Replica<S> {
         if !self.leads() {
             return Ok(());
         }
-        let effects = self.log.decide(cx, (), decide).as_far_as_it_fits()?;
+        let effects = self.log.decide(cx, (), decide).even_if_full()?;
         self.carry_out(cx, effects)
     }
 
