@@ -156,6 +156,7 @@ impl<Note> ByteMap<Note> {
     }
 
     /// The entries that stay get new slots.
+    #[cfg(any(feature = "native", test))]
     pub fn retain(&mut self, keeps: impl Fn(&Note) -> bool) {
         let is_kept = |entry: &Entry<Note>| entry.note.as_ref().is_some_and(&keeps);
         let mut numbers = (0..).map(Slot);
