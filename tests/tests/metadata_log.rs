@@ -16,7 +16,7 @@ use ottla_core::controller::{self, ControllerEvent, ControllerRequest};
 use ottla_core::coordinator::Token;
 use ottla_core::ids::ConnectionId;
 use ottla_core::log::{LogStore, MemoryStore};
-use ottla_core::machine::{Cx, Effect, Effects, Machine as _, SyncOutcome};
+use ottla_core::machine::{Cx, Effect, Effects, SyncOutcome};
 use ottla_core::record::Compressors;
 use ottla_core::rng::Rng;
 use ottla_core::time::Now;

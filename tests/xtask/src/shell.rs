@@ -54,6 +54,13 @@ pub fn command<W: AsRef<OsStr>>(words: impl IntoIterator<Item = W>) -> Command {
     let program = words.next().expect("a command has a first word");
     let mut command = Command::new(program);
     command.args(words).current_dir(crate::repository::root());
+    // `cargo run` sets these for xtask. Build scripts watch them, so the server would be compiled
+    // again in every clone, and after every plain `cargo build`.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|start| name.to_string_lossy().starts_with(start)) {
+            command.env_remove(name);
+        }
+    }
     command
 }
 
