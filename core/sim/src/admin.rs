@@ -114,6 +114,8 @@ pub struct AdminClient {
     session: Session,
     /// Of topics that it creates.
     replication_factor: i16,
+    /// Takes the place of the small segments in their settings.
+    pub(crate) segment_bytes: Option<u32>,
     chores: VecDeque<Chore>,
     asked: Option<RequestId>,
     /// Which of the brokers is asked: another one after each that does not do it, until it is the
@@ -152,7 +154,7 @@ impl Chore {
         session: &mut Session,
         now: Instant,
         to: &Destination,
-        replication_factor: i16,
+        (replication_factor, segment_bytes): (i16, Option<u32>),
     ) -> Option<RequestId> {
         match self {
             Self::CreateTopic(name, num_partitions) => {
@@ -162,9 +164,10 @@ impl Chore {
                     replication_factor,
                     configs: settings(name)
                         .into_iter()
-                        .map(|(name, value)| CreatableTopicConfig {
-                            name: name.into(),
-                            value: Some(value.into()),
+                        .map(|(name, value)| {
+                            let bytes = segment_bytes.filter(|_| name == "internal.segment.bytes");
+                            let value = bytes.map_or(value, |bytes| bytes.to_string());
+                            CreatableTopicConfig { name: name.into(), value: Some(value.into()) }
                         })
                         .collect(),
                     ..CreatableTopic::default()
@@ -325,6 +328,7 @@ impl AdminClient {
         Self {
             session: Session::new(config),
             replication_factor,
+            segment_bytes: None,
             chores: VecDeque::new(),
             asked: None,
             turn: 0,
@@ -397,7 +401,8 @@ impl AdminClient {
             let brokers = &self.session.cluster().brokers;
             let turn = self.turn.checked_rem(brokers.len()).unwrap_or(0);
             let to = brokers.keys().nth(turn).map_or(Destination::Any, |id| Destination::Node(*id));
-            self.asked = chore.ask(&mut self.session, now, &to, self.replication_factor);
+            self.asked =
+                chore.ask(&mut self.session, now, &to, (self.replication_factor, self.segment_bytes));
             self.doubtful = false;
         }
     }

@@ -36,7 +36,12 @@ struct Member {
 impl Clients {
     /// Only the administrator, which begins to create the topics.
     pub fn new(world: &mut World, bootstrap: Vec<Target>, replicas: i16, protocols: Protocols) -> Self {
-        let admin = world.spawn(Client::admin(&bootstrap, replicas));
+        let mut admin = Client::admin(&bootstrap, replicas);
+        if let (Client::Admin(admin), Protocols::Mixed) = (&mut admin, protocols) {
+            // A group changes its protocol in one batch, which has to fit into a segment.
+            admin.segment_bytes = Some(9_000);
+        }
+        let admin = world.spawn(admin);
         for topic in TOPICS.into_iter().chain([OFFSETS_TOPIC]) {
             world.tell(admin, Task::Do(Chore::CreateTopic(topic.into(), PARTITIONS)));
         }

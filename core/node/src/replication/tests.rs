@@ -5,6 +5,7 @@ mod groups;
 mod leaving;
 mod random;
 
+use ottla_base::time::Instant;
 use ottla_log::{LogStore as _, MemoryStore};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::records::metadata::{
@@ -12,7 +13,9 @@ use ottla_protocol::records::metadata::{
 };
 
 use self::cluster::{Cluster, ID, directory, registration, unchanged};
+use super::fetcher::{FetchPosition, Fetcher, ReplicaIdentity};
 use crate::broker::log_dirs::LogDirState;
+use crate::config::BrokerConfig;
 use crate::metadata::topics::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
 use crate::partition::api::{
     DataRequest, DataResponse, DeleteRecordsPart, Fetched, Isolation, ListOffsetsPart, Place, Reader,
@@ -484,4 +487,37 @@ fn a_replica_that_was_left_by_the_last_leads_again() {
     assert_eq!(placed(&mut cluster), [(1, directory(1))]);
     cluster.change(in_directory(directory(1)));
     assert_eq!(placed(&mut cluster), [(1, directory(1))], "for the controller to elect");
+}
+
+#[test]
+fn the_last_leader_asks_to_lead_again_after_a_full_disk_and_a_crash() {
+    let mut cluster = with_directories();
+    cluster.change(in_directory(directory(1)));
+    cluster.kill(1);
+    let (isr, last_known_elr) = (Some(Vec::new()), Some(vec![1]));
+    cluster.change(PartitionChangeRecord { leader: -1, isr, last_known_elr, ..in_directory(DIRECTORY_LOST) });
+    cluster.start(1);
+    assert_eq!(placed(&mut cluster), [(1, directory(1))]);
+    cluster.change(in_directory(directory(1)));
+    assert_eq!(placed(&mut cluster), [(1, directory(1))], "for the controller to elect");
+}
+
+#[test]
+fn a_fetch_waits_for_a_replica_that_syncs_but_not_for_ever() {
+    let config = BrokerConfig::resolve([], true).unwrap().config;
+    let me = ReplicaIdentity { broker: 2, broker_epoch: 1 };
+    let at = FetchPosition {
+        fetch_offset: 0,
+        log_start_offset: 0,
+        current_leader_epoch: 0,
+        last_fetched_epoch: -1,
+    };
+    let is_sent =
+        |mut fetcher: Fetcher, now| fetcher.next_fetch(Instant(now), &config, me, |_| Some(at)).is_some();
+    let mut fetcher = Fetcher::default();
+    fetcher.add(ID);
+    fetcher.await_sync(ID, Instant(500));
+    assert_eq!((is_sent(fetcher.clone(), 499), is_sent(fetcher.clone(), 500)), (false, true));
+    fetcher.changed(ID);
+    assert!(is_sent(fetcher, 0));
 }

@@ -1,7 +1,5 @@
 //! A cluster run: load, faults, and the checks after recovery.
 
-use std::sync::Arc;
-
 use ottla_base::ids::TopicPartition;
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
@@ -127,12 +125,8 @@ impl Scenario {
         let older = pick(&mut release, &shape.nodes()).copied().filter(|_| release.chance(1, 8));
         older.into_iter().for_each(|id| world.make_older(id));
         let version = older.map_or(MetadataVersion::LATEST, |_| older_metadata_version());
-        for (mut config, disk) in shape.build_at(version, &mut rng, planted) {
+        for (config, disk) in shape.build_at(version, &mut rng, planted) {
             let id = config.node_id;
-            if protocols != Protocols::Classic {
-                // A group changes its protocol in one batch, which has to fit into a segment.
-                Arc::make_mut(&mut config).topic_defaults.segment_bytes *= 4;
-            }
             let started = world.add_host(config, disk);
             promises.check(Promise::NodesRun, started.is_ok(), || {
                 format!("the first start of {id}: {started:?}")
