@@ -6,7 +6,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponseBroker;
 use ottla_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, MetadataResponse};
 use ottla_protocol::{ErrorCode, Request, Str};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, PartitionInfo};
 use crate::network::{Failure, Lane, LinkEffect, LinkEvent, Network, Reply, RequestId, Target};
 
 /// The highest Metadata version that this client reads.
@@ -309,10 +309,12 @@ impl Session {
                         ErrorCode::from_code(code)
                             .is_some_and(|error| error != ErrorCode::None && error.is_retriable())
                     };
-                    // A broker that is behind may name leaders that the client knows to be gone.
+                    // A broker that is behind may name leaders that the client knows to be gone,
+                    // and lack the address of the one that it knows to lead.
+                    let is_leaderless = |it: &PartitionInfo| !self.cluster.brokers.contains_key(&it.leader);
                     let known = topic.name.as_ref().and_then(|name| self.cluster.topics.get(name));
                     passing(topic.error_code)
-                        || known.is_some_and(|known| known.partitions.values().any(|it| it.leader < 0))
+                        || known.is_some_and(|known| known.partitions.values().any(is_leaderless))
                         || topic.partitions.iter().any(|partition| passing(partition.error_code))
                 });
                 let wait =
