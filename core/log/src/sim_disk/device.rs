@@ -169,8 +169,7 @@ impl Device {
                     let is_below = |name: &str| name == path || name.starts_with(&below);
                     let directories = self.directories.iter().filter(|(name, _)| is_below(name));
                     pending.directories.extend(directories.map(|(_, id)| *id));
-                    for (_, node) in self.cache.nodes().filter(|(name, _)| is_below(name)) {
-                        let Node::File(inode) = node else { continue };
+                    for inode in self.files_at(path) {
                         pending
                             .files
                             .extend(self.cache.content(inode).map(|content| (inode, content.clone())));
@@ -329,14 +328,16 @@ impl Device {
 
     /// Bytes in a file, or in all the files of a directory.
     pub fn len_at(&self, path: &str) -> u64 {
-        let prefix = format!("{path}/");
-        let below = self.cache.nodes().filter(|(name, _)| *name == path || name.starts_with(&prefix));
-        below
-            .filter_map(|(_, node)| match node {
-                Node::File(inode) => Some(self.len_of(inode)),
-                Node::Directory => None,
-            })
-            .sum()
+        self.files_at(path).map(|inode| self.len_of(inode)).sum()
+    }
+
+    /// The file of a path, or all the files below it.
+    fn files_at(&self, path: &str) -> impl Iterator<Item = Inode> {
+        let file = match self.cache.node(path) {
+            Some(Node::File(inode)) => Some(inode),
+            _ => None,
+        };
+        file.into_iter().chain(self.cache.files_below(path))
     }
 
     /// Turns a bit over, in the cache and on the disk.

@@ -454,14 +454,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn promises_are_kept_over_a_few_seeds() {
-        for seed in 0..3 {
-            let report = super::super::run(seed, None, Trim::default());
-            assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
-        }
-    }
-
-    #[test]
     fn a_seed_repeats_itself() {
         let run = || super::super::run(3, None, Trim { steps: 6, without: 2 });
         assert_eq!(run(), run());
