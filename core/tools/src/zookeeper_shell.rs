@@ -1,6 +1,7 @@
 //! `zookeeper-shell`: shows and changes znodes, with the output of ZooKeeper's own command line.
 
 mod command;
+mod root;
 
 use std::collections::VecDeque;
 
@@ -11,6 +12,7 @@ use ottla_node::zookeeper::jute::{Reader, Writer};
 use ottla_node::zookeeper::op;
 
 use self::command::{Command, Next, words};
+use self::root::Root;
 use super::machine::Machine;
 use super::{Exit, ToolCx, ToolEvent};
 
@@ -202,7 +204,7 @@ impl ZooKeeperShell {
                         self.done(1);
                     }
                 },
-                Some(_) => match Command::parse(&typed) {
+                Some(_) => match Command::parse(&Root::of(&self.connect), &typed) {
                     Ok((command, frame)) => {
                         self.send(cx.now.monotonic, frame);
                         self.phase = Phase::Asking(command);

@@ -180,7 +180,7 @@ fn tools_of_then_say_the_same_and_leave_the_same_znodes() {
     assert!(differing.is_empty(), "znodes of Apache Kafka 2.0, then of Ottla:\n{}", differing.join("\n"));
 }
 
-/// Commands of ZooKeeper's own shell, to it and to ours.
+/// Commands of ZooKeeper's own shell, to it and to ours. A first word that is a path is the chroot.
 const SHELL: &str = "\
 create /shell 동기화
 create /shell x
@@ -194,6 +194,15 @@ get -s /shell
 stat /shell
 set -s /shell y
 set -v 7 /shell z
+getAcl /shell
+setAcl /shell/n-0000000000 world:anyone:cdr
+getAcl /shell/n-0000000000
+ls shell
+/shell create /below x
+/shell ls /
+/shell get /below
+/shell ls /shell
+get /shell/below
 delete /shell
 delete -v 5 /shell/n-0000000000
 deleteall /shell
@@ -203,7 +212,10 @@ ls /shell
 #[test]
 fn the_shell_says_what_zookeepers_says() {
     let server = ZooKeeper::start(Kind::Ottla);
-    let address = server.address.to_string();
+    let aimed = |line: &'static str| {
+        let (chroot, line) = line.split_once(' ').filter(|_| line.starts_with('/')).unwrap_or(("", line));
+        (format!("{}{chroot}", server.address), line)
+    };
     let plain = |out: &str, err: &str| {
         // ZooKeeper 3.5 does not end the line before a stat.
         let out = out.replace("]cZxid", "]\ncZxid");
@@ -218,7 +230,7 @@ fn the_shell_says_what_zookeepers_says() {
         lines.sort_unstable();
         lines
     };
-    let ours = SHELL.lines().map(|line| {
+    let ours = SHELL.lines().map(aimed).map(|(address, line)| {
         let binary = ottla_tests::peer::binary().display().to_string();
         let words: Vec<&str> =
             [&binary, "zookeeper-shell", &address].into_iter().chain(line.split(' ')).collect();
@@ -226,10 +238,10 @@ fn the_shell_says_what_zookeepers_says() {
         plain(&ended.out, &ended.err)
     });
     let ours: Vec<_> = ours.collect();
-    let shell = |line| {
+    let shell = |(address, line)| {
         format!("kafka.tools.ZooKeeperMainWrapper\t-server\t{address}\t{}\n", str::replace(line, " ", "\t"))
     };
-    let lines: String = SHELL.lines().map(shell).collect();
+    let lines: String = SHELL.lines().map(aimed).map(shell).collect();
     let answers =
         run_with(java_with(&jars("kafka-2.0.0"), "tests/clients/java/Tools.java", &[]), &lines).ok();
     let theirs = answers.lines().map(|answer| {

@@ -3,6 +3,7 @@
 use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
 use ottla_node::zookeeper::op;
 
+use super::root::Root;
 use crate::Output;
 
 pub const HELP: &str = "\
@@ -57,6 +58,7 @@ const UNBUILT: [&str; 13] = [
 /// A command under way.
 #[derive(Clone, Debug)]
 pub struct Command {
+    root: Root,
     /// Of the znode that was asked about last.
     path: String,
     kind: Kind,
@@ -107,7 +109,7 @@ pub enum Next {
 
 impl Command {
     /// A command and its first request, or why there is none.
-    pub fn parse(words: &[String]) -> Result<(Self, Writer), String> {
+    pub fn parse(root: &Root, words: &[String]) -> Result<(Self, Writer), String> {
         let (name, rest) = words.split_first().ok_or(HELP)?;
         if UNBUILT.contains(&name.as_str()) {
             return Err(unbuilt(name));
@@ -128,21 +130,21 @@ impl Command {
         let version = value("v").and_then(|version| i32::try_from(version).ok()).unwrap_or(-1);
         let with_stat = flags.contains('s');
         let (path, kind, frame) = match (name.as_str(), operands.as_slice()) {
-            ("ls", [path]) if flags.contains('R') => (path, Kind::Tree { left: Vec::new() }, list(path)),
+            ("ls", [path]) if flags.contains('R') => (path, Kind::Tree { left: Vec::new() }, root.list(path)),
             ("ls" | "ls2", [path]) => {
-                (path, Kind::List { with_stat: with_stat || name == "ls2" }, list(path))
+                (path, Kind::List { with_stat: with_stat || name == "ls2" }, root.list(path))
             }
-            ("get", [path]) => (path, Kind::Get { with_stat }, unwatched(op::GET_DATA, path)),
-            ("stat", [path]) => (path, Kind::Stat { is_silent: false }, unwatched(op::EXISTS, path)),
+            ("get", [path]) => (path, Kind::Get { with_stat }, root.unwatched(op::GET_DATA, path)),
+            ("stat", [path]) => (path, Kind::Stat { is_silent: false }, root.unwatched(op::EXISTS, path)),
             ("set", [path, data]) => {
-                let mut frame = asking(op::SET_DATA, path);
+                let mut frame = root.asking(op::SET_DATA, path);
                 frame.buffer(Some(data.as_bytes())).int(version);
                 (path, Kind::Stat { is_silent: !with_stat }, frame)
             }
-            ("getAcl", [path]) => (path, Kind::GetAcl { with_stat }, asking(op::GET_ACL, path)),
+            ("getAcl", [path]) => (path, Kind::GetAcl { with_stat }, root.asking(op::GET_ACL, path)),
             ("setAcl", _) if flags.contains('R') => return Err(unbuilt("setAcl -R")),
             ("setAcl", [path, acl]) => {
-                let mut frame = asking(op::SET_ACL, path);
+                let mut frame = root.asking(op::SET_ACL, path);
                 write_acl(&mut frame, acl)?;
                 frame.int(version);
                 (path, Kind::Stat { is_silent: !with_stat }, frame)
@@ -153,7 +155,7 @@ impl Command {
                 frame.buffer(auth.first().map(|auth| auth.as_bytes()));
                 (scheme, Kind::AddAuth, frame)
             }
-            ("sync", [path]) => (path, Kind::Sync, asking(op::SYNC, path)),
+            ("sync", [path]) => (path, Kind::Sync, root.asking(op::SYNC, path)),
             ("create", [path, data @ ..]) => {
                 let mode = match (flags.contains('e'), with_stat, flags.contains('c'), value("t")) {
                     (_, _, true, _) => 4,
@@ -162,7 +164,7 @@ impl Command {
                         i32::from(is_ephemeral) + 2 * i32::from(is_sequential)
                     }
                 };
-                let mut frame = asking(if mode > 4 { op::CREATE_TTL } else { op::CREATE2 }, path);
+                let mut frame = root.asking(if mode > 4 { op::CREATE_TTL } else { op::CREATE2 }, path);
                 frame.buffer(data.first().map(|data| data.as_bytes()));
                 write_acl(&mut frame, data.get(1).copied().unwrap_or(OPEN))?;
                 frame.int(mode);
@@ -171,13 +173,16 @@ impl Command {
                 }
                 (path, Kind::Create, frame)
             }
-            ("delete", [path]) => (path, Kind::Delete, delete(path, version)),
+            ("delete", [path]) => (path, Kind::Delete, root.delete(path, version)),
             ("deleteall" | "rmr", [path]) => {
-                (path, Kind::Find { found: vec![(*path).to_owned()], listed: 0 }, list(path))
+                (path, Kind::Find { found: vec![(*path).to_owned()], listed: 0 }, root.list(path))
             }
             _ => return Err(format!("Command not found: {}\n{HELP}", words.join(" "))),
         };
-        Ok((Self { path: (*path).to_owned(), kind }, frame))
+        if !path.starts_with('/') && !matches!(kind, Kind::AddAuth) {
+            return Err("Path must start with / character".to_owned());
+        }
+        Ok((Self { root: root.clone(), path: (*path).to_owned(), kind }, frame))
     }
 
     /// The znode that was asked about last.
@@ -198,7 +203,7 @@ impl Command {
     }
 
     fn read(&mut self, body: &[u8], output: &mut Output) -> Result<Next, Malformed> {
-        let (mut reader, path) = (Reader::new(body), self.path.as_str());
+        let (mut reader, root, path) = (Reader::new(body), &self.root, self.path.as_str());
         let shown = |with_stat: bool, stat: String| if with_stat { stat } else { String::new() };
         let next = match &mut self.kind {
             Kind::List { with_stat } => {
@@ -210,7 +215,7 @@ impl Command {
             Kind::Tree { left } => {
                 output.stdout.push_str(&format!("{path}\n"));
                 left.extend(children(&mut reader)?.iter().rev().map(|name| below(path, name)));
-                left.pop().map(|path| (list(&path), path))
+                left.pop().map(|path| (root.list(&path), path))
             }
             Kind::Get { with_stat } => {
                 let data = reader.buffer()?.map(String::from_utf8_lossy);
@@ -223,7 +228,7 @@ impl Command {
                 None
             }
             Kind::Create => {
-                output.stderr.push_str(&format!("Created {}\n", reader.string()?));
+                output.stderr.push_str(&format!("Created {}\n", root.shown(reader.string()?)));
                 None
             }
             Kind::GetAcl { with_stat } => {
@@ -241,16 +246,16 @@ impl Command {
                 found.extend(children(&mut reader)?.iter().map(|name| below(path, name)));
                 *listed += 1;
                 match found.get(*listed) {
-                    Some(path) => Some((list(path), path.clone())),
+                    Some(path) => Some((root.list(path), path.clone())),
                     None => {
                         let mut left = std::mem::take(found);
                         let last = left.pop();
                         self.kind = Kind::DeleteAll { left };
-                        last.map(|path| (delete(&path, -1), path))
+                        last.map(|path| (root.delete(&path, -1), path))
                     }
                 }
             }
-            Kind::DeleteAll { left } => left.pop().map(|path| (delete(&path, -1), path)),
+            Kind::DeleteAll { left } => left.pop().map(|path| (root.delete(&path, -1), path)),
         };
         Ok(match next {
             Some((frame, path)) => {
@@ -293,29 +298,6 @@ fn acl_entry(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     let granted = PERMISSIONS.iter().filter(|(_, bit)| bits & *bit != 0);
     let letters: String = granted.map(|(letter, _)| *letter).collect();
     Ok(format!("'{scheme},'{id}\n: {letters}\n"))
-}
-
-fn asking(op: i32, path: &str) -> Writer {
-    let mut frame = Writer::default();
-    frame.int(super::XID).int(op).string(path);
-    frame
-}
-
-/// What could leave a watch, and does not.
-fn unwatched(op: i32, path: &str) -> Writer {
-    let mut frame = asking(op, path);
-    frame.boolean(false);
-    frame
-}
-
-fn list(path: &str) -> Writer {
-    unwatched(op::GET_CHILDREN2, path)
-}
-
-fn delete(path: &str, version: i32) -> Writer {
-    let mut frame = asking(op::DELETE, path);
-    frame.int(version);
-    frame
 }
 
 fn below(path: &str, name: &str) -> String {
@@ -405,8 +387,23 @@ mod tests {
     }
 
     #[test]
+    fn paths_are_those_below_the_chroot() {
+        let root = Root::of("a:2181,b:2181/kafka/");
+        let sent = |line: &str| Command::parse(&root, &words(line)).map(|(_, frame)| frame.into_bytes());
+        assert!(sent("sync /brokers").unwrap().ends_with(b"\x0e/kafka/brokers"));
+        assert!(sent("sync /").unwrap().ends_with(b"\x06/kafka"));
+        assert_eq!(sent("sync brokers").unwrap_err(), "Path must start with / character");
+
+        let (mut command, _) = Command::parse(&root, &words("create /a")).unwrap();
+        let mut output = Output::default();
+        command.answered(0, b"\0\0\0\x08/kafka/a", &mut output);
+        assert_eq!(output.stderr, "Created /a\n");
+    }
+
+    #[test]
     fn acls_are_sent_and_shown() {
-        let sent = |line: &str| Command::parse(&words(line)).map(|(_, frame)| frame.into_bytes());
+        let sent =
+            |line: &str| Command::parse(&Root::default(), &words(line)).map(|(_, frame)| frame.into_bytes());
         let mut acl = Writer::default();
         acl.int(1).int(5).string("digest").string("me:hash");
         let acl = acl.into_bytes();
@@ -419,7 +416,7 @@ mod tests {
         assert_eq!(sent("setAcl /a world:anyone:x").unwrap_err(), "Unknown perm type: x");
         assert!(sent("setquota -n 1 /a").unwrap_err().starts_with("setquota is not built"));
 
-        let (mut command, _) = Command::parse(&words("getAcl /a")).unwrap();
+        let (mut command, _) = Command::parse(&Root::default(), &words("getAcl /a")).unwrap();
         let mut output = Output::default();
         let answer = [acl, vec![0; 68]].concat();
         assert!(matches!(command.answered(0, &answer, &mut output), Next::Done));

@@ -1,0 +1,49 @@
+//! [`Root`]: the znode that a session sees as `/`, and the requests about paths below it.
+
+use ottla_node::zookeeper::jute::Writer;
+use ottla_node::zookeeper::op;
+
+use super::XID;
+
+/// The chroot of `host:port/chroot`; empty without one. The server knows nothing of it.
+#[derive(Clone, Debug, Default)]
+pub struct Root(String);
+
+impl Root {
+    pub fn of(connect: &str) -> Self {
+        let chroot = connect.find('/').map_or("", |at| &connect[at..]);
+        Self(chroot.trim_end_matches('/').to_owned())
+    }
+
+    /// A path of the server's, as the session knows it.
+    pub fn shown<'a>(&self, path: &'a str) -> &'a str {
+        match path.strip_prefix(&self.0).unwrap_or(path) {
+            "" => "/",
+            below => below,
+        }
+    }
+
+    pub fn asking(&self, op: i32, path: &str) -> Writer {
+        let below = if path == "/" && !self.0.is_empty() { "" } else { path };
+        let mut frame = Writer::default();
+        frame.int(XID).int(op).string(&format!("{}{below}", self.0));
+        frame
+    }
+
+    /// A request that could leave a watch, and does not.
+    pub fn unwatched(&self, op: i32, path: &str) -> Writer {
+        let mut frame = self.asking(op, path);
+        frame.boolean(false);
+        frame
+    }
+
+    pub fn list(&self, path: &str) -> Writer {
+        self.unwatched(op::GET_CHILDREN2, path)
+    }
+
+    pub fn delete(&self, path: &str, version: i32) -> Writer {
+        let mut frame = self.asking(op::DELETE, path);
+        frame.int(version);
+        frame
+    }
+}
