@@ -211,4 +211,9 @@ fn a_share_session_does_not_outlive_a_permission() {
     it.tool("alice", &format!("kafka-acls --remove --force {acl} --topic t")).ok();
     assert_eq!(fetch(1, Vec::new()), [29]);
     assert_eq!(fetch(2, named()), [29], "refused once");
+
+    assert_eq!(fetch(0, named()), [29]);
+    assert_eq!(fetch(1, Vec::new()), [29], "a new session holds what is forbidden");
+    it.tool("alice", &format!("kafka-acls --add {acl} --topic t")).ok();
+    assert!(!fetch(2, Vec::new()).contains(&29));
 }

@@ -259,6 +259,15 @@ pub fn share_fetch(check: &mut Check<'_, ShareFetchResponse>, asked: &mut ShareF
         partition.acknowledge_error_code = partition.error_code;
         partition.records = bytes::Bytes::new().into();
     }
+    // The session holds them all the same, for the day that they are allowed: a client names a
+    // partition only once.
+    asked.topics.extend(refusals.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|it| share_fetch_request::FetchPartition {
+            partition_index: it.partition_index,
+            ..Default::default()
+        });
+        share_fetch_request::FetchTopic { topic_id: topic.topic_id, partitions: partitions.collect() }
+    }));
     // The handler refuses the session's partitions too, but has not seen their acknowledgements.
     let refused: BTreeSet<(Uuid, i32)> = refusals
         .iter()
