@@ -47,13 +47,22 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         ask: impl Fn(Vec<Part>) -> DataRequest,
         wait: impl FnOnce(Self) -> Pending<S>,
     ) -> Outcome<S> {
-        self.waiting = fan_out.len();
         let token = env.token(request);
-        for (shard, parts) in fan_out.into_parts() {
-            let request = ask(parts);
-            env.cx.effects.tell(Message::Shard(shard, ShardEvent::Data { token, request }));
-        }
+        self.tell(env, fan_out, |parts| ShardEvent::Data { token, request: ask(parts) });
         self.go_on(request, wait)
+    }
+
+    /// Tells each shard of its parts; each owes an answer.
+    pub fn tell<S: LogStore, Part>(
+        &mut self,
+        env: &mut Env<'_, '_, S>,
+        fan_out: FanOut<Part>,
+        event: impl Fn(Vec<Part>) -> ShardEvent,
+    ) {
+        self.waiting = fan_out.len();
+        for (shard, parts) in fan_out.into_parts() {
+            env.cx.effects.tell(Message::Shard(shard, event(parts)));
+        }
     }
 
     /// A shard answered: `fill` puts each of its parts into the response.
@@ -64,13 +73,23 @@ impl<R: Response, P: Copy> PartialAnswer<R, P> {
         fill: impl Fn(&mut R, P, A),
         wait: impl FnOnce(Self) -> Pending<S>,
     ) -> Outcome<S> {
+        self.fill(parts, fill);
+        self.go_on(request, wait)
+    }
+
+    /// Puts one shard's parts into the response.
+    pub fn fill<A>(&mut self, parts: Vec<(usize, A)>, fill: impl Fn(&mut R, P, A)) {
         for (index, answer) in parts {
             if let Some(place) = self.places.0.get(index) {
                 fill(&mut self.response, *place, answer);
             }
         }
         self.waiting = self.waiting.saturating_sub(1);
-        self.go_on(request, wait)
+    }
+
+    /// Whether every shard has answered.
+    pub fn is_whole(&self) -> bool {
+        self.waiting == 0
     }
 
     fn go_on<S: LogStore>(self, request: &Request, wait: impl FnOnce(Self) -> Pending<S>) -> Outcome<S> {

@@ -12,13 +12,14 @@ use ottla_protocol::messages::produce_response::{
 };
 use ottla_protocol::{ErrorCode, Records, Str, Uuid};
 
+use super::partial_answer::PartialAnswer;
 use super::{Env, Handled, Outcome, Pending};
+use crate::broker::ShardEvent;
 use crate::broker::cluster_view::is_internal;
 use crate::broker::current_leaders::CurrentLeaders;
 use crate::broker::fan_out::{FanOut, held_here, held_here_by_id, led_here, led_here_by_id};
 use crate::broker::request::Request;
 use crate::broker::shard::{Content, Dialect, TransactionalWrite};
-use crate::broker::{Message, ShardEvent};
 use crate::coordinator::Producer;
 use crate::partition::api::{Acks, DataRequest, ProduceError, ProducePart, Produced};
 use crate::replication::fetcher;
@@ -42,10 +43,7 @@ const ADMIN_CLIENT: &str = "__admin_client";
 /// The answer so far.
 #[derive(Clone, Debug)]
 pub struct PendingProduce {
-    response: ProduceResponse,
-    /// The position of each part in the response.
-    places: Vec<(usize, usize)>,
-    waiting: usize,
+    partial: PartialAnswer<ProduceResponse>,
     acks: i16,
 }
 
@@ -69,10 +67,11 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let transaction = asked.transactional_id.zip(producer);
     let may_pass_on = transaction.is_none() && may_pass_on(env, request);
     let mut slots = Slots::default();
-    let mut response = ProduceResponse::default();
+    let mut partial = PartialAnswer::<ProduceResponse>::new();
+    let response = &mut partial.response;
     let mut decided: Vec<Vec<Decided>> = Vec::with_capacity(asked.topic_data.len());
     for topic in asked.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
-        let at = slots.topic(&mut response, &topic.name, topic.topic_id);
+        let at = slots.topic(response, &topic.name, topic.topic_id);
         if at == decided.len() {
             decided.push(Vec::with_capacity(topic.partition_data.len()));
         }
@@ -93,14 +92,12 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
         }
     }
-    let mut partial = PendingProduce { response, places: Vec::new(), waiting: 0, acks };
     let mut fan_out = FanOut::over(env.shards);
     for (at, partitions) in decided.into_iter().enumerate() {
         let topic = partial.response.responses.get_mut(at);
         let answers = topic.into_iter().flat_map(|topic| &mut topic.partition_responses);
         for (place, (answer, decision)) in answers.zip(partitions).enumerate() {
-            let index = partial.places.len();
-            partial.places.push((at, place));
+            let index = partial.places.add((at, place));
             match decision {
                 Ok((id, records)) => fan_out.add(id, ProducePart { index, partition: id, records }),
                 Err(code) => {
@@ -110,33 +107,25 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             }
         }
     }
-    partial.waiting = fan_out.len();
-    if fan_out.is_empty() {
-        return finish(env, request, partial);
-    }
-    let token = env.token(request);
-    let version = request.version;
-    for (shard, parts) in fan_out.into_parts() {
-        let event = match transaction.clone() {
-            None => ShardEvent::Data {
-                token,
-                request: DataRequest::Produce { version, acks, timeout_ms, may_pass_on, parts },
+    let (token, version) = (env.token(request), request.version);
+    partial.tell(env, fan_out, |parts| match transaction.clone() {
+        None => ShardEvent::Data {
+            token,
+            request: DataRequest::Produce { version, acks, timeout_ms, may_pass_on, parts },
+        },
+        Some((transactional_id, producer)) => ShardEvent::Transactional(Box::new(TransactionalWrite {
+            token,
+            transactional_id,
+            producer,
+            dialect: Dialect::of(version, ABORTABLE_VERSION),
+            content: Content::Records {
+                version,
+                acks: Acks { required: acks, timeout_ms, may_pass_on },
+                parts,
             },
-            Some((transactional_id, producer)) => ShardEvent::Transactional(Box::new(TransactionalWrite {
-                token,
-                transactional_id,
-                producer,
-                dialect: Dialect::of(version, ABORTABLE_VERSION),
-                content: Content::Records {
-                    version,
-                    acks: Acks { required: acks, timeout_ms, may_pass_on },
-                    parts,
-                },
-            })),
-        };
-        env.cx.effects.tell(Message::Shard(shard, event));
-    }
-    Ok(Outcome::Wait(Box::new(Pending::Produce(partial))))
+        })),
+    });
+    go_on(env, request, PendingProduce { partial, acks })
 }
 
 impl Slots {
@@ -269,13 +258,12 @@ fn refuse(answer: &mut PartitionProduceResponse, error: ProduceError) {
 pub fn resume<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
-    mut partial: PendingProduce,
+    mut pending: PendingProduce,
     parts: Vec<(usize, Result<Produced, ProduceError>)>,
 ) -> Handled<S> {
-    for (index, outcome) in parts {
-        let Some(&(topic, place)) = partial.places.get(index) else { continue };
-        let topic = partial.response.responses.get_mut(topic);
-        let Some(answer) = topic.and_then(|topic| topic.partition_responses.get_mut(place)) else { continue };
+    pending.partial.fill(parts, |response, (topic, place), outcome| {
+        let topic = response.responses.get_mut(topic);
+        let Some(answer) = topic.and_then(|topic| topic.partition_responses.get_mut(place)) else { return };
         match outcome {
             Ok(Produced { base_offset, log_append_time, log_start_offset }) => {
                 answer.base_offset = base_offset;
@@ -284,12 +272,8 @@ pub fn resume<S: LogStore>(
             }
             Err(error) => refuse(answer, error),
         }
-    }
-    partial.waiting -= 1;
-    if partial.waiting > 0 {
-        return Ok(Outcome::Wait(Box::new(Pending::Produce(partial))));
-    }
-    finish(env, request, partial)
+    });
+    go_on(env, request, pending)
 }
 
 /// Tells clients who leads the partitions that this broker does not (KIP-951).
@@ -322,8 +306,12 @@ fn name_leaders<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, response: 
 }
 
 /// With acks=0 there is no response, so an error closes the connection to alert the producer.
-fn finish<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, mut partial: PendingProduce) -> Handled<S> {
-    if partial.acks != 0 {
+fn go_on<S: LogStore>(env: &Env<'_, '_, S>, request: &Request, pending: PendingProduce) -> Handled<S> {
+    if !pending.partial.is_whole() {
+        return Ok(Outcome::Wait(Box::new(Pending::Produce(pending))));
+    }
+    let PendingProduce { mut partial, acks } = pending;
+    if acks != 0 {
         if request.version >= CURRENT_LEADER_VERSION {
             name_leaders(env, request, &mut partial.response);
         }
