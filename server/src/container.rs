@@ -54,7 +54,7 @@ pub fn run(command: &[String]) -> ExitCode {
         ZOOKEEPER_START => true,
         _ => return execute(command),
     };
-    let file = command.get(1).map(String::as_str).filter(|file| !file.starts_with('-'));
+    let (file, rest) = file_and_rest(command.get(1..).unwrap_or_default());
     let mounted: &[&str] = if is_zookeeper { &[] } else { &MOUNTED };
     let found = match own_file(file, mounted) {
         Ok(found) => found,
@@ -86,7 +86,17 @@ pub fn run(command: &[String]) -> ExitCode {
     if let Some(own_path) = own_path {
         eprintln!("{}: lines 1 to {own_lines} are those of {own_path}", path.display());
     }
-    start(&variables, &path, command.get(2..).unwrap_or_default(), is_zookeeper)
+    start(&variables, &path, rest, is_zookeeper)
+}
+
+/// A start script's file, and the arguments after it. `-daemon` is passed over: a container ends
+/// with its first process.
+fn file_and_rest(arguments: &[String]) -> (Option<&str>, &[String]) {
+    match arguments {
+        [flag, rest @ ..] if flag == "-daemon" => file_and_rest(rest),
+        [file, rest @ ..] if !file.starts_with('-') => (Some(file), rest),
+        _ => (None, arguments),
+    }
 }
 
 /// Path and text of the first file that is not the image's own. Bitnami's directory is a link to
@@ -223,6 +233,14 @@ mod tests {
         std::fs::write(image, "node.id=3").expect("written");
         assert_eq!(own_file(Some(image), &mounted), Ok(Some((image, "node.id=3".to_owned()))));
         assert_eq!(own_file(None, &[bitnami]), Ok(Some((bitnami, "node.id=3".to_owned()))));
+    }
+
+    #[test]
+    fn the_file_is_found_behind_daemon_and_may_be_missing() {
+        let words = ["-daemon", "file", "--override", "a=b"].map(str::to_owned);
+        assert_eq!(file_and_rest(&words), (Some("file"), &words[2..]));
+        assert_eq!(file_and_rest(&words[1..]), (Some("file"), &words[2..]));
+        assert_eq!(file_and_rest(&words[2..]), (None, &words[2..]));
     }
 
     #[test]
