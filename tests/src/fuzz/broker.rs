@@ -14,7 +14,8 @@ use ottla_core::sim::mutation::Planted;
 use ottla_core::time::{Instant, Now};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::{
-    CreateTopicsRequest, FetchResponse, InitProducerIdResponse, JoinGroupResponse,
+    CreateTopicsRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest,
+    InitProducerIdResponse, JoinGroupResponse, ShareGroupHeartbeatRequest,
 };
 use ottla_protocol::{ApiKey, Decoder, Encoder, Message as _, RequestHeader, ResponseHeader, Str, Struct};
 
@@ -52,6 +53,13 @@ impl Broker {
             ("offsets.topic.num.partitions", "2"),
             ("group.initial.rebalance.delay.ms", "0"),
             ("group.max.size", "4"),
+            ("transaction.state.log.num.partitions", "2"),
+            ("transaction.state.log.replication.factor", "1"),
+            ("transaction.state.log.min.isr", "1"),
+            ("transaction.two.phase.commit.enable", "true"),
+            ("share.coordinator.state.topic.num.partitions", "2"),
+            ("share.coordinator.state.topic.replication.factor", "1"),
+            ("share.coordinator.state.topic.min.isr", "1"),
         ];
         let setting = |(key, value): (&str, &str)| {
             (key.to_owned(), Setting { value: value.to_owned(), origin: Origin::Override })
@@ -82,7 +90,35 @@ impl Broker {
         let image = &broker.host.node().expect("it runs").published.image;
         let id = |name| image.topics.topic(name).expect("it was created").id;
         broker.known.topic_ids = ["t", "u"].map(id).to_vec();
+        broker.open_coordinators();
         broker
+    }
+
+    /// A transactional id and a share group with a member, all called `t`: random requests would
+    /// seldom get that far.
+    fn open_coordinators(&mut self) {
+        let client = ConnectionId(0);
+        for (key_type, key) in [(1, "t".to_owned()), (2, format!("t:{}:0", self.known.topic_ids[0]))] {
+            let find =
+                FindCoordinatorRequest { key_type, coordinator_keys: vec![key.into()], ..Default::default() };
+            self.ask(client, ApiKey::FindCoordinator, 6, &find);
+            self.wait(1_000);
+        }
+        let init = InitProducerIdRequest {
+            transactional_id: Some("t".into()),
+            transaction_timeout_ms: 30_000,
+            ..Default::default()
+        };
+        self.ask(client, ApiKey::InitProducerId, 5, &init);
+        let join = ShareGroupHeartbeatRequest {
+            group_id: "t".into(),
+            member_id: "t".into(),
+            subscribed_topic_names: Some(vec!["t".into()]),
+            ..Default::default()
+        };
+        self.ask(client, ApiKey::ShareGroupHeartbeat, 1, &join);
+        self.wait(1_000);
+        assert_eq!(self.known.numbers, [0], "the producer has its id");
     }
 
     pub fn connect(&mut self, id: ConnectionId, listener: &str) {

@@ -26,6 +26,8 @@ pub const ENTRIES: &[Entry] = &[
     ("controller", requests::run_controller),
     ("sessions", requests::run_sessions),
     ("groups", requests::run_groups),
+    ("transactions", requests::run_transactions),
+    ("shares", requests::run_shares),
     ("properties", properties::run),
     ("arguments", arguments::run),
     ("websocket", websocket::run),

@@ -1,9 +1,12 @@
-//! Any text as a properties file: it is read, and a broker may be started so or hears why not.
+//! Any text as a properties file: it is read, and a broker may be started so or hears why not. The
+//! same text is a JAAS file.
 
 use ottla_core::config::{BrokerConfig, file_settings, override_setting, parse_properties};
+use ottla_core::security::jaas;
 
 pub fn run(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
+    _ = jaas::File::parse("jaas.conf", &text).and_then(|file| file.expanded(|name| Some(name.to_owned())));
     let Ok(properties) = parse_properties(&text) else { return };
     for (at, property) in properties.iter().enumerate() {
         assert!(property.line >= 1 && (at == 0 || properties[at - 1].line < property.line));

@@ -37,6 +37,38 @@ const GROUPS: &[ApiKey] = &[
     ApiKey::StreamsGroupHeartbeat,
     ApiKey::StreamsGroupDescribe,
 ];
+const TRANSACTIONS: &[ApiKey] = &[
+    ApiKey::Produce,
+    ApiKey::Produce,
+    ApiKey::InitProducerId,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::EndTxn,
+    ApiKey::WriteTxnMarkers,
+    ApiKey::DescribeTransactions,
+    ApiKey::ListTransactions,
+    ApiKey::DescribeProducers,
+    ApiKey::Fetch,
+    ApiKey::OffsetFetch,
+    ApiKey::DeleteTopics,
+];
+const SHARES: &[ApiKey] = &[
+    ApiKey::Produce,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareFetch,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::DeleteShareGroupOffsets,
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
+    ApiKey::WriteShareGroupState,
+    ApiKey::DeleteShareGroupState,
+    ApiKey::DeleteRecords,
+    ApiKey::DeleteGroups,
+];
 
 pub fn run(input: &[u8]) {
     play(input, "PLAINTEXT", of_listener(ApiKey::on_broker));
@@ -52,6 +84,14 @@ pub fn run_sessions(input: &[u8]) {
 
 pub fn run_groups(input: &[u8]) {
     play(input, "PLAINTEXT", GROUPS);
+}
+
+pub fn run_transactions(input: &[u8]) {
+    play(input, "PLAINTEXT", TRANSACTIONS);
+}
+
+pub fn run_shares(input: &[u8]) {
+    play(input, "PLAINTEXT", SHARES);
 }
 
 /// All that have messages. What a listener does not answer closes the connection.

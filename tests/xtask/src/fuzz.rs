@@ -22,6 +22,8 @@ const ENTRIES: &[&str] = &[
     "controller",
     "sessions",
     "groups",
+    "transactions",
+    "shares",
     "properties",
     "arguments",
     "websocket",
@@ -68,7 +70,9 @@ pub fn fuzz(arguments: &[&str]) -> Outcome {
         one.env("OTTLA_FUZZ_ENTRY", entry).current_dir(root());
         one.arg(format!("-artifact_prefix={}/{entry}-", crashes.display()));
         one.args(["-max_len=2000", "-timeout=60", "-rss_limit_mb=2048", "-print_final_stats=1"]);
-        one.arg(format!("-max_total_time={seconds}"));
+        // A run of requests is long and slow. Inputs that grow from four bytes, or are weighed by
+        // their rare features, would use up the ten minutes.
+        one.args(["-len_control=0", "-entropic=0"]).arg(format!("-max_total_time={seconds}"));
         run(one, Duration::from_secs(seconds) + BUILD_MAX)?;
     }
     Ok(())
