@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use crate::repository::{root, target};
+use crate::repository::{root, target, target_aside};
 use crate::shell::{Failure, Outcome, command, run};
 use crate::tools;
 
@@ -50,10 +51,23 @@ impl Quality {
         }
     }
 
+    fn target(self) -> PathBuf {
+        if self == Self::Published { target() } else { target_aside() }
+    }
+
     /// Where its programs are compiled.
     fn programs(self) -> PathBuf {
         let folder = if self == Self::Published { "page" } else { "debug" };
-        target().join("wasm32-unknown-unknown").join(folder)
+        self.target().join("wasm32-unknown-unknown").join(folder)
+    }
+
+    /// Cargo with these words. Both packages are named wherever something is compiled for
+    /// WebAssembly, so that it is compiled once.
+    pub fn cargo(self, words: &str) -> Command {
+        let packages = "--target wasm32-unknown-unknown --package ottla-core --package ottla-web";
+        let mut cargo = command(format!("cargo {words} {packages} --profile {}", self.profile()).split(' '));
+        cargo.env("CARGO_TARGET_DIR", self.target());
+        cargo
     }
 }
 
@@ -133,13 +147,8 @@ fn at_once<T: Send>(all: impl IntoIterator<Item = T>, act: impl Fn(T) -> Outcome
 }
 
 fn compile(programs: &[Program], quality: Quality) -> Outcome {
-    // Both packages are named wherever something is compiled for WebAssembly, so that it is
-    // compiled once.
-    let build =
-        "cargo build --target wasm32-unknown-unknown --package ottla-core --package ottla-web --profile";
     let is_published = quality == Quality::Published;
-    let mut compile = command(build.split(' '));
-    compile.arg(quality.profile());
+    let mut compile = quality.cargo("build");
     for program in programs.iter().filter(|program| !is_published || program.name != SHELL) {
         compile.args(["--bin", &program.name]);
     }

@@ -2,12 +2,13 @@
 //! `--full` runs besides.
 
 use std::process::Command;
+use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::page::Quality;
 use crate::phase::{Given, Phase, run_all};
-use crate::repository::target;
-use crate::shell::{Failure, Outcome, command, run};
+use crate::repository::{target, target_aside};
+use crate::shell::{Failure, Outcome, command, quiet, run};
 use crate::{fuzz, page, pure, sim, tools};
 
 /// Suites that need no Java: what Apache Kafka answers them is recorded.
@@ -23,7 +24,8 @@ const RECORDED: &[&str] = &[
     "topologies",
 ];
 
-/// The same tests, seeds and cases for every state of the sources, cheap ones first.
+/// The same tests, seeds and cases for every state of the sources. The last two are compiled
+/// while the others run.
 const GATE: &[Phase] = &[
     Phase {
         name: "fmt",
@@ -31,17 +33,6 @@ const GATE: &[Phase] = &[
         about: "rustfmt on everything",
         advice: "run `cargo fmt --all`",
         run: |given| cargo("fmt --all --check", given),
-    },
-    Phase {
-        name: "clippy",
-        budget_s: 120,
-        about: "clippy without warnings",
-        advice: "run `cargo clippy --workspace --all-targets` and mend what it says",
-        run: |given| {
-            cargo(&format!("clippy {WHOLE} --all-targets -- --deny warnings"), given)?;
-            // Suites that a plain `cargo test` leaves out.
-            cargo(&format!("clippy {WHOLE} --test * -- --deny warnings"), given)
-        },
     },
     Phase {
         name: "unit",
@@ -54,11 +45,8 @@ const GATE: &[Phase] = &[
         name: "sim",
         budget_s: 200,
         about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
-        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only sim --full` draws thousands",
-        run: |given| {
-            sim::phase(given)?;
-            if given.full { fuzz::phase(given) } else { Ok(()) }
-        },
+        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
+        run: sim::fixed,
     },
     Phase {
         name: "recorded",
@@ -105,6 +93,13 @@ const GATE: &[Phase] = &[
             suites(&["applications"], given, |test| _ = test.args(["--", "examples::"]))?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
         },
+    },
+    Phase {
+        name: "clippy",
+        budget_s: 120,
+        about: "clippy without warnings",
+        advice: "run `cargo clippy --workspace --all-targets` and mend what it says",
+        run: |given| run(clippy(), given.limit),
     },
     Phase {
         name: "visit",
@@ -357,12 +352,43 @@ const DEEP: &[Phase] = &[
             Ok(())
         },
     },
+    Phase {
+        name: "fuzz",
+        budget_s: 8_400,
+        about: "random bytes, then libFuzzer for ten minutes at every entry for bytes of others",
+        advice: "run `cargo xtask fuzz ENTRY`; the input that failed is in target/fuzz/crashes",
+        run: fuzz::phase,
+    },
+    Phase {
+        name: "seeds",
+        budget_s: 9_000,
+        about: "thousands of drawn worlds of every kind under faults",
+        advice: "run the command that the failing seed has printed; `cargo xtask sim --seeds N --from S` runs a part",
+        run: sim::drawn,
+    },
 ];
+
+fn clippy() -> Command {
+    // `--all-targets` would leave out the suites that a plain `cargo test` leaves out.
+    let targets = "--lib --bins --tests --examples --test *";
+    let mut clippy = command(format!("cargo clippy {WHOLE} {targets} -- --deny warnings").split(' '));
+    clippy.env("CARGO_TARGET_DIR", target_aside());
+    clippy
+}
+
+/// Compiles for the last phases of [`GATE`], in the time that the others wait for a server or for
+/// one crate. Whatever fails here fails again in its phase, and is told there.
+fn compile_ahead() {
+    _ = quiet(clippy());
+    _ = quiet(Quality::Tested.cargo("build --bins"));
+    _ = quiet(Quality::Tested.cargo(&format!("test --no-run {IN_CHROMIUM}")));
+}
+
+const IN_CHROMIUM: &str = "--test wasm --test page";
 
 /// The tests of `core` and of the page's components: wasm-bindgen's runner opens Chromium.
 fn in_chromium(hashes: &str, given: &Given) -> Outcome {
-    let words = "cargo test --target wasm32-unknown-unknown --package ottla-core --package ottla-web --test wasm --test page";
-    let mut test = command(words.split(' '));
+    let mut test = Quality::Tested.cargo(&format!("test {IN_CHROMIUM}"));
     test.env("PATH", tools::path()).env("CHROMEDRIVER", "/usr/bin/chromedriver");
     test.env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUNNER", "wasm-bindgen-test-runner");
     test.env("WASM_BINDGEN_TEST_TIMEOUT", given.limit.as_secs().to_string());
@@ -439,6 +465,10 @@ pub fn test(arguments: &[&str]) -> Outcome {
             other => return Err(Failure::usage(format!("test: no option `{other}`"))),
         }
     }
+    // `--only sim --full` is the whole of the simulator and the fuzzers.
+    if full && only.iter().any(|phase| phase.name == "sim") {
+        only.extend([named(Some("fuzz"))?, named(Some("seeds"))?]);
+    }
     if record {
         only.push(named(Some("recorded"))?);
     }
@@ -455,7 +485,14 @@ pub fn test(arguments: &[&str]) -> Outcome {
     if full {
         println!("what is drawn is drawn from seed {seed}: `--seed {seed}` draws it again");
     }
-    match run_all(&chosen, &Given { limit: Duration::ZERO, full, record, seed }) {
+    let passed = thread::scope(|scope| {
+        let has_gate = GATE.iter().all(|phase| chosen.iter().any(|chosen| chosen.name == phase.name));
+        if has_gate && tools::wasm_target().is_ok() {
+            scope.spawn(compile_ahead);
+        }
+        run_all(&chosen, &Given { limit: Duration::ZERO, full, record, seed })
+    });
+    match passed {
         true => Ok(()),
         false => Err(Failure::new("a phase failed")
             .advise("read the phase's output above; `cargo xtask test --only PHASE` runs it again")),

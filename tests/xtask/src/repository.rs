@@ -12,3 +12,9 @@ pub fn root() -> PathBuf {
 pub fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
+
+/// The target folder of clippy and of the page's tests. Cargo locks a folder while it compiles, so
+/// only with one of their own can they be compiled while other tests run.
+pub fn target_aside() -> PathBuf {
+    target().join("aside")
+}

@@ -37,20 +37,21 @@ pub fn sim(arguments: &[&str]) -> Outcome {
     start(FAST, arguments, SIM_MAX)
 }
 
-/// Fixed worlds and every planted bug by its own seed; deep, bugs are hunted and seeds are drawn.
-pub fn phase(given: &Given) -> Outcome {
-    start(SHARED, &["--fixed"], given.limit)?;
-    if !given.full {
-        return Ok(());
-    }
-    start(FAST, &["--mutations"], SIM_MAX)?;
+/// Fixed worlds, and every planted bug by its own seed.
+pub fn fixed(given: &Given) -> Outcome {
+    start(SHARED, &["--fixed"], given.limit)
+}
+
+/// Hunts the planted bugs, and draws seeds of every kind, whatever the kinds before have shown.
+pub fn drawn(given: &Given) -> Outcome {
     let from = given.seed.to_string();
-    SEEDS.iter().try_for_each(|(world, seeds)| {
+    let mut outcome = start(FAST, &["--mutations"], SIM_MAX);
+    for (world, seeds) in SEEDS {
         let seeds = seeds.to_string();
-        let arguments: Vec<&str> =
-            world.iter().copied().chain(["--from", &from, "--seeds", &seeds]).collect();
-        start(FAST, &arguments, SIM_MAX)
-    })
+        let arguments: Vec<&str> = world.into_iter().chain(["--from", &from, "--seeds", &seeds]).collect();
+        outcome = outcome.and(start(FAST, &arguments, SIM_MAX));
+    }
+    outcome
 }
 
 fn start(profile: &str, arguments: &[&str], limit: Duration) -> Outcome {
@@ -60,7 +61,9 @@ fn start(profile: &str, arguments: &[&str], limit: Duration) -> Outcome {
 }
 
 fn runner(profile: &str) -> Outcome<Command> {
-    let build = format!("cargo build --quiet --profile {profile} {WHOLE} --example sim");
+    // The fast one shares nothing, and need not optimise what only the server depends on.
+    let packages = if profile == SHARED { WHOLE } else { "--package ottla-tests --features mutations" };
+    let build = format!("cargo build --quiet --profile {profile} {packages} --example sim");
     run(command(build.split(' ')), SIM_MAX)?;
     let folder = if profile == SHARED { "debug" } else { profile };
     Ok(command([target().join(folder).join("examples/sim")]))
