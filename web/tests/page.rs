@@ -127,6 +127,7 @@ fn cluster(view: View) -> ClusterProps {
         view: Rc::new(view),
         hues: Rc::new(hues),
         event: None,
+        about: None,
         selected: None,
         on_select: Callback::noop(),
         on_fold: Callback::noop(),

@@ -4,11 +4,14 @@
 //! visitor types them; `#2` goes on in terminal 2, `^C` and `^D` are those keys, and `+5` waits for
 //! five virtual seconds.
 
+mod about;
+
 use std::fmt;
 
 use ottla_base::json::{Json, Unread};
 use serde::{Deserialize, Serialize};
 
+pub use self::about::About;
 use super::goal::{Goal, Sight};
 use super::receipts::Receipts;
 use super::shell::Terminal;
@@ -43,6 +46,8 @@ pub struct Lesson {
     /// What it is about, drawn: a name and cells in each row, `P0: 0 1 2`. `|HW` is a line with its
     /// name, `^c1` a flag, `~3` not committed, `x3` lost, and `_` nothing.
     pub picture: Vec<String>,
+    /// The records that its questions are about.
+    pub about: Vec<About>,
     /// Its prose, by language.
     pub texts: Vec<(String, LessonText)>,
 }
@@ -126,12 +131,14 @@ impl Lesson {
             parts: Vec::new(),
             wrong: strings(json, "wrong")?,
             picture: strings(json, "picture")?,
+            about: Vec::new(),
             texts: Vec::new(),
         };
         if lesson.goals.is_empty() {
             return Err("goals: there is none".to_owned());
         }
         lesson.read_solution(json)?;
+        lesson.about = objects(json, "about", |item| About::read(item, lesson.goals.len()))?;
         if let Some(row) = lesson.picture.iter().find(|row| !row.contains(": ")) {
             return Err(format!("picture: {row}: a name is missing, as in `P0: 0 1 2`"));
         }
@@ -208,46 +215,46 @@ impl LessonText {
             goals: of_each("goals", &lesson.goals)?,
             forbid: of_each("forbid", &lesson.forbid)?,
             hints: of_each("hints", &lesson.goals)?,
-            predictions: Prediction::read_all(json, lesson.goals.len())
-                .map_err(|error| format!("predict: {error}"))?,
+            predictions: objects(json, "predict", |item| Prediction::read(item, lesson.goals.len()))?,
         })
     }
 }
 
 impl Prediction {
-    fn read_all(json: &Json, goals: usize) -> Result<Vec<Self>, String> {
-        match json.get("predict") {
-            None => Ok(Vec::new()),
-            Some(Json::List(items)) => items.iter().map(|item| Self::read(item, goals)).collect(),
-            Some(_) => Err("a list is wanted".to_owned()),
-        }
-    }
-
     fn read(json: &Json, goals: usize) -> Result<Self, String> {
         let text = |name: &str| match json.get(name) {
             Some(Json::Text(text)) => Ok(text.clone()),
             _ => Err(format!("{name}: a text is missing")),
         };
-        // People count from one.
-        let place = |name: &str, max: usize| {
-            let number = match json.get(name) {
-                Some(Json::Word(word)) => word.parse::<usize>().ok(),
-                _ => None,
-            };
-            let number = number.filter(|number| (1..=max).contains(number));
-            number
-                .map(|number| number - 1)
-                .ok_or_else(|| format!("{name}: a number from 1 to {max} is wanted"))
-        };
         let choices = strings(json, "choices")?;
         Ok(Self {
-            after: place("before", goals)?,
+            after: place(json, "before", goals)?,
             question: text("question")?,
-            right: place("right", choices.len())?,
+            right: place(json, "right", choices.len())?,
             choices,
             why: text("why")?,
         })
     }
+}
+
+/// A place in a list of `max` things. A file counts from one.
+fn place(json: &Json, name: &str, max: usize) -> Result<usize, String> {
+    let number = match json.get(name) {
+        Some(Json::Word(word)) => word.parse::<usize>().ok(),
+        _ => None,
+    };
+    let number = number.filter(|number| (1..=max).contains(number));
+    number.map(|number| number - 1).ok_or_else(|| format!("{name}: a number from 1 to {max} is wanted"))
+}
+
+/// A list of objects; one that is not there is empty.
+fn objects<T>(json: &Json, name: &str, read: impl Fn(&Json) -> Result<T, String>) -> Result<Vec<T>, String> {
+    let all = match json.get(name) {
+        None => Ok(Vec::new()),
+        Some(Json::List(items)) => items.iter().map(read).collect(),
+        Some(_) => Err("a list is wanted".to_owned()),
+    };
+    all.map_err(|error| format!("{name}: {error}"))
 }
 
 /// A list of texts; one that is not there is empty.

@@ -37,7 +37,7 @@ pub use goal::Goal;
 pub use groups::{GroupPast, ShareView};
 pub use history::{HistoryView, SaidView};
 pub use inspect::{Detail, FileView, FrameView, Subject};
-pub use lesson::{Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines, type_slowly};
+pub use lesson::{About, Lesson, LessonFault, LessonText, Prediction, ProgressView, type_lines, type_slowly};
 pub use losses::LossView;
 pub use moments::{DeedKind, DeedView, Event, Moment, MomentKind};
 pub use operation::Operation;

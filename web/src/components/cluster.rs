@@ -13,7 +13,7 @@ use crate::i18n::{Lang, Text};
 use crate::infra::document::set_variable;
 use crate::infra::seen::use_seen;
 use crate::layout::{Layout, NAME_MAX};
-use crate::playground::{Event, LossView, PartitionView, Subject, TopicView, View};
+use crate::playground::{About, Event, LossView, PartitionView, Subject, TopicView, View};
 use crate::readers::Reader;
 use crate::{clients, wire};
 
@@ -28,6 +28,9 @@ pub struct ClusterProps {
     pub hues: Rc<Hues>,
     /// The event that the caption tells.
     pub event: Option<Event>,
+    /// The records that the open question is about.
+    #[prop_or_default]
+    pub about: Option<About>,
     pub selected: Option<Subject>,
     pub on_select: Callback<Option<Subject>>,
     pub on_fold: Callback<String>,
@@ -106,6 +109,7 @@ fn topic(props: &ClusterProps, topic: &TopicView, is_folded: bool) -> Html {
                 }
                 _ => None,
             },
+            ringed_from: props.about.as_ref().and_then(|about| about.first_offset(&topic.name, partition)),
             brokers: view.brokers.iter().map(|broker| broker.id).collect(),
             down: view.brokers.iter().filter(|broker| !broker.is_running).map(|broker| broker.id).collect(),
             hues: props.hues.clone(),
@@ -145,6 +149,8 @@ pub struct Row {
     pub losses: Vec<LossView>,
     /// While the caption tells of its election.
     pub former_leader: Option<i32>,
+    /// The open question is about the records from this offset on.
+    pub ringed_from: Option<i64>,
     pub brokers: Vec<i32>,
     pub down: Vec<i32>,
     pub hues: Rc<Hues>,

@@ -230,7 +230,8 @@ impl Replica<'_> {
                 label("letter", width / 2.0, 26.0, &text),
             ],
         };
-        shapes.extend((row.selected == subject).then(|| ring(width)));
+        let is_asked_about = row.ringed_from.is_some_and(|first| offset >= first);
+        shapes.extend((is_asked_about || row.selected == subject).then(|| ring(width)));
         let is_aborted = self.log.fate(record) == Some(Fate::Aborted);
         let cell = match (record.is_marker(), is_aborted) {
             (true, _) => {

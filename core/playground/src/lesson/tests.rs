@@ -32,6 +32,14 @@ fn errors_of_a_lesson_say_where() {
             r#"{"seed": 1, "goals": ["key-split t"], "picture": ["0 1 2"]}"#,
             "picture: 0 1 2: a name is missing, as in `P0: 0 1 2`",
         ),
+        (
+            r#"{"seed": 1, "goals": ["key-split t"], "about": [{"before": 1}]}"#,
+            "about: topic: a text is missing",
+        ),
+        (
+            r#"{"seed": 1, "goals": ["key-split t"], "about": [{"before": 1, "topic": "t", "records": 3}]}"#,
+            "about: records: only `unreplicated` is known",
+        ),
         (r#"{"seed": 1}"#, "goals: there is none"),
         (r#"{"seed": 1, "goals": ["key-split t"], "solution": [[], []]}"#, "solution: 2 lists for 1 goals"),
         (r#"{"seed": 1, "goals": ["win t"]}"#, "goals: win t: there is no goal `win`"),

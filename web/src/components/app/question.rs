@@ -7,7 +7,7 @@ use crate::components::parts::{button, choice, element, prose, words};
 use crate::i18n::Text;
 use crate::lessons;
 use crate::link::Tempo;
-use crate::playground::Prediction;
+use crate::playground::{About, Prediction};
 
 /// The questions of a lesson, each known by the number of goals that come before it.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +23,10 @@ impl App {
             .predictions
             .iter()
             .find(|one| one.after == after)
+    }
+
+    pub(super) fn asked_about(&self) -> Option<About> {
+        self.lesson.as_ref()?.about.iter().find(|about| Some(about.after) == self.quiz.open).cloned()
     }
 
     /// Opens the question that is due. A replay passes its questions by.

@@ -100,8 +100,9 @@ impl App {
                 };
                 let cluster = html! {
                     <Cluster {lang} view={view.clone()} layout={layout.clone()} hues={self.hues.clone()}
-                        event={event.cloned()} {selected} on_select={on_select.clone()} {on_type}
-                        on_fold={self.calls.on_fold.clone()} on_run={self.calls.on_run.clone()} />
+                        event={event.cloned()} about={self.asked_about()} {selected}
+                        on_select={on_select.clone()} {on_type} on_fold={self.calls.on_fold.clone()}
+                        on_run={self.calls.on_run.clone()} />
                 };
                 let wire = (!layout.is_stacked).then(|| html! {
                     <Wire {lang} {view} {layout} flights={self.flights.clone()} edges={self.edges.clone()} {clock}

@@ -1,0 +1,35 @@
+//! [`About`]: the records that a lesson's question is about.
+
+use ottla_base::json::Json;
+use serde::{Deserialize, Serialize};
+
+use super::place;
+use crate::PartitionView;
+
+/// Records that have a ring while a question is open.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct About {
+    /// The question is the one that comes once so many goals are reached.
+    pub after: usize,
+    pub topic: String,
+    /// Only the records that some replica lacks. Their offsets depend on what the learner wrote.
+    pub is_unreplicated: bool,
+}
+
+impl About {
+    /// The first offset with a ring in a partition of `topic`, if the question is about that topic.
+    pub fn first_offset(&self, topic: &str, partition: &PartitionView) -> Option<i64> {
+        let shared = partition.replicas.iter().map(|replica| replica.log_end_offset).min()?;
+        (topic == self.topic).then_some(if self.is_unreplicated { shared } else { 0 })
+    }
+
+    pub(super) fn read(json: &Json, goals: usize) -> Result<Self, String> {
+        let is_unreplicated = match json.get("records") {
+            None => false,
+            Some(Json::Text(text)) if text == "unreplicated" => true,
+            Some(_) => return Err("records: only `unreplicated` is known".to_owned()),
+        };
+        let topic = json.text("topic").ok_or("topic: a text is missing")?.to_owned();
+        Ok(Self { after: place(json, "before", goals)?, topic, is_unreplicated })
+    }
+}
