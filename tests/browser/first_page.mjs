@@ -288,6 +288,7 @@ async function staysNear(browser, url) {
   await page.locator(".moment-next").click();
   await page.locator(".say h2").filter({ hasText: "Nothing happened" }).waitFor();
   assert.ok((await now()) - before < 15_000);
+  assert.match(await page.locator(".timeline .quiet text").textContent(), /^\d+ s$/, "the empty time is folded");
   await page.context().close();
 }
 

@@ -33,7 +33,8 @@ pub fn told(moments: &[Moment], since_us: u64, now_us: u64) -> Option<&Event> {
             // A lesser event soon after is only a consequence.
             _ => rank(event) <= rank(last) || moment.at_us >= at_us + STAYS_US,
         });
-        if wins {
+        // A commit is routine: only the timeline shows it.
+        if wins && !matches!(event, Event::Committed { .. }) {
             told = Some((moment.at_us, event));
         }
     }
@@ -49,7 +50,7 @@ fn rank(event: &Event) -> u8 {
         Event::Isr { .. } => 3,
         Event::Controls(_) => 4,
         Event::Unwell(_) | Event::Healed(_) => 5,
-        Event::Rebalanced { .. } => 6,
+        Event::Rebalanced { .. } | Event::Committed { .. } => 6,
     }
 }
 
@@ -99,6 +100,7 @@ fn of_event(lang: Lang, view: &View, event: &Event) -> (String, String) {
             };
             (sentence, numbers.into_iter().flatten().collect::<Vec<_>>().join(" · "))
         }
+        Event::Committed { .. } => of_topics(lang, view),
         Event::Controls(id) => (lang.fill(Text::Controls, &[id]), String::new()),
         Event::Unwell(id) => {
             let text = match broker(*id) {

@@ -7,7 +7,7 @@ use crate::playground::{Event, Moment, MomentKind, TimelineView};
 /// A timeline is at least that long, virtual µs: its first seconds do not rush by.
 const SPAN_US_MIN: f64 = 30e6;
 /// Quiet time is folded to that length, and moments that crowd are drawn that far apart.
-const QUIET_US: u64 = 10_000_000;
+const QUIET_US: u64 = 6_000_000;
 const APART_US: u64 = 1_500_000;
 /// Half of the playhead's width, px: the ends of the scale.
 pub const EDGE: f64 = 7.0;
@@ -15,6 +15,8 @@ pub const EDGE: f64 = 7.0;
 const MARK_GAP: f64 = 8.0;
 /// A fold needs that much room for its length in words, px.
 const FOLD_MIN: f64 = 76.0;
+/// Folds keep that room on a long timeline, until they take this share of it.
+const FOLDS_SHARE_MAX: f64 = 0.5;
 /// Letters of a name.
 const NAME_MAX: usize = 26;
 /// The end of a program after `kill -9`.
@@ -26,6 +28,15 @@ pub struct Scale {
     /// Instants and their places, in order.
     knots: Vec<(u64, f64)>,
     width: f64,
+}
+
+/// A stretch of quiet time, drawn.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Fold {
+    /// Its middle.
+    pub x: f64,
+    /// Its length, if there is room to name it.
+    pub seconds: Option<u64>,
 }
 
 /// A moment, drawn.
@@ -40,19 +51,29 @@ pub struct Mark {
 impl Scale {
     /// Of a timeline that has come to `now_us`, for `width` px.
     pub fn new(timeline: &TimelineView, now_us: u64, width: f64) -> Self {
-        let (mut last_us, mut length) = (timeline.begins_us, 0.0);
-        let mut knots = vec![(last_us, length)];
+        // Each stretch has its end, and its length unless it is folded.
+        let (mut last_us, mut stretches) = (timeline.begins_us, Vec::new());
         let moments = timeline.moments.iter().map(|moment| (moment.at_us, APART_US));
         for (at_us, apart_us) in moments.chain([(timeline.ends_us.max(now_us), 0)]) {
             if at_us > last_us {
-                length += (at_us - last_us).clamp(apart_us, QUIET_US) as f64;
+                let length_us = (at_us - last_us).max(apart_us);
+                stretches.push((at_us, (length_us <= QUIET_US).then_some(length_us as f64)));
                 last_us = at_us;
-                knots.push((at_us, length));
             }
         }
+        let even_us: f64 = stretches.iter().filter_map(|(_, length_us)| *length_us).sum();
+        let folds = stretches.iter().filter(|(_, length_us)| length_us.is_none()).count() as f64;
         // A tenth stays free for the future.
-        let pitch = (width - 2.0 * EDGE) / (length * 1.1).max(SPAN_US_MIN);
-        knots.iter_mut().for_each(|(_, x)| *x = EDGE + *x * pitch);
+        let room = (width - 2.0 * EDGE) / 1.1;
+        let pitch = room / (even_us + folds * QUIET_US as f64).max(SPAN_US_MIN / 1.1);
+        let fold = (QUIET_US as f64 * pitch).max(FOLD_MIN.min(room * FOLDS_SHARE_MAX / folds.max(1.0)));
+        let pitch = pitch.min((room - folds * fold) / even_us.max(1.0));
+
+        let (mut knots, mut x) = (vec![(timeline.begins_us, EDGE)], EDGE);
+        for (at_us, length_us) in stretches {
+            x += length_us.map_or(fold, |length_us| length_us * pitch);
+            knots.push((at_us, x));
+        }
         Self { knots, width }
     }
 
@@ -76,34 +97,50 @@ impl Scale {
         self.knots.last().map_or(0, |last| last.0)
     }
 
-    /// The middles of folded stretches, and their seconds.
-    pub fn folds(&self) -> impl Iterator<Item = (f64, u64)> {
-        let folded = self
-            .knots
-            .windows(2)
-            .filter(|two| two[1].0 - two[0].0 > QUIET_US && two[1].1 - two[0].1 > FOLD_MIN);
-        folded.map(|two| ((two[0].1 + two[1].1) / 2.0, (two[1].0 - two[0].0) / 1_000_000))
+    /// The folded stretches that are wide enough to be seen between their marks.
+    pub fn folds(&self) -> impl Iterator<Item = Fold> {
+        self.knots.windows(2).filter_map(|two| {
+            let (length_us, width) = (two[1].0 - two[0].0, (two[1].1 - two[0].1).round());
+            let seconds = (width >= FOLD_MIN).then_some(length_us / 1_000_000);
+            (length_us > QUIET_US && width >= 3.0 * MARK_GAP)
+                .then_some(Fold { x: two[0].1 + width / 2.0, seconds })
+        })
     }
 }
 
 /// The moments, important ones first. Where marks or names meet, the more important one stays.
 pub fn marks(lang: Lang, moments: &[Moment], scale: &Scale) -> Vec<Mark> {
-    use MomentKind::{Broken, Command, Election, Error, Fault, Healed, Isr, Rebalance};
     let (mut marks, mut labels) = (Vec::<Mark>::new(), Labels::new(scale.width));
-    for kind in [Broken, Error, Fault, Election, Healed, Isr, Rebalance, Command] {
-        for moment in moments.iter().filter(|moment| moment.kind == kind) {
-            let x = scale.x(moment.at_us);
-            if marks.iter().all(|other| (other.x - x).abs() >= MARK_GAP) {
-                let name = name(lang, moment);
-                let width = text_width(&name) + 4.0;
-                // A fault's name ends at its mark, which leaves room for the election after it.
-                let first = if kind == Fault { x + EDGE - width } else { x - width / 2.0 };
-                let left = labels.place(width, &[first, x - EDGE, x + EDGE - width]);
-                marks.push(Mark { x, kind, name: left.map(|left| (left + width / 2.0, name)) });
-            }
+    for moment in (0..RANKS).flat_map(|wanted| moments.iter().filter(move |it| rank(it) == wanted)) {
+        let (x, kind) = (scale.x(moment.at_us), moment.kind);
+        if marks.iter().all(|other| (other.x - x).abs() >= MARK_GAP) {
+            let name = name(lang, moment);
+            let width = text_width(&name) + 4.0;
+            // A fault's name ends at its mark, which leaves room for the election after it.
+            let first = if kind == MomentKind::Fault { x + EDGE - width } else { x - width / 2.0 };
+            let left = labels.place(width, &[first, x - EDGE, x + EDGE - width]);
+            marks.push(Mark { x, kind, name: left.map(|left| (left + width / 2.0, name)) });
         }
     }
     marks
+}
+
+const RANKS: u8 = 9;
+
+/// The lower, the more important.
+fn rank(moment: &Moment) -> u8 {
+    match moment.kind {
+        MomentKind::Broken => 0,
+        MomentKind::Error => 1,
+        MomentKind::Fault => 2,
+        MomentKind::Election => 3,
+        MomentKind::Healed => 4,
+        MomentKind::Isr => 5,
+        // A commit follows right on a rebalance, which has a shape of its own to be known by.
+        MomentKind::Command if matches!(moment.event, Some(Event::Committed { .. })) => 6,
+        MomentKind::Rebalance => 7,
+        MomentKind::Command => 8,
+    }
 }
 
 fn name(lang: Lang, moment: &Moment) -> String {
@@ -115,6 +152,7 @@ fn name(lang: Lang, moment: &Moment) -> String {
         Some(Event::Healed(id)) => lang.fill(Text::MarkHealed, &[id]),
         Some(Event::Isr { from, to, .. }) => format!("ISR {from} → {to}"),
         Some(Event::Rebalanced { .. }) => "rebalance".to_owned(),
+        Some(Event::Committed { .. }) => "commit".to_owned(),
         None if moment.what.contains("--create") => lang.fill(Text::MarkTopic, &[]),
         None if moment.what.starts_with("sim add broker") => lang.fill(Text::MarkAdded, &[]),
         None if moment.kind == MomentKind::Command => program(&moment.what),
@@ -158,10 +196,27 @@ mod tests {
     }
 
     #[test]
+    fn a_fold_keeps_its_name_among_many_moments_and_its_cut_among_many_folds() {
+        let folds = |seconds: Vec<u64>| {
+            let moment = |s: &u64| Moment { at_us: s * 1_000_000, ..timeline(0).moments[0].clone() };
+            let scale = Scale::new(
+                &TimelineView { moments: seconds.iter().map(moment).collect(), ..timeline(0) },
+                0,
+                614.0,
+            );
+            assert!(scale.x(scale.ends_us()) < 614.0);
+            scale.folds().map(|fold| fold.seconds).collect::<Vec<_>>()
+        };
+        assert_eq!(folds(vec![3, 12]), [Some(9)]);
+        assert_eq!(folds((1..=100).chain([109]).collect()), [Some(9)]);
+        assert_eq!(folds((1..=10).map(|at| at * 9).collect()), [None; 10]);
+    }
+
+    #[test]
     fn quiet_time_is_folded_and_every_instant_can_be_reached() {
         let [minute, hour] = [60, 3_600].map(|ends_s| Scale::new(&timeline(ends_s), 0, 614.0));
         assert_eq!(minute.x(20_200_000), hour.x(20_200_000));
-        assert_eq!(hour.folds().map(|(_, seconds)| seconds).collect::<Vec<_>>(), [15, 3_579]);
+        assert_eq!(hour.folds().filter_map(|fold| fold.seconds).collect::<Vec<_>>(), [15, 3_579]);
         for at_us in [0, 20_100_000, 1_000_000_000] {
             assert_eq!(hour.at_us(hour.x(at_us)), at_us);
         }

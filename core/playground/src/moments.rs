@@ -14,7 +14,7 @@ use super::{LossView, Machines, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MomentKind {
-    /// The visitor typed a command, or a typed `commit` or `abort` has ended a transaction.
+    /// The visitor typed a command, or a program has committed or aborted.
     Command,
     /// A broker's process ended or stands still, or nothing reaches it.
     Fault,
@@ -61,7 +61,13 @@ pub enum Event {
     Isr { topic: String, partition: i32, broker: i32, from: usize, to: usize },
     /// A group has shared its partitions out.
     Rebalanced { group: String, generation: i32 },
+    /// A Streams application has committed: for the first time since a rebalance or a pause.
+    Committed { application: String },
 }
+
+/// Commits that follow each other sooner are one run, virtual µs. A busy application commits every
+/// second, and a moment for each would push all others off the timeline.
+const COMMIT_PAUSE_US: u64 = 5_000_000;
 
 /// Deeds that are remembered; the oldest go first.
 const DEEDS_MAX: usize = 300;
@@ -100,6 +106,8 @@ pub struct Watcher {
     /// Brokers that are not well.
     unwell: Vec<i32>,
     generations: SmallMap<Str, i32>,
+    /// When each Streams application last committed in its current generation.
+    commits: SmallMap<Str, u64>,
     /// The newest metadata that was looked at.
     metadata: i64,
     found: Vec<Moment>,
@@ -138,6 +146,7 @@ impl Watcher {
             Event::Healed(_) => MomentKind::Healed,
             Event::Isr { .. } => MomentKind::Isr,
             Event::Rebalanced { .. } => MomentKind::Rebalance,
+            Event::Committed { .. } => MomentKind::Command,
         };
         self.add(Moment { at_us, kind, what, event: Some(event) });
     }
@@ -170,6 +179,7 @@ impl Watcher {
                         && members > 0
                         && self.generations.insert(group.clone(), generation_id) != Some(generation_id) =>
                 {
+                    self.commits.remove(&group);
                     let what = format!("{group} · generation {generation_id}");
                     self.tell(
                         at.0,
@@ -177,6 +187,7 @@ impl Watcher {
                         Event::Rebalanced { group: group.to_string(), generation: generation_id },
                     );
                 }
+                TraceEvent::OffsetCommitted { group, .. } => self.hear_commit(world, at.0, group),
                 TraceEvent::RecordsAppended { partition, last_offset, .. }
                     if !is_internal(&partition.topic) =>
                 {
@@ -190,6 +201,15 @@ impl Watcher {
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn hear_commit(&mut self, world: &Machines, at: u64, group: Str) {
+        let mut instances = world.programs().filter_map(|(_, program)| program.job.instance());
+        if instances.any(|instance| group == instance.application_id())
+            && self.commits.insert(group.clone(), at).is_none_or(|last| at >= last + COMMIT_PAUSE_US)
+        {
+            self.tell(at, format!("{group} · commit"), Event::Committed { application: group.to_string() });
         }
     }
 

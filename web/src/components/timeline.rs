@@ -10,7 +10,7 @@ use crate::i18n::{Lang, Text};
 use crate::infra::resize::use_width;
 use crate::pace;
 use crate::playground::{MomentKind, TimelineView};
-use crate::timeline::{EDGE, Scale, marks};
+use crate::timeline::{EDGE, Fold, Scale, marks};
 
 /// The height of the line.
 const Y: f64 = 28.0;
@@ -39,15 +39,7 @@ pub fn Timeline(props: &TimelineProps) -> Html {
     shapes.extend(
         timeline.others.iter().map(|(from, _)| path("fork", "M# #q0 12 8 12h14", &[scale.x(*from), Y])),
     );
-    for (x, seconds) in scale.folds() {
-        let cut = path("", "M-28 5l4-10M24 5l4-10", &[]);
-        shapes.push(group(
-            "quiet",
-            x,
-            Y,
-            vec![rect("", [-26.0, -4.0, 52.0, 8.0], 0.0), cut, label("", 0.0, 4.5, &format!("{seconds} s"))],
-        ));
-    }
+    shapes.extend(scale.folds().map(cut));
     for mark in marks(lang, &timeline.moments, &scale) {
         let mut parts = vec![path("", shape(mark.kind), &[])];
         parts.extend(mark.name.map(|(x, name)| label("", x - mark.x, -11.0, &name)));
@@ -75,6 +67,17 @@ pub fn Timeline(props: &TimelineProps) -> Html {
                 aria-valuetext={format!("{} s", pace::clock(now_us))} {oninput} />
         </div>
     }
+}
+
+/// A gap in the line between two slashes, with the seconds that it leaves out.
+fn cut(Fold { x, seconds }: Fold) -> Html {
+    let half = if seconds.is_some() { 26.0 } else { 2.5 };
+    let mut parts = vec![
+        rect("", [-half, -4.0, 2.0 * half, 8.0], 0.0),
+        path("", "M# 5l4-10M# 5l4-10", &[-half - 2.0, half - 2.0]),
+    ];
+    parts.extend(seconds.map(|seconds| label("", 0.0, 4.5, &format!("{seconds} s"))));
+    group("quiet", x, Y, parts)
 }
 
 fn class(kind: MomentKind) -> &'static str {

@@ -1,6 +1,6 @@
 //! Streams applications in terminals, and in worlds that are rewound.
 
-use crate::{Session, type_lines};
+use crate::{Event, Session, type_lines};
 
 const WORD_COUNT: &str = "kafka-run-class.sh org.apache.kafka.streams.examples.wordcount.WordCountDemo";
 const LINES: &str = "streams-plaintext-input";
@@ -116,6 +116,23 @@ fn a_rewound_application_goes_on_as_it_did() {
         assert_eq!(session.record().hash, *hash, "at {at_us}");
         assert!(session.view() == *view, "at {at_us}");
     }
+}
+
+#[test]
+fn a_run_of_commits_is_one_moment() {
+    let session = &mut Session::new(5);
+    let commits = |session: &Session| {
+        let events = session.timeline().moments.into_iter().filter_map(|moment| moment.event);
+        events.filter(|event| matches!(event, Event::Committed { .. })).count()
+    };
+    write(session, "in", "a");
+    say(session, &["kafka-console-consumer.sh @ --topic in --group g --from-beginning", "+5", "^C"]);
+    assert_eq!(commits(session), 0, "a consumer is no application");
+    say(session, &["sim producer --topic in --rate 2", "#2", "sim streams copy --from in --to out", "+10"]);
+    assert_eq!(commits(session), 1, "{}", screens(session));
+    say(session, &["^C", "+5"]);
+    write(session, "in", "b");
+    assert_eq!(commits(session), 2, "a pause ends the run");
 }
 
 #[test]
