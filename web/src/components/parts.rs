@@ -138,10 +138,12 @@ pub fn types(text: &str, on_type: &Callback<String>) -> Html {
 /// `**strong**` and code between backquotes; nothing else is marked up.
 pub fn prose(tag: &'static str, text: &str) -> Html {
     let parts = text.split("**").enumerate().map(|(at, part)| {
-        let parts = part
-            .split('`')
-            .enumerate()
-            .map(|(at, part)| if at % 2 == 0 { unbroken(part).into() } else { words("code", "", part) });
+        let parts = part.split('`').enumerate().map(|(at, part)| match at % 2 {
+            0 => unbroken(part).into(),
+            // A line would break after the dashes of an option, and the option be typed wrongly.
+            _ if part.contains("--") => command(part),
+            _ => words("code", "", part),
+        });
         element(if at % 2 == 0 { "span" } else { "b" }, "", parts.collect())
     });
     element(tag, "", parts.collect())

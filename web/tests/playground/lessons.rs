@@ -54,6 +54,16 @@ fn the_solution_of_each_lesson_solves_it_and_the_wrong_answer_does_not() {
 }
 
 #[test]
+fn a_tool_in_a_hint_can_be_typed_as_it_stands() {
+    for (number, _) in all(Lang::Ko) {
+        for hint in lesson(number).texts.iter().flat_map(|(_, text)| &text.hints) {
+            let mut commands = hint.split('`').skip(1).step_by(2).filter(|code| code.contains(".sh --"));
+            assert!(commands.all(|it| it.contains("--bootstrap-server")), "lesson {number}: {hint}");
+        }
+    }
+}
+
+#[test]
 fn the_list_names_every_file_by_its_titles() {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../www/lessons")).unwrap();
     assert_eq!(files.count(), all(Lang::Ko).count());
