@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { BROKER, DIST, HANGS, LAPTOP, PHONE, ROOT, input, launch, open, produce, resolved, says, type } from "./page.mjs";
+import { BROKER, DIST, HANGS, LAPTOP, LESSONS, PHONE, ROOT, inSight, input, launch, open, produce, resolved, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
@@ -124,6 +124,8 @@ const SCENES = {
     await page.setViewportSize(PHONE);
     await page.locator(".epoch.news").filter({ hasText: "epoch 0 → 1" }).waitFor();
     assert.deepEqual(await texts(page, ".users"), ["producer → c1 c2"]);
+    assert.ok(await page.locator(".paused .play").isVisible());
+    await inSight(page, ".partition", ".stage");
   }],
   tabs: [{ start: "group", query: "&tab=groups", theme: "dark" }, async (page) => {
     await page.locator(".chosen tbody tr").first().waitFor();
@@ -162,6 +164,19 @@ const SCENES = {
     await caption(page, "Read 2 records from offset 3");
     assert.deepEqual(await texts(page, ".topic h2 button span"), ["1 replica"]);
   }],
+  hints: [{}, async (page) => {
+    await page.setViewportSize({ width: 1280, height: 720 });
+    for (const [at, number] of LESSONS.entries()) {
+      await page.locator(".lessons button").nth(at).click();
+      await page.locator(".lesson h2").filter({ hasText: `${number}. ` }).waitFor();
+      await page.locator(".next-goal").waitFor();
+      for (const hint of [0, 1]) await page.locator(".hint-head").nth(hint).click();
+      await page.locator(".hints .script").waitFor();
+      for (const part of [".lesson h2", ".next-goal", ".hints .go", ".hints [aria-current]"]) await inSight(page, part, ".steps");
+      if (number === 6) await look(page, "hints").then(() => page.setViewportSize({ width: 1280, height: 720 }));
+      await page.locator(".back").click();
+    }
+  }],
   question: [{ query: "&lesson=12" }, async (page) => {
     await produce(page, "exam-topic", ["cart", "cart"]);
     await type(page, "docker kill kafka-4");
@@ -171,9 +186,11 @@ const SCENES = {
     await page.locator(".predict").waitFor();
     assert.match(await page.locator(".predict h2").textContent(), /broker\u00a04/);
     await marked(page, "broker 추가");
+    assert.deepEqual(await texts(page, ".cell:has(.ring) .letter"), ["paid"], "the record that broker 4 lacks");
     await look(page, "question");
     await page.keyboard.press("2");
     await page.locator(".predict .go").click();
+    await counts(page, { ".ring": 0 });
     await type(page, "docker start kafka-4");
     await page.locator(".broker-head").nth(3).locator(".fault").waitFor({ state: "detached" });
     await type(page, "kafka-leader-election.sh --bootstrap-server localhost:9093 --election-type unclean --topic exam-topic --partition 0");
@@ -211,6 +228,7 @@ const SCENES = {
     for (const key of await texts(page, ".store li span")) assert.match(key, /^[가-힣]+$/);
     const cards = async () => [...new Set(await texts(page, ".instance > p b"))].sort();
     assert.deepEqual(await cards(), ["instance 1", "instance 2"]);
+    await marked(page, "commit");
     await look(page, "topology");
     await page.locator(".kill").click();
     await counts(page, { ".nobody .orphan": 2 });

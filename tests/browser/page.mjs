@@ -60,6 +60,13 @@ export async function reach(page, wanted) {
   throw new Error(`${wanted} is more than ${TABS_MAX} presses away`);
 }
 
+/** An element lies wholly inside the part of another one that can be seen. */
+export async function inSight(page, selector, around) {
+  const [inner, outer] = await Promise.all([selector, around].map((one) => page.locator(one).last().boundingBox()));
+  const beyond = Math.max(outer.y - inner.y, inner.y + inner.height - outer.y - outer.height);
+  assert.ok(beyond <= 1, `${selector} is ${beyond} px out of ${around}`);
+}
+
 export const input = (page) => page.locator(".terminal.active .entry input");
 export const log = (page) => page.locator(".terminal.active .log");
 
