@@ -90,7 +90,7 @@ const counts = (page, wanted) => page.waitForFunction((wanted) => wanted.every((
 const reached = (page, goals) => page.locator(".goals .done").nth(goals - 1).waitFor();
 
 const texts = (page, selector) => page.locator(selector).allTextContents();
-const marked = (page, name) => page.locator(".moment text").filter({ hasText: name }).waitFor();
+const marked = (page, name) => page.locator(".moment text").filter({ hasText: name }).first().waitFor();
 
 /** Waits for so many seconds of the page's own clock, within its first minute. */
 async function passes(page, seconds) {
