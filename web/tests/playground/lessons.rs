@@ -53,6 +53,31 @@ fn the_solution_of_each_lesson_solves_it_and_the_wrong_answer_does_not() {
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
 }
 
+/// The page turns to the next hint as soon as a goal is reached, and drops the steps left.
+#[test]
+fn the_second_hints_solve_each_lesson_as_the_page_shows_them() {
+    let mut faults = Vec::new();
+    for (number, _) in all(Lang::Ko) {
+        let lesson = lesson(number);
+        let mut session = lesson.begin();
+        for goal in 0..lesson.goals.len() {
+            for step in steps(&lesson, Some(goal)) {
+                if reached(&session) == goal {
+                    type_slowly(&mut session, &[format!("#{}", step.terminal + 1), step.line], 0);
+                }
+            }
+        }
+        if reached(&session) < lesson.goals.len() {
+            faults.push(format!(
+                "lesson {number}: goal {} is open\n{}",
+                reached(&session) + 1,
+                screens(&session)
+            ));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+}
+
 #[test]
 fn a_tool_in_a_hint_can_be_typed_as_it_stands() {
     for (number, _) in all(Lang::Ko) {
