@@ -1,34 +1,70 @@
 //! Three instances on three simulated nodes, under every fault that the simulator draws.
 //!
-//! `OTTLA_STREAMS_SEEDS=FROM..TO` plays other seeds. Every fourth seed runs at least once.
+//! `OTTLA_STREAMS_SEEDS=FROM..TO` plays other seeds, on all cores; many want `--profile sim`. Every
+//! fourth seed runs at least once.
 
 mod application;
 mod process;
 mod warm_up;
 
 use std::collections::BTreeMap;
+use std::panic::catch_unwind;
+use std::sync::Mutex;
+use std::sync::mpsc::channel;
+use std::thread;
 
 use ottla_sim::delivery::{Report, run};
 
 use self::application::{Instances, Promise};
 
-fn play(seed: u64) -> Report<Promise> {
-    if seed % 4 == 3 { run::<Instances<false>>(seed, None) } else { run::<Instances<true>>(seed, None) }
-}
-
 #[test]
 fn the_output_is_that_of_an_undisturbed_run() {
     let range = std::env::var("OTTLA_STREAMS_SEEDS").unwrap_or_else(|_| "2..4".to_owned());
     let (from, to) = range.split_once("..").expect("FROM..TO");
-    let (mut faults, mut checked) = (BTreeMap::new(), BTreeMap::new());
-    for seed in from.parse().unwrap()..to.parse().unwrap() {
-        let report = play(seed);
-        let violations = report.checks.violations;
-        assert!(violations.is_empty(), "{}\nseed {seed}: {violations:#?}", report.journal.join("\n"));
-        println!("seed {seed}: {:016x}", report.hash);
-        report.faults.into_iter().for_each(|(fault, count)| *faults.entry(fault).or_insert(0) += count);
-        report.checks.exercised.into_iter().for_each(|(it, count)| *checked.entry(it).or_insert(0) += count);
-    }
+    play_all((from.parse().unwrap()..to.parse().unwrap()).collect());
+}
+
+/// Goes on after a seed that fails, and names all such at the end.
+fn play_all(seeds: Vec<u64>) {
+    let (mut faults, mut checked, mut failed) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let shows_journal = seeds.len() == 1;
+    on_all_cores(seeds, |seed, report| {
+        let Some(Report { hash, checks, journal, faults: drawn, .. }) = report else {
+            println!("seed {seed} has panicked");
+            return failed.push(seed);
+        };
+        if checks.violations.is_empty() {
+            println!("seed {seed}: {hash:016x}");
+        } else {
+            journal.iter().filter(|_| shows_journal).for_each(|line| println!("{line}"));
+            println!("seed {seed} has failed: {:#?}", checks.violations);
+            failed.push(seed);
+        }
+        drawn.into_iter().for_each(|(fault, count)| *faults.entry(fault).or_insert(0) += count);
+        checks.exercised.into_iter().for_each(|(it, count)| *checked.entry(it).or_insert(0) += count);
+    });
     println!("faults: {faults:?}\nchecked: {checked:?}");
+    failed.sort_unstable();
+    assert!(failed.is_empty(), "these seeds have failed, and alone each prints its journal: {failed:?}");
     assert!(checked.contains_key(&Promise::SameOutput) || checked.contains_key(&Promise::NothingLost));
+}
+
+/// A seed that panics has no report.
+fn on_all_cores(seeds: Vec<u64>, mut take: impl FnMut(u64, Option<Report<Promise>>)) {
+    let (seeds, (sender, reports)) = (Mutex::new(seeds.into_iter()), channel());
+    let next = || seeds.lock().unwrap().next();
+    thread::scope(|scope| {
+        for sender in vec![sender; thread::available_parallelism().map_or(1, usize::from)] {
+            scope.spawn(move || {
+                while let Some(seed) = next() {
+                    sender.send((seed, catch_unwind(|| play(seed)).ok())).unwrap();
+                }
+            });
+        }
+        reports.into_iter().for_each(|(seed, report)| take(seed, report));
+    });
+}
+
+fn play(seed: u64) -> Report<Promise> {
+    if seed % 4 == 3 { run::<Instances<false>>(seed, None) } else { run::<Instances<true>>(seed, None) }
 }
