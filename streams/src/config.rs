@@ -11,6 +11,10 @@ use ottla_protocol::Str;
 use crate::{ErrorKind, Result};
 
 const INT_MAX: i64 = i32::MAX as i64;
+/// For each partition. Small records take ten times their bytes once they are read.
+const FETCH_BYTES: i64 = 128 << 10;
+/// A store takes restored records so fast that it would mostly wait for small fetches.
+const RESTORE_FETCH_BYTES: i64 = 512 << 10;
 
 /// Keys whose effect in Java is missing here: the one value that is taken, and advice.
 const UNSUPPORTED: [(&str, &str, &str); 5] = [
@@ -66,6 +70,7 @@ pub(crate) struct Settings {
     pub skipped: Vec<ErrorKind>,
     pub dead_letter_topic: Option<Str>,
     pub consumer: ConsumerConfig,
+    pub restore_consumer: ConsumerConfig,
     pub producer: ProducerConfig,
 }
 
@@ -117,7 +122,9 @@ impl Settings {
             additional_retention_ms: number(keys, additional, 86_400_000, 0..=i64::MAX)?,
             skipped: skipped(keys)?,
             dead_letter_topic: keys.get("errors.dead.letter.queue.topic.name").map(Str::from),
-            consumer: consumer(of_consumer, is_exactly_once)?,
+            consumer: consumer(of_consumer, is_exactly_once, FETCH_BYTES)?,
+            // An earlier run may have had transactions, even if this one has none.
+            restore_consumer: consumer(&of_consumer.within("restore.consumer"), true, RESTORE_FETCH_BYTES)?,
             producer: producer(of_producer)?,
         })
     }
@@ -146,7 +153,7 @@ fn session(keys: &Keys) -> Result<SessionConfig, String> {
     })
 }
 
-fn consumer(keys: &Keys, is_exactly_once: bool) -> Result<ConsumerConfig, String> {
+fn consumer(keys: &Keys, is_exactly_once: bool, fetch_bytes: i64) -> Result<ConsumerConfig, String> {
     let levels = [("read_uncommitted", is_exactly_once), ("read_committed", true)];
     Ok(ConsumerConfig {
         session: session(keys)?,
@@ -156,8 +163,8 @@ fn consumer(keys: &Keys, is_exactly_once: bool) -> Result<ConsumerConfig, String
         enable_auto_commit: false,
         fetch_max_wait_ms: number(keys, "fetch.max.wait.ms", 500, 0..=INT_MAX)? as i32,
         fetch_max_bytes: number(keys, "fetch.max.bytes", 50 << 20, 1..=INT_MAX)? as i32,
-        // Small records take ten times their bytes once they are read.
-        max_partition_fetch_bytes: number(keys, "max.partition.fetch.bytes", 128 << 10, 1..=INT_MAX)? as i32,
+        max_partition_fetch_bytes: number(keys, "max.partition.fetch.bytes", fetch_bytes, 1..=INT_MAX)?
+            as i32,
         ..ConsumerConfig::default()
     })
 }

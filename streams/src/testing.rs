@@ -121,7 +121,7 @@ impl TopologyTest {
 
     fn settle(&mut self) -> Result {
         loop {
-            self.task.flush()?;
+            self.task.flush(|_| Result::<()>::Ok(()))?;
             self.task.stores.values_mut().try_for_each(Store::commit)?;
             let output = self.task.output.take();
             for record in output.records().iter().map(|record| output.borrowed(record).to_record()) {

@@ -76,22 +76,28 @@ impl Storage for Disk {
 mod tests {
     use std::ops::Bound;
 
-    use bytes::Bytes;
     use fjall::KeyspaceCreateOptions;
 
     use super::*;
     use crate::native::space::TABLE_WRITES_MIN;
-    use crate::state::Writes;
+    use crate::state::Batch;
 
     fn open_in(directory: &tempfile::TempDir, id: u128) -> Result<(Disk, Uuid)> {
         let config = StreamsConfig::new("app", "unused:1").set("state.dir", directory.path().display());
         Disk::open(&config, &Settings::read(&config.0).unwrap(), Uuid::from_u128(id))
     }
 
-    /// Enough writes for a table.
-    fn many(value: Option<&'static str>) -> Writes {
-        let keys = (0..TABLE_WRITES_MIN).map(|number| Bytes::from(number.to_string()));
-        keys.map(|key| (key, value.map(Bytes::from))).collect()
+    fn one(key: &str, value: Option<&str>) -> Batch {
+        Batch::from_iter([(key.as_bytes(), value.map(str::as_bytes))])
+    }
+
+    /// Enough writes for a table. The first one is overwritten.
+    fn many(value: Option<&str>) -> Batch {
+        let mut batch = one("1", Some("overwritten"));
+        for number in 0..TABLE_WRITES_MIN {
+            batch.push((number.to_string().as_bytes(), value.map(str::as_bytes)));
+        }
+        batch
     }
 
     fn count(space: &dyn Backend) -> usize {
@@ -103,13 +109,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let open = || Ok::<_, Error>(Storage::open(&open_in(&directory, 1)?.0, "0_0.counts")?.unwrap());
         let space = open()?;
-        space.write([("cleared".into(), Some("x".into()))].into(), "1".into())?;
+        space.write(one("cleared", Some("x")), "1".into())?;
         space.clear()?;
-        space.write([("1".into(), Some("batch".into()))].into(), "2".into())?;
+        space.write(one("1", Some("batch")), "2".into())?;
         assert_eq!(space.get(b"1")?, Some("batch".into()));
         space.write(many(Some("table")), "3".into())?;
         assert_eq!(space.get(b"1")?, Some("table".into()));
-        space.write([("2".into(), None)].into(), "4".into())?;
+        space.write(one("2", None), "4".into())?;
         drop(space);
 
         let space = open()?;
@@ -133,7 +139,7 @@ mod tests {
         fs::remove_dir(keyspace.path().join("tables")).unwrap();
         space.write(many(Some("x")), "1".into())?;
         assert!(space.settle().is_err());
-        assert!(space.write([("a".into(), None)].into(), "2".into()).is_err());
+        assert!(space.write(one("a", None), "2".into()).is_err());
         drop(space);
         assert_eq!(Storage::open(&disk, "0_0.counts")?.unwrap().checkpoint()?, None);
         Ok(())
@@ -160,11 +166,11 @@ mod tests {
         assert!(open(2).is_err_and(|error| error.to_string().contains("its own state.dir")));
         let space = Storage::open(&disk, "0_0.counts")?.unwrap();
         assert!(Storage::open(&disk, "0_0.counts")?.is_none());
-        space.write([("old".into(), Some("x".into()))].into(), "1".into())?;
+        space.write(one("old", Some("x")), "1".into())?;
         assert_eq!(space.get(b"old")?, Some("x".into()));
         space.clear()?;
         assert_eq!((space.get(b"old")?, space.get(b"")?), (None, None));
-        space.write([("".into(), Some("y".into()))].into(), "2".into())?;
+        space.write(one("", Some("y")), "2".into())?;
         assert_eq!(space.get(b"")?, Some("y".into()));
         assert_eq!(space.get(&[0; 70_000])?, None);
         drop((space, disk));

@@ -46,10 +46,14 @@ impl Rows {
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.uses += 1;
         self.values.insert(key, value, Cell::new(self.uses));
-        let share = self.budget.bytes / self.budget.stores.load(Relaxed);
+        let share = self.share();
         if self.values.size(ENTRY_BYTES) > share {
             self.shrink_to(share / 2);
         }
+    }
+
+    pub fn share(&self) -> usize {
+        self.budget.bytes / self.budget.stores.load(Relaxed)
     }
 
     /// A store that is only restored keeps nothing, and a deletion brings no key in.
@@ -71,7 +75,7 @@ impl Rows {
         entries.sort_unstable_by_key(|(used, _)| Reverse(*used));
         let too_old =
             entries.iter().find(|(_, size)| room.checked_sub(*size).map(|left| room = left).is_none());
-        self.values.retain(|used| too_old.is_none_or(|(limit, _)| used.get() > *limit));
+        self.values.retain(|_, used| too_old.is_none_or(|(limit, _)| used.get() > *limit));
     }
 }
 

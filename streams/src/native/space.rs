@@ -8,16 +8,16 @@ use fjall::compaction::Leveled;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 
 use super::rows::Rows;
-use super::table::{Table, TableContents};
-use crate::state::{Backend, Entries, KeyRange, Write, Writes};
+use super::table::Table;
+use crate::state::{Backend, Batch, Entries, KeyRange};
 use crate::{Error, Result};
 
-const CHECKPOINT: &[u8] = &[0];
+pub(super) const CHECKPOINT: &[u8] = &[0];
 /// Marks a keyspace that may take whole tables. Earlier versions emptied a keyspace by a record in
 /// the journal, whose replay at each start would drop later tables too.
 const TAKES_TABLES: &[u8] = &[0, 0];
 /// The first byte of every entry's key, since the database takes no empty key.
-const ENTRY: &[u8] = &[1];
+pub(super) const ENTRY: &[u8] = &[1];
 const MEMTABLE_BYTES: u64 = 4 << 20;
 /// So many writes cost less as a table of their own than in the journal and the memtable.
 pub(super) const TABLE_WRITES_MIN: usize = 4_096;
@@ -38,7 +38,7 @@ struct Contents {
     rows: Rows,
     /// The last write, while the keyspace may lack it.
     table: Option<Table>,
-    /// After a table is lost, no later checkpoint would be true.
+    /// After a write is lost, no later checkpoint would be true.
     health: Result,
 }
 
@@ -59,11 +59,11 @@ impl Space {
         contents.settle().map(|()| contents)
     }
 
-    fn write_batch(&self, keyspace: &Keyspace, writes: &[Write<'_>], checkpoint: &[u8]) -> fjall::Result<()> {
+    fn write_to_journal(&self, keyspace: &Keyspace, writes: &Batch, checkpoint: &[u8]) -> fjall::Result<()> {
         let mut batch = self.database.batch();
-        for (key, value) in writes {
+        for (key, value) in writes.order().into_iter().map(|index| writes.get(index)) {
             match value {
-                Some(value) => batch.insert(keyspace, [ENTRY, key].concat(), *value),
+                Some(value) => batch.insert(keyspace, [ENTRY, key].concat(), value),
                 None => batch.remove(keyspace, [ENTRY, key].concat()),
             }
         }
@@ -97,27 +97,26 @@ impl Backend for Space {
         }))
     }
 
-    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
-        let writes: Vec<_> = writes.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
-        self.write_sorted(&writes, checkpoint)
-    }
-
-    fn write_sorted(&self, writes: &[Write<'_>], checkpoint: Bytes) -> Result {
+    fn write(&self, writes: Batch, checkpoint: Bytes) -> Result {
         if let Some((key, _)) = writes.iter().find(|(key, _)| !fits(key)) {
             let sentence = format!("a key of {} bytes is too long for a store on disk", key.len());
             return Err(Error::state(sentence));
         }
-        let Contents { keyspace, rows, table, .. } = &mut *self.settled()?;
-        if writes.len() >= TABLE_WRITES_MIN
+        let Contents { keyspace, rows, table, health } = &mut *self.settled()?;
+        let is_table = writes.len() >= TABLE_WRITES_MIN
             && keyspace.l0_table_count() < NEW_TABLES_MAX
-            && keyspace.contains_key(TAKES_TABLES).map_err(Error::state)?
-        {
-            *table = Some(Table::write(keyspace.clone(), table_contents(writes, &checkpoint))?);
-        } else {
-            self.write_batch(keyspace, writes, &checkpoint).map_err(Error::state)?;
-        }
-        writes.iter().for_each(|(key, value)| rows.update(key, *value));
-        Ok(())
+            && keyspace.contains_key(TAKES_TABLES).map_err(Error::state)?;
+        writes.iter().for_each(|(key, value)| rows.update(key, value));
+        *health = match is_table {
+            true => Table::write(keyspace.clone(), writes, checkpoint).map(|it| *table = Some(it)),
+            false => self.write_to_journal(keyspace, &writes, &checkpoint).map_err(Error::state),
+        };
+        // The rows must not show a write that has failed.
+        health.clone().inspect_err(|_| rows.clear())
+    }
+
+    fn room(&self) -> usize {
+        self.contents().rows.share()
     }
 
     fn settle(&self) -> Result {
@@ -175,15 +174,6 @@ fn open_keyspace(database: &Database, name: &str) -> fjall::Result<Keyspace> {
         keyspace.insert(TAKES_TABLES, [])?;
     }
     Ok(keyspace)
-}
-
-fn table_contents(writes: &[Write<'_>], checkpoint: &[u8]) -> TableContents {
-    let sizes = writes.iter().map(|(key, value)| ENTRY.len() + key.len() + value.map_or(0, <[u8]>::len));
-    let bytes = CHECKPOINT.len() + checkpoint.len() + sizes.sum::<usize>();
-    let mut contents = TableContents::with_capacity(1 + writes.len(), bytes);
-    contents.push(&[CHECKPOINT], Some(checkpoint));
-    writes.iter().for_each(|(key, value)| contents.push(&[ENTRY, key], *value));
-    contents
 }
 
 fn fits(key: &[u8]) -> bool {

@@ -1,41 +1,50 @@
 //! [`Table`]: many writes that go into a keyspace as one file, past its journal and memtable.
 
-use std::ops::Range;
-use std::sync::Arc;
+use std::hint::black_box;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
+use bytes::Bytes;
 use fjall::Keyspace;
 
+use super::space::{CHECKPOINT, ENTRY};
+use crate::state::Batch;
 use crate::{Error, Result};
 
-/// A table on its way to the disk. A thread of its own writes it, since that takes several syncs.
+/// So many writes are fetched from memory at once.
+const READ_AHEAD: usize = 32;
+
+/// A table on its way to the disk. A thread of its own sorts and writes it, with several syncs.
 ///
 /// It appears whole or not at all, and only after the keyspace's earlier writes are on disk.
 pub(super) struct Table {
-    contents: Arc<TableContents>,
+    contents: Arc<Contents>,
     writer: JoinHandle<fjall::Result<()>>,
 }
 
-/// Keys ascend.
-pub(super) struct TableContents {
-    bytes: Vec<u8>,
-    /// The places of a key and of its value.
-    entries: Vec<(Range<usize>, Option<Range<usize>>)>,
+struct Contents {
+    batch: Batch,
+    checkpoint: Bytes,
+    order: OnceLock<Vec<usize>>,
 }
 
 impl Table {
-    pub fn write(keyspace: Keyspace, contents: TableContents) -> Result<Self> {
-        let contents = Arc::new(contents);
+    pub fn write(keyspace: Keyspace, batch: Batch, checkpoint: Bytes) -> Result<Self> {
+        let contents = Arc::new(Contents { batch, checkpoint, order: OnceLock::new() });
         let (thread, shared) = (std::thread::Builder::new().name("store table".into()), contents.clone());
         let writer = thread.spawn(move || shared.ingest(&keyspace)).map_err(Error::state)?;
         Ok(Self { contents, writer })
     }
 
-    /// `None` if the table does not have the key, and `Some(None)` if it deletes it.
+    /// By a key of the keyspace. `None` if the table lacks it, and `Some(None)` if it deletes it.
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        let TableContents { bytes, entries } = &*self.contents;
-        let index = entries.binary_search_by_key(&key, |(key, _)| &bytes[key.clone()]).ok()?;
-        Some(entries[index].1.clone().map(|value| &bytes[value]))
+        let Contents { batch, checkpoint, .. } = &*self.contents;
+        if key == CHECKPOINT {
+            return Some(Some(checkpoint));
+        }
+        let (key, order) = (key.strip_prefix(ENTRY)?, self.contents.order());
+        let found = order.binary_search_by_key(&key, |index| batch.get(*index).0).ok()?;
+        Some(batch.get(order[found]).1)
     }
 
     pub fn is_finished(&self) -> bool {
@@ -47,26 +56,27 @@ impl Table {
     }
 }
 
-impl TableContents {
-    pub fn with_capacity(entries: usize, bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(entries) }
-    }
-
-    /// The key is given in parts.
-    pub fn push(&mut self, key: &[&[u8]], value: Option<&[u8]>) {
-        let start = self.bytes.len();
-        key.iter().for_each(|part| self.bytes.extend_from_slice(part));
-        let key_end = self.bytes.len();
-        self.bytes.extend_from_slice(value.unwrap_or_default());
-        self.entries.push((start..key_end, value.map(|_| key_end..self.bytes.len())));
+impl Contents {
+    fn order(&self) -> &[usize] {
+        self.order.get_or_init(|| self.batch.order())
     }
 
     fn ingest(&self, keyspace: &Keyspace) -> fjall::Result<()> {
-        let mut ingestion = keyspace.start_ingestion()?;
-        for (key, value) in self.entries.iter().cloned() {
-            match value {
-                Some(value) => ingestion.write(&self.bytes[key], &self.bytes[value])?,
-                None => ingestion.write_tombstone(&self.bytes[key])?,
+        let (mut ingestion, mut stored) = (keyspace.start_ingestion()?, ENTRY.to_vec());
+        ingestion.write(CHECKPOINT, &self.checkpoint[..])?;
+        for indices in self.order().chunks(READ_AHEAD) {
+            let writes = indices.iter().map(|index| self.batch.get(*index));
+            // Sorted writes lie all over the batch. In a short loop the waits for memory overlap.
+            for (key, value) in writes.clone() {
+                black_box((key.first().copied(), value.and_then(<[u8]>::last).copied()));
+            }
+            for (key, value) in writes {
+                stored.truncate(ENTRY.len());
+                stored.extend_from_slice(key);
+                match value {
+                    Some(value) => ingestion.write(&stored[..], value)?,
+                    None => ingestion.write_tombstone(&stored[..])?,
+                }
             }
         }
         ingestion.finish()

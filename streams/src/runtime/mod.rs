@@ -110,7 +110,7 @@ impl StreamThread {
                 admin: Admin::new(plan),
                 member: Member::new(rng.uuid(), process_id),
                 consumer: Consumer::assign(plan.settings.consumer.clone(), Vec::new()),
-                restorer: Restorer::new(&plan.settings.consumer),
+                restorer: Restorer::new(&plan.settings.restore_consumer),
                 writer: Writer::new(plan, transactional_id.into(), rng.fork()),
                 globals: Globals::open(plan, &**storage, number)?,
                 tasks: BTreeMap::new(),

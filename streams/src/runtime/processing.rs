@@ -8,7 +8,7 @@ use super::assigned::{Assigned, reset_offset};
 use super::restorer::{by_partition, out_of_range};
 use super::{Event, StreamThread, Trouble};
 use crate::state::Store;
-use crate::task::Task;
+use crate::task::{Output, Task};
 use crate::{PunctuationType, Result};
 
 /// A partition is not fetched while more of its records wait for another partition.
@@ -72,13 +72,16 @@ impl StreamThread {
 
     pub(super) fn take_output(&mut self, flushes: bool) -> Result<(), Trouble> {
         for Assigned { task, .. } in self.tasks.values_mut().filter(|it| it.is_running()) {
-            if flushes {
-                task.flush()?;
-            }
-            self.writer.send(task.output.take());
-            self.events.extend(task.skipped.drain(..).map(Event::Skipped));
             // A record takes less memory in a batch, and a flush gives many.
-            self.writer.hand_over(self.now)?;
+            let mut send = |output: &mut Output| {
+                self.writer.send(output.take());
+                self.writer.hand_over(self.now)
+            };
+            if flushes {
+                task.flush(&mut send)?;
+            }
+            self.events.extend(task.skipped.drain(..).map(Event::Skipped));
+            send(&mut task.output)?;
         }
         Ok(())
     }

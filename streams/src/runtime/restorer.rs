@@ -47,9 +47,7 @@ struct Changelog {
 
 impl Restorer {
     pub fn new(config: &ConsumerConfig) -> Self {
-        // An earlier run may have had transactions, even if this one has none.
-        let config = ConsumerConfig { read_committed: true, ..config.clone() };
-        Self { consumer: Consumer::assign(config, Vec::new()), changelogs: BTreeMap::new() }
+        Self { consumer: Consumer::assign(config.clone(), Vec::new()), changelogs: BTreeMap::new() }
     }
 
     /// True if something has come for [`follow`](Self::follow).

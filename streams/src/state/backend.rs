@@ -6,16 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-use super::Forks;
+use super::{Batch, Forks};
 use crate::Result;
 
 pub type KeyRange = (Bound<Bytes>, Bound<Bytes>);
 /// Keys and values, in the order of the keys.
 pub type Entries<'a, K = Bytes, V = Bytes> = Box<dyn Iterator<Item = Result<(K, V)>> + 'a>;
-/// `None` deletes a key.
-pub type Writes = BTreeMap<Bytes, Option<Bytes>>;
-/// One of those, borrowed.
-pub type Write<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// The place of an instance's persistent stores.
 pub trait Storage: Send + Sync {
@@ -35,12 +31,11 @@ pub trait Backend: Send + Sync {
     fn range(&self, range: KeyRange) -> Entries<'_>;
 
     /// Applies all writes with their checkpoint, or none. A crash may lose the latest calls.
-    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result;
+    fn write(&self, batch: Batch, checkpoint: Bytes) -> Result;
 
-    /// The same for borrowed writes, whose keys ascend.
-    fn write_sorted(&self, writes: &[Write<'_>], checkpoint: Bytes) -> Result {
-        let copy = Bytes::copy_from_slice;
-        self.write(writes.iter().map(|(key, value)| (copy(key), value.map(copy))).collect(), checkpoint)
+    /// The bytes of memory in which its user may keep entries, so as not to ask for them.
+    fn room(&self) -> usize {
+        0
     }
 
     /// Waits for a write that goes on in the background. Reads see it even before.
@@ -108,13 +103,15 @@ impl Backend for Memory {
         }))
     }
 
-    fn write(&self, writes: Writes, checkpoint: Bytes) -> Result {
+    fn write(&self, batch: Batch, checkpoint: Bytes) -> Result {
         let mut shared = self.contents();
         let contents = Arc::make_mut(&mut shared);
-        for (key, value) in writes {
+        for (key, value) in batch.iter() {
             match value {
-                Some(value) => contents.entries.insert(key, value),
-                None => contents.entries.remove(&key),
+                Some(value) => {
+                    contents.entries.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))
+                }
+                None => contents.entries.remove(key),
             };
         }
         contents.checkpoint = Some(checkpoint);

@@ -5,11 +5,12 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, Hasher as _};
+use std::hint::black_box;
 
 use bytes::Bytes;
 use hashbrown::HashTable;
 
-use super::{KeyRange, Write};
+use super::KeyRange;
 
 /// Keys come from records, so a process that can draw a secret seed does.
 #[cfg(feature = "native")]
@@ -21,7 +22,7 @@ type Seed = std::hash::BuildHasherDefault<std::hash::DefaultHasher>;
 #[derive(Clone)]
 pub(crate) struct ByteMap<Note = ()> {
     seed: Seed,
-    index: HashTable<(Hash, Slot)>,
+    index: HashTable<Bucket>,
     entries: Vec<Entry<Note>>,
     bytes: Vec<u8>,
     /// The bytes of the keys and values that are in the map. The buffer also has replaced ones.
@@ -35,7 +36,15 @@ pub(crate) struct ByteMap<Note = ()> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot(u32);
 
-/// Is kept in the index, which so grows without a look at the keys.
+#[derive(Clone, Copy)]
+struct Bucket {
+    /// With it the index grows without a look at the keys.
+    hash: Hash,
+    slot: Slot,
+    /// Where the key was when it was last written. A read there overlaps with that of the entry.
+    hint: u32,
+}
+
 #[derive(Clone, Copy, PartialEq)]
 struct Hash(u32);
 
@@ -44,7 +53,7 @@ struct Entry<Note> {
     /// The value follows the key.
     start: usize,
     key_len: u32,
-    value_len: usize,
+    value_len: u32,
     has_value: bool,
     /// `None` once the entry is removed.
     note: Option<Note>,
@@ -77,8 +86,8 @@ impl<Note> ByteMap<Note> {
             return None;
         }
         let hash = Hash::of(key, &self.seed);
-        let (_, slot) =
-            *self.index.find(hash.wide(), |(its, slot)| *its == hash && self.key(*slot) == key)?;
+        let is_it = |it: &Bucket| it.holds(hash, key, &self.entries, &self.bytes);
+        let slot = self.index.find(hash.wide(), is_it)?.slot;
         self.note(slot).map(|_| slot)
     }
 
@@ -88,7 +97,7 @@ impl<Note> ByteMap<Note> {
 
     pub fn value(&self, slot: Slot) -> Option<&[u8]> {
         let entry = self.entry(slot);
-        entry.has_value.then(|| &self.bytes[entry.value_start()..][..entry.value_len])
+        entry.has_value.then(|| &self.bytes[entry.value_start()..entry.end()])
     }
 
     pub fn note(&self, slot: Slot) -> Option<&Note> {
@@ -100,47 +109,39 @@ impl<Note> ByteMap<Note> {
         self.entries.iter().zip(0..).filter_map(|(entry, index)| Some((Slot(index), entry.note.as_ref()?)))
     }
 
-    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>, note: Note) {
+    pub fn notes_mut(&mut self) -> impl Iterator<Item = &mut Note> {
+        self.entries.iter_mut().filter_map(|entry| entry.note.as_mut())
+    }
+
+    /// Returns the note and the length of the value that are replaced.
+    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>, note: Note) -> Option<(Note, usize)> {
         let Self { seed, index, entries, bytes, .. } = self;
         let hash = Hash::of(key, seed);
-        let is_it = |(its, slot): &(Hash, Slot)| *its == hash && entries[slot.0 as usize].key(bytes) == key;
-        let next = u32::try_from(entries.len()).expect("a commit or a budget bounds the entries");
-        let found = index.entry(hash.wide(), is_it, |(hash, _)| hash.wide());
-        let (_, slot) = *found.or_insert((hash, Slot(next))).get();
-        if slot.0 == next {
+        let next = Slot(u32::try_from(entries.len()).expect("a commit or a budget bounds the entries"));
+        let found = index.entry(hash.wide(), |it| it.holds(hash, key, entries, bytes), |it| it.hash.wide());
+        let bucket = found.or_insert(Bucket { hash, slot: next, hint: 0 }).into_mut();
+        if bucket.slot == next {
             let (start, key_len) = (bytes.len(), key.len() as u32);
             entries.push(Entry { start, key_len, value_len: 0, has_value: false, note: None });
             bytes.extend_from_slice(key);
         }
-        let entry = &mut entries[slot.0 as usize];
-        if entry.note.replace(note).is_none() {
-            self.len += 1;
-            self.used_bytes += key.len() + entry.value_len;
-            if let Some(order) = self.order.get_mut() {
-                order.insert(Bytes::copy_from_slice(key), slot);
-            }
-        }
-        self.set_value(slot, value);
-    }
-
-    fn set_value(&mut self, slot: Slot, value: Option<&[u8]>) {
-        let (entry, new) = (&mut self.entries[slot.0 as usize], value.unwrap_or_default());
-        if new.len() <= entry.value_len {
-            self.bytes[entry.value_start()..][..new.len()].copy_from_slice(new);
+        let entry = &mut entries[bucket.slot.0 as usize];
+        let old = entry.note.replace(note).map(|note| (note, entry.value_len as usize));
+        if old.is_some() {
+            self.used_bytes -= entry.size();
         } else {
-            let end = self.bytes.len();
-            if entry.value_start() + entry.value_len < end {
-                self.bytes.extend_from_within(entry.start..entry.value_start());
-                entry.start = end;
+            self.len += 1;
+            if let Some(order) = self.order.get_mut() {
+                order.insert(Bytes::copy_from_slice(key), bucket.slot);
             }
-            self.bytes.truncate(entry.value_start());
-            self.bytes.extend_from_slice(new);
         }
-        self.used_bytes = self.used_bytes + new.len() - entry.value_len;
-        (entry.value_len, entry.has_value) = (new.len(), value.is_some());
+        entry.set_value(value, bytes);
+        bucket.hint = entry.start as u32;
+        self.used_bytes += entry.size();
         if self.bytes.len() > 2 * self.used_bytes {
             self.maybe_compact();
         }
+        old
     }
 
     /// The slot still shows its key and value until the next change.
@@ -148,7 +149,7 @@ impl<Note> ByteMap<Note> {
         let entry = &mut self.entries[slot.0 as usize];
         let note = entry.note.take()?;
         self.len -= 1;
-        self.used_bytes -= entry.key_len as usize + entry.value_len;
+        self.used_bytes -= entry.size();
         if let Some(order) = self.order.get_mut() {
             order.remove(entry.key(&self.bytes));
         }
@@ -156,18 +157,18 @@ impl<Note> ByteMap<Note> {
     }
 
     /// The entries that stay get new slots.
-    #[cfg(any(feature = "native", test))]
-    pub fn retain(&mut self, keeps: impl Fn(&Note) -> bool) {
-        let is_kept = |entry: &Entry<Note>| entry.note.as_ref().is_some_and(&keeps);
-        let mut numbers = (0..).map(Slot);
-        let slots: Vec<_> = self.entries.iter().map(|it| is_kept(it).then(|| numbers.next())?).collect();
-        let kept: Vec<_> =
-            self.index.drain().filter_map(|(hash, old)| Some((hash, slots[old.0 as usize]?))).collect();
-        for (hash, slot) in kept {
-            self.index.insert_unique(hash.wide(), (hash, slot), |(hash, _)| hash.wide());
+    pub fn retain(&mut self, keeps: impl Fn(&[u8], &Note) -> bool) {
+        let (mut slots, mut numbers) = (Vec::with_capacity(self.entries.len()), (0..).map(Slot));
+        self.entries.retain(|entry| {
+            let is_kept = entry.note.as_ref().is_some_and(|note| keeps(entry.key(&self.bytes), note));
+            slots.push(if is_kept { numbers.next() } else { None });
+            is_kept
+        });
+        let renumbered = |it: Bucket| Some(Bucket { slot: slots[it.slot.0 as usize]?, ..it });
+        for bucket in self.index.drain().filter_map(renumbered).collect::<Vec<_>>() {
+            self.index.insert_unique(bucket.hash.wide(), bucket, |it| it.hash.wide());
         }
-        self.entries.retain(is_kept);
-        self.used_bytes = self.entries.iter().map(|entry| entry.key_len as usize + entry.value_len).sum();
+        self.used_bytes = self.entries.iter().map(Entry::size).sum();
         (self.len, self.order) = (self.entries.len(), OnceCell::new());
         self.maybe_compact();
     }
@@ -175,7 +176,7 @@ impl<Note> ByteMap<Note> {
     /// Keeps the memory for about as many entries as there were.
     pub fn clear(&mut self) {
         self.index.clear();
-        self.index.shrink_to(2 * self.entries.len(), |(hash, _)| hash.wide());
+        self.index.shrink_to(2 * self.entries.len(), |it| it.hash.wide());
         self.entries.shrink_to(2 * self.entries.len());
         self.entries.clear();
         self.bytes.shrink_to(2 * self.bytes.len());
@@ -191,15 +192,9 @@ impl<Note> ByteMap<Note> {
         order.range(range).map(|(key, slot)| (key, self.value(*slot)))
     }
 
-    /// All entries, in the order of their keys.
-    pub fn sorted(&self) -> Vec<Write<'_>> {
-        // The bytes after the prefix that all keys share decide most comparisons, as one number.
-        let keys = self.slots().map(|(slot, _)| self.key(slot));
-        let shared = keys.reduce(shared_prefix).map_or(0, <[u8]>::len);
-        let mut slots = Vec::with_capacity(self.len);
-        slots.extend(self.slots().map(|(slot, _)| (leading_number(&self.key(slot)[shared..]), slot)));
-        slots.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| self.key(a.1).cmp(self.key(b.1))));
-        slots.iter().map(|(_, slot)| (self.key(*slot), self.value(*slot))).collect()
+    /// Whether a range was asked for.
+    pub fn is_ordered(&self) -> bool {
+        self.order.get().is_some()
     }
 
     fn entry(&self, slot: Slot) -> &Entry<Note> {
@@ -213,11 +208,21 @@ impl<Note> ByteMap<Note> {
         }
         let mut bytes = Vec::with_capacity(2 * self.used_bytes);
         for entry in &mut self.entries {
-            let old = entry.start..entry.value_start() + entry.value_len;
+            let old = entry.start..entry.end();
             entry.start = bytes.len();
             bytes.extend_from_slice(&self.bytes[old]);
         }
         self.bytes = bytes;
+        self.index.iter_mut().for_each(|it| it.hint = self.entries[it.slot.0 as usize].start as u32);
+    }
+}
+
+impl Bucket {
+    fn holds<Note>(&self, hash: Hash, key: &[u8], entries: &[Entry<Note>], bytes: &[u8]) -> bool {
+        self.hash == hash && {
+            black_box(bytes.get(self.hint as usize).copied());
+            entries[self.slot.0 as usize].key(bytes) == key
+        }
     }
 }
 
@@ -228,6 +233,32 @@ impl<Note> Entry<Note> {
 
     fn value_start(&self) -> usize {
         self.start + self.key_len as usize
+    }
+
+    fn end(&self) -> usize {
+        self.start + self.size()
+    }
+
+    fn size(&self) -> usize {
+        self.key_len as usize + self.value_len as usize
+    }
+
+    /// A longer value moves the entry to the end of the buffer.
+    fn set_value(&mut self, value: Option<&[u8]>, bytes: &mut Vec<u8>) {
+        let new = value.unwrap_or_default();
+        if new.len() <= self.value_len as usize {
+            bytes[self.value_start()..][..new.len()].copy_from_slice(new);
+        } else {
+            let end = bytes.len();
+            if self.end() < end {
+                bytes.extend_from_within(self.start..self.value_start());
+                self.start = end;
+            }
+            bytes.truncate(self.value_start());
+            bytes.extend_from_slice(new);
+        }
+        self.value_len = u32::try_from(new.len()).expect("a value has less than 4 GiB");
+        self.has_value = value.is_some();
     }
 }
 
@@ -242,16 +273,6 @@ impl Hash {
     fn wide(self) -> u64 {
         u64::from(self.0) << 32 | u64::from(self.0)
     }
-}
-
-fn shared_prefix<'a>(a: &'a [u8], b: &'a [u8]) -> &'a [u8] {
-    if b.starts_with(a) { a } else { &a[..a.iter().zip(b).take_while(|(a, b)| a == b).count()] }
-}
-
-fn leading_number(key: &[u8]) -> u128 {
-    let (mut bytes, len) = ([0; 16], key.len().min(16));
-    bytes[..len].copy_from_slice(&key[..len]);
-    u128::from_be_bytes(bytes)
 }
 
 #[cfg(test)]
@@ -276,7 +297,7 @@ mod tests {
                     model.clear();
                 }
                 15 => {
-                    map.retain(|step| step % 3 > 0);
+                    map.retain(|_, step| step % 3 > 0);
                     model.retain(|key, _| steps[key] % 3 > 0);
                 }
                 1..3 => {
@@ -287,10 +308,6 @@ mod tests {
                     let found = map.range((Included(key.clone().into()), Unbounded));
                     let expected = model.range(key.clone()..).map(|(key, it)| (&key[..], it.as_deref()));
                     assert!(found.map(|(key, value)| (&key[..], value)).eq(expected));
-                }
-                5..15 => {
-                    let expected = model.iter().map(|(key, it)| (&key[..], it.as_deref()));
-                    assert!(map.sorted().into_iter().eq(expected));
                 }
                 _ => {
                     let value = (rng.below(5) > 0).then(|| vec![step as u8; rng.below(60) as usize]);
@@ -309,7 +326,7 @@ mod tests {
     fn values_that_grow_leave_no_more_behind_than_they_hold() {
         let mut map = ByteMap::new();
         for len in 0..1_000 {
-            [b"a", b"b"].into_iter().for_each(|key| map.insert(key, Some(&vec![7; len]), ()));
+            [b"a", b"b"].into_iter().for_each(|key| _ = map.insert(key, Some(&vec![7; len]), ()));
             assert!(map.bytes.len() <= 2 * map.size(0));
         }
     }

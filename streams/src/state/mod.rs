@@ -2,9 +2,12 @@
 
 mod access;
 mod backend;
+mod batch;
 mod byte_map;
+mod cache;
 mod forks;
 mod layout;
+mod pending;
 mod store;
 mod typed;
 
@@ -13,11 +16,13 @@ use std::time::Duration;
 pub use self::access::{ReadOnly, Stores, Writable};
 pub(crate) use self::access::{Visit, read};
 pub(crate) use self::backend::Memory;
-pub use self::backend::{Backend, Entries, InMemory, KeyRange, Storage, Write, Writes};
+pub use self::backend::{Backend, Entries, InMemory, KeyRange, Storage};
+pub use self::batch::{Batch, Write};
 pub(crate) use self::byte_map::{ByteMap, Slot};
+pub(crate) use self::cache::Cached;
 pub use self::forks::Forks;
 pub(crate) use self::layout::Layout;
-pub(crate) use self::store::{Cached, Depth, Stamped, Store};
+pub(crate) use self::store::{Depth, Stamped, Store};
 pub use self::typed::{KeyValueStore, SessionStore, WindowStore};
 use crate::task::Task;
 use crate::topology::NodeId;

@@ -2,7 +2,8 @@
 //!
 //! A write passes three layers. The *cache* has writes that are not logged yet, *pending* those
 //! whose commit is still to come, and the *backend* the committed ones with their changelog offset.
-//! So a failed transaction or a crash never costs the local state.
+//! So a failed transaction or a crash never costs the local state. Open windows stay in *pending*
+//! after their commit, as far as the backend grants room.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,13 +13,12 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use ottla_client::ConsumerRecord;
 
-use super::{Backend, ByteMap, Entries, Forks, KeyRange, Layout, Slot};
+use super::cache::Cache;
+use super::pending::{self, Pending};
+use super::{Backend, Batch, Cached, Entries, Forks, KeyRange, Layout, Slot};
 use crate::serdes::take;
 use crate::{Error, Headers, RecordMetadata, Result, Serde};
 
-/// The memory that an entry takes besides its bytes.
-const CACHED_ENTRY_BYTES: usize = 128;
-const PENDING_ENTRY_BYTES: usize = 48;
 /// A commit of so many writes leaves expired windows out. No read finds those, but a picture of a
 /// small store shows them.
 const LARGE_COMMIT_WRITES: usize = 4_096;
@@ -28,10 +28,12 @@ const EXPIRED_BYTES_MAX: usize = 4 << 20;
 pub(crate) struct Store {
     pub layout: Layout,
     backend: Arc<dyn Backend>,
-    pending: ByteMap,
-    cache: ByteMap<(u64, Cached)>,
-    /// Numbers the cached writes, which are flushed in their order.
-    writes: u64,
+    /// Writes from the changelog. Nothing reads them before their commit, so they need no index.
+    restored: Batch,
+    pending: Pending,
+    /// All live windows after this time are in `pending`, so the backend is not asked for them.
+    kept_after: i64,
+    cache: Cache,
     /// The segments that have cached entries.
     cached_segments: BTreeSet<i64>,
     /// As of the pending writes.
@@ -46,14 +48,6 @@ pub(crate) struct Store {
 /// A value with its timestamp in front.
 #[derive(Clone, Copy)]
 pub(crate) struct Stamped<B = Bytes>(pub B);
-
-/// The context of the record that caused a cached write.
-#[derive(Clone)]
-pub(crate) struct Cached {
-    pub timestamp: i64,
-    pub headers: Headers,
-    pub metadata: Option<RecordMetadata>,
-}
 
 /// The newest layer that a read sees.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,9 +79,10 @@ impl Store {
         Self {
             layout,
             backend,
-            pending: ByteMap::new(),
-            cache: ByteMap::new(),
-            writes: 0,
+            restored: Batch::default(),
+            pending: Pending::new(),
+            kept_after: checkpoint.observed_time,
+            cache: Cache::new(),
             cached_segments: BTreeSet::new(),
             committed: checkpoint.clone(),
             checkpoint,
@@ -104,6 +99,7 @@ impl Store {
     pub fn fork(&self, forks: &mut Forks) -> Option<Self> {
         Some(Self {
             backend: forks.of(&self.backend)?,
+            restored: self.restored.clone(),
             pending: self.pending.clone(),
             cache: self.cache.clone(),
             cached_segments: self.cached_segments.clone(),
@@ -121,26 +117,28 @@ impl Store {
     }
 
     pub fn cache_bytes(&self) -> usize {
-        self.cache.size(CACHED_ENTRY_BYTES)
+        self.cache.size()
     }
 
     pub fn pending_bytes(&self) -> usize {
-        self.pending.size(PENDING_ENTRY_BYTES)
+        self.pending.size() + self.restored.size() + self.restored.len() * pending::ENTRY_BYTES
     }
 
     pub fn get(&self, key: &[u8], depth: Depth) -> Result<Option<Stamped<Cow<'_, [u8]>>>> {
         let time = self.layout.time(key);
+        let absent_after =
+            if depth >= Depth::Pending { self.kept_after } else { self.committed.observed_time };
         let value = if depth == Depth::Cache
-            && let Some(slot) = self.cache.find(key)
+            && let Some(value) = self.cache.get(key)
         {
-            self.cache.value(slot).map(Cow::from)
+            value.map(Cow::from)
         } else if time.is_some_and(|time| time < self.live_from()) {
             None
         } else if depth >= Depth::Pending
-            && let Some(slot) = self.pending.find(key)
+            && let Some(value) = self.pending.get(key)
         {
-            self.pending.value(slot).map(Cow::from)
-        } else if time.is_some_and(|time| time > self.committed.observed_time) {
+            value.map(Cow::from)
+        } else if time.is_some_and(|time| time > absent_after) {
             None
         } else {
             self.backend.get(key)?.map(|value| Cow::Owned(value.into()))
@@ -202,17 +200,19 @@ impl Store {
         self.layout.local_of(key, if has_duplicates { next } else { 0 }, local)
     }
 
-    pub fn cache(&mut self, key: &[u8], value: Option<Stamped<&[u8]>>, context: Cached) {
+    pub fn cache(
+        &mut self,
+        key: &[u8],
+        value: Option<Stamped<&[u8]>>,
+        context: Cached<&Headers, &RecordMetadata>,
+    ) {
         self.cached_segments.extend(self.layout.time(key).map(|time| self.layout.segment(time)));
-        self.writes += 1;
-        self.cache.insert(key, value.map(|value| value.0), (self.writes, context));
+        self.cache.insert(key, value.map(|value| value.0), context);
     }
 
     /// The cached keys, in the order of their last writes.
     pub fn cached_slots(&self) -> Vec<Slot> {
-        let mut slots: Vec<_> = self.cache.slots().map(|(slot, (number, _))| (*number, slot)).collect();
-        slots.sort_unstable_by_key(|(number, _)| *number);
-        slots.into_iter().map(|(_, slot)| slot).collect()
+        self.cache.slots()
     }
 
     /// Takes a write out of the cache. Its key and value are copied into `buffer`.
@@ -221,38 +221,35 @@ impl Store {
         slot: Slot,
         buffer: &'a mut Vec<u8>,
     ) -> Option<(&'a [u8], Option<Stamped<&'a [u8]>>, Cached)> {
-        let (_, context) = self.cache.remove(slot)?;
-        let (key, value) = (self.cache.key(slot), self.cache.value(slot));
-        buffer.clear();
-        buffer.extend_from_slice(key);
-        buffer.extend_from_slice(value.unwrap_or_default());
-        let (key, stamped) = buffer.split_at(key.len());
-        let value = value.map(|_| Stamped(stamped));
-        if self.cache.is_empty() {
-            self.cache.clear();
+        let (key, value, context) = self.cache.evict(slot, buffer)?;
+        if self.cache.size() == 0 {
             self.cached_segments.clear();
         }
-        Some((key, value, context))
+        Some((key, value.map(Stamped), context))
     }
 
-    /// A write that is on its way to the changelog, or comes from there.
+    /// A write that is on its way to the changelog.
     pub fn put(&mut self, key: &[u8], value: Option<Stamped<&[u8]>>) {
+        if self.observe(key, value.is_some()) {
+            self.pending.insert(key, value.map(|value| value.0));
+        }
+    }
+
+    /// Notes the time and the sequence in a key; false if its write changes no entry.
+    fn observe(&mut self, key: &[u8], has_value: bool) -> bool {
         if let (Layout::Window { has_duplicates: true, .. }, Some(sequence)) = (self.layout, key.last_chunk())
         {
             self.checkpoint.sequence = u32::from_be_bytes(*sequence);
-            if value.is_none() {
-                return;
+            if !has_value {
+                return false;
             }
         }
-        if let Some(time) = self.layout.time(key) {
-            self.checkpoint.observed_time = self.checkpoint.observed_time.max(time);
-            if time < self.live_from() {
-                return;
-            }
-        }
-        self.pending.insert(key, value.map(|value| value.0), ());
+        let Some(time) = self.layout.time(key) else { return true };
+        self.checkpoint.observed_time = self.checkpoint.observed_time.max(time);
+        time >= self.live_from()
     }
 
+    /// A write from the changelog. Reads see it after the next commit, which precedes any put.
     pub fn restore(&mut self, record: &ConsumerRecord) -> Result {
         let Some(key) = &record.key else { return Ok(()) };
         let value = record.value.as_deref();
@@ -262,28 +259,43 @@ impl Store {
         bytes.extend_from_slice(&record.timestamp.to_be_bytes());
         bytes.extend_from_slice(value.unwrap_or_default());
         let (key, stamped) = bytes.split_at(key_len);
-        self.put(key, value.map(|_| Stamped(stamped)));
+        if self.observe(key, value.is_some()) {
+            self.restored.push((key, value.map(|_| stamped)));
+        }
         self.buffer = bytes;
         Ok(())
     }
 
     /// The pending writes are in the changelog for good.
     pub fn commit(&mut self) -> Result {
-        if !self.pending.is_empty() || self.checkpoint != self.committed {
-            let mut writes = self.pending.sorted();
-            if writes.len() >= LARGE_COMMIT_WRITES {
-                let live_from = self.live_from();
-                writes.retain(|(key, _)| self.layout.time(key).is_none_or(|time| time >= live_from));
-            }
-            self.backend.write_sorted(&writes, self.checkpoint.bytes())?;
-            self.committed = self.checkpoint.clone();
-            self.delete_expired()?;
-            if self.checkpoint.offsets.is_empty() {
-                // No changelog would make up for a write that a crash loses.
-                self.backend.settle()?;
-            }
+        if self.pending_bytes() == 0 && self.checkpoint == self.committed {
+            // A store that rests gives its buffers back.
+            self.restored = Batch::default();
+            self.pending.shrink();
+            return Ok(());
         }
-        self.pending.clear();
+        let (layout, live_from) = (self.layout, self.live_from());
+        let is_live = |key: &[u8]| layout.time(key).is_none_or(|time| time >= live_from);
+        let is_restoring = !self.restored.is_empty();
+        // While a store is restored, one batch is about as large as the next.
+        let mut writes = std::mem::take(&mut self.restored);
+        self.restored.reserve(writes.len(), writes.size());
+        self.pending.add_to(&mut writes);
+        let room = if layout.retention_ms().is_none() || is_restoring { 0 } else { self.backend.room() };
+        if !self.pending.keep(room, is_live) {
+            self.pending.clear();
+            self.kept_after = self.checkpoint.observed_time;
+        }
+        if writes.len() >= LARGE_COMMIT_WRITES {
+            writes.retain(is_live);
+        }
+        self.backend.write(writes, self.checkpoint.bytes())?;
+        self.committed = self.checkpoint.clone();
+        self.delete_expired()?;
+        if self.checkpoint.offsets.is_empty() {
+            // No changelog would make up for a write that a crash loses.
+            self.backend.settle()?;
+        }
         Ok(())
     }
 
@@ -295,13 +307,13 @@ impl Store {
             while bytes < EXPIRED_BYTES_MAX
                 && let Some((key, _)) = expired.next().transpose()?
             {
-                bytes += PENDING_ENTRY_BYTES + key.len();
+                bytes += pending::ENTRY_BYTES + key.len();
                 keys.push(key);
             }
             drop(expired);
             if let Some(last) = keys.last() {
-                let deletions: Vec<_> = keys.iter().map(|key| (&key[..], None)).collect();
-                self.backend.write_sorted(&deletions, self.checkpoint.bytes())?;
+                let deletions = keys.iter().map(|key| (&key[..], None)).collect();
+                self.backend.write(deletions, self.checkpoint.bytes())?;
                 from = Excluded(last.clone());
             }
             if bytes < EXPIRED_BYTES_MAX {
@@ -397,7 +409,7 @@ mod tests {
         store.put(b"a", None);
         store.put(b"d", VALUE);
         store.checkpoint.offsets.insert(3, 4);
-        store.cache(b"b", VALUE, Cached { timestamp: 0, headers: Vec::new(), metadata: None });
+        store.cache(b"b", VALUE, Cached { timestamp: 0, headers: &Vec::new(), metadata: None });
         assert_eq!(keys(&store, Depth::Cache), ["b", "c", "d"]);
         assert_eq!(keys(&store, Depth::Pending), ["c", "d"]);
         let again = Store::open(Layout::KeyValue, backend)?;

@@ -1,18 +1,19 @@
 //! A write's way from a processor through the cache to the changelog.
 
-use bytes::Bytes;
-
-use super::{Outgoing, Route, Task};
+use super::{Outgoing, Output, Route, Task};
 use crate::state::{Cached, Depth, Layout, Stamped, Store};
 use crate::topology::StoreId;
 use crate::{Error, Headers, Record, Result, Serde};
 
 /// The longest key that every backend holds. A longer one must not reach the changelog.
 const KEY_BYTES_MAX: usize = 65_000;
+/// A flush gives its records in pieces of about so many, which stay in the processor's cache.
+const FLUSHED_RECORDS_MAX: usize = 1_024;
+const HAS_STORE: &str = "a task has the stores of its nodes";
 
 impl Task {
     pub fn store(&mut self, id: StoreId) -> &mut Store {
-        self.stores.get_mut(&id).expect("a task has the stores of its nodes")
+        self.stores.get_mut(&id).expect(HAS_STORE)
     }
 
     /// Writes a value with its timestamp; a null deletes.
@@ -49,16 +50,18 @@ impl Task {
             self.log(id, key, value, self.timestamp, headers);
             return Ok(());
         }
-        // Copies, since a slice would keep a whole fetch in memory.
-        let copy = Bytes::copy_from_slice;
-        let headers = headers.iter().map(|(name, value)| (copy(name), value.as_deref().map(copy))).collect();
-        let context = Cached { timestamp: self.timestamp, headers, metadata: self.metadata.clone() };
-        self.store(id).cache(key, value, context);
+        let context = Cached { timestamp: self.timestamp, headers, metadata: self.metadata.as_ref() };
+        self.stores.get_mut(&id).expect(HAS_STORE).cache(key, value, context);
         Ok(())
     }
 
     /// Empties the caches: tables forward their latest values, and changelogs get them.
-    pub fn flush(&mut self) -> Result {
+    ///
+    /// `take` is offered the output whenever much has gathered.
+    pub fn flush<E: From<Error>>(
+        &mut self,
+        mut take: impl FnMut(&mut Output) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut buffer = Vec::new();
         // A processor may write to a store that it shares with one upstream.
         while let Some(&id) = self.flush_order.iter().find(|id| self.stores[*id].cache_bytes() > 0) {
@@ -68,6 +71,9 @@ impl Task {
                 };
                 self.metadata = context.metadata.take();
                 self.release(id, key, value, context).map_err(|error| self.located(error))?;
+                if self.output.records().len() >= FLUSHED_RECORDS_MAX {
+                    take(&mut self.output)?;
+                }
             }
         }
         self.metadata = None;

@@ -1,0 +1,137 @@
+//! [`Batch`]: writes on their way to a backend, in one buffer.
+
+use std::ops::Range;
+
+/// A key and its value. `None` deletes the key.
+pub type Write<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Writes in the order in which they were made. Of those to one key the last counts.
+#[derive(Clone, Debug, Default)]
+pub struct Batch {
+    bytes: Vec<u8>,
+    places: Vec<Place>,
+}
+
+/// The value follows the key.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    start: usize,
+    value_start: usize,
+    end: usize,
+    has_value: bool,
+}
+
+impl Batch {
+    pub fn reserve(&mut self, writes: usize, bytes: usize) {
+        self.places.reserve(writes);
+        self.bytes.reserve(bytes);
+    }
+
+    pub fn len(&self) -> usize {
+        self.places.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
+    /// The bytes of all keys and values.
+    pub fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub fn push(&mut self, (key, value): Write<'_>) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value.unwrap_or_default());
+        let (value_start, end) = (start + key.len(), self.bytes.len());
+        self.places.push(Place { start, value_start, end, has_value: value.is_some() });
+    }
+
+    pub fn get(&self, index: usize) -> Write<'_> {
+        let place = self.places[index];
+        (&self.bytes[place.key()], place.has_value.then(|| &self.bytes[place.value_start..place.end]))
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = Write<'_>> {
+        (0..self.len()).map(|index| self.get(index))
+    }
+
+    pub fn retain(&mut self, keeps: impl Fn(&[u8]) -> bool) {
+        self.places.retain(|place| keeps(&self.bytes[place.key()]));
+    }
+
+    /// The indices of the writes that count, in the order of their keys.
+    pub fn order(&self) -> Vec<usize> {
+        // The bytes after the prefix that all keys share decide most comparisons, as numbers.
+        let shared = self.iter().map(|(key, _)| key).reduce(shared_prefix).map_or(0, <[u8]>::len);
+        let key = |index: usize| &self.bytes[self.places[index].key()][shared..];
+        let mut leads: Vec<_> = (0..self.len()).map(|index| (leading_numbers(key(index)), index)).collect();
+        leads.sort_unstable_by_key(|(lead, _)| *lead);
+        let mut order = Vec::with_capacity(leads.len());
+        for alike in leads.chunk_by_mut(|a, b| a.0 == b.0) {
+            alike.sort_unstable_by_key(|(_, index)| (key(*index), *index));
+            let lasts = alike.chunk_by(|a, b| key(a.1) == key(b.1)).filter_map(<[_]>::last);
+            order.extend(lasts.map(|(_, index)| index));
+        }
+        order
+    }
+}
+
+impl<'a> Extend<Write<'a>> for Batch {
+    fn extend<T: IntoIterator<Item = Write<'a>>>(&mut self, writes: T) {
+        writes.into_iter().for_each(|write| self.push(write));
+    }
+}
+
+impl<'a> FromIterator<Write<'a>> for Batch {
+    fn from_iter<T: IntoIterator<Item = Write<'a>>>(writes: T) -> Self {
+        let mut batch = Self::default();
+        batch.extend(writes);
+        batch
+    }
+}
+
+impl Place {
+    fn key(self) -> Range<usize> {
+        self.start..self.value_start
+    }
+}
+
+fn shared_prefix<'a>(a: &'a [u8], b: &'a [u8]) -> &'a [u8] {
+    if b.starts_with(a) { a } else { &a[..a.iter().zip(b).take_while(|(a, b)| a == b).count()] }
+}
+
+fn leading_numbers(key: &[u8]) -> (u64, u64) {
+    let (mut bytes, len) = ([0; 16], key.len().min(16));
+    bytes[..len].copy_from_slice(&key[..len]);
+    let number = u128::from_be_bytes(bytes);
+    ((number >> 64) as u64, number as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    #[test]
+    fn its_order_is_that_of_an_ordered_map() {
+        let mut rng = Rng::from_seed(1);
+        for count in 0..200 {
+            let (mut batch, mut model) = (Batch::default(), BTreeMap::new());
+            for step in 0..count {
+                // Keys that are empty, are prefixes of each other, or differ only late.
+                let mut key = vec![0; 9 * rng.below(4) as usize];
+                key.extend((0..rng.below(3)).map(|_| rng.below(3) as u8));
+                let value = (rng.below(5) > 0).then(|| vec![step; rng.below(4) as usize]);
+                batch.push((&key, value.as_deref()));
+                model.insert(key, value);
+            }
+            let expected = model.iter().map(|(key, value)| (&key[..], value.as_deref()));
+            assert!(batch.order().into_iter().map(|index| batch.get(index)).eq(expected));
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! [`Cache`]: the writes that are not logged yet.
+
+use std::num::NonZeroU32;
+
+use bytes::{Buf as _, Bytes};
+use ottla_protocol::Str;
+
+use super::{ByteMap, KeyRange, Slot};
+use crate::serdes::{put_sized, take_sized};
+use crate::{Headers, RecordMetadata};
+
+/// The memory that an entry takes besides its bytes.
+const ENTRY_BYTES: usize = 48;
+/// The input of a write that a punctuation has made.
+const NO_INPUT: u32 = u32::MAX;
+
+#[derive(Clone)]
+pub(super) struct Cache {
+    /// Each with the number of its last write. The context follows the value as bytes: those take
+    /// less memory, and keep no fetch alive.
+    entries: ByteMap<NonZeroU32>,
+    next_number: NonZeroU32,
+    /// The partitions that contexts name by their index.
+    inputs: Vec<(Str, i32)>,
+    /// A value with its context. It is kept for its memory.
+    buffer: Vec<u8>,
+}
+
+/// The context of the record that caused a cached write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cached<H = Headers, M = RecordMetadata> {
+    pub timestamp: i64,
+    pub headers: H,
+    pub metadata: Option<M>,
+}
+
+impl Cache {
+    pub fn new() -> Self {
+        Self { entries: ByteMap::new(), next_number: NonZeroU32::MIN, inputs: Vec::new(), buffer: Vec::new() }
+    }
+
+    pub fn size(&self) -> usize {
+        self.entries.size(ENTRY_BYTES)
+    }
+
+    /// `Some(None)` is a deletion.
+    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+        self.entries.find(key).map(|slot| sized(&mut self.entries.value(slot)?))
+    }
+
+    pub fn range(&self, range: KeyRange) -> impl Iterator<Item = (&Bytes, Option<&[u8]>)> {
+        self.entries.range(range).map(|(key, bytes)| (key, bytes.and_then(|mut bytes| sized(&mut bytes))))
+    }
+
+    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>, context: Cached<&Headers, &RecordMetadata>) {
+        let (input, offset) = context.metadata.map_or((NO_INPUT, 0), |it| (self.input(it), it.offset));
+        let bytes = &mut self.buffer;
+        bytes.clear();
+        put_sized(bytes, value);
+        bytes.extend_from_slice(&context.timestamp.to_be_bytes());
+        bytes.extend_from_slice(&input.to_be_bytes());
+        bytes.extend_from_slice(&offset.to_be_bytes());
+        for (name, value) in context.headers {
+            put_sized(bytes, Some(name));
+            put_sized(bytes, value.as_deref());
+        }
+        self.entries.insert(key, Some(bytes), self.next_number);
+        // A flush comes long before the numbers run out.
+        self.next_number = self.next_number.saturating_add(1);
+    }
+
+    fn input(&mut self, RecordMetadata { topic, partition, .. }: &RecordMetadata) -> u32 {
+        let known = self.inputs.iter().position(|it| it.1 == *partition && it.0 == *topic);
+        known.unwrap_or_else(|| {
+            self.inputs.push((topic.clone(), *partition));
+            self.inputs.len() - 1
+        }) as u32
+    }
+
+    /// In the order of their last writes.
+    pub fn slots(&self) -> Vec<Slot> {
+        let mut slots: Vec<_> = self.entries.slots().map(|(slot, number)| (*number, slot)).collect();
+        slots.sort_unstable_by_key(|(number, _)| *number);
+        slots.into_iter().map(|(_, slot)| slot).collect()
+    }
+
+    /// Takes a write out. Its key and value are copied into `buffer`.
+    pub fn evict<'a>(
+        &mut self,
+        slot: Slot,
+        buffer: &'a mut Vec<u8>,
+    ) -> Option<(&'a [u8], Option<&'a [u8]>, Cached)> {
+        self.entries.remove(slot)?;
+        buffer.clear();
+        buffer.extend_from_slice(self.entries.key(slot));
+        let key_len = buffer.len();
+        buffer.extend_from_slice(self.entries.value(slot)?);
+        let (key, mut rest) = buffer.split_at(key_len);
+        let (value, timestamp) = (sized(&mut rest), rest.get_i64());
+        let (input, offset) = (self.inputs.get(rest.get_u32() as usize).cloned(), rest.get_i64());
+        let metadata = input.map(|(topic, partition)| RecordMetadata { topic, partition, offset });
+        let mut headers = Headers::new();
+        while !rest.is_empty() {
+            let [name, value] = [(); 2].map(|()| sized(&mut rest).map(Bytes::copy_from_slice));
+            headers.push((name.unwrap_or_default(), value));
+        }
+        if self.entries.is_empty() {
+            self.entries.clear();
+            self.next_number = NonZeroU32::MIN;
+        }
+        Some((key, value, Cached { timestamp, headers, metadata }))
+    }
+}
+
+fn sized<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    take_sized(rest).expect("the cache has written these bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_come_out_with_their_contexts_in_the_order_of_the_last_ones() {
+        let place = |topic: &str| Some(RecordMetadata { topic: topic.into(), partition: 3, offset: 9 });
+        let headers = vec![("".into(), None), ("name".into(), Some("".into()))];
+        let writes: [(&[u8], Option<&[u8]>, Cached); 4] = [
+            (b"a", Some(b"old"), Cached { timestamp: 1, headers: Vec::new(), metadata: place("left") }),
+            (b"b", None, Cached { timestamp: 2, headers: Vec::new(), metadata: None }),
+            (b"", Some(b""), Cached { timestamp: 3, headers: Vec::new(), metadata: place("right") }),
+            (b"a", Some(b"new"), Cached { timestamp: 4, headers, metadata: place("left") }),
+        ];
+        let (mut cache, mut buffer) = (Cache::new(), Vec::new());
+        for (key, value, Cached { timestamp, headers, metadata }) in &writes {
+            cache.insert(key, *value, Cached { timestamp: *timestamp, headers, metadata: metadata.as_ref() });
+            assert_eq!(cache.get(key), Some(*value));
+        }
+        for (slot, write) in cache.slots().into_iter().zip(&writes[1..]) {
+            assert_eq!(cache.evict(slot, &mut buffer).as_ref(), Some(write));
+        }
+        assert_eq!(cache.size(), 0);
+    }
+}
