@@ -1,7 +1,7 @@
 //! Three instances on three simulated nodes, under every fault that the simulator draws.
 //!
-//! `OTTLA_STREAMS_SEEDS=FROM..TO` plays other seeds, on all cores; many want `--profile sim`. Every
-//! fourth seed runs at least once.
+//! `OTTLA_STREAMS_SEEDS=FROM..TO` plays other seeds, on all cores. With `--profile sim` one takes
+//! about 0.3 CPU-seconds. Every fourth seed runs at least once.
 
 mod application;
 mod process;
