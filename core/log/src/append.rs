@@ -126,6 +126,9 @@ impl<S: LogStore> Log<S> {
     /// above `leader_epoch`: the leader that wrote it is another one than was asked. Legacy
     /// messages become batches.
     ///
+    /// DeleteRecords may put a leader's log start inside a batch. An empty log that starts there
+    /// takes the whole batch, and keeps its start.
+    ///
     /// Errors: [`LogError::InvalidRecords`] for bytes that are no batches or whose checksum is
     /// wrong, [`LogError::UnexpectedOffset`] for offsets that go back.
     pub fn append_as_follower(
@@ -136,7 +139,28 @@ impl<S: LogStore> Log<S> {
         records: &[u8],
     ) -> Result<LogAppendInfo, LogError> {
         let converted = up_convert(records).map_err(|error| LogError::InvalidRecords(error.to_string()))?;
-        let records = converted.as_deref().unwrap_or(records);
+        let (records, start) = (converted.as_deref().unwrap_or(records), self.log_start_offset);
+        match self.append_batches(store, now, leader_epoch, records) {
+            Err(LogError::UnexpectedOffset { first_offset, log_end_offset })
+                if log_end_offset == start && (0..start).contains(&first_offset) =>
+            {
+                self.truncate_fully_and_start_at(store, now, first_offset)?;
+                let info = self.append_batches(store, now, leader_epoch, records)?;
+                self.set_high_watermark(start);
+                self.increment_log_start_offset(store, start)?;
+                Ok(info)
+            }
+            appended => appended,
+        }
+    }
+
+    fn append_batches(
+        &mut self,
+        store: &mut S,
+        now: Now,
+        leader_epoch: i32,
+        records: &[u8],
+    ) -> Result<LogAppendInfo, LogError> {
         let mut headers = Vec::new();
         let mut markers = Vec::new();
         let mut next_offset = self.log_end_offset;

@@ -61,6 +61,20 @@ fn holes_are_kept_and_going_back_is_refused() {
 }
 
 #[test]
+fn a_log_start_inside_a_batch_is_followed_and_copied() {
+    let (mut store, mut log) = fresh(LogConfig::default());
+    log.truncate_fully_and_start_at(&mut store, now(0), 7).unwrap();
+    log.append_as_follower(&mut store, now(0), i32::MAX, &[at(5, 3, 4), at(9, 3, 1)].concat()).unwrap();
+    assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (7, 7, 10));
+    assert_eq!(read_bases(&mut log, &mut store, 7, 1), [5]);
+
+    let mut copy = log.begin_copy(&mut store, now(0), format!("{DIR}-future")).unwrap();
+    while copy.copy(&mut store, now(0), &mut log, 1).unwrap() > 0 {}
+    assert_eq!((copy.log_start_offset(), copy.log_end_offset()), (7, 10));
+    assert_eq!(copy.leader_epochs(), log.leader_epochs());
+}
+
+#[test]
 fn a_cut_off_batch_is_ignored_and_a_broken_one_refused() {
     let (mut store, mut log) = fresh(LogConfig::default());
     let whole = [at(0, 0, 1), at(1, 0, 1)].concat();

@@ -2,6 +2,8 @@
 
 mod directories;
 mod errands;
+#[cfg(test)]
+mod fixture;
 mod moving;
 mod opening;
 mod passing_on;

@@ -102,7 +102,7 @@ impl<S: LogStore> Partition<S> {
 
     /// Commits the records that all in-sync replicas have, on disk if so configured. True if the
     /// high watermark advanced.
-    pub(super) fn commit(&mut self, cx: &mut Cx<'_, S, impl Told>) -> bool {
+    pub(crate) fn commit(&mut self, cx: &mut Cx<'_, S, impl Told>) -> bool {
         let log_end_offset = self.log.log_end_offset();
         let own_end_offset = if self.syncs_first { self.log.recovery_point() } else { log_end_offset };
         let committed = match &self.role {

@@ -182,14 +182,17 @@ impl<S: LogStore> Shard<S> {
             return;
         }
         let broker_epoch = self.broker_epoch();
-        let mut has_followers = false;
-        for partition in self.partitions.values_mut() {
+        let (mut has_followers, mut committed) = (false, Vec::new());
+        for (id, partition) in &mut self.partitions {
             if partition.leadership().is_some() {
                 has_followers = true;
                 partition.shrink_isr(cx, broker_epoch);
                 self.replicas.proposals.extend(partition.take_proposal());
+                // A follower that stalls on its way into the ISR stops counting without any event.
+                committed.extend(partition.commit(cx).then_some(*id));
             }
         }
+        committed.into_iter().for_each(|id| self.committed(cx, id));
         self.replicas.shrink_at = has_followers.then(|| now.plus_ms(self.config.replica_lag_time_max_ms / 2));
     }
 
@@ -510,4 +513,35 @@ impl<S: LogStore> Shard<S> {
 pub(super) fn address(image: &MetadataImage, broker: i32, listener: &str) -> Option<Target> {
     let endpoint = image.broker(broker)?.endpoint(listener)?;
     Some(Target { host: endpoint.host.clone(), port: endpoint.port })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixture::{PARTITION, produce, with_shard};
+    use super::*;
+
+    #[test]
+    fn a_follower_that_stalls_outside_the_isr_holds_no_record_back_for_ever() {
+        with_shard(&[1, 2], |shard, cx| {
+            // It is always one record behind, so it counts as caught up but does not join.
+            for fetch_offset in 0..2 {
+                let part = WatchPart {
+                    index: 0,
+                    partition: PARTITION,
+                    fetch_offset,
+                    current_leader_epoch: 0,
+                    last_fetched_epoch: -1,
+                    log_start_offset: 0,
+                    max_bytes: 1,
+                };
+                let partition = shard.partitions.get_mut(&PARTITION).unwrap();
+                partition.follower_fetched(cx, &part, Replica { broker: 2, broker_epoch: 0 }, 0).unwrap();
+                produce(shard, cx);
+            }
+            assert_eq!(shard.partitions.get(&PARTITION).unwrap().high_watermark(), 2);
+            cx.now.monotonic = Instant(0).plus_ms(2 * shard.config.replica_lag_time_max_ms);
+            shard.shrink_isrs(cx);
+            assert_eq!(shard.partitions.get(&PARTITION).unwrap().high_watermark(), 3);
+        });
+    }
 }

@@ -415,29 +415,11 @@ fn for_clients(error: ApiError) -> ApiError {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use ottla_base::rng::Rng;
-    use ottla_base::time::Now;
-    use ottla_base::trace::Traces;
-    use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
     use ottla_log::sim_disk::{SimDisk, Trouble};
-    use ottla_protocol::Uuid;
-    use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 
+    use super::super::fixture::{PARTITION, token, with_shard};
     use super::*;
-    use crate::broker::log_dirs::LogDirs;
-    use crate::config::BrokerConfig;
-    use crate::machine::{Effects, Machine as _};
     use crate::metadata::group_configs::ShareOffsetReset;
-    use crate::metadata::{MetadataImage, Published};
-    use crate::partition::api::{DataRequest, ProducePart};
-
-    const PARTITION: TopicIdPartition = TopicIdPartition { topic_id: Uuid([7; 16]), partition: 0 };
-
-    fn token() -> Token {
-        Token { connection: ConnectionId(1), request: 1 }
-    }
 
     fn key() -> ShareKey {
         ShareKey { partition: PARTITION, group: "g".into() }
@@ -445,49 +427,6 @@ mod tests {
 
     fn member() -> ShareMember {
         ShareMember { group: "g".into(), id: "m".into() }
-    }
-
-    /// A shard that leads a partition of one record.
-    fn with_shard(test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
-        let config = Arc::new(BrokerConfig {
-            node_id: 1,
-            ottla_shards: 1,
-            log_dirs: vec!["data".to_owned()],
-            ottla_log_reserve_bytes: 0,
-            ..BrokerConfig::default()
-        });
-        let (mut image, topic_id) = (MetadataImage::default(), PARTITION.topic_id);
-        image.replay(&TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
-        let record = PartitionRecord {
-            partition_id: 0,
-            topic_id,
-            replicas: vec![1],
-            isr: vec![1],
-            leader: 1,
-            leader_epoch: 0,
-            ..PartitionRecord::default()
-        };
-        image.replay(&record.into()).unwrap();
-        let (mut disk, compressors) = (SimDisk::with_directory("data"), Compressors::default());
-        let (mut effects, mut traces) = (Effects::default(), Traces::default());
-        let mut cx: Cx<'_, SimDisk> = Cx {
-            now: Now::default(),
-            store: &mut disk,
-            compressors: &compressors,
-            effects: &mut effects,
-            traces: &mut traces,
-        };
-        let checkpoints = Arc::new(LogDirs::open(&mut cx, &config).unwrap().1);
-        let mut shard: Shard<SimDisk> =
-            Shard::new(ShardId(0), 1, config, Some(checkpoints), Instant(0), Rng::from_seed(1));
-        shard.handle(&mut cx, ShardEvent::Metadata(Published::first(image, 1, 1, 0)));
-        let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(0, None, Some(b"job".as_slice()), &[]);
-        let parts = vec![ProducePart { index: 0, partition: PARTITION, records: batch.build(&compressors) }];
-        let request =
-            DataRequest::Produce { version: 9, acks: -1, timeout_ms: 30_000, may_pass_on: true, parts };
-        shard.handle(&mut cx, ShardEvent::Data { token: token(), request });
-        test(&mut shard, &mut cx);
     }
 
     fn fetch(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>, config: ShareGroupConfig) {
@@ -535,7 +474,7 @@ mod tests {
 
     #[test]
     fn a_renewal_lasts_as_long_as_the_settings_say_now() {
-        with_shard(|shard, cx| {
+        with_shard(&[1], |shard, cx| {
             let earlier =
                 ShareGroupConfig { record_lock_duration_ms: 15_000, ..without_members(0, true).config };
             fetch(shard, cx, earlier);
@@ -550,7 +489,7 @@ mod tests {
 
     #[test]
     fn the_log_is_not_searched_for_a_start_offset_that_is_stored() {
-        with_shard(|shard, cx| {
+        with_shard(&[1], |shard, cx| {
             let auto_offset_reset = ShareOffsetReset::ByDuration(0);
             fetch(shard, cx, ShareGroupConfig { auto_offset_reset, ..without_members(0, true).config });
             cx.store.trouble(0, Some(Trouble::Dead));

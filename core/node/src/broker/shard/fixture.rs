@@ -1,0 +1,78 @@
+//! A shard for tests, with the context that it is called in.
+
+use std::sync::Arc;
+
+use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_base::trace::Traces;
+use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
+use ottla_log::sim_disk::SimDisk;
+use ottla_protocol::Uuid;
+use ottla_protocol::records::metadata::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+
+use super::Shard;
+use crate::broker::ShardEvent;
+use crate::broker::log_dirs::LogDirs;
+use crate::config::BrokerConfig;
+use crate::coordinator::Token;
+use crate::machine::{Cx, Effects, Machine as _};
+use crate::metadata::{MetadataImage, Published};
+use crate::partition::api::{DataRequest, ProducePart};
+
+pub const PARTITION: TopicIdPartition = TopicIdPartition { topic_id: Uuid([7; 16]), partition: 0 };
+
+pub fn token() -> Token {
+    Token { connection: ConnectionId(1), request: 1 }
+}
+
+/// The shard of broker 1 leads a partition of one record. No other of the `replicas` is in sync.
+pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
+    let config = Arc::new(BrokerConfig {
+        node_id: 1,
+        ottla_shards: 1,
+        log_dirs: vec!["data".to_owned()],
+        ottla_log_reserve_bytes: 0,
+        ..BrokerConfig::default()
+    });
+    let (mut image, topic_id) = (MetadataImage::default(), PARTITION.topic_id);
+    for &broker_id in replicas.iter().filter(|id| **id != 1) {
+        image
+            .replay(&RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() }.into())
+            .unwrap();
+    }
+    image.replay(&TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
+    let record = PartitionRecord {
+        partition_id: 0,
+        topic_id,
+        replicas: replicas.to_vec(),
+        isr: vec![1],
+        leader: 1,
+        leader_epoch: 0,
+        ..PartitionRecord::default()
+    };
+    image.replay(&record.into()).unwrap();
+    let (mut disk, compressors) = (SimDisk::with_directory("data"), Compressors::default());
+    let (mut effects, mut traces) = (Effects::default(), Traces::default());
+    let mut cx: Cx<'_, SimDisk> = Cx {
+        now: Now::default(),
+        store: &mut disk,
+        compressors: &compressors,
+        effects: &mut effects,
+        traces: &mut traces,
+    };
+    let checkpoints = Arc::new(LogDirs::open(&mut cx, &config).unwrap().1);
+    let mut shard = Shard::new(ShardId(0), 1, config, Some(checkpoints), Instant(0), Rng::from_seed(1));
+    shard.handle(&mut cx, ShardEvent::Metadata(Published::first(image, 1, 1, 0)));
+    produce(&mut shard, &mut cx);
+    test(&mut shard, &mut cx);
+}
+
+/// One record.
+pub fn produce(shard: &mut Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) {
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(0, None, Some(b"job".as_slice()), &[]);
+    let parts = vec![ProducePart { index: 0, partition: PARTITION, records: batch.build(cx.compressors) }];
+    let request = DataRequest::Produce { version: 9, acks: -1, timeout_ms: 30_000, may_pass_on: true, parts };
+    shard.handle(cx, ShardEvent::Data { token: token(), request });
+}
