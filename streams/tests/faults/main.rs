@@ -24,6 +24,12 @@ fn the_output_is_that_of_an_undisturbed_run() {
     play_all((from.parse().unwrap()..to.parse().unwrap()).collect());
 }
 
+/// A follower came back to a repartition topic that was purged up to the middle of a batch.
+#[test]
+fn seeds_that_once_found_something() {
+    play_all(vec![663]);
+}
+
 /// Goes on after a seed that fails, and names all such at the end.
 fn play_all(seeds: Vec<u64>) {
     let (mut faults, mut checked, mut failed) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
