@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_base::ids::grouped;
+use ottla_base::time::Instant;
 use ottla_protocol::messages::streams_group_heartbeat_request::{Endpoint, KeyValue, TaskIds, TaskOffset};
 use ottla_protocol::messages::streams_group_heartbeat_response::{
     EndpointToPartitions, TaskIds as AssignedIds,
@@ -23,6 +24,9 @@ const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 const SHUTDOWN_APPLICATION: i8 = 4;
 /// The longest pause of a member that waits for tasks, or warms some up.
 const WAITING_INTERVAL_MS: i32 = 500;
+/// An answered heartbeat vouches for so many intervals. Members are not told their session's
+/// timeout; by default it is nine.
+const LEASE_INTERVALS: i64 = 3;
 /// Asks Ottla's coordinator for warm-up tasks. Apache Kafka's only keeps the tag.
 const ACCEPTABLE_LAG_TAG: &str = "ottla.acceptable.recovery.lag";
 
@@ -50,6 +54,9 @@ pub(super) struct Member {
     /// The tasks in the last heartbeat.
     reported: Tasks,
     ask: Ask,
+    /// When the last heartbeat left, and until when its answer vouches for the tasks.
+    asked_at: Instant,
+    lease_end: Instant,
     obstacle: Obstacle,
     pub endpoints: Vec<EndpointToPartitions>,
     endpoints_epoch: i32,
@@ -89,6 +96,11 @@ impl Member {
         self.course == Course::Left
     }
 
+    /// False once the group may have given its tasks away unnoticed.
+    pub fn has_lease(&self, now: Instant) -> bool {
+        now < self.lease_end
+    }
+
     pub fn is_content(&self, owned: &Tasks) -> bool {
         self.course == Course::Stay && self.obstacle.0.is_none() && self.target == *owned
     }
@@ -111,7 +123,7 @@ impl Member {
         match self.course {
             Course::Leave if !is_active => return Ok(self.say_goodbye(admin)?),
             Course::Join if !is_active => self.epoch = JOIN_EPOCH,
-            Course::Join | Course::Leave if !self.ask.is_under_way() => return Ok(()),
+            Course::Join if !self.ask.is_under_way() => return Ok(()),
             _ => {}
         }
         // A task that is about to start counts as held, or the group could give it away meanwhile.
@@ -123,7 +135,11 @@ impl Member {
         if held != self.reported && !ask.is_under_way() {
             (ask.not_before, self.reported) = (admin.now, held);
         }
-        let answer = admin.poll_group(&mut ask, 0, |group_id| self.heartbeat(plan, group_id, progress))?;
+        let now = admin.now;
+        let answer = admin.poll_group(&mut ask, 0, |group_id| {
+            self.asked_at = now;
+            self.heartbeat(plan, group_id, progress)
+        })?;
         self.ask = ask;
         let Some(answer) = answer else { return Ok(()) };
         let error = ErrorCode::of(answer.error_code);
@@ -234,7 +250,10 @@ impl Member {
         events: &mut Vec<Event>,
     ) -> Result {
         (self.epoch, self.reports_offsets) = (answer.member_epoch, answer.task_offset_interval_ms > 0);
+        let interval_ms = i64::from(answer.heartbeat_interval_ms.max(WAITING_INTERVAL_MS));
+        self.lease_end = self.asked_at.plus_ms(LEASE_INTERVALS * interval_ms);
         if self.course == Course::Leave {
+            self.ask.not_before = admin.now.plus_ms(interval_ms);
             return Ok(());
         }
         let statuses = answer.status.as_deref().unwrap_or_default();

@@ -160,7 +160,7 @@ impl StreamThread {
 
     fn work(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
         self.admin.tick(self.now.monotonic, &mut self.events);
-        self.writer.tick(self.now, compressors, &mut self.events)?;
+        self.write(compressors)?;
         self.advance_commit()?;
         let owned = self.tasks();
         let progress = || self.tasks.values().filter_map(|it| it.progress(&self.restorer)).collect();
@@ -174,7 +174,19 @@ impl StreamThread {
             self.process(compressors)?;
         }
         self.maybe_commit()?;
-        self.writer.tick(self.now, compressors, &mut self.events)
+        self.write(compressors)
+    }
+
+    fn write(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
+        if self.may_be_zombie() { Ok(()) } else { self.writer.tick(self.now, compressors, &mut self.events) }
+    }
+
+    /// Without transactions no broker refuses a thread that was replaced while it stood still. Its
+    /// old values would overwrite its successor's in the changelogs, so it waits for the group.
+    fn may_be_zombie(&self) -> bool {
+        !self.plan.settings.is_exactly_once
+            && !self.member.has_lease(self.now.monotonic)
+            && self.running().next().is_some()
     }
 
     /// Returns to the last commit. The new producer aborts the old one's transaction, or learns of

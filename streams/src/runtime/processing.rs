@@ -40,7 +40,7 @@ impl Pace {
 
 impl StreamThread {
     pub(super) fn process(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
-        if !self.commit.is_idle() || self.is_revoking() || !self.writer.has_room() {
+        if !self.commit.is_idle() || self.is_revoking() || !self.writer.has_room() || self.may_be_zombie() {
             return Ok(());
         }
         match std::mem::take(&mut self.pace.has_backlog) {

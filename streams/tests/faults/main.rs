@@ -24,10 +24,11 @@ fn the_output_is_that_of_an_undisturbed_run() {
     play_all((from.parse().unwrap()..to.parse().unwrap()).collect());
 }
 
-/// A follower came back to a repartition topic that was purged up to the middle of a batch.
+/// 663: a follower came back to a repartition topic that was purged up to the middle of a batch.
+/// 2235: an instance that had stood still wrote old counts over its successor's.
 #[test]
 fn seeds_that_once_found_something() {
-    play_all(vec![663]);
+    play_all(vec![663, 2235]);
 }
 
 /// Goes on after a seed that fails, and names all such at the end.

@@ -193,18 +193,15 @@ const DEEP: &[Phase] = &[
     Phase {
         name: "streams",
         budget_s: 1_800,
-        about: "Streams: random topologies beside Java's, simulated faults, applications on both brokers, kills",
+        about: "Streams: random topologies beside Java's, applications on both brokers, kills",
         advice: "run `cargo test -p ottla-streams --test SUITE`; the head of its main.rs says how to play one seed",
         run: |given| {
             tools::kafka()?;
             tools::streams()?;
-            let range = |count: u64| {
-                let from = given.seed % 1_000_000_000;
-                format!("{from}..{}", from + if given.full { count } else { count / 10 })
-            };
-            suites(&["topologies", "faults", "applications"], given, |test| {
-                test.env("OTTLA_TEST_KAFKA", "live");
-                test.env("OTTLA_STREAMS_CASES", range(2_000)).env("OTTLA_STREAMS_SEEDS", range(200));
+            let from = given.seed % 1_000_000_000;
+            let cases = format!("{from}..{}", from + if given.full { 2_000 } else { 200 });
+            suites(&["topologies", "applications"], given, |test| {
+                test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_STREAMS_CASES", cases);
                 if given.full {
                     test.env("OTTLA_TEST_PEERS", "kafka,ottla").env("OTTLA_JEPSEN_SECONDS", "600");
                 }
@@ -361,7 +358,7 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "seeds",
-        budget_s: 9_000,
+        budget_s: 11_000,
         about: "thousands of drawn worlds of every kind under faults",
         advice: "run the command that the failing seed has printed; `cargo xtask sim --seeds N --from S` runs a part",
         run: sim::drawn,

@@ -29,6 +29,7 @@ const SEEDS: [(Option<&str>, u64); 9] = [
     (Some("--shares"), 5_000),
     (Some("--playground"), 1_000),
 ];
+const STREAMS_SEEDS: u64 = 10_000;
 /// Seeds whose hashes are compared with those of WebAssembly.
 const SEEDS_COMPARED: &str = "4";
 
@@ -51,7 +52,15 @@ pub fn drawn(given: &Given) -> Outcome {
         let arguments: Vec<&str> = world.into_iter().chain(["--from", &from, "--seeds", &seeds]).collect();
         outcome = outcome.and(start(FAST, &arguments, SIM_MAX));
     }
-    outcome
+    outcome.and(of_streams(given.seed))
+}
+
+/// The worlds of Streams are a test of that crate, which the simulator does not know.
+fn of_streams(from: u64) -> Outcome {
+    let mut test =
+        command(format!("cargo test --profile {FAST} --package ottla-streams --test faults").split(' '));
+    test.env("OTTLA_STREAMS_SEEDS", format!("{from}..{}", from.saturating_add(STREAMS_SEEDS)));
+    run(test, SIM_MAX)
 }
 
 fn start(profile: &str, arguments: &[&str], limit: Duration) -> Outcome {
