@@ -157,7 +157,6 @@ impl Member {
                 (self.reports_offsets, self.warm_ups) = (false, BTreeSet::new());
             }
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
-                self.rejoin();
                 return Err(Trouble::Setback(sentence));
             }
             error if error.is_retriable() => self.ask.was_lost |= !admin.is_accepted(error)?,
@@ -167,9 +166,10 @@ impl Member {
     }
 
     /// The stores stay until the new assignment is known.
-    fn rejoin(&mut self) {
+    pub fn rejoin(&mut self) {
         if self.course == Course::Stay {
-            self.course = Course::Join;
+            // The answer to a heartbeat on its way is not that to the join.
+            (self.course, self.ask) = (Course::Join, Ask::default());
             self.target.values_mut().for_each(|role| *role = Role::Standby);
         }
     }

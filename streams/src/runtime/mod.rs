@@ -190,8 +190,10 @@ impl StreamThread {
     }
 
     /// Returns to the last commit. The new producer aborts the old one's transaction, or learns of
-    /// its commit; either way the group's offsets and the changelogs say where to go on.
+    /// its commit; either way the group's offsets and the changelogs say where to go on. The
+    /// thread joins again first, so that it asks no coordinator that was replaced meanwhile.
     fn roll_back(&mut self) {
+        self.member.rejoin();
         self.writer.producer.session().network().close();
         self.effects = self.take_effects();
         self.writer.replace();

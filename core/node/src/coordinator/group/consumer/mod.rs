@@ -87,6 +87,7 @@ impl Draft {
         self.update_epoch(has_resubscribed);
         self.assign_partitions();
         let current = self.reconcile(&member_id, owned.as_ref(), has_resubscribed);
+        self.confirm_join(&member_id, request.member_epoch);
         self.extend_session(&member_id);
 
         // A client sends all fields after an error, when it may have missed its assignment.

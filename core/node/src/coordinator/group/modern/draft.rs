@@ -8,7 +8,10 @@ use ottla_base::trace::TraceEvent;
 use ottla_protocol::{ErrorCode, Str};
 
 use super::group::member_tombstones;
-use super::{Change, GroupEpoch, GroupKind, Member, MemberMetadata, ModernGroup, TargetEpoch, Units, digest};
+use super::{
+    Change, GroupEpoch, GroupKind, JOIN_EPOCH, Member, MemberMetadata, ModernGroup, TargetEpoch, Units,
+    digest,
+};
 use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::coordinator::group::classic_group::ClassicGroupState;
@@ -215,6 +218,16 @@ impl Draft {
         self.write(Change::Member(member_id.clone(), Some(Arc::new(metadata))));
         self.release_regex(&old.unwrap_or_default().regex);
         true
+    }
+
+    /// Has a join that changes nothing write its member again. Its answer then waits for a commit,
+    /// which a coordinator that was replaced unawares never sees; that one would go on to tell the
+    /// member old offsets.
+    pub fn confirm_join(&mut self, member_id: &Str, member_epoch: i32) {
+        if member_epoch == JOIN_EPOCH && self.records.is_empty() {
+            let metadata = self.group.members.get(member_id).map(|member| member.metadata.clone());
+            self.write(Change::Member(member_id.clone(), metadata));
+        }
     }
 
     /// Writes a member's tombstones and nothing else.

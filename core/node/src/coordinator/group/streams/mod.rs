@@ -105,6 +105,7 @@ impl Draft {
         self.update_epoch_to(facts, has_changed);
         self.assign_tasks();
         let current = self.reconcile(&member_id, owned.as_ref(), false);
+        self.confirm_join(&member_id, member_epoch);
         self.extend_session(&member_id);
 
         response.member_epoch = current.epoch;

@@ -55,6 +55,15 @@ fn a_session_ends_even_if_the_first_attempt_to_write_that_fails() {
 }
 
 #[test]
+fn a_member_joins_again_only_at_a_coordinator_that_can_write() {
+    let mut house = House::new().with_topic(1);
+    assert_eq!(house.beat("a", 0, &[]), Ok((2, vec![0])));
+    house.log.failure = Some(ErrorCode::NotLeaderOrFollower);
+    assert_eq!(house.beat("a", 0, &[]), Err(ErrorCode::NotCoordinator));
+    assert_eq!(house.beat("a", 0, &[]), Ok((2, vec![0])));
+}
+
+#[test]
 fn an_empty_group_goes_with_its_last_offset() {
     let mut house = revoking();
     let member = Member { member_id: "a".into(), generation_id: 2, ..Member::new() };
