@@ -24,8 +24,8 @@ const RECORDED: &[&str] = &[
     "topologies",
 ];
 
-/// The same tests, seeds and cases for every state of the sources. The last three are
-/// begun while the others run.
+/// The same tests, seeds and cases for every state of the sources. The last two are compiled
+/// while the others run.
 const GATE: &[Phase] = &[
     Phase {
         name: "fmt",
@@ -40,6 +40,13 @@ const GATE: &[Phase] = &[
         about: "cargo test in every package",
         advice: "run `cargo test -p PACKAGE NAME` for the test that failed",
         run: |given| cargo(&format!("test {WHOLE} --no-fail-fast"), given),
+    },
+    Phase {
+        name: "sim",
+        budget_s: 200,
+        about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
+        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
+        run: sim::fixed,
     },
     Phase {
         name: "recorded",
@@ -107,13 +114,6 @@ const GATE: &[Phase] = &[
             run(command(["node", "tests/browser/visit.mjs", &page]), given.limit)?;
             run(command(["node", "tests/browser/lessons.mjs", &page, "1"]), given.limit)
         },
-    },
-    Phase {
-        name: "sim",
-        budget_s: 200,
-        about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
-        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
-        run: sim::fixed,
     },
 ];
 
@@ -373,13 +373,12 @@ fn clippy() -> Command {
     clippy
 }
 
-/// Works for the last phases of [`GATE`], in the time that the others wait for a server or for one
-/// crate. Whatever fails here is told in its phase.
-fn work_ahead() {
+/// Compiles for the last phases of [`GATE`], in the time that the others wait for a server or for
+/// one crate. Whatever fails here fails again in its phase, and is told there.
+fn compile_ahead() {
     _ = quiet(clippy());
     _ = quiet(Quality::Tested.cargo("build --bins"));
     _ = quiet(Quality::Tested.cargo(&format!("test --no-run {IN_CHROMIUM}")));
-    _ = sim::play_fixed();
 }
 
 const IN_CHROMIUM: &str = "--test wasm --test page";
@@ -486,7 +485,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
     let passed = thread::scope(|scope| {
         let has_gate = GATE.iter().all(|phase| chosen.iter().any(|chosen| chosen.name == phase.name));
         if has_gate && tools::wasm_target().is_ok() {
-            scope.spawn(work_ahead);
+            scope.spawn(compile_ahead);
         }
         run_all(&chosen, &Given { limit: Duration::ZERO, full, record, seed })
     });

@@ -1,10 +1,7 @@
 //! Seeds of the simulator: the runner is an example of the tests package, with the planted bugs in
 //! it.
 
-use std::fs::{self, File};
-use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::phase::Given;
@@ -17,8 +14,7 @@ use crate::tools;
 const SHARED: &str = "dev";
 /// One of its own, ten times as fast: for many seeds.
 const FAST: &str = "sim";
-const SIM_MAX: Duration = Duration::from_secs(4 * 60 * 60);
-const FIXED_MAX: Duration = Duration::from_secs(30 * 60);
+const SIM_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// Seeds of a deep run: of a broker with its clients, of a cluster, of a log alone, of a quorum, of
 /// a ZooKeeper ensemble, and of a playground.
@@ -39,42 +35,22 @@ const SEEDS_COMPARED: &str = "4";
 
 /// `cargo xtask sim`: what it takes is told by `cargo xtask --help`.
 pub fn sim(arguments: &[&str]) -> Outcome {
-    let mut sim = runner(FAST)?;
-    sim.args(arguments);
-    run(sim, SIM_MAX)
+    start(FAST, arguments, SIM_MAX)
 }
 
 /// Fixed worlds, and every planted bug by its own seed.
-pub fn fixed(_: &Given) -> Outcome {
-    let outcome = play_fixed();
-    print!("{}", fs::read_to_string(fixed_log()).unwrap_or_default());
-    outcome.clone().map_err(Failure::new)
-}
-
-/// Plays them once, into a file: that may begin while other phases print.
-pub fn play_fixed() -> &'static Result<(), String> {
-    static OUTCOME: OnceLock<Result<(), String>> = OnceLock::new();
-    let play = || {
-        let log = File::create(fixed_log())?;
-        let mut sim = runner(SHARED)?;
-        sim.arg("--fixed").stdout(log.try_clone()?).stderr(log);
-        run(sim, FIXED_MAX)
-    };
-    OUTCOME.get_or_init(|| play().map_err(|failure| failure.to_string()))
-}
-
-fn fixed_log() -> PathBuf {
-    target().join("fixed-worlds.log")
+pub fn fixed(given: &Given) -> Outcome {
+    start(SHARED, &["--fixed"], given.limit)
 }
 
 /// Hunts the planted bugs, and draws seeds of every kind, whatever the kinds before have shown.
 pub fn drawn(given: &Given) -> Outcome {
     let from = given.seed.to_string();
-    let mut outcome = sim(&["--mutations"]);
+    let mut outcome = start(FAST, &["--mutations"], SIM_MAX);
     for (world, seeds) in SEEDS {
         let seeds = seeds.to_string();
         let arguments: Vec<&str> = world.into_iter().chain(["--from", &from, "--seeds", &seeds]).collect();
-        outcome = outcome.and(sim(&arguments));
+        outcome = outcome.and(start(FAST, &arguments, SIM_MAX));
     }
     outcome.and(of_streams(given.seed))
 }
@@ -85,6 +61,12 @@ fn of_streams(from: u64) -> Outcome {
         command(format!("cargo test --profile {FAST} --package ottla-streams --test faults").split(' '));
     test.env("OTTLA_STREAMS_SEEDS", format!("{from}..{}", from.saturating_add(STREAMS_SEEDS)));
     run(test, SIM_MAX)
+}
+
+fn start(profile: &str, arguments: &[&str], limit: Duration) -> Outcome {
+    let mut sim = runner(profile)?;
+    sim.args(arguments);
+    run(sim, limit)
 }
 
 fn runner(profile: &str) -> Outcome<Command> {
