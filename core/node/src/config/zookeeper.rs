@@ -85,11 +85,10 @@ impl Connection {
             found.map(|(_, setting)| setting.value.trim())
         };
         let connect = text("zookeeper.connect").filter(|_| text("process.roles").is_none())?;
-        let chroot = connect.split_once('/').map_or("", |(_, chroot)| chroot.trim_end_matches('/'));
         let numbers = ["node.id", "broker.id"].map(text);
         Some(Self {
             servers: servers(connect).into_iter().map(|(host, port)| (host.to_owned(), port)).collect(),
-            chroot: format!("/{chroot}"),
+            chroot: chroot(connect).unwrap_or("/").to_owned(),
             is_numbered: numbers.into_iter().flatten().any(|number| number != "-1"),
         })
     }
@@ -339,6 +338,12 @@ pub fn cluster_id(voters: &str) -> String {
 pub fn servers(connect: &str) -> Vec<(&str, u16)> {
     let addresses = connect.split('/').next().unwrap_or_default().split(',').map(str::trim);
     addresses.filter(|address| !address.is_empty()).map(address).collect()
+}
+
+/// Its chroot, without a slash at the end; `/` alone is none.
+pub fn chroot(connect: &str) -> Option<&str> {
+    let path = connect.get(connect.find('/')?..)?;
+    Some(path.trim_end_matches('/')).filter(|path| !path.is_empty())
 }
 
 fn address(text: &str) -> (&str, u16) {

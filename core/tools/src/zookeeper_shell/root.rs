@@ -1,5 +1,6 @@
 //! [`Root`]: the znode that a session sees as `/`, and the requests about paths below it.
 
+use ottla_node::config::zookeeper::chroot;
 use ottla_node::zookeeper::jute::Writer;
 use ottla_node::zookeeper::op;
 
@@ -11,8 +12,7 @@ pub struct Root(String);
 
 impl Root {
     pub fn of(connect: &str) -> Self {
-        let chroot = connect.find('/').map_or("", |at| &connect[at..]);
-        Self(chroot.trim_end_matches('/').to_owned())
+        Self(chroot(connect).unwrap_or_default().to_owned())
     }
 
     /// A path of the server's, as the session knows it.
