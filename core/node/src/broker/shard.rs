@@ -3,7 +3,7 @@
 mod directories;
 mod errands;
 #[cfg(test)]
-mod fixture;
+pub(super) mod fixture;
 mod moving;
 mod opening;
 mod passing_on;

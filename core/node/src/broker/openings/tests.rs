@@ -11,11 +11,11 @@ use ottla_base::trace::Traces;
 use ottla_log::MemoryStore;
 use ottla_log::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_log::sim_disk::{SimDisk, Trouble};
-use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use super::*;
 use crate::broker::log_dirs::{LogDirs, LogDirsEvent};
+use crate::broker::shard::fixture;
 use crate::broker::{ConnectionEvent, Message, Shard, ShardEvent};
 use crate::coordinator::Token;
 use crate::coordinator::group::{GroupRequest, GroupResponse};
@@ -23,7 +23,7 @@ use crate::machine::{Effect, Effects, Machine as _, SyncOutcome};
 use crate::metadata::{MetadataDelta, Published};
 use crate::partition::api::{DataRequest, DataResponse, Isolation, ListOffsetsPart, ProducePart};
 
-const TOPIC_ID: Uuid = Uuid([7; 16]);
+const TOPIC_ID: Uuid = fixture::PARTITION.topic_id;
 const PARTITIONS: i32 = 3;
 
 fn id(partition: i32) -> TopicIdPartition {
@@ -52,28 +52,7 @@ impl World {
 
 impl<S: LogStore> World<S> {
     fn on(store: S, topic: &str, partitions: i32) -> Self {
-        let config = Arc::new(BrokerConfig {
-            node_id: 1,
-            ottla_shards: 1,
-            log_dirs: vec!["data".to_owned()],
-            ottla_log_reserve_bytes: 0,
-            ..BrokerConfig::default()
-        });
-        let mut image = MetadataImage::default();
-        image.replay(&TopicRecord { name: topic.into(), topic_id: TOPIC_ID }.into()).unwrap();
-        for partition_id in 0..partitions {
-            let record = PartitionRecord {
-                partition_id,
-                topic_id: TOPIC_ID,
-                replicas: vec![1],
-                isr: vec![1],
-                leader: 1,
-                leader_epoch: 0,
-                ..PartitionRecord::default()
-            };
-            image.replay(&record.into()).unwrap();
-        }
-        let published = Published::first(image, 1, 1, 0);
+        let (config, published) = (fixture::config(), fixture::published(topic, partitions, &[1]));
         let shard =
             Shard::new(ShardId(0), 1, config.clone(), Some(Arc::default()), Instant(0), Rng::from_seed(1));
         let mut world = Self { config, published, store, shard, now: Now::default() };

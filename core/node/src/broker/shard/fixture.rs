@@ -26,32 +26,43 @@ pub fn token() -> Token {
     Token { connection: ConnectionId(1), request: 1 }
 }
 
-/// The shard of broker 1 leads a partition of one record. No other of the `replicas` is in sync.
-pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
-    let config = Arc::new(BrokerConfig {
+/// Broker 1, with one shard.
+pub fn config() -> Arc<BrokerConfig> {
+    Arc::new(BrokerConfig {
         node_id: 1,
         ottla_shards: 1,
         log_dirs: vec!["data".to_owned()],
         ottla_log_reserve_bytes: 0,
         ..BrokerConfig::default()
-    });
+    })
+}
+
+/// Broker 1 leads all partitions of a topic. No other of the `replicas` is in sync.
+pub fn published(topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
     let (mut image, topic_id) = (MetadataImage::default(), PARTITION.topic_id);
     for &broker_id in replicas.iter().filter(|id| **id != 1) {
-        image
-            .replay(&RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() }.into())
-            .unwrap();
+        let record = RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() };
+        image.replay(&record.into()).unwrap();
     }
-    image.replay(&TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
-    let record = PartitionRecord {
-        partition_id: 0,
-        topic_id,
-        replicas: replicas.to_vec(),
-        isr: vec![1],
-        leader: 1,
-        leader_epoch: 0,
-        ..PartitionRecord::default()
-    };
-    image.replay(&record.into()).unwrap();
+    image.replay(&TopicRecord { name: topic.into(), topic_id }.into()).unwrap();
+    for partition_id in 0..partitions {
+        let record = PartitionRecord {
+            partition_id,
+            topic_id,
+            replicas: replicas.to_vec(),
+            isr: vec![1],
+            leader: 1,
+            leader_epoch: 0,
+            ..PartitionRecord::default()
+        };
+        image.replay(&record.into()).unwrap();
+    }
+    Published::first(image, 1, 1, 0)
+}
+
+/// The shard leads a partition of one record.
+pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut Cx<'_, SimDisk>)) {
+    let config = config();
     let (mut disk, compressors) = (SimDisk::with_directory("data"), Compressors::default());
     let (mut effects, mut traces) = (Effects::default(), Traces::default());
     let mut cx: Cx<'_, SimDisk> = Cx {
@@ -63,7 +74,7 @@ pub fn with_shard(replicas: &[i32], test: impl FnOnce(&mut Shard<SimDisk>, &mut 
     };
     let checkpoints = Arc::new(LogDirs::open(&mut cx, &config).unwrap().1);
     let mut shard = Shard::new(ShardId(0), 1, config, Some(checkpoints), Instant(0), Rng::from_seed(1));
-    shard.handle(&mut cx, ShardEvent::Metadata(Published::first(image, 1, 1, 0)));
+    shard.handle(&mut cx, ShardEvent::Metadata(published("t", 1, replicas)));
     produce(&mut shard, &mut cx);
     test(&mut shard, &mut cx);
 }
