@@ -462,7 +462,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
             other => return Err(Failure::usage(format!("test: no option `{other}`"))),
         }
     }
-    // `--only sim --full` is the whole of the simulator and the fuzzers.
+    // `--only sim --full` has always meant the fuzzers and the drawn seeds too.
     if full && only.iter().any(|phase| phase.name == "sim") {
         only.extend([named(Some("fuzz"))?, named(Some("seeds"))?]);
     }
