@@ -13,6 +13,8 @@ use ottla_streams::{Bytes, Record, Result, StreamsConfig, TopologyTest};
 use ottla_tests::{program, recorded};
 
 const RECORDED: &str = "0..80";
+/// Outer joins with an unmatched record of time 0, which was emitted at another moment than Java's.
+const FOUND: [u64; 2] = [798_250_194, 798_250_984];
 const CASES_PER_JVM: usize = 250;
 const END: &str = "end\n";
 
@@ -20,7 +22,7 @@ const END: &str = "end\n";
 fn random_topologies_give_javas_records() {
     let range = std::env::var("OTTLA_STREAMS_CASES").unwrap_or_else(|_| RECORDED.to_owned());
     let (from, to) = range.split_once("..").expect("FROM..TO");
-    let seeds: Vec<u64> = (from.parse().unwrap()..to.parse().unwrap()).collect();
+    let seeds: Vec<u64> = (from.parse().unwrap()..to.parse().unwrap()).chain(FOUND).collect();
     let (mut differing, mut records) = (Vec::new(), 0);
     for seeds in seeds.chunks(CASES_PER_JVM) {
         let cases: Vec<String> = seeds.iter().map(|seed| cases::random(*seed)).collect();

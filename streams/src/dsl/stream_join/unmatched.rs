@@ -31,11 +31,11 @@ pub struct Slot {
 #[derive(Clone, Default)]
 struct List(Vec<Bytes>);
 
-/// Both begin at 0, since a restored store may hold any time.
+/// Nothing is known at first, since a restored store may hold any time.
 #[derive(Clone, Default)]
 struct Scans {
     /// The next scan waits for the window of this time to close.
-    awaited: i64,
+    awaited: Option<i64>,
     /// No slot is older, so a scan need not pass over deleted ones.
     oldest: i64,
 }
@@ -50,7 +50,8 @@ impl Unmatched {
         value: &impl Serde,
     ) -> Result {
         let scans: &mut Scans = task.notes(self.store);
-        (scans.awaited, scans.oldest) = (scans.awaited.min(timestamp), scans.oldest.min(timestamp));
+        scans.awaited = Some(scans.awaited.unwrap_or(timestamp).min(timestamp));
+        scans.oldest = scans.oldest.min(timestamp);
         let slot = Slot { timestamp, is_left, key: key.clone() };
         let (mut list, _) = task.reader(self.store).get::<List>(&slot)?.unwrap_or_default();
         list.0.push([&[u8::from(is_left)][..], &bytes_of(value)?].concat().into());
@@ -71,18 +72,17 @@ impl Unmatched {
             timestamp.saturating_add(self.windows.reach_ms(is_left)) >= stream_time - self.windows.grace_ms
         };
         let Scans { awaited, oldest } = *task.notes(self.store);
-        // The first scan of a task learns the times in its store.
-        if awaited > 0 && is_open(awaited, by_left) {
+        if awaited.is_some_and(|awaited| is_open(awaited, by_left)) {
             return Ok(Vec::new());
         }
-        let mut next = Scans { awaited: i64::MAX, oldest: i64::MAX };
+        let mut next = Scans { awaited: Some(i64::MAX), oldest: i64::MAX };
         let (mut closed, mut has_open) = (Vec::new(), [false; 2]);
         'scan: for entry in
             task.stores[&self.store].range((Included(bytes_of(&oldest)?), Unbounded), Depth::Pending)
         {
             let (key, list) = entry?;
             let slot: Slot = read(&key)?;
-            next.awaited = slot.timestamp;
+            next.awaited = Some(slot.timestamp);
             for value in read::<List>(list.value())?.0 {
                 if has_open == [true; 2] {
                     break 'scan;
