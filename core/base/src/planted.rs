@@ -128,6 +128,8 @@ pub enum Mutation {
     LeadsAgainBesideOthers,
     /// The controller takes every connection that fails for a broker that is gone.
     FailureTakenForRefusal,
+    /// A follower refuses the batch in which its leader's log starts.
+    BatchAcrossStartRefused,
     /// A broker takes up what the one before it was trusted with.
     ServedBeforeRegistered,
     /// A follower remembers no sequences of producers.
@@ -222,7 +224,7 @@ impl Mutation {
     ];
 
     /// Those that clusters show.
-    pub const CLUSTER: [Self; 15] = [
+    pub const CLUSTER: [Self; 16] = [
         Self::HighWatermarkTooEarly,
         Self::DivergenceNotAsked,
         Self::ServedBeyondHighWatermark,
@@ -238,6 +240,7 @@ impl Mutation {
         Self::CommitAcknowledgedAlone,
         Self::LeadsAgainBesideOthers,
         Self::FailureTakenForRefusal,
+        Self::BatchAcrossStartRefused,
     ];
 
     /// Those that share groups show.

@@ -142,7 +142,9 @@ impl<S: LogStore> Log<S> {
         let (records, start) = (converted.as_deref().unwrap_or(records), self.log_start_offset);
         match self.append_batches(store, now, leader_epoch, records) {
             Err(LogError::UnexpectedOffset { first_offset, log_end_offset })
-                if log_end_offset == start && (0..start).contains(&first_offset) =>
+                if log_end_offset == start
+                    && (0..start).contains(&first_offset)
+                    && !self.config.planted.is(Mutation::BatchAcrossStartRefused) =>
             {
                 self.truncate_fully_and_start_at(store, now, first_offset)?;
                 let info = self.append_batches(store, now, leader_epoch, records)?;

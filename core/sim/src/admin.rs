@@ -13,6 +13,9 @@ use ottla_protocol::messages::create_partitions_request::{CreatePartitionsReques
 use ottla_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -22,8 +25,8 @@ use ottla_protocol::messages::offset_delete_request::{
 };
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsResponse, CreatePartitionsResponse, CreateTopicsResponse, DeleteGroupsRequest,
-    DeleteGroupsResponse, DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersResponse,
-    OffsetCommitResponse, OffsetDeleteResponse,
+    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    ElectLeadersResponse, OffsetCommitResponse, OffsetDeleteResponse,
 };
 use ottla_protocol::{ErrorCode, Str};
 
@@ -34,6 +37,8 @@ pub const ABSENT: i64 = -1;
 
 /// How long the controller may take; without time it answers that there was none.
 const TIMEOUT_MS: i32 = 30_000;
+/// How long followers may take to delete records. Other chores wait meanwhile.
+const DELETION_TIMEOUT_MS: i32 = 500;
 
 /// What the ledger speaks of.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,6 +103,8 @@ pub enum Chore {
     Reassign(Str, i32, Vec<i32>),
     /// Have the first replica of a partition lead it.
     Elect(Str, i32),
+    /// Delete the records of a partition below an offset.
+    DeleteRecords(Str, i32, i64),
 }
 
 /// How an attempt at a chore ended.
@@ -145,7 +152,7 @@ impl Chore {
             Self::DeleteGroup(group) => {
                 (0..PARTITIONS).map(|partition| (Subject::Offset(group.clone(), partition), ABSENT)).collect()
             }
-            Self::Reassign(..) | Self::Elect(..) => Vec::new(),
+            Self::Reassign(..) | Self::Elect(..) | Self::DeleteRecords(..) => Vec::new(),
         }
     }
 
@@ -247,6 +254,16 @@ impl Chore {
                 };
                 session.send(now, to, (1, 2), request)
             }
+            Self::DeleteRecords(name, partition_index, offset) => {
+                let partition = DeleteRecordsPartition { partition_index: *partition_index, offset: *offset };
+                let topics = vec![DeleteRecordsTopic { name: name.clone(), partitions: vec![partition] }];
+                session.send(
+                    now,
+                    to,
+                    (0, 2),
+                    DeleteRecordsRequest { topics, timeout_ms: DELETION_TIMEOUT_MS },
+                )
+            }
         }
     }
 
@@ -308,6 +325,16 @@ impl Chore {
                     // It is down, or behind: then it does not lead.
                     ErrorCode::PreferredLeaderNotAvailable => (ErrorCode::None, ErrorCode::None),
                     code => (code, ErrorCode::ElectionNotNeeded),
+                }
+            }
+            Self::DeleteRecords(..) => {
+                let answer = reply.decode::<DeleteRecordsResponse>()?;
+                let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+                match read(partition.map(|partition| partition.error_code)) {
+                    // The leader has deleted them, and a follower is late.
+                    ErrorCode::RequestTimedOut => (ErrorCode::None, ErrorCode::None),
+                    // The high watermark of a new leader may be lower.
+                    code => (code, ErrorCode::OffsetOutOfRange),
                 }
             }
         };

@@ -445,6 +445,9 @@ impl Checkers {
                 for batch in batches(&bytes) {
                     let Ok(batch) = batch else { break };
                     let header = *batch.header();
+                    // The log may begin in the middle of a batch.
+                    let first = header.base_offset.max(next);
+                    let holds_start = next == stored.start && first == next && next < header.next_offset();
                     let follows = match stored.is_compacted {
                         true => header.base_offset >= next,
                         false => header.base_offset == next,
@@ -456,13 +459,11 @@ impl Checkers {
                         next = next.max(header.base_offset) + 1;
                         continue;
                     }
-                    let follows = follows || self.is_damaged(&name.topic, name.partition);
+                    let follows = follows || holds_start || self.is_damaged(&name.topic, name.partition);
                     let sound = !is_corrupt && follows;
                     self.check(Checker::LogsAreSound, sound, || {
                         format!("{name}: a batch from {} where {next} follows", header.base_offset)
                     });
-                    // The log may begin in the middle of a batch.
-                    let first = header.base_offset.max(next);
                     let (of_batch, of_log) =
                         (header.partition_leader_epoch, log.leader_epochs().epoch_for_offset(first));
                     let known = of_log == Some(of_batch) && of_batch <= leader_epoch;

@@ -97,7 +97,7 @@ pub fn is_registered(node: &Node<SimDisk>, published: &Published) -> bool {
     node.lifecycle.identity().is_registered(&published.image)
 }
 
-fn partitions(node: &Node<SimDisk>) -> impl Iterator<Item = &Partition<SimDisk>> {
+pub(super) fn partitions(node: &Node<SimDisk>) -> impl Iterator<Item = &Partition<SimDisk>> {
     node.shards.iter().flat_map(|shard| shard.partitions()).filter(|partition| partition.failure().is_none())
 }
 

@@ -8,7 +8,7 @@ use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_node::metadata::{MetadataVersion, Published};
 
-use super::checkers::{Promise, Promises, is_registered, newest, unwell};
+use super::checkers::{Promise, Promises, is_registered, newest, partitions, unwell};
 use super::disks::BadDisk;
 use super::nemesis::{Fault, pick};
 use super::nodes::Shape;
@@ -16,7 +16,9 @@ use super::protocols::{Protocols, check_owners};
 use crate::admin::Chore;
 use crate::checkers::{Checker, Checkers};
 use crate::clients::Clients;
-use crate::workload::{Client, GROUPS, KEYS, Order, PARTITIONS, ProducerKind, TOPICS, Task, is_compacted};
+use crate::workload::{
+    Client, GROUPS, KEYS, Order, PARTITIONS, ProducerKind, TOPICS, Task, is_compacted, is_shortened,
+};
 use crate::world::older_metadata_version;
 use crate::{Network, SimDisk, Tally, World, WorldConfig};
 
@@ -30,6 +32,8 @@ const WATCH_US: u64 = 100_000;
 const INSPECT_STEPS: u32 = 7;
 /// Of the topics so many, the first, are not compacted.
 const LOOSE_TOPICS: usize = 2;
+/// In one of so many runs the administrator deletes records. The others leave that to retention.
+const DELETING_RUNS: u64 = 5;
 /// How long the cluster may take until it has its topics, µs.
 const CREATION_US: u64 = 12_000_000;
 /// How long a node may take to stop while its cluster is well, µs.
@@ -193,7 +197,11 @@ impl Scenario {
             let index = rng.below(self.clients.member_count() as u64) as usize;
             self.clients.replace_member(&mut self.world, index);
         }
-        self.pass(rng.below(STEP_MAX_US));
+        let pause_us = rng.below(STEP_MAX_US);
+        if self.seed % DELETING_RUNS == 1 {
+            self.delete_records(&mut rng);
+        }
+        self.pass(pause_us);
         self.step += 1;
         if self.step.is_multiple_of(INSPECT_STEPS) {
             self.inspect();
@@ -248,6 +256,23 @@ impl Scenario {
             _ => return,
         };
         self.world.tell(self.clients.admin, Task::Do(chore));
+    }
+
+    /// An administrator moves a log start to any committed offset, often into a batch.
+    fn delete_records(&mut self, rng: &mut Rng) {
+        let nodes = self.world.hosts().filter_map(|(_, host)| host.node());
+        let leaders: Vec<_> = nodes
+            .flat_map(partitions)
+            .filter(|it| it.is_leader() && is_shortened(&it.name().topic))
+            .collect();
+        let Some(leader) = pick(rng, &leaders) else { return };
+        let (name, start) = (leader.name(), leader.log().log_start_offset());
+        let offset = start + rng.below(leader.high_watermark().abs_diff(start) + 1).cast_signed();
+        let chore = Chore::DeleteRecords(name.topic.clone(), name.partition, offset);
+        if self.clients.is_admin_idle(&self.world) {
+            self.note(format_args!("{chore:?}"));
+            self.world.tell(self.clients.admin, Task::Do(chore));
+        }
     }
 
     /// Lets time pass; nodes that are to start do, and everybody is looked at now and then.
