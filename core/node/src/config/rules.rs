@@ -166,6 +166,14 @@ mod tests {
     }
 
     #[test]
+    fn a_quoted_number_is_refused_with_the_way_out() {
+        for line in ["num.partitions=\"3\"", "num.partitions = '3' "] {
+            let said = start(line);
+            assert!(said.starts_with("server.properties:1: ") && said.ends_with("without quotes)"), "{said}");
+        }
+    }
+
+    #[test]
     fn what_no_listener_uses_is_spoken_of_and_starts() {
         for (properties, said) in [
             ("ssl.endpoint.identification.algorithm=", "no listener uses it"),
@@ -177,6 +185,7 @@ mod tests {
             ("log.message.timestamp.difference.max.ms=5", "log.message.timestamp.before.max.ms"),
             ("brokr.rack=a", "is broker.rack meant?"),
             ("log.dirs=/data   # big disk", "a comment needs a line of its own"),
+            ("log.dirs=\"/data\"", "the quotes are part of the value of log.dirs"),
         ] {
             let settings = file_settings("f", properties).unwrap();
             let resolved = BrokerConfig::resolve(settings, false).unwrap();

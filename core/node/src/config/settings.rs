@@ -148,13 +148,14 @@ impl Settings {
                 });
                 continue;
             }
+            let is_quoted = is_quoted(&setting.value) && !key.is_sensitive();
             if let Err(error) = check_one(key, name, &setting.value) {
-                errors.push(StartError {
-                    origin: Some(setting.origin.clone()),
-                    error,
-                    allowed: key.allowed(),
-                });
+                let allowed = key.allowed() + if is_quoted { ", without quotes" } else { "" };
+                errors.push(StartError { origin: Some(setting.origin.clone()), error, allowed });
                 continue;
+            }
+            if is_quoted {
+                notices.push(Notice::Quoted { name: name.clone(), origin: setting.origin.clone() });
             }
             if setting.value.contains(" #") && !key.is_sensitive() {
                 let (name, origin) = (name.clone(), setting.origin.clone());
@@ -269,6 +270,10 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
+fn is_quoted(value: &str) -> bool {
+    matches!(value.trim().as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\''])
+}
+
 /// All that is wrong, a line each.
 pub fn complaints(errors: &[StartError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
@@ -293,6 +298,11 @@ pub enum Notice {
         name: String,
         origin: Origin,
     },
+    /// The quotes around a value are part of it.
+    Quoted {
+        name: String,
+        origin: Origin,
+    },
     /// A key of before Kafka 4.0.
     Retired {
         name: String,
@@ -312,6 +322,9 @@ impl fmt::Display for Notice {
             }
             Notice::NoComment { name, origin } => {
                 write!(f, "{origin}: {name} has a # in its value: a comment needs a line of its own")
+            }
+            Notice::Quoted { name, origin } => {
+                write!(f, "{origin}: the quotes are part of the value of {name}: a value needs none")
             }
             Notice::Retired { name, origin, advice } => {
                 write!(f, "{origin}: {name} is a key of before Kafka 4.0: {advice}")
