@@ -4,6 +4,7 @@
 #
 # Nobody reaches it but the addresses in `clients`. The first start writes the authority's certificate and the
 # password of the user admin to the machine's console: the output `credentials` is the command that shows them.
+# Whoever may read consoles in the AWS account can run it, and so is a super user.
 
 terraform {
   required_version = ">= 1.5"
