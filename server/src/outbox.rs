@@ -49,7 +49,7 @@ pub struct TcpOutbox {
     /// Bytes that have left since the beginning.
     sent: AtomicU64,
     /// Chunks that a flush has dequeued but not yet sent. The thread that holds this lock writes;
-    /// others do not wait for it.
+    /// only the connection's own task waits for it.
     sending: Mutex<VecDeque<Chunk<Slice>>>,
     closing: AtomicBool,
     /// The socket is full, or a slice is cold, or it is to be closed: the connection's own task
@@ -132,7 +132,7 @@ impl TcpOutbox {
 
     /// Whether more than a little of what has not left is in memory, and not in a file.
     fn holds_memory(&self) -> bool {
-        let sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let sending = self.sending();
         let bytes = |chunk: &Chunk<Slice>| if let Chunk::Bytes(bytes) = chunk { bytes.len() } else { 0 };
         sending.iter().chain(self.queue().iter()).map(bytes).sum::<usize>() >= COUNTED_MIN
     }
@@ -158,8 +158,11 @@ impl TcpOutbox {
     /// peer gone.
     pub async fn drain(&self) -> bool {
         loop {
-            match self.try_flush() {
-                Flushed::All => return !self.closing.load(Ordering::Acquire),
+            // The caller shuts the socket down next, so the last frame must have left: one that was
+            // queued just before the close, or that another thread is still writing.
+            let is_closing = self.closing.load(Ordering::Acquire);
+            match self.flush_by(|| Some(self.sending())) {
+                Flushed::All => return !is_closing,
                 Flushed::Broken => return false,
                 Flushed::SocketFull => {
                     if self.writer.socket().writable().await.is_err() {
@@ -180,13 +183,17 @@ impl TcpOutbox {
 
     /// Sends what the socket takes now.
     pub fn try_flush(&self) -> Flushed {
+        self.flush_by(|| match self.sending.try_lock() {
+            Ok(sending) => Some(sending),
+            Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+            Err(TryLockError::WouldBlock) => None,
+        })
+    }
+
+    fn flush_by<'a>(&self, lock: impl Fn() -> Option<MutexGuard<'a, VecDeque<Chunk<Slice>>>>) -> Flushed {
         loop {
-            let mut sending = match self.sending.try_lock() {
-                Ok(sending) => sending,
-                Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-                // The lock's holder checks the queue again after releasing it.
-                Err(TryLockError::WouldBlock) => return Flushed::All,
-            };
+            // The lock's holder checks the queue again after releasing it.
+            let Some(mut sending) = lock() else { return Flushed::All };
             let flushed = self.send_all(&mut sending, false);
             drop(sending);
             if flushed != Flushed::All || self.queue().is_empty() {
@@ -198,8 +205,7 @@ impl TcpOutbox {
     /// As a flush, but the first slice has just been read in: it goes even if the cache has dropped
     /// it again.
     fn send_warmed(&self) -> Flushed {
-        let mut sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
-        self.send_all(&mut sending, true)
+        self.send_all(&mut self.sending(), true)
     }
 
     fn send_all(&self, sending: &mut VecDeque<Chunk<Slice>>, mut warmed: bool) -> Flushed {
@@ -328,11 +334,15 @@ impl TcpOutbox {
     }
 
     fn first_slice(&self) -> Option<Slice> {
-        let sending = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
+        let sending = self.sending();
         match sending.front() {
             Some(Chunk::Slice(slice)) => Some(slice.clone()),
             _ => None,
         }
+    }
+
+    fn sending(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
+        self.sending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<Chunk<Slice>>> {
@@ -401,3 +411,40 @@ pub fn body(frame: Frame<Slice>) -> io::Result<Bytes> {
 }
 
 const PREFIX_BYTES: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::transport::Transport;
+
+    #[tokio::test]
+    async fn the_last_answer_leaves_though_another_thread_is_writing_at_the_close() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let Transport { writer, .. } = Transport::plain(listener.accept().await.unwrap().0);
+        let dispatcher = Dispatcher::start(tokio::runtime::Handle::current()).unwrap();
+        let outbox = Arc::new(TcpOutbox::new(writer, dispatcher, Memory::new(-1)));
+        outbox.push(Frame { len: 4, chunks: vec![Chunk::Bytes(Bytes::from_static(b"last"))] });
+        outbox.close("it is over");
+
+        let (held, is_held) = std::sync::mpsc::channel();
+        let other = Arc::clone(&outbox);
+        std::thread::spawn(move || {
+            let _writing = other.sending();
+            held.send(()).unwrap();
+            std::thread::sleep(Duration::from_millis(100));
+        });
+        is_held.recv().unwrap();
+        assert!(!outbox.drain().await);
+        outbox.shut_down();
+
+        let mut received = Vec::new();
+        client.read_to_end(&mut received).await.unwrap();
+        assert_eq!(received, b"last");
+    }
+}
