@@ -21,6 +21,7 @@ mod topics;
 mod upgrade;
 
 use std::fs;
+use std::sync::Mutex;
 
 use ottla_tests::peer::cluster::{Cluster, Quorum};
 use ottla_tests::peer::{Kind, chosen};
@@ -36,8 +37,12 @@ const FAMILIES: &[(&str, fn(&mut Pair))] = &[
     ("quorum", quorum::play),
 ];
 
+/// A test runs up to six JVMs. Beside those of another test they miss their own time-outs.
+static MACHINE: Mutex<()> = Mutex::new(());
+
 #[test]
 fn tools_say_the_same() {
+    let _alone = MACHINE.lock();
     let only = std::env::var("OTTLA_TEST_FAMILY").ok();
     for kind in chosen() {
         let mut pair = Pair::start(kind, Quorum::Dynamic);
@@ -78,6 +83,7 @@ fn assert_alike(pair: Pair, kind: Kind) {
 /// its log from then on.
 #[test]
 fn a_static_quorum_is_upgraded() {
+    let _alone = MACHINE.lock();
     for kind in chosen() {
         let mut pair = Pair::start(kind, Quorum::Static);
         pair.settle();
@@ -90,6 +96,7 @@ fn a_static_quorum_is_upgraded() {
 /// ask.
 #[test]
 fn security_is_decided_alike() {
+    let _alone = MACHINE.lock();
     for kind in chosen() {
         let mut pair = Pair::start_secured(kind);
         pair.settle();

@@ -34,6 +34,8 @@ mod topics;
 mod transaction_histories;
 mod transactions;
 
+use std::sync::LazyLock;
+
 use ottla_protocol::ApiKey;
 use ottla_tests::peer::{Kind, Peer, chosen};
 use ottla_tests::recorded;
@@ -134,42 +136,35 @@ pub type Scenario = (&'static str, fn(&mut Session));
 /// Runs each scenario on both brokers, once for each version that one of `apis` has. What Apache
 /// Kafka says to it is recorded.
 fn family(name: &str, apis: &[ApiKey], scenarios: &[Scenario]) {
+    static SECOND_KAFKA: LazyLock<Peer> = LazyLock::new(|| Peer::start_shared(Kind::Kafka, &[]));
+    let versions = versions_of_both(advertised(Peer::shared(Kind::Ottla).address()), advertised_by_kafka());
+    for api in apis {
+        let range = versions.get(&api.key());
+        assert!(range.is_some(), "{api} is not advertised by both");
+        assert!(COMPARED.contains(api), "{api} is compared and not listed");
+    }
+    let levels = apis.iter().map(|api| versions[&api.key()].count()).max().unwrap_or(0);
+    let told = |peer: &Peer, (scenario, play): &Scenario, level| {
+        let prefix = format!("d-{name}-{}-{level}-", scenario.replace(' ', "-"));
+        let mut session = Session::open(peer.address(), &versions, level, &prefix);
+        play(&mut session);
+        let last_words = || format!("{scenario} at {level} ended {:?}:\n{}", peer.kind(), peer.last_words());
+        assert!(peer.runs(), "{}", last_words());
+        session.transcript.to_text()
+    };
+    let title = |(scenario, _): &Scenario, level: i16| format!("{scenario} {level}");
+    let levels = || scenarios.iter().flat_map(|scenario| (0..levels).map(move |level| (scenario, level)));
+    let asked = format!("{:?}", apis.iter().map(|api| versions[&api.key()]).collect::<Vec<_>>());
+    // Asked once: a second time it would find its topics and groups there.
+    let expected =
+        recorded::answer(recorded::KAFKA, &format!("differential/{name}"), &[asked.as_bytes()], || {
+            let reference = Peer::shared(Kind::Kafka);
+            let told =
+                |(scenario, level)| (title(scenario, level), told(reference, scenario, level).into_bytes());
+            levels().map(told).collect()
+        });
     for kind in chosen() {
-        let again;
-        let subject = match kind {
-            Kind::Ottla => Peer::shared(kind),
-            Kind::Kafka => {
-                again = Peer::start(Kind::Kafka, &[]);
-                &again
-            }
-        };
-        let versions = versions_of_both(advertised(subject.address()), advertised_by_kafka());
-        for api in apis {
-            let range = versions.get(&api.key());
-            assert!(range.is_some(), "{kind:?} does not advertise {api}");
-            assert!(COMPARED.contains(api), "{api} is compared and not listed");
-        }
-        let levels = apis.iter().map(|api| versions[&api.key()].count()).max().unwrap_or(0);
-        let told = |peer: &Peer, (scenario, play): &Scenario, level| {
-            let prefix = format!("d-{name}-{}-{level}-", scenario.replace(' ', "-"));
-            let mut session = Session::open(peer.address(), &versions, level, &prefix);
-            play(&mut session);
-            let last_words =
-                || format!("{scenario} at {level} ended {:?}:\n{}", peer.kind(), peer.last_words());
-            assert!(peer.runs(), "{}", last_words());
-            session.transcript.to_text()
-        };
-        let title = |(scenario, _): &Scenario, level: i16| format!("{scenario} {level}");
-        let levels = || scenarios.iter().flat_map(|scenario| (0..levels).map(move |level| (scenario, level)));
-        let asked = format!("{:?}", apis.iter().map(|api| versions[&api.key()]).collect::<Vec<_>>());
-        let expected =
-            recorded::answer(recorded::KAFKA, &format!("differential/{name}"), &[asked.as_bytes()], || {
-                let reference = Peer::shared(Kind::Kafka);
-                let told = |(scenario, level)| {
-                    (title(scenario, level), told(reference, scenario, level).into_bytes())
-                };
-                levels().map(told).collect()
-            });
+        let subject = if kind == Kind::Kafka { &SECOND_KAFKA } else { Peer::shared(kind) };
         let mut differences = compare::Differences::default();
         for (scenario, level) in levels() {
             let expected = expected.get(&title(scenario, level)).expect("every scenario is recorded");

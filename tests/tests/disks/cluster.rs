@@ -59,17 +59,18 @@ impl Bench {
         cluster.topics(&["--create", "--topic", TOPIC, "--replica-assignment", ASSIGNMENT]).ok();
         cluster.until_in_sync(TOPIC);
         let addresses: Vec<_> = (1..=NODES).map(|id| cluster.broker_address(id)).collect();
-        let is_lost = |partition: &i32| lost.join(format!("{TOPIC}-{partition}")).exists();
-        let (going, staying): (Vec<i32>, Vec<i32>) = (0..PARTITIONS).partition(is_lost);
-        assert!(going[0] < 2 && staying[0] < 2, "node 1 leads in both: {going:?} {staying:?}");
         let mut writer = Writer::new(&addresses);
         if kind == Kind::Kafka {
             // Its leaders wait for `replica.lag.time.max.ms` for a replica whose directory is gone.
             writer.patience = PATIENCE;
         }
-        let mut bench = Self { cluster, writer, place, lost, going, staying };
+        let mut bench = Self { cluster, writer, place, lost, going: Vec::new(), staying: Vec::new() };
+        // A new replica counts as in sync before its folder exists, but acknowledges nothing.
         bench.write(5);
-        bench
+        let is_lost = |partition: &i32| bench.lost.join(format!("{TOPIC}-{partition}")).exists();
+        let (going, staying): (Vec<i32>, Vec<i32>) = (0..PARTITIONS).partition(is_lost);
+        assert!(going[0] < 2 && staying[0] < 2, "node 1 leads in both: {going:?} {staying:?}");
+        Self { going, staying, ..bench }
     }
 
     fn write(&mut self, each: usize) {
