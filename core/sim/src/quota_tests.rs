@@ -8,7 +8,6 @@ use ottla_base::ids::ConnectionId;
 use ottla_base::planted::Planted;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
-use ottla_log::MemoryStore;
 use ottla_node::broker::QuotasEvent;
 use ottla_node::broker::{ConnectionEvent, Message, Peer, RequestContext};
 use ottla_node::config::BrokerConfig;
@@ -23,7 +22,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ApiKey, Bytes, Decoder, Encoder, Message as _, ResponseHeader, encode_request};
 
-use crate::Host;
+use crate::{Host, SimDisk};
 
 const LIMIT: f64 = 2_000.0;
 const REQUEST_BYTES_MAX: u64 = 8_000;
@@ -34,7 +33,7 @@ const FREE: std::ops::Range<u64> = 3..6;
 const ADMIN: ConnectionId = ConnectionId(9);
 
 struct World {
-    host: Host<MemoryStore>,
+    host: Host<SimDisk>,
     now: Instant,
     clients: BTreeMap<ConnectionId, Client>,
     mutes: usize,
@@ -49,7 +48,7 @@ struct Client {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let store = MemoryStore::new();
+        let store = SimDisk::with_directory("./data");
         let config =
             BrokerConfig { controller_listener_names: vec!["CONTROLLER".into()], ..BrokerConfig::default() };
         let host = Host::new(Arc::new(config), store, Planted::default());
@@ -97,7 +96,7 @@ impl World {
         self.send(ConnectionId(id), frame);
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect<MemoryStore>>) {
+    fn carry_out(&mut self, effects: Vec<Effect<SimDisk>>) {
         for effect in effects {
             match effect {
                 Effect::Sync { then, .. } => {
@@ -192,12 +191,7 @@ fn who_has_used_too_much_waits_and_nobody_else() {
 }
 
 /// How long the client is told to wait, and whether the connection is read on.
-fn told(
-    world: &World,
-    effects: &[Effect<MemoryStore>],
-    api: ApiKey,
-    context: &RequestContext,
-) -> (i32, bool) {
+fn told(world: &World, effects: &[Effect<SimDisk>], api: ApiKey, context: &RequestContext) -> (i32, bool) {
     let Some(Effect::Send { connection, frame }) =
         effects.iter().find(|effect| matches!(effect, Effect::Send { .. }))
     else {

@@ -10,7 +10,6 @@ use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, ConsumerRecord, Delivery, LinkEffect, MembershipConfig,
     Producer, ProducerConfig, ProducerRecord, SessionConfig, Target,
 };
-use ottla_log::MemoryStore;
 use ottla_log::record::Compressors;
 use ottla_node::config::{BrokerConfig, Origin, Setting};
 
@@ -63,7 +62,7 @@ impl Program for Client {
     }
 }
 
-type TestWorld = World<MemoryStore, Client>;
+type TestWorld = World<SimDisk, Client>;
 
 fn session() -> SessionConfig {
     let bootstrap = vec![Target { host: "localhost".into(), port: 9092 }];
@@ -72,7 +71,7 @@ fn session() -> SessionConfig {
 
 fn world(seed: u64) -> TestWorld {
     let mut world = World::new(WorldConfig { seed, ..WorldConfig::default() });
-    world.add_host(Arc::new(BrokerConfig::default()), MemoryStore::new()).unwrap();
+    world.add_host(Arc::new(BrokerConfig::default()), SimDisk::with_directory("./data")).unwrap();
     world
 }
 
@@ -165,13 +164,13 @@ fn what_is_produced_is_consumed_in_a_group_and_survives_a_crash() {
 fn left_by_a_power_loss(sync: &str, seed: u64) -> i64 {
     let setting = Setting { value: sync.to_owned(), origin: Origin::SingleNode };
     let config = BrokerConfig::resolve([("ottla.log.sync".to_owned(), setting)], true).unwrap().config;
-    let mut world: World<SimDisk, Client> = World::new(WorldConfig { seed, ..WorldConfig::default() });
+    let mut world: TestWorld = World::new(WorldConfig { seed, ..WorldConfig::default() });
     world.add_host(Arc::new(config), SimDisk::with_directory("./data")).unwrap();
     let config = ProducerConfig { session: session(), ..ProducerConfig::default() };
     let rng = world.rng().fork();
     let sender = world.spawn(Client::Producer(Box::new(Producer::new(config, rng)), Vec::new()));
     (0..20).for_each(|n| world.tell(sender, record(n.to_string())));
-    let delivered = |world: &World<SimDisk, Client>| match world.program(sender) {
+    let delivered = |world: &TestWorld| match world.program(sender) {
         Some(Client::Producer(_, deliveries)) => deliveries.len(),
         _ => 0,
     };

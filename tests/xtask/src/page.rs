@@ -66,6 +66,8 @@ impl Quality {
     pub fn cargo(self, words: &str) -> Command {
         let packages = "--target wasm32-unknown-unknown --package ottla-core --package ottla-web";
         let mut cargo = command(format!("cargo {words} {packages} --profile {}", self.profile()).split(' '));
+        // The page's tests play too few worlds to be worth an optimised simulator.
+        cargo.args(["--config", "profile.dev.package.ottla-sim.opt-level=0"]);
         cargo.env("CARGO_TARGET_DIR", self.target());
         cargo
     }

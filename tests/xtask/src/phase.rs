@@ -1,9 +1,11 @@
 //! A phase of the test command: a name, the time that it usually takes, and what it runs.
 
 use std::env;
+use std::fs::{self, File};
 use std::time::{Duration, Instant};
 
-use crate::shell::{Failure, Outcome};
+use crate::repository::target;
+use crate::shell::{Failure, Outcome, command};
 
 /// One row of the table that `cargo xtask test` prints.
 pub struct Phase {
@@ -45,38 +47,66 @@ struct Row {
     failure: Option<String>,
 }
 
-/// Runs the phases in order, all of them, and prints the table. True when every phase passed. Where
-/// `OTTLA_TEST_MINUTES` is set, that is all the time there is: what has none left fails, and the
-/// table says what took it.
-pub fn run_all(phases: &[&Phase], given: &Given) -> bool {
-    let minutes = env::var("OTTLA_TEST_MINUTES").ok().and_then(|minutes| minutes.parse().ok());
-    let all = minutes.map_or(Duration::MAX, |minutes: u64| Duration::from_secs(60 * minutes));
-    let begun = Instant::now();
-    let mut rows = Vec::new();
-    for (index, phase) in phases.iter().enumerate() {
-        println!("\n=== {} ({} of {}): {} ===", phase.name, index + 1, phases.len(), phase.about);
-        let started = Instant::now();
-        let limit = phase.limit().min(all.saturating_sub(begun.elapsed()));
-        let ended = match limit.is_zero() {
-            true => Err(Failure::new("no time was left for it")),
-            false => (phase.run)(&Given { limit, ..*given }),
-        };
-        let failure = ended.err().map(|failure| failure.advise(phase.advice).to_string());
-        if let Some(failure) = &failure {
-            println!("--- {} failed: {failure}", phase.name);
-        }
-        rows.push(Row {
-            name: phase.name,
-            seconds: started.elapsed().as_secs_f64(),
-            budget_s: phase.budget_s,
-            failure,
-        });
-    }
-    print_table(&rows);
-    rows.iter().all(|row| row.failure.is_none())
+/// Phases that have run, and what time is left for more.
+pub struct Run {
+    begun: Instant,
+    /// `OTTLA_TEST_MINUTES`. A phase that has none of them left fails, and the table says what took
+    /// them.
+    all: Duration,
+    given: Given,
+    rows: Vec<Row>,
+    has_failed_aside: bool,
 }
 
-fn print_table(rows: &[Row]) {
+impl Run {
+    pub fn new(given: Given) -> Self {
+        let minutes = env::var("OTTLA_TEST_MINUTES").ok().and_then(|minutes| minutes.parse().ok());
+        let all = minutes.map_or(Duration::MAX, |minutes: u64| Duration::from_secs(60 * minutes));
+        Self { begun: Instant::now(), all, given, rows: Vec::new(), has_failed_aside: false }
+    }
+
+    /// Runs all of them, whatever the ones before have shown.
+    pub fn in_order(&mut self, phases: &[&Phase]) {
+        for phase in phases {
+            println!("\n=== {}: {} ===", phase.name, phase.about);
+            let started = Instant::now();
+            let limit = phase.limit().min(self.all.saturating_sub(self.begun.elapsed()));
+            let ended = match limit.is_zero() {
+                true => Err(Failure::new("no time was left for it")),
+                false => (phase.run)(&Given { limit, ..self.given }),
+            };
+            let failure = ended.err().map(|failure| failure.advise(phase.advice).to_string());
+            if let Some(failure) = &failure {
+                println!("--- {} failed: {failure}", phase.name);
+            }
+            let seconds = started.elapsed().as_secs_f64();
+            self.rows.push(Row { name: phase.name, seconds, budget_s: phase.budget_s, failure });
+        }
+    }
+
+    /// Runs `aside` in a second process meanwhile, and then shows its output and its table.
+    pub fn side_by_side(&mut self, here: &[&Phase], aside: &[&Phase]) -> Outcome {
+        let path = target().join("aside.log");
+        let log = File::create(&path)?;
+        let names: Vec<&str> = aside.iter().map(|phase| phase.name).collect();
+        println!("{} run meanwhile, and write to {}", names.join(", "), path.display());
+        let mut second = command([env::current_exe()?]);
+        second.arg("test").args(names.iter().flat_map(|name| ["--only", name]));
+        let mut second = second.stdout(log.try_clone()?).stderr(log).spawn()?;
+        self.in_order(here);
+        self.has_failed_aside = !second.wait()?.success();
+        print!("{}", String::from_utf8_lossy(&fs::read(path)?));
+        Ok(())
+    }
+
+    /// Prints the table. True if every phase has passed.
+    pub fn finish(self) -> bool {
+        print_table(&self.rows, self.begun.elapsed());
+        !self.has_failed_aside && self.rows.iter().all(|row| row.failure.is_none())
+    }
+}
+
+fn print_table(rows: &[Row], took: Duration) {
     println!("\n{:<22} {:>8} {:>8}  result", "phase", "seconds", "budget");
     for row in rows {
         let result = match &row.failure {
@@ -86,9 +116,7 @@ fn print_table(rows: &[Row]) {
         };
         println!("{:<22} {:>8.1} {:>8}  {result}", row.name, row.seconds, row.budget_s);
     }
-    let seconds: f64 = rows.iter().map(|row| row.seconds).sum();
-    let budget: u64 = rows.iter().map(|row| row.budget_s).sum();
-    println!("{:<22} {seconds:>8.1} {budget:>8}", "all");
+    println!("{:<22} {:>8.1}", "all", took.as_secs_f64());
     for row in rows {
         if let Some(failure) = &row.failure {
             println!("\n{}: {failure}", row.name);

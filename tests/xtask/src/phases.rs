@@ -2,13 +2,12 @@
 //! `--full` runs besides.
 
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::page::Quality;
-use crate::phase::{Given, Phase, run_all};
+use crate::phase::{Given, Phase, Run};
 use crate::repository::{target, target_aside};
-use crate::shell::{Failure, Outcome, command, quiet, run};
+use crate::shell::{Failure, Outcome, command, run};
 use crate::{fuzz, page, pure, sim, tools};
 
 /// Suites that need no Java: what Apache Kafka answers them is recorded.
@@ -24,8 +23,12 @@ const RECORDED: &[&str] = &[
     "topologies",
 ];
 
-/// The same tests, seeds and cases for every state of the sources. The last two are compiled
-/// while the others run.
+/// The phases of [`GATE`] with a target folder of their own. They run beside the others, which
+/// often wait for one crate, one test or a server.
+const ASIDE: [&str; 2] = ["clippy", "visit"];
+
+/// The same tests, seeds and cases for every state of the sources. `sim` comes late because it
+/// keeps every core busy by itself.
 const GATE: &[Phase] = &[
     Phase {
         name: "fmt",
@@ -40,13 +43,6 @@ const GATE: &[Phase] = &[
         about: "cargo test in every package",
         advice: "run `cargo test -p PACKAGE NAME` for the test that failed",
         run: |given| cargo(&format!("test {WHOLE} --no-fail-fast"), given),
-    },
-    Phase {
-        name: "sim",
-        budget_s: 200,
-        about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
-        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
-        run: sim::fixed,
     },
     Phase {
         name: "recorded",
@@ -93,6 +89,13 @@ const GATE: &[Phase] = &[
             suites(&["applications"], given, |test| _ = test.args(["--", "examples::"]))?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
         },
+    },
+    Phase {
+        name: "sim",
+        budget_s: 200,
+        about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
+        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
+        run: sim::fixed,
     },
     Phase {
         name: "clippy",
@@ -295,13 +298,14 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "jepsen",
-        budget_s: 180,
-        about: "three nodes killed, hung, restarted and cut off under load, and the whole history checked; ten minutes of it with --full",
+        budget_s: 1_400,
+        about: "three nodes killed, hung, restarted and cut off under load, and the whole history checked; with --full ten minutes of it, and ten of transactions",
         advice: "run `OTTLA_JEPSEN_SEED=N cargo test -p ottla-tests --test jepsen -- --nocapture` with the seed that it printed; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {
             tools::debian(&[("ip", "iproute2")])?;
             tools::kafka()?;
-            live(&["jepsen"], given)
+            // The verdicts have figures that no test asserts.
+            suites(&["jepsen"], given, |test| _ = as_live(test, given).args(["--", "--nocapture"]))
         },
     },
     Phase {
@@ -373,19 +377,9 @@ fn clippy() -> Command {
     clippy
 }
 
-/// Compiles for the last phases of [`GATE`], in the time that the others wait for a server or for
-/// one crate. Whatever fails here fails again in its phase, and is told there.
-fn compile_ahead() {
-    _ = quiet(clippy());
-    _ = quiet(Quality::Tested.cargo("build --bins"));
-    _ = quiet(Quality::Tested.cargo(&format!("test --no-run {IN_CHROMIUM}")));
-}
-
-const IN_CHROMIUM: &str = "--test wasm --test page";
-
 /// The tests of `core` and of the page's components: wasm-bindgen's runner opens Chromium.
 fn in_chromium(hashes: &str, given: &Given) -> Outcome {
-    let mut test = Quality::Tested.cargo(&format!("test {IN_CHROMIUM}"));
+    let mut test = Quality::Tested.cargo("test --test wasm --test page");
     test.env("PATH", tools::path()).env("CHROMEDRIVER", "/usr/bin/chromedriver");
     test.env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUNNER", "wasm-bindgen-test-runner");
     test.env("WASM_BINDGEN_TEST_TIMEOUT", given.limit.as_secs().to_string());
@@ -417,18 +411,21 @@ fn suites(names: &[&str], given: &Given, more: impl FnOnce(&mut Command)) -> Out
 
 /// The same with Apache Kafka itself, and deeply if that is asked for.
 fn live(names: &[&str], given: &Given) -> Outcome {
-    suites(names, given, |test| {
-        test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_JEPSEN_SEED", given.seed.to_string());
-        if given.full {
-            test.env("OTTLA_TEST_PEERS", "kafka,ottla")
-                .env("OTTLA_CODEC_COUNT", "60")
-                .env("OTTLA_KILL9_ROUNDS", "100")
-                .env("OTTLA_TEST_ACL_SETS", "2000")
-                .env("OTTLA_TEST_STRANGERS", "5000")
-                .env("OTTLA_TEST_WRONG_LOGINS", "60000")
-                .env("OTTLA_JEPSEN_SECONDS", "600");
-        }
-    })
+    suites(names, given, |test| _ = as_live(test, given))
+}
+
+fn as_live<'a>(test: &'a mut Command, given: &Given) -> &'a mut Command {
+    test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_JEPSEN_SEED", given.seed.to_string());
+    if given.full {
+        test.env("OTTLA_TEST_PEERS", "kafka,ottla")
+            .env("OTTLA_CODEC_COUNT", "60")
+            .env("OTTLA_KILL9_ROUNDS", "100")
+            .env("OTTLA_TEST_ACL_SETS", "2000")
+            .env("OTTLA_TEST_STRANGERS", "5000")
+            .env("OTTLA_TEST_WRONG_LOGINS", "60000")
+            .env("OTTLA_JEPSEN_SECONDS", "600");
+    }
+    test
 }
 
 /// Runs Cargo with these words.
@@ -469,7 +466,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
     if record {
         only.push(named(Some("recorded"))?);
     }
-    let chosen = match from {
+    let mut chosen = match from {
         _ if !only.is_empty() => only,
         Some(first) => {
             let after = all().skip_while(|phase| phase.name != first.name);
@@ -482,14 +479,18 @@ pub fn test(arguments: &[&str]) -> Outcome {
     if full {
         println!("what is drawn is drawn from seed {seed}: `--seed {seed}` draws it again");
     }
-    let passed = thread::scope(|scope| {
-        let has_gate = GATE.iter().all(|phase| chosen.iter().any(|chosen| chosen.name == phase.name));
-        if has_gate && tools::wasm_target().is_ok() {
-            scope.spawn(compile_ahead);
-        }
-        run_all(&chosen, &Given { limit: Duration::ZERO, full, record, seed })
-    });
-    match passed {
+    let mut run = Run::new(Given { limit: Duration::ZERO, full, record, seed });
+    let is_among = |phase: &Phase, phases: &[&Phase]| phases.iter().any(|it| it.name == phase.name);
+    let gate: Vec<&Phase> = GATE.iter().collect();
+    if gate.iter().all(|phase| is_among(phase, &chosen)) {
+        chosen.retain(|phase| !is_among(phase, &gate));
+        let (aside, here): (Vec<_>, Vec<_>) = gate.iter().partition(|phase| ASIDE.contains(&phase.name));
+        // No compiler should run while rustup changes it. A failure is told by `visit`.
+        _ = tools::wasm_target();
+        run.side_by_side(&here, &aside)?;
+    }
+    run.in_order(&chosen);
+    match run.finish() {
         true => Ok(()),
         false => Err(Failure::new("a phase failed")
             .advise("read the phase's output above; `cargo xtask test --only PHASE` runs it again")),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::repository::root;
+use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, quiet, run};
 
 /// A registry may be slow, and a compiler on two cores is.
@@ -63,6 +63,9 @@ pub fn debian(needed: &[(&str, &str)]) -> Outcome {
         apt.env("DEBIAN_FRONTEND", "noninteractive");
         apt
     };
+    // Phases run side by side, and a second apt-get fails instead of waiting.
+    let turn = fs::File::create(target().join("apt.lock"))?;
+    turn.lock()?;
     run(noninteractive("apt-get update -qq"), INSTALL_MAX)?;
     run(noninteractive(&install), INSTALL_MAX)
 }

@@ -8,7 +8,6 @@ use ottla_log::{Log, LogStore as _};
 use ottla_node::config::{CleanupPolicy, Origin, Setting};
 
 use super::*;
-use crate::SimDisk;
 
 const TOPIC: &str = "exam-topic";
 
@@ -38,7 +37,7 @@ fn compacting_at(rate: &str, delete: bool) -> BrokerConfig {
 
 fn world_of(config: BrokerConfig) -> TestWorld {
     let mut world = World::new(WorldConfig { seed: 3, ..WorldConfig::default() });
-    world.add_host(Arc::new(config), MemoryStore::new()).unwrap();
+    world.add_host(Arc::new(config), SimDisk::with_directory("./data")).unwrap();
     world
 }
 
@@ -54,7 +53,7 @@ fn write(world: &mut TestWorld, writer: ProcessId, from: u32, to: u32) {
     seconds(world, 3);
 }
 
-fn log<'a>(world: &'a TestWorld, topic: &str) -> Vec<&'a Log<MemoryStore>> {
+fn log<'a>(world: &'a TestWorld, topic: &str) -> Vec<&'a Log<SimDisk>> {
     let node = world.hosts().next().unwrap().1.node().unwrap();
     let partitions = node.shards.iter().flat_map(|shard| shard.partitions());
     partitions
@@ -157,7 +156,7 @@ fn no_compaction_without_the_cleaner_and_none_of_what_is_damaged() {
 
 /// A broker that compacts slowly and is killed at any time, and what it may have lost.
 struct Killed {
-    world: World<SimDisk, Client>,
+    world: TestWorld,
     rng: Rng,
     writer: ProcessId,
     /// Key of each record that was sent, by number.
