@@ -284,9 +284,13 @@ pub fn python() -> Outcome {
 
 fn python_packages(name: &str, packages: &[&str]) -> Outcome {
     debian(&[("python3", "python3")])?;
-    installed(name, &packages.join("\n"), |place| {
+    // The scripts of an environment name its path. `.tools` may be a link in a clone that is
+    // deleted while others still use the folder.
+    fs::create_dir_all(folder())?;
+    let place = fs::canonicalize(folder())?.join(name);
+    installed(name, &format!("{}\n{}", packages.join("\n"), place.display()), |_| {
         let mut environment = command(["python3", "-m", "venv"]);
-        environment.arg(place);
+        environment.arg(&place);
         run(environment, INSTALL_MAX)
             .map_err(|failure| failure.advise("install Python's venv (`apt-get install python3-venv`)"))?;
         let pip = place.join("bin/python");
