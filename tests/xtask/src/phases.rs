@@ -23,12 +23,12 @@ const RECORDED: &[&str] = &[
     "topologies",
 ];
 
-/// The phases of [`GATE`] with a target folder of their own. They run beside the others, which
-/// often wait for one crate, one test or a server.
-const ASIDE: [&str; 2] = ["clippy", "visit"];
+/// The phases of [`GATE`] that run beside the others, so that no core idles while one waits for a
+/// crate, a server or a browser.
+const ASIDE: [&str; 4] = ["clippy", "visit", "recorded", "server"];
 
-/// The same tests, seeds and cases for every state of the sources. `sim` comes late because it
-/// keeps every core busy by itself.
+/// The same tests, seeds and cases for every state of the sources. `recorded` and `server` come
+/// last because they need what `unit` has compiled.
 const GATE: &[Phase] = &[
     Phase {
         name: "fmt",
@@ -43,6 +43,34 @@ const GATE: &[Phase] = &[
         about: "cargo test in every package",
         advice: "run `cargo test -p PACKAGE NAME` for the test that failed",
         run: |given| cargo(&format!("test {WHOLE} --no-fail-fast"), given),
+    },
+    Phase {
+        name: "sim",
+        budget_s: 200,
+        about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
+        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
+        run: sim::fixed,
+    },
+    Phase {
+        name: "clippy",
+        budget_s: 120,
+        about: "clippy without warnings",
+        advice: "run `cargo clippy --workspace --all-targets` and mend what it says",
+        run: |given| run(clippy(), given.limit),
+    },
+    Phase {
+        name: "visit",
+        budget_s: 240,
+        about: "the page's tests in Chromium, then a first command, a lesson and a killed leader in the page itself",
+        advice: "run `node tests/browser/visit.mjs`; its pictures are in .tools/screenshots",
+        run: |given| {
+            tools::browser()?;
+            page::build(Quality::Tested)?;
+            in_chromium(&sim::hashes()?, given)?;
+            let page = Quality::Tested.folder().display().to_string();
+            run(command(["node", "tests/browser/visit.mjs", &page]), given.limit)?;
+            run(command(["node", "tests/browser/lessons.mjs", &page, "1"]), given.limit)
+        },
     },
     Phase {
         name: "recorded",
@@ -88,34 +116,6 @@ const GATE: &[Phase] = &[
             })?;
             suites(&["applications"], given, |test| _ = test.args(["--", "examples::"]))?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
-        },
-    },
-    Phase {
-        name: "sim",
-        budget_s: 200,
-        about: "fixed worlds under faults, every seed that ever found something, each planted bug by its own seed",
-        advice: "run `cargo xtask sim --seed N` for the seed that failed; `--only seeds` draws thousands",
-        run: sim::fixed,
-    },
-    Phase {
-        name: "clippy",
-        budget_s: 120,
-        about: "clippy without warnings",
-        advice: "run `cargo clippy --workspace --all-targets` and mend what it says",
-        run: |given| run(clippy(), given.limit),
-    },
-    Phase {
-        name: "visit",
-        budget_s: 240,
-        about: "the page's tests in Chromium, then a first command, a lesson and a killed leader in the page itself",
-        advice: "run `node tests/browser/visit.mjs`; its pictures are in .tools/screenshots",
-        run: |given| {
-            tools::browser()?;
-            page::build(Quality::Tested)?;
-            in_chromium(&sim::hashes()?, given)?;
-            let page = Quality::Tested.folder().display().to_string();
-            run(command(["node", "tests/browser/visit.mjs", &page]), given.limit)?;
-            run(command(["node", "tests/browser/lessons.mjs", &page, "1"]), given.limit)
         },
     },
 ];
