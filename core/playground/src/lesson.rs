@@ -120,10 +120,11 @@ impl Lesson {
         };
         let seed = match json.get("seed") {
             Some(Json::Word(word)) => word.parse().ok(),
-            _ => None,
+            Some(_) => None,
+            None => return Err("seed: a number is missing".to_owned()),
         };
         let mut lesson = Self {
-            seed: seed.ok_or_else(|| "seed: a number is missing".to_owned())?,
+            seed: seed.ok_or("seed: it is to be a whole number from 0 on, without quotes")?,
             setup: strings(json, "setup")?,
             goals: goals("goals")?,
             forbid: goals("forbid")?,

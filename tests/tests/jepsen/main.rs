@@ -42,11 +42,15 @@ fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
 }
 
+/// The time as records have it, so that a fault can be found in the logs.
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
 /// Does faults to the cluster, and looks between two of them whether to go on.
 fn torment(cluster: &mut Cluster, between: impl Fn()) {
     let seconds = from_environment("OTTLA_JEPSEN_SECONDS").unwrap_or(SECONDS);
-    let now = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let seed = from_environment("OTTLA_JEPSEN_SEED").unwrap_or_else(now);
+    let seed = from_environment("OTTLA_JEPSEN_SEED").unwrap_or(now().as_secs());
     println!("seed {seed}: {seconds} s of faults");
     if cluster.network().is_none() {
         println!("no network namespaces here: links are not cut");

@@ -9,7 +9,7 @@ use ottla_tests::peer::Kind;
 use ottla_tests::peer::cluster::Cluster;
 use ottla_tests::peer::network::Network;
 
-use super::TOPIC;
+use super::{TOPIC, now};
 
 const NODES: [usize; 3] = [1, 2, 3];
 
@@ -83,7 +83,7 @@ impl Nemesis {
         let node = NODES[self.below(NODES.len())];
         let others: Vec<usize> = NODES.into_iter().filter(|other| *other != node).collect();
         let lasts = self.pause(300, 4_000);
-        println!("{fault:?} {node} for {} ms", lasts.as_millis());
+        println!("{}: {fault:?} {node} for {} ms", now().as_millis(), lasts.as_millis());
         match fault {
             Fault::Kill => {
                 cluster.kill(node);

@@ -2,6 +2,7 @@
 
 use std::env;
 use std::fs::{self, File};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::repository::target;
@@ -55,14 +56,13 @@ pub struct Run {
     all: Duration,
     given: Given,
     rows: Vec<Row>,
-    has_failed_aside: bool,
 }
 
 impl Run {
     pub fn new(given: Given) -> Self {
         let minutes = env::var("OTTLA_TEST_MINUTES").ok().and_then(|minutes| minutes.parse().ok());
         let all = minutes.map_or(Duration::MAX, |minutes: u64| Duration::from_secs(60 * minutes));
-        Self { begun: Instant::now(), all, given, rows: Vec::new(), has_failed_aside: false }
+        Self { begun: Instant::now(), all, given, rows: Vec::new() }
     }
 
     /// Runs all of them, whatever the ones before have shown.
@@ -93,16 +93,24 @@ impl Run {
         let mut second = command([env::current_exe()?]);
         second.arg("test").args(names.iter().flat_map(|name| ["--only", name]));
         let mut second = second.stdout(log.try_clone()?).stderr(log).spawn()?;
+        let started = Instant::now();
+        let second = thread::spawn(move || second.wait().map(|status| (status, started.elapsed())));
         self.in_order(here);
-        self.has_failed_aside = !second.wait()?.success();
+        let (status, took) = second.join().expect("it does not panic")?;
         print!("{}", String::from_utf8_lossy(&fs::read(path)?));
+        self.rows.push(Row {
+            name: "those beside",
+            seconds: took.as_secs_f64(),
+            budget_s: aside.iter().map(|phase| phase.budget_s).sum(),
+            failure: (!status.success()).then(|| "the table above says which".to_owned()),
+        });
         Ok(())
     }
 
     /// Prints the table. True if every phase has passed.
     pub fn finish(self) -> bool {
         print_table(&self.rows, self.begun.elapsed());
-        !self.has_failed_aside && self.rows.iter().all(|row| row.failure.is_none())
+        self.rows.iter().all(|row| row.failure.is_none())
     }
 }
 

@@ -304,8 +304,7 @@ const DEEP: &[Phase] = &[
         run: |given| {
             tools::debian(&[("ip", "iproute2")])?;
             tools::kafka()?;
-            // The verdicts have figures that no test asserts.
-            suites(&["jepsen"], given, |test| _ = as_live(test, given).args(["--", "--nocapture"]))
+            live(&["jepsen"], given)
         },
     },
     Phase {
@@ -411,21 +410,20 @@ fn suites(names: &[&str], given: &Given, more: impl FnOnce(&mut Command)) -> Out
 
 /// The same with Apache Kafka itself, and deeply if that is asked for.
 fn live(names: &[&str], given: &Given) -> Outcome {
-    suites(names, given, |test| _ = as_live(test, given))
-}
-
-fn as_live<'a>(test: &'a mut Command, given: &Given) -> &'a mut Command {
-    test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_JEPSEN_SEED", given.seed.to_string());
-    if given.full {
-        test.env("OTTLA_TEST_PEERS", "kafka,ottla")
-            .env("OTTLA_CODEC_COUNT", "60")
-            .env("OTTLA_KILL9_ROUNDS", "100")
-            .env("OTTLA_TEST_ACL_SETS", "2000")
-            .env("OTTLA_TEST_STRANGERS", "5000")
-            .env("OTTLA_TEST_WRONG_LOGINS", "60000")
-            .env("OTTLA_JEPSEN_SECONDS", "600");
-    }
-    test
+    suites(names, given, |test| {
+        test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_JEPSEN_SEED", given.seed.to_string());
+        if given.full {
+            test.env("OTTLA_TEST_PEERS", "kafka,ottla")
+                .env("OTTLA_CODEC_COUNT", "60")
+                .env("OTTLA_KILL9_ROUNDS", "100")
+                .env("OTTLA_TEST_ACL_SETS", "2000")
+                .env("OTTLA_TEST_STRANGERS", "5000")
+                .env("OTTLA_TEST_WRONG_LOGINS", "60000")
+                .env("OTTLA_JEPSEN_SECONDS", "600");
+        }
+        // What passes prints figures that no test asserts.
+        test.args(["--", "--show-output"]);
+    })
 }
 
 /// Runs Cargo with these words.

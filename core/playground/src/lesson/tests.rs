@@ -28,6 +28,7 @@ fn errors_of_a_lesson_say_where() {
         ("{\"ko\": \"커피\" \"en\"}", "from line 1, column 13 on it is no JSON"),
         ("{\"seed\": 1x}", "from line 1, column 10 on it is no JSON"),
         ("{}", "seed: a number is missing"),
+        (r#"{"seed": "5"}"#, "seed: it is to be a whole number from 0 on, without quotes"),
         (
             r#"{"seed": 1, "goals": ["key-split t"], "picture": ["0 1 2"]}"#,
             "picture: 0 1 2: a name is missing, as in `P0: 0 1 2`",

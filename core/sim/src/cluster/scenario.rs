@@ -33,6 +33,7 @@ const INSPECT_STEPS: u32 = 7;
 /// Of the topics so many, the first, are not compacted.
 const LOOSE_TOPICS: usize = 2;
 /// In one of so many runs the administrator deletes records. The others leave that to retention.
+/// The seed decides by a remainder that no older stored seed has, so those keep their stories.
 const DELETING_RUNS: u64 = 5;
 /// How long the cluster may take until it has its topics, µs.
 const CREATION_US: u64 = 12_000_000;
