@@ -15,7 +15,7 @@ use super::admin::{ABSENT, Known, Subject};
 use super::agenda::Digest;
 use super::history::{History, Stored, StoredLog};
 use super::workload::{
-    Acknowledged, Order, ProducerKind, Read, STATIC_GROUP, TOPICS, Tag, is_compacted, is_shortened,
+    Acknowledged, GROUPS, Order, ProducerKind, Read, STATIC_GROUP, TOPICS, Tag, is_compacted, is_shortened,
 };
 use super::{Host, SimDisk};
 
@@ -202,8 +202,8 @@ pub struct Checkers {
     /// before.
     generations: BTreeMap<(&'static str, usize), (i32, u32)>,
     ledger: BTreeMap<Subject, Known>,
-    /// Offsets below were there before a power loss: a group may stand past what has taken their
-    /// place.
+    /// Offsets below were there before a power loss, or were to be deleted: a group may stand past
+    /// the records there.
     forgiven: BTreeMap<TopicPartition, i64>,
     power_losses: u32,
     /// How often the broker was started again, and how often since then a static member was fenced:
@@ -287,6 +287,16 @@ impl Checkers {
         let Some(key) = order.key_bytes().filter(|_| order.padding.is_none()) else { return };
         let partition = TopicPartition { topic: order.topic.into(), partition: order.partition };
         self.histories.entry(partition).or_default().deletes(digest(&[&key]));
+    }
+
+    /// Notes that records are to be deleted. A leader that is cut off moves its log start alone,
+    /// and so leads groups past records that the next leader still has.
+    pub fn deletes_records(&mut self, partition: &TopicPartition, below: i64) {
+        let pass = |up_to: &mut i64| *up_to = (*up_to).max(below);
+        pass(self.forgiven.entry(partition.clone()).or_default());
+        for (group, _) in GROUPS {
+            pass(self.read_up_to.entry((group, partition.clone())).or_default());
+        }
     }
 
     /// What the administrator was told is so.
@@ -595,9 +605,7 @@ impl Checkers {
             });
         }
         for ((group, partition), committed) in &snapshot.committed {
-            let Some(group) =
-                super::workload::GROUPS.iter().map(|(name, _)| *name).find(|name| **name == **group)
-            else {
+            let Some(group) = GROUPS.iter().map(|(name, _)| *name).find(|name| **name == **group) else {
                 continue;
             };
             let read = self.read_up_to.get(&(group, partition.clone())).copied().unwrap_or(0);

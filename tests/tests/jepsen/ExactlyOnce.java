@@ -10,20 +10,21 @@ import org.apache.kafka.common.serialization.*;
 
 /**
  * Numbers are fed to one topic and copied to another in transactions, of which some abort:
- * java ExactlyOnce.java BROKERS FROM TO. It answers a first line once records flow, a second with the verdict.
+ * java ExactlyOnce.java BROKERS FROM TO TIMEOUT_MS. It answers a first line once records flow, a second with the verdict.
  */
 public class ExactlyOnce {
     static final long DOOMED = -1;
-    static final int PARTITIONS = 3, TIMEOUT_MS = 10_000;
+    static final int PARTITIONS = 3;
     static final Set<Long> fed = ConcurrentHashMap.newKeySet(), seen = ConcurrentHashMap.newKeySet();
     static final AtomicLong doubled = new AtomicLong(), aborted = new AtomicLong(), stoodMs = new AtomicLong();
     static volatile boolean feeds = true;
-    static String brokers, from, to;
+    static String brokers, from, to, timeoutMs;
 
     public static void main(String[] arguments) throws Exception {
         brokers = arguments[0];
         from = arguments[1];
         to = arguments[2];
+        timeoutMs = arguments[3];
         Scanner asked = new Scanner(System.in);
         Thread feeder = new Thread(ExactlyOnce::feed);
         List.of(feeder, new Thread(() -> copy("a")), new Thread(() -> copy("b")), new Thread(ExactlyOnce::read)).forEach(Thread::start);
@@ -73,7 +74,7 @@ public class ExactlyOnce {
     /** After any error it begins again, as a process that is restarted. */
     static void copy(String id) {
         while (true) {
-            var producer = producer(Map.of("transactional.id", id, "transaction.timeout.ms", TIMEOUT_MS));
+            var producer = producer(Map.of("transactional.id", id, "transaction.timeout.ms", timeoutMs));
             try (var consumer = consumer(Map.of("group.id", "copiers", "group.protocol", "consumer"))) {
                 producer.initTransactions();
                 consumer.subscribe(List.of(from));

@@ -4,6 +4,7 @@
 //! checked.
 //!
 //! `OTTLA_JEPSEN_SECONDS` (25) sets for how long there are faults, `OTTLA_JEPSEN_SEED` which.
+//! `OTTLA_JEPSEN_TIMEOUT_MS` is the time-out of transactions.
 
 mod clients;
 mod history;
@@ -26,6 +27,8 @@ const PARTITIONS: i32 = 3;
 /// Of each partition.
 const PRODUCERS: u64 = 2;
 const SECONDS: u64 = 25;
+/// A sixth of a producer's default, so that faults outlast it and transactions are aborted.
+const TIMEOUT_MS: u64 = 10_000;
 const CONFIG: &[(&str, &str)] = &[
     ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
@@ -73,8 +76,9 @@ fn transactions_copy_exactly_once_under_faults() {
     for topic in [TOPIC, "copies"] {
         cluster.until_created(topic, &PARTITIONS.to_string());
     }
-    let mut load =
-        Dialogue::start(java("tests/tests/jepsen/ExactlyOnce.java", &[&cluster.brokers(), TOPIC, "copies"]));
+    let timeout_ms = from_environment("OTTLA_JEPSEN_TIMEOUT_MS").unwrap_or(TIMEOUT_MS).to_string();
+    let arguments = [&cluster.brokers(), TOPIC, "copies", &timeout_ms];
+    let mut load = Dialogue::start(java("tests/tests/jepsen/ExactlyOnce.java", &arguments));
     assert_eq!(load.ask("start"), "flowing");
     torment(&mut cluster, || {});
     let verdict = load.ask("end");

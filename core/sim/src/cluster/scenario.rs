@@ -271,6 +271,7 @@ impl Scenario {
         let offset = start + rng.below(leader.high_watermark().abs_diff(start) + 1).cast_signed();
         let chore = Chore::DeleteRecords(name.topic.clone(), name.partition, offset);
         if self.clients.is_admin_idle(&self.world) {
+            self.checkers.deletes_records(name, offset);
             self.note(format_args!("{chore:?}"));
             self.world.tell(self.clients.admin, Task::Do(chore));
         }
