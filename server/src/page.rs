@@ -1,18 +1,19 @@
 //! The page: from inside the binary, or from the folder that `OTTLA_PAGE` names.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::path::PathBuf;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 
 /// By their paths below the page. Empty unless the page was built before a release build of this
-/// binary.
-static EMBEDDED: LazyLock<Vec<(&str, File)>> = LazyLock::new(|| {
+/// binary. A file is read when it is first asked for, and takes no memory until then.
+static EMBEDDED: LazyLock<BTreeMap<&str, Embedded>> = LazyLock::new(|| {
     let files: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
-    files.iter().map(|(path, bytes)| (*path, File::new(Bytes::from_static(bytes)))).collect()
+    files.iter().map(|&(path, bytes)| (path, Embedded { bytes, file: OnceLock::new() })).collect()
 });
 
 /// Where a binary without the page finds it. A folder `dist` of the working directory may be
@@ -33,6 +34,11 @@ struct File {
     bytes: Bytes,
     /// Its ETag: other bytes have another one.
     tag: HeaderValue,
+}
+
+struct Embedded {
+    bytes: &'static [u8],
+    file: OnceLock<File>,
 }
 
 /// Answers a request for a file of the page. A path without an extension is one of the page's own
@@ -97,8 +103,8 @@ fn folder_of(named: Option<PathBuf>, is_debug_build: bool) -> Option<PathBuf> {
 
 async fn find(path: &str) -> Option<File> {
     if !EMBEDDED.is_empty() {
-        let position = EMBEDDED.binary_search_by_key(&path, |(name, _)| name);
-        return position.ok().and_then(|at| EMBEDDED.get(at)).map(|(_, file)| file.clone());
+        let Embedded { bytes, file } = EMBEDDED.get(path)?;
+        return Some(file.get_or_init(|| File::new(Bytes::from_static(bytes))).clone());
     }
     let folder = FOLDER.as_ref()?;
     // Only plain names below the folder: nothing climbs out of it.

@@ -66,7 +66,10 @@ fn main() {
     let other = if before.is_some() { "before" } else { "Apache Kafka 4.3.1" };
     let (mut measured, mut plain) = ([Vec::new(), Vec::new()], Vec::new());
     for round in 1..=rounds {
-        for (name, into) in [other, "Ottla"].into_iter().zip(&mut measured) {
+        let mut sides: Vec<_> = [other, "Ottla"].into_iter().zip(&mut measured).collect();
+        // The second meets the page cache as the first has left it, so they take turns.
+        sides.rotate_left(usize::from(round.is_multiple_of(2)));
+        for (name, into) in sides {
             println!("round {round} of {rounds}: {name}, {records} records of {RECORD_BYTES} bytes");
             let peer = match &before {
                 _ if name != other => Peer::start(Kind::Ottla, &[]),
