@@ -10,6 +10,8 @@ mod request;
 mod session;
 mod state;
 mod steps;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -130,6 +132,12 @@ impl TransactionCoordinator {
             Ok((next, answer)) => {
                 let records = next.map(|next| self.record(turn.id, Some(next)));
                 return Ok(Decided::write(records.into_iter().collect(), first.token, answer));
+            }
+            // A coordinator that was replaced has missed steps, and would end a sound producer.
+            // Writing the state again proves that this one has missed none.
+            Err(Obstacle::Refused(error)) if !turn.is_outdated(&first.step) => {
+                let same = self.record(turn.id, turn.transaction.cloned());
+                return Ok(Decided::write(vec![same], first.token, first.step.refusal(turn.id, error)));
             }
             Err(it @ Obstacle::Refused(error)) => (0, error, it),
             Err(it @ Obstacle::Ending) => (self.marker_wait_ms, ErrorCode::ConcurrentTransactions, it),

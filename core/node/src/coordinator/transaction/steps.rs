@@ -48,6 +48,16 @@ impl Turn<'_> {
         }
     }
 
+    /// Whether a step has an older epoch than the known one. No later state makes it right.
+    pub fn is_outdated(&self, step: &Step) -> bool {
+        let producer = match step {
+            Step::Init { current, .. } => *current,
+            Step::Add(AddPartitions { producer, .. }) | Step::End { producer, .. } => Some(*producer),
+        };
+        let known = self.transaction.map(|known| known.producer);
+        producer.zip(known).is_some_and(|(its, known)| its.id == known.id && its.epoch < known.epoch)
+    }
+
     fn init(&mut self, timeout_ms: i32, current: Option<Producer>) -> Taken {
         let Some(known) = self.transaction else {
             let producer = Producer { id: self.new_producer_id()?, epoch: 0 };
@@ -93,7 +103,9 @@ impl Turn<'_> {
                     true => ErrorCode::None,
                     false => ErrorCode::TransactionAbortable,
                 });
-                return Ok((None, answer));
+                // Like a refusal, a missing partition is told only after a write.
+                let is_missing = !add.partitions.is_subset(&known.partitions);
+                return Ok((is_missing.then(|| known.clone()), answer));
             }
             AddMode::Implicit => EPOCH_BUMP_VERSION,
             AddMode::Explicit => {
