@@ -477,7 +477,8 @@ impl Drop for Cluster {
             eprintln!("{}", self.last_words());
         }
         (1..=self.members.len()).for_each(|id| ottla::answers_fit(&self.output(id)));
-        if std::env::var_os("OTTLA_TEST_KEEP").is_none() {
+        // A rare failure may not come again, and only the logs can explain it.
+        if std::env::var_os("OTTLA_TEST_KEEP").is_none() && !thread::panicking() {
             let _ = fs::remove_dir_all(&self.directory);
         } else {
             eprintln!("kept {}", self.directory.display());

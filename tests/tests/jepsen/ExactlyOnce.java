@@ -105,7 +105,11 @@ public class ExactlyOnce {
         while (true) {
             for (var record : consumer.poll(Duration.ofMillis(100))) {
                 if (record.value() == DOOMED) aborted.incrementAndGet();
-                else if (!seen.add(record.value())) doubled.incrementAndGet();
+                else if (!seen.add(record.value())) {
+                    doubled.incrementAndGet();
+                    System.err.printf("%d: %d is read again, at offset %d of partition %d%n",
+                        System.currentTimeMillis(), record.value(), record.offset(), record.partition());
+                }
             }
         }
     }
