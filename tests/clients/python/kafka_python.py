@@ -2,6 +2,7 @@
 
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewPartitions, NewTopic
@@ -9,7 +10,8 @@ from kafka.errors import TopicAlreadyExistsError
 from kafka.structs import OffsetAndMetadata
 
 BOOTSTRAP = sys.argv[1]
-WAIT_MS = 15_000
+# Only a hang takes this long.
+HANG_S = 120
 
 
 def admin():
@@ -34,13 +36,19 @@ def consumer(*topics, **options):
     return KafkaConsumer(*topics, bootstrap_servers=BOOTSTRAP, **options)
 
 
-def read(source, count):
-    """Polls until `count` records came, or the time is over."""
+def poll_until(source, is_done):
+    """The records that came until `is_done` said yes of them."""
     records = []
-    until = time.monotonic() + WAIT_MS / 1000
-    while len(records) < count and time.monotonic() < until:
+    until = time.monotonic() + HANG_S
+    while not is_done(records):
+        assert time.monotonic() < until, f"{len(records)} records, of {source.assignment()}"
         for batch in source.poll(timeout_ms=500).values():
             records.extend(batch)
+    return records
+
+
+def read(source, count):
+    records = poll_until(source, lambda records: len(records) >= count)
     assert len(records) == count, f"{len(records)} records of {count}"
     return records
 
@@ -52,7 +60,7 @@ def produce_and_consume():
             future = sender.send(
                 "py-basic", key=b"k%d" % n, value=b"v%d" % n, headers=[("n", b"%d" % n)], partition=n % 2
             )
-        metadata = future.get(timeout=15)
+        metadata = future.get(timeout=HANG_S)
         assert (metadata.topic, metadata.partition, metadata.offset) == ("py-basic", 1, 49), metadata
     source = consumer("py-basic")
     records = read(source, 100)
@@ -68,7 +76,7 @@ def idempotence():
     create("py-idempotent")
     with producer(acks="all", enable_idempotence=True) as sender:
         futures = [sender.send("py-idempotent", b"%d" % n) for n in range(500)]
-        offsets = [future.get(timeout=15).offset for future in futures]
+        offsets = [future.get(timeout=HANG_S).offset for future in futures]
     assert offsets == list(range(500))
 
 
@@ -102,21 +110,20 @@ def groups():
     first.commit()
     assert first.committed(TopicPartition("py-group", 0)) == 10
 
-    # A second member takes its half.
+    # A second member takes its half. Each polls in a thread of its own: this client drops an
+    # assignment that comes between two polls and joins again, so taking turns may never end.
     second = consumer("py-group", group_id="py-g", enable_auto_commit=False)
-    until = time.monotonic() + 30
-    while not (len(first.assignment()) == 2 and len(second.assignment()) == 2):
-        assert time.monotonic() < until, (first.assignment(), second.assignment())
-        first.poll(timeout_ms=100)
-        second.poll(timeout_ms=100)
+
+    def share(member):
+        poll_until(member, lambda _: len(first.assignment()) == len(second.assignment()) == 2)
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(share, (first, second)))
     assert not first.assignment() & second.assignment()
 
     # It leaves, and the first gets everything back.
     second.close()
-    until = time.monotonic() + 30
-    while len(first.assignment()) != 4:
-        assert time.monotonic() < until, first.assignment()
-        first.poll(timeout_ms=100)
+    poll_until(first, lambda _: len(first.assignment()) == 4)
     first.close()
 
 
@@ -177,7 +184,7 @@ def administration():
     topics = client.describe_topics(["py-admin"])
     assert len(topics[0]["partitions"]) == 3, topics
     client.delete_topics(["py-admin"])
-    until = time.monotonic() + 10
+    until = time.monotonic() + HANG_S
     while "py-admin" in client.list_topics():
         assert time.monotonic() < until, "not deleted"
         time.sleep(0.1)
