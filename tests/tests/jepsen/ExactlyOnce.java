@@ -77,7 +77,7 @@ public class ExactlyOnce {
             var producer = producer(Map.of("transactional.id", id, "transaction.timeout.ms", timeoutMs));
             try (var consumer = consumer(Map.of("group.id", "copiers", "group.protocol", "consumer"))) {
                 producer.initTransactions();
-                consumer.subscribe(List.of(from));
+                consumer.subscribe(List.of(from), new Told(id));
                 for (int turn = 0; ; turn++) {
                     Thread.sleep(100);
                     var records = consumer.poll(Duration.ofMillis(100));
@@ -96,6 +96,20 @@ public class ExactlyOnce {
                 System.err.println(id + " begins again: " + error);
                 producer.close(Duration.ZERO);
             }
+        }
+    }
+
+    /**
+     * With a listener, partitions move only inside `poll`. Without one, a consumer that was fenced joins
+     * again in the background, and its new epoch commits records that another member has copied since.
+     */
+    record Told(String id) implements ConsumerRebalanceListener {
+        public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+            System.err.printf("%d: %s gets %s%n", System.currentTimeMillis(), id, partitions);
+        }
+
+        public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+            System.err.printf("%d: %s gives up %s%n", System.currentTimeMillis(), id, partitions);
         }
     }
 
