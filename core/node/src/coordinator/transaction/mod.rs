@@ -133,8 +133,7 @@ impl TransactionCoordinator {
                 let records = next.map(|next| self.record(turn.id, Some(next)));
                 return Ok(Decided::write(records.into_iter().collect(), first.token, answer));
             }
-            // A coordinator that was replaced has missed steps, and would end a sound producer.
-            // Writing the state again proves that this one has missed none.
+            // A refusal ends a producer, so it waits for a write like any other answer.
             Err(Obstacle::Refused(error)) if !turn.is_outdated(&first.step) => {
                 let same = self.record(turn.id, turn.transaction.cloned());
                 return Ok(Decided::write(vec![same], first.token, first.step.refusal(turn.id, error)));

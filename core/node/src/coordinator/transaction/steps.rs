@@ -31,7 +31,11 @@ pub(super) enum Obstacle {
     NeedsProducerId,
 }
 
-/// The new state if there is one, and the answer.
+/// The state to write, and the answer that waits for its commit.
+///
+/// A coordinator that was replaced has missed steps, and may not know it. A write proves that this
+/// one has missed none, so a state is written even where it stays the same. Only a leader that asks
+/// for partitions which are added already is answered without one.
 type Taken = Result<(Option<Transaction>, TransactionResponse), Obstacle>;
 
 const FENCED: Obstacle = Obstacle::Refused(ErrorCode::ProducerFenced);
@@ -96,16 +100,19 @@ impl Turn<'_> {
             return Err(Obstacle::Ending);
         }
         check_owner(known, add.producer)?;
+        let is_added =
+            known.state == TransactionState::Ongoing && add.partitions.is_subset(&known.partitions);
         let version = match add.mode {
             _ if known.state.is_ending() => return Err(Obstacle::Ending),
+            AddMode::Implicit | AddMode::Verify if is_added => {
+                return Ok((None, add.answer(self.id, |_| ErrorCode::None)));
+            }
             AddMode::Verify => {
                 let answer = add.answer(self.id, |partition| match known.partitions.contains(partition) {
                     true => ErrorCode::None,
                     false => ErrorCode::TransactionAbortable,
                 });
-                // Like a refusal, a missing partition is told only after a write.
-                let is_missing = !add.partitions.is_subset(&known.partitions);
-                return Ok((is_missing.then(|| known.clone()), answer));
+                return Ok((Some(known.clone()), answer));
             }
             AddMode::Implicit => EPOCH_BUMP_VERSION,
             AddMode::Explicit => {
@@ -113,13 +120,9 @@ impl Turn<'_> {
                 0
             }
         };
-        let is_new = known.state != TransactionState::Ongoing || !add.partitions.is_subset(&known.partitions);
-        let next = is_new.then(|| {
-            let mut next = known.step(TransactionState::Ongoing, version, self.now);
-            next.partitions.extend(add.partitions.iter().cloned());
-            next
-        });
-        Ok((next, add.answer(self.id, |_| ErrorCode::None)))
+        let mut next = known.step(TransactionState::Ongoing, version, self.now);
+        next.partitions.extend(add.partitions.iter().cloned());
+        Ok((Some(next), add.answer(self.id, |_| ErrorCode::None)))
     }
 
     /// With KIP-890 the epoch names the transaction, so a repeated request is one epoch behind.
@@ -202,8 +205,5 @@ fn goes_on(next: Transaction) -> Taken {
 
 /// An EndTxn for a transaction that is not open succeeds if it asks for the outcome there is.
 fn repeated(known: &Transaction, is_commit: bool) -> Taken {
-    if known.state.is_commit() != Some(is_commit) {
-        return Err(INVALID_STATE);
-    }
-    Ok((None, TransactionResponse::Producer(Ok(known.next_producer()))))
+    if known.state.is_commit() == Some(is_commit) { goes_on(known.clone()) } else { Err(INVALID_STATE) }
 }
