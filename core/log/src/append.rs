@@ -81,7 +81,12 @@ impl<S: LogStore> Log<S> {
         if let [batch] = batches {
             let header = self.assign(&batch.header, self.log_end_offset, leader_epoch);
             let marker = marker(&header, batch.body);
-            let mut checked = self.producers.check(&header, marker.as_ref(), origin)?;
+            let mut checked = match self.producers.check(&header, marker.as_ref(), origin) {
+                Err(error @ LogError::OutOfOrderSequence { .. }) => {
+                    Checked::Duplicate(self.find_repeated(store, &header)?.ok_or(error)?)
+                }
+                checked => checked?,
+            };
             if self.config.planted.is(Mutation::DuplicateSequenceAccepted) {
                 checked = Checked::New;
             }

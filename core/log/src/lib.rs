@@ -34,6 +34,7 @@ mod read;
 mod read_only;
 pub mod record;
 mod recovery;
+mod repeated;
 pub mod reserve;
 mod retention;
 pub mod scan;

@@ -45,6 +45,15 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
+    pub(super) fn of(header: &BatchHeader) -> Self {
+        Self {
+            last_sequence: header.last_sequence(),
+            last_offset: header.last_offset(),
+            offset_delta: header.last_offset_delta,
+            timestamp: header.max_timestamp,
+        }
+    }
+
     /// Offset of its first record.
     pub fn first_offset(&self) -> i64 {
         self.last_offset.saturating_sub(i64::from(self.offset_delta))
@@ -106,12 +115,7 @@ impl ProducerEntry {
         if self.batches.len() >= BATCHES_MAX {
             self.batches.pop_front();
         }
-        self.batches.push_back(BatchMetadata {
-            last_sequence: header.last_sequence(),
-            last_offset: header.last_offset(),
-            offset_delta: header.last_offset_delta,
-            timestamp: header.max_timestamp,
-        });
+        self.batches.push_back(BatchMetadata::of(header));
         self.last_timestamp = header.max_timestamp;
         if header.is_transactional() && self.current_txn_first_offset.is_none() {
             self.current_txn_first_offset = Some(header.base_offset);

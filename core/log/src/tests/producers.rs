@@ -129,6 +129,50 @@ fn a_producer_of_old_events_is_remembered_while_it_may_retry() {
     assert!(log.producers().is_empty());
 }
 
+/// The log after a clean stop.
+fn restarted(store: &mut MemoryStore, mut log: Log<MemoryStore>, config: LogConfig) -> Log<MemoryStore> {
+    let plan = log.close(store, now(0)).unwrap();
+    log.flushed(&plan);
+    let options = OpenLog { clean_shutdown: true, recovery_point: log.recovery_point(), ..options(config) };
+    Log::open(store, now(0), options).unwrap().0
+}
+
+#[test]
+fn every_batch_in_flight_is_recognised_after_a_restart() {
+    // The sequences of the third run wrap.
+    for (config, first) in [(LogConfig::default(), 0), (small(), 0), (small(), i32::MAX - 4)] {
+        let (mut store, mut log) = fresh(config.clone());
+        let mut in_flight = Vec::new();
+        for n in 0..5 {
+            let batch = sequenced(9, 0, crate::record::increment_sequence(first, n * 2), 2);
+            in_flight.push((append(&mut log, &mut store, &batch, 0).first_offset, batch));
+            (0..3).for_each(|own| _ = append(&mut log, &mut store, &sequenced(7, 0, n * 6 + own * 2, 2), 0));
+        }
+        let mut log = restarted(&mut store, log, config);
+        for (first_offset, batch) in in_flight {
+            let info = append(&mut log, &mut store, &batch, 0);
+            assert_eq!((info.is_duplicate, info.first_offset), (true, first_offset));
+        }
+    }
+}
+
+#[test]
+fn a_batch_that_is_not_in_the_log_stays_out_of_order() {
+    let (mut store, mut log) = fresh(LogConfig::default());
+    append(&mut log, &mut store, &sequenced(7, 0, 0, 2), 0);
+    append(&mut log, &mut store, &sequenced(7, 0, 2, 2), 0);
+    append(&mut log, &mut store, &sequenced(9, 0, 2, 2), 0);
+    append(&mut log, &mut store, &sequenced(9, 0, 4, 2), 0);
+    let mut log = restarted(&mut store, log, LogConfig::default());
+    // One that was overtaken, parts of a batch, and one after a gap.
+    for (first_sequence, count) in [(0, 2), (2, 1), (3, 1), (2, 4), (8, 2)] {
+        assert_eq!(
+            try_append(&mut log, &mut store, &sequenced(9, 0, first_sequence, count), 0),
+            Err(LogError::OutOfOrderSequence { producer_id: 9, first_sequence, last_sequence: 5 })
+        );
+    }
+}
+
 #[test]
 fn state_survives_any_restart() {
     for clean in [true, false] {
