@@ -14,6 +14,10 @@ async function play(tell, numbers) {
       await new Promise((done) => setTimeout(done, 20));
     }
   };
+  const pass = (ms) => {
+    const end = Number(find(".timeline input").value) + ms;
+    return until(() => find(".timeline input").value >= end || find(".solved"));
+  };
   const fill = (field, value) => Object.assign(field, { value }).dispatchEvent(new InputEvent("input", { bubbles: true }));
   const number = Number(new URLSearchParams(location.search).get("lesson"));
   const { solution } = await (await fetch(`lessons/${number}.json`)).json();
@@ -33,8 +37,9 @@ async function play(tell, numbers) {
     }
     if (sign === "^") press(rest, true);
     else if (sign !== "+") fill(field(), line), press("Enter");
-    const end = Number(find(".timeline input").value) + (sign === "+" ? rest : 3) * 1_000;
-    await until(() => find(".timeline input").value >= end || find(".solved"));
+    // The picture lags on a busy machine. Counting from an old one would cut the pause short.
+    for (let pictures = 0; pictures < 2; pictures++) await pass(1);
+    await pass((sign === "+" ? rest : 3) * 1_000);
   }
   await until(() => find(".solved"));
   const next = numbers[numbers.indexOf(number) + 1];

@@ -15,7 +15,8 @@ import org.apache.kafka.common.serialization.*;
 
 /** Apache Kafka's Java client against a broker: java Clients BOOTSTRAP SCENARIO */
 public class Clients {
-    static final Duration WAIT = Duration.ofSeconds(20);
+    /** Only a hang takes this long. */
+    static final Duration WAIT = Duration.ofSeconds(90);
     static String bootstrap;
 
     interface Scenario {

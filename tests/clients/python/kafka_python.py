@@ -11,7 +11,7 @@ from kafka.structs import OffsetAndMetadata
 
 BOOTSTRAP = sys.argv[1]
 # Only a hang takes this long.
-HANG_S = 120
+HANG_S = 90
 
 
 def admin():

@@ -477,12 +477,7 @@ impl Drop for Cluster {
             eprintln!("{}", self.last_words());
         }
         (1..=self.members.len()).for_each(|id| ottla::answers_fit(&self.output(id)));
-        // A rare failure may not come again, and only the logs can explain it.
-        if std::env::var_os("OTTLA_TEST_KEEP").is_none() && !thread::panicking() {
-            let _ = fs::remove_dir_all(&self.directory);
-        } else {
-            eprintln!("kept {}", self.directory.display());
-        }
+        super::discard(&self.directory);
     }
 }
 

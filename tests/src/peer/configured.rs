@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::process::Supervised;
-use super::{COMMON, Kind, START_MAX, binary, kafka, new_directory, ottla};
+use super::{COMMON, Kind, START_MAX, binary, discard, kafka, new_directory, ottla};
 use crate::program::{java, run};
 
 /// A folder that goes when it is dropped.
@@ -38,9 +38,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        if std::env::var_os("OTTLA_TEST_KEEP").is_none() {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+        discard(&self.0);
     }
 }
 

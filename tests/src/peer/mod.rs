@@ -234,11 +234,16 @@ impl Drop for Peer {
             eprintln!("{:?} ({}) last said:\n{}", self.kind, self.bootstrap(), self.last_words());
         }
         ottla::answers_fit(&self.output_path());
-        if env::var_os("OTTLA_TEST_KEEP").is_none() {
-            let _ = fs::remove_dir_all(&self.directory);
-        } else {
-            eprintln!("kept {}", self.directory.display());
-        }
+        discard(&self.directory);
+    }
+}
+
+/// Keeps the directory of a test that has failed: a rare failure may not come again.
+fn discard(directory: &Path) {
+    if thread::panicking() || env::var_os("OTTLA_TEST_KEEP").is_some() {
+        eprintln!("kept {}", directory.display());
+    } else {
+        let _ = fs::remove_dir_all(directory);
     }
 }
 
@@ -280,6 +285,8 @@ fn new_directory() -> PathBuf {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let directory = env::temp_dir().join(format!("ottla-test-{}-{number}", std::process::id()));
+    // An earlier process of the same number may have kept it.
+    let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory).expect("the temporary folder can be written");
     directory
 }

@@ -1,7 +1,8 @@
 //! kcat (librdkafka), as Debian packages it.
 
 use ottla_tests::peer::Peer;
-use ottla_tests::program::{Ended, command, run, run_with};
+use ottla_tests::peer::configured::beside;
+use ottla_tests::program::{Ended, command, run_with};
 use ottla_tests::wire::create_topic;
 
 use crate::on_each_peer;
@@ -111,21 +112,23 @@ fn a_group_reads_everything_once_and_goes_on_where_it_committed() {
 fn two_members_of_a_group_share_the_partitions() {
     on_each_peer(|peer| {
         create_topic(peer.address(), "kcat-share", 2);
-        let bootstrap = peer.bootstrap();
-        let member = |name: &str| {
-            let mut kcat = command(&["timeout", "8", "kcat", "-b", &bootstrap, "-u", "-f", "%p %s\n"]);
-            kcat.args(["-X", "auto.offset.reset=earliest", "-X", &format!("client.id={name}")]);
-            kcat.args(["-G", "kcat-share-g", "kcat-share"]);
-            kcat
+        let members = [(); 2].map(|()| {
+            let mut kcat = command(&["kcat", "-b", &peer.bootstrap(), "-u", "-f", "read %p %s\n"]);
+            kcat.args(["-X", "auto.offset.reset=earliest", "-G", "kcat-share-g", "kcat-share"]);
+            beside(kcat)
+        });
+        let owner = |partition: &str| {
+            members.iter().find(|member| {
+                let output = member.output();
+                let last = output.lines().rfind(|line| line.contains("rebalanced"));
+                last.is_some_and(|line| line.ends_with(&format!("assigned: kcat-share [{partition}]")))
+            })
         };
-        let (first, second) = (member("first"), member("second"));
-        let both = [first, second].map(|member| std::thread::spawn(move || run(member)));
-        std::thread::sleep(std::time::Duration::from_secs(4));
+        members[0].until("each has a partition", || owner("0").and(owner("1")).is_some());
         for partition in ["0", "1"] {
             kcat(peer, &["-P", "-t", "kcat-share", "-p", partition], "x\ny\n").ok();
+            owner(partition).expect("it stays").until_said(&format!("read {partition} "), 2);
         }
-        let mut read: Vec<String> = both.map(|thread| thread.join().expect("ran").out).into();
-        read.sort();
-        assert_eq!(read, ["0 x\n0 y\n", "1 x\n1 y\n"]);
+        assert_eq!(members.map(|member| member.output().matches("read ").count()), [2, 2]);
     });
 }

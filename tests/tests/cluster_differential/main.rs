@@ -37,7 +37,7 @@ const FAMILIES: &[(&str, fn(&mut Pair))] = &[
     ("quorum", quorum::play),
 ];
 
-/// A test runs up to six JVMs. Beside those of another test they miss their own time-outs.
+/// A test runs up to six JVMs. Two such tests at once are too much for two cores.
 static MACHINE: Mutex<()> = Mutex::new(());
 
 #[test]

@@ -10,7 +10,8 @@ import org.apache.kafka.common.serialization.*;
 
 /**
  * Numbers are fed to one topic and copied to another in transactions, of which some abort:
- * java ExactlyOnce.java BROKERS FROM TO TIMEOUT_MS. It answers a first line once records flow, a second with the verdict.
+ * java ExactlyOnce.java BROKERS FROM TO TIMEOUT_MS IN_FLIGHT, the last being the feeder's batches in flight.
+ * It answers a first line once records flow, a second with the verdict.
  */
 public class ExactlyOnce {
     static final long DOOMED = -1;
@@ -18,13 +19,14 @@ public class ExactlyOnce {
     static final Set<Long> fed = ConcurrentHashMap.newKeySet(), seen = ConcurrentHashMap.newKeySet();
     static final AtomicLong doubled = new AtomicLong(), aborted = new AtomicLong(), stoodMs = new AtomicLong();
     static volatile boolean feeds = true;
-    static String brokers, from, to, timeoutMs;
+    static String brokers, from, to, timeoutMs, inFlight;
 
     public static void main(String[] arguments) throws Exception {
         brokers = arguments[0];
         from = arguments[1];
         to = arguments[2];
         timeoutMs = arguments[3];
+        inFlight = arguments[4];
         Scanner asked = new Scanner(System.in);
         Thread feeder = new Thread(ExactlyOnce::feed);
         List.of(feeder, new Thread(() -> copy("a")), new Thread(() -> copy("b")), new Thread(ExactlyOnce::read)).forEach(Thread::start);
@@ -60,7 +62,7 @@ public class ExactlyOnce {
     }
 
     static void feed() {
-        try (var producer = producer(Map.of())) {
+        try (var producer = producer(Map.of("max.in.flight.requests.per.connection", inFlight))) {
             for (long next = 0; feeds; next++) {
                 long number = next;
                 producer.send(new ProducerRecord<>(from, number, number), (written, error) -> {

@@ -1,7 +1,7 @@
 //! Three real nodes, each a controller and a broker, with a network of its own each: killed,
 //! stopped, hung, restarted one after the other, cut off in both directions or one, all under load.
 //! Idempotent producers write numbers at acks=all and consumers read along; the whole history is
-//! checked.
+//! checked. Beside them Java's clients copy a topic exactly once.
 //!
 //! `OTTLA_JEPSEN_SECONDS` (25) sets for how long there are faults, `OTTLA_JEPSEN_SEED` which.
 //! `OTTLA_JEPSEN_TIMEOUT_MS` is the time-out of transactions.
@@ -68,22 +68,39 @@ fn torment(cluster: &mut Cluster, between: impl Fn()) {
     cluster.until_in_sync(TOPIC);
 }
 
+/// Java's clients feed a topic and copy it in transactions.
+struct Copiers(Dialogue);
+
+impl Copiers {
+    fn start(cluster: &mut Cluster, batches_in_flight: &str) -> Self {
+        let [from, to] = ["numbers", "copies"];
+        for topic in [from, to] {
+            cluster.until_created(topic, &PARTITIONS.to_string());
+        }
+        let timeout_ms = from_environment("OTTLA_JEPSEN_TIMEOUT_MS").unwrap_or(TIMEOUT_MS).to_string();
+        let arguments = [&cluster.brokers(), from, to, &timeout_ms, batches_in_flight];
+        let mut load = Dialogue::start(java("tests/tests/jepsen/ExactlyOnce.java", &arguments));
+        assert_eq!(load.ask("start"), "flowing");
+        Self(load)
+    }
+
+    fn judge(mut self) {
+        let verdict = self.0.ask("end");
+        println!("{verdict}");
+        assert!(verdict.starts_with("0 lost, 0 doubled, 0 seen after"), "{verdict}");
+    }
+}
+
 /// One of the nodes is Apache Kafka: coordinators and leaders pass between the two.
 #[test]
 fn transactions_copy_exactly_once_under_faults() {
     let _alone = NETWORK.lock();
     let mut cluster = Cluster::start_apart(&[Ottla, Ottla, Kafka], Roles::Both, CONFIG);
-    for topic in [TOPIC, "copies"] {
-        cluster.until_created(topic, &PARTITIONS.to_string());
-    }
-    let timeout_ms = from_environment("OTTLA_JEPSEN_TIMEOUT_MS").unwrap_or(TIMEOUT_MS).to_string();
-    let arguments = [&cluster.brokers(), TOPIC, "copies", &timeout_ms];
-    let mut load = Dialogue::start(java("tests/tests/jepsen/ExactlyOnce.java", &arguments));
-    assert_eq!(load.ask("start"), "flowing");
+    cluster.until_created(TOPIC, &PARTITIONS.to_string());
+    // After a restart Apache Kafka knows only a producer's last batch, and takes others twice.
+    let copiers = Copiers::start(&mut cluster, "1");
     torment(&mut cluster, || {});
-    let verdict = load.ask("end");
-    println!("{verdict}");
-    assert!(verdict.starts_with("0 lost, 0 doubled, 0 seen after"), "{verdict}");
+    copiers.judge();
 }
 
 #[test]
@@ -92,6 +109,7 @@ fn nothing_is_lost_doubled_or_out_of_order_under_faults() {
     let mut cluster = Cluster::start_apart(&[Ottla; 3], Roles::Both, CONFIG);
     cluster.until_created(TOPIC, &PARTITIONS.to_string());
     cluster.until_in_sync(TOPIC);
+    let copiers = Copiers::start(&mut cluster, "5");
     let shared = Arc::new(Shared::new((1..=3).map(|id| cluster.broker_address(id)).collect()));
     let producers: Vec<_> = (0..PARTITIONS)
         .flat_map(|partition| (0..PRODUCERS).map(move |number| (partition, number)))
@@ -109,6 +127,7 @@ fn nothing_is_lost_doubled_or_out_of_order_under_faults() {
     torment(&mut cluster, || shared.assert_nobody_gave_up());
     // Whatever was sent is to be acknowledged now.
     shared.end();
+    copiers.judge();
     let written: Vec<_> =
         producers.into_iter().map(|(partition, one)| (partition, one.join().expect("a producer"))).collect();
     let read: Vec<_> =
