@@ -10,10 +10,7 @@ fn word_count() {
         site.create(&["lines", "word-counts"], 3);
         site.write("lines", &["to be or", "not To be"]);
         let streams = Running::start(&mut site.example("word_count"));
-        // The cache decides which interim counts are written.
-        let totals = ["to 2", "be 2", "or 1", "not 1"].map(String::from);
-        let mut beginnings = (4..=6).map(|count| site.read("word-counts", count));
-        assert!(beginnings.any(|read| totals.iter().all(|total| read.contains(total))));
+        site.expect_updates("word-counts", &["to 2", "be 2", "or 1", "not 1"]);
         assert!(streams.stop());
     }
 }
@@ -42,7 +39,10 @@ fn joins() {
         site.write("cities", &["Prague=Czechia", "Seoul=Korea"]);
         site.write("customers", &["ann=Prague", "bo=Seoul", "cy=Seoul"]);
         let streams = Running::start(&mut site.example("joins"));
-        site.expect("addresses", &["Prague, Czechia", "Seoul, Korea", "Seoul, Korea"]);
+        site.expect_updates(
+            "addresses --formatter-property print.key=true",
+            &["ann\tPrague, Czechia", "bo\tSeoul, Korea", "cy\tSeoul, Korea"],
+        );
         site.write(
             "orders",
             &[r#"1={"customer":"bo","product":"p1"}"#, r#"2={"customer":"di","product":"p2"}"#],

@@ -81,6 +81,14 @@ impl Site {
         assert_eq!(read, values, "{topic}");
     }
 
+    /// A table's topic comes to hold these rows. Caches decide which interim results and repeats
+    /// lie between them: here at most one for each row.
+    #[track_caller]
+    pub fn expect_updates(&self, topic: &str, rows: &[&str]) {
+        let mut beginnings = (rows.len()..=2 * rows.len()).map(|count| self.read(topic, count));
+        assert!(beginnings.any(|read| rows.iter().all(|row| read.iter().any(|it| it == row))), "{topic}");
+    }
+
     /// The first records of `WordCountDemo` count each of these words up from 1, with no gap.
     #[track_caller]
     pub fn expect_counts(&self, totals: &[(&str, usize)]) {
