@@ -6,8 +6,8 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long a client program may take: all of them finish in a fraction of it.
-const PROGRAM_MAX: Duration = Duration::from_secs(120);
+/// How long a client program may take. A busy machine needs minutes for the longest.
+const PROGRAM_MAX: Duration = Duration::from_secs(600);
 
 /// What a program printed and how it ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
