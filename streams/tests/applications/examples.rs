@@ -10,7 +10,7 @@ fn word_count() {
         site.create(&["lines", "word-counts"], 3);
         site.write("lines", &["to be or", "not To be"]);
         let streams = Running::start(&mut site.example("word_count"));
-        site.expect_updates("word-counts", &["to 2", "be 2", "or 1", "not 1"]);
+        site.expect_updates("word-counts", 6, &["to 2", "be 2", "or 1", "not 1"]);
         assert!(streams.stop());
     }
 }
@@ -41,6 +41,7 @@ fn joins() {
         let streams = Running::start(&mut site.example("joins"));
         site.expect_updates(
             "addresses --formatter-property print.key=true",
+            6,
             &["ann\tPrague, Czechia", "bo\tSeoul, Korea", "cy\tSeoul, Korea"],
         );
         site.write(

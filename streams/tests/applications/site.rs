@@ -81,11 +81,11 @@ impl Site {
         assert_eq!(read, values, "{topic}");
     }
 
-    /// A table's topic comes to hold these rows. Caches decide which interim results and repeats
-    /// lie between them: here at most one for each row.
+    /// These rows are among the first `at_most` records of a table's topic. Caches decide which
+    /// interim results and repeats lie between them.
     #[track_caller]
-    pub fn expect_updates(&self, topic: &str, rows: &[&str]) {
-        let mut beginnings = (rows.len()..=2 * rows.len()).map(|count| self.read(topic, count));
+    pub fn expect_updates(&self, topic: &str, at_most: usize, rows: &[&str]) {
+        let mut beginnings = (rows.len()..=at_most).map(|count| self.read(topic, count));
         assert!(beginnings.any(|read| rows.iter().all(|row| read.iter().any(|it| it == row))), "{topic}");
     }
 
