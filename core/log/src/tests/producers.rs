@@ -157,6 +157,24 @@ fn every_batch_in_flight_is_recognised_after_a_restart() {
 }
 
 #[test]
+fn every_batch_in_flight_is_recognised_after_a_truncation() {
+    let (mut store, mut log) = fresh(small());
+    let in_flight = [0, 2, 4, 6, 8].map(|sequence| sequenced(9, 0, sequence, 2));
+    in_flight.iter().for_each(|batch| _ = append(&mut log, &mut store, batch, 0));
+    // A new segment comes with a snapshot, which is what the truncation goes back to.
+    let segments = log.segments().len();
+    while log.segments().len() == segments {
+        append(&mut log, &mut store, &batch(1, 10, 0), 0);
+    }
+    log.truncate_to(&mut store, now(0), log.log_end_offset() - 1).unwrap();
+    assert_eq!(log.producers().producer(9).unwrap().batches.len(), 1);
+    for (batch, first_offset) in in_flight.iter().zip([0, 2, 4, 6, 8]) {
+        let info = append(&mut log, &mut store, batch, 0);
+        assert_eq!((info.is_duplicate, info.first_offset), (true, first_offset));
+    }
+}
+
+#[test]
 fn a_batch_that_is_not_in_the_log_stays_out_of_order() {
     let (mut store, mut log) = fresh(LogConfig::default());
     append(&mut log, &mut store, &sequenced(7, 0, 0, 2), 0);
