@@ -7,6 +7,7 @@ use ottla_base::time::Instant;
 use ottla_base::trace::TraceEvent;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_node::metadata::{MetadataVersion, Published};
+use ottla_node::partition::Partition;
 
 use super::checkers::{Promise, Promises, is_registered, newest, partitions, unwell};
 use super::disks::BadDisk;
@@ -20,7 +21,7 @@ use crate::workload::{
     Client, GROUPS, KEYS, Order, PARTITIONS, ProducerKind, TOPICS, Task, is_compacted, is_shortened,
 };
 use crate::world::older_metadata_version;
-use crate::{Network, SimDisk, Tally, World, WorldConfig};
+use crate::{Host, Network, SimDisk, Tally, World, WorldConfig};
 
 /// Steps with load and faults.
 const STEPS: u32 = 28;
@@ -261,11 +262,7 @@ impl Scenario {
 
     /// An administrator moves a log start to any committed offset, often into a batch.
     fn delete_records(&mut self, rng: &mut Rng) {
-        let nodes = self.world.hosts().filter_map(|(_, host)| host.node());
-        let leaders: Vec<_> = nodes
-            .flat_map(partitions)
-            .filter(|it| it.is_leader() && is_shortened(&it.name().topic))
-            .collect();
+        let leaders: Vec<_> = shortened_leaders(self.world.hosts().map(|(_, host)| host)).collect();
         let Some(leader) = pick(rng, &leaders) else { return };
         let (name, start) = (leader.name(), leader.log().log_start_offset());
         let offset = start + rng.below(leader.high_watermark().abs_diff(start) + 1).cast_signed();
@@ -364,6 +361,10 @@ impl Scenario {
         }
         self.promises.watch(&hosts);
         check_owners(&mut self.checkers, &hosts);
+        // Retention, too, moves a leader's log start before its followers hear of it.
+        for leader in shortened_leaders(hosts.values().copied()) {
+            self.checkers.deletes_records(leader.name(), leader.log().log_start_offset());
+        }
         for (name, state) in news.map(states).unwrap_or_default() {
             if self.known.get(&name) != Some(&state) {
                 self.journal.push(format!("{} {name}: {state}", self.world.now().monotonic.0));
@@ -474,6 +475,14 @@ fn states(published: &Published) -> Vec<(TopicPartition, String)> {
             (TopicPartition { topic, partition: *index }, state)
         })
         .collect()
+}
+
+/// Who believes to lead a partition whose old records are deleted.
+fn shortened_leaders<'a>(
+    hosts: impl Iterator<Item = &'a Host<SimDisk>>,
+) -> impl Iterator<Item = &'a Partition<SimDisk>> {
+    let replicas = hosts.filter_map(Host::node).flat_map(partitions);
+    replicas.filter(|it| it.is_leader() && is_shortened(&it.name().topic))
 }
 
 #[cfg(test)]
