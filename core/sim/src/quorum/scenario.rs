@@ -620,8 +620,6 @@ impl Scenario {
 
     fn remove_voter(&mut self) {
         let (Some(leader), Some(voters)) = (self.leader(), self.voters()) else { return };
-        // With two voters, no election can succeed if the leader is removed and gone before the
-        // other voter learns of it.
         if !self.is_dynamic() || voters.len() < 3 {
             return;
         }
@@ -635,7 +633,9 @@ impl Scenario {
                 self.world.nodes.get(&voter.id).is_some_and(|node| node.directory_id == voter.directory_id)
             };
             let left = voters.iter().filter(|voter| voter.id != id).filter(is_there).count();
-            if left * 2 < voters.len() {
+            // A leader that alone knows of its removal neither stands again nor votes for a shorter
+            // log. As at Apache Kafka, the others must be able to elect without it.
+            if left * 2 < voters.len() || (id == leader && left < voters.majority()) {
                 return;
             }
             let request = RemoveRaftVoterRequest {
