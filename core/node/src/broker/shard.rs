@@ -105,6 +105,9 @@ pub struct Shard<S: LogStore> {
     /// Partitions that could not be created, and the directory that refused: KAFKA_STORAGE_ERROR,
     /// until there is room.
     not_created: BTreeMap<TopicIdPartition, LogDirId>,
+    /// New partitions whose directory an earlier topic of their name still has: since when, and
+    /// when to look again.
+    occupied: BTreeMap<TopicIdPartition, (Instant, Instant)>,
     /// What the log directories can take, where that has changed.
     log_dirs: SmallMap<LogDirId, LogDirState>,
     /// When the directories of deleted partitions go.
@@ -186,6 +189,7 @@ impl<S: LogStore> Shard<S> {
             replicas,
             throttles: Throttles::default(),
             not_created: BTreeMap::new(),
+            occupied: BTreeMap::new(),
             log_dirs: SmallMap::new(),
             doomed: Vec::new(),
             syncs: SmallMap::new(),
@@ -252,6 +256,7 @@ impl<S: LogStore> Shard<S> {
 
     fn tick(&mut self, cx: &mut Cx<'_, S>) {
         let now = cx.now.monotonic;
+        self.place_occupied(cx);
         let (due, later) = std::mem::take(&mut self.doomed).into_iter().partition(|(at, ..)| *at <= now);
         self.doomed = later;
         let due: Vec<(Instant, LogDirId, String)> = due;
@@ -417,6 +422,7 @@ impl<S: LogStore> Machine<S> for Shard<S> {
             Some(self.chores.retention),
             Some(self.chores.checkpoint),
             doomed,
+            self.occupied.values().map(|(_, again_at)| *again_at).min(),
             self.due.first(),
             self.resting.first().filter(|_| self.rests < RESTING_MAX),
             self.acknowledgements.deadline(),

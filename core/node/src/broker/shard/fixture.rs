@@ -39,7 +39,12 @@ pub fn config() -> Arc<BrokerConfig> {
 
 /// Broker 1 leads all partitions of a topic. No other of the `replicas` is in sync.
 pub fn published(topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
-    let (mut image, topic_id) = (MetadataImage::default(), PARTITION.topic_id);
+    published_as(PARTITION.topic_id, topic, partitions, replicas)
+}
+
+/// The same for a topic with this id.
+pub fn published_as(topic_id: Uuid, topic: &str, partitions: i32, replicas: &[i32]) -> Arc<Published> {
+    let mut image = MetadataImage::default();
     for &broker_id in replicas.iter().filter(|id| **id != 1) {
         let record = RegisterBrokerRecord { broker_id, fenced: false, ..Default::default() };
         image.replay(&record.into()).unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
 use ottla_base::trace::TraceEvent;
-use ottla_log::LogStore;
+use ottla_log::{LogStore, partition_metadata};
 use ottla_protocol::ErrorCode;
 
 use super::{BROKER_CONFIG, Shard, topic_config};
@@ -14,6 +14,11 @@ use crate::machine::Cx;
 use crate::metadata::{MetadataImage, PartitionRegistration, Published};
 use crate::partition::api::DataResponse;
 use crate::partition::{self, Opening};
+
+/// Between two looks at a directory that an earlier topic of its name has.
+const OCCUPIED_PAUSE_MS: i64 = 20;
+/// After that no shard is going to remove it, and the new partition fails.
+const OCCUPIED_MAX_MS: i64 = 60_000;
 
 impl<S: LogStore> Shard<S> {
     pub(super) fn metadata(&mut self, cx: &mut Cx<'_, S>, published: Arc<Published>) {
@@ -26,6 +31,7 @@ impl<S: LogStore> Shard<S> {
             let open = self.partitions.range(first..=last).map(|(id, _)| *id);
             let gone: Vec<_> = open.chain(self.openings.of_topic(first..=last)).collect();
             self.not_created.retain(|id, _| id.topic_id != *topic_id);
+            self.occupied.retain(|id, _| id.topic_id != *topic_id);
             for id in gone {
                 self.remove(cx, id, ErrorCode::UnknownTopicOrPartition);
             }
@@ -83,6 +89,8 @@ impl<S: LogStore> Shard<S> {
         name: TopicPartition,
         registration: &PartitionRegistration,
     ) {
+        let now = cx.now.monotonic;
+        let since = self.occupied.remove(&id).map_or(now, |(since, _)| since);
         if !registration.replicas.contains(&self.config.node_id) {
             self.not_created.remove(&id);
             self.remove(cx, id, ErrorCode::NotLeaderOrFollower);
@@ -105,6 +113,14 @@ impl<S: LogStore> Shard<S> {
             let assigned = registration.directory_of(self.config.node_id);
             let place = self.checkpoints.of(&name, id.topic_id, assigned);
             let log_dir = place.as_ref().map(|place| place.log_dir);
+            // A topic that is created again has a new id, and so maybe another shard. That one may
+            // not have heard of the deletion yet.
+            let dir = log_dir.and_then(|log_dir| partition::dir(&self.config, log_dir, &name));
+            let owner = dir.and_then(|dir| partition_metadata::read(cx.store, &dir).ok().flatten());
+            if owner.is_some_and(|owner| owner != id.topic_id) && now < since.plus_ms(OCCUPIED_MAX_MS) {
+                self.occupied.insert(id, (since, now.plus_ms(OCCUPIED_PAUSE_MS)));
+                return;
+            }
             let config = topic_config(&mut self.topic_config, &self.in_force, image, &name.topic);
             let created = place.ok_or_else(|| format!("{name}: its directory is offline"));
             let created = created.and_then(|place| {
@@ -201,9 +217,19 @@ impl<S: LogStore> Shard<S> {
 
     /// There is room for partitions that could not be created.
     pub(super) fn create_again(&mut self, cx: &mut Cx<'_, S>, log_dir: LogDirId) {
-        let published = self.published.clone();
         let refused = self.not_created.iter().filter(|(_, refused)| **refused == log_dir);
-        for id in refused.map(|(id, _)| *id).collect::<Vec<_>>() {
+        self.place_again(cx, refused.map(|(id, _)| *id).collect());
+    }
+
+    /// Looks again at the directories that earlier topics had.
+    pub(super) fn place_occupied(&mut self, cx: &mut Cx<'_, S>) {
+        let due = self.occupied.iter().filter(|(_, (_, again_at))| *again_at <= cx.now.monotonic);
+        self.place_again(cx, due.map(|(id, _)| *id).collect());
+    }
+
+    fn place_again(&mut self, cx: &mut Cx<'_, S>, ids: Vec<TopicIdPartition>) {
+        for id in ids {
+            let published = self.published.clone();
             let topic = published.image.topic_by_id(id.topic_id);
             if let Some(topic) = topic
                 && let Some(registration) = topic.partitions.get(&id.partition)
@@ -213,5 +239,51 @@ impl<S: LogStore> Shard<S> {
                 self.report_directory(cx, &published.image, id, &name, registration);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::ids::ShardId;
+    use ottla_base::rng::Rng;
+    use ottla_log::sim_disk::SimDisk;
+    use ottla_protocol::Uuid;
+
+    use super::super::fixture::{PARTITION, config, published_as, with_shard};
+    use super::*;
+    use crate::broker::ShardEvent;
+    use crate::machine::Machine as _;
+
+    const NEW: TopicIdPartition = TopicIdPartition { topic_id: Uuid([8; 16]), partition: 0 };
+
+    /// A shard that hears of a second topic `t` while `old` still has the first.
+    fn ahead_of(old: &Shard<SimDisk>, cx: &mut Cx<'_, SimDisk>) -> Shard<SimDisk> {
+        let checkpoints = Some(old.checkpoints.clone());
+        let mut new = Shard::new(ShardId(0), 1, config(), checkpoints, cx.now.monotonic, Rng::from_seed(2));
+        new.handle(cx, ShardEvent::Metadata(published_as(NEW.topic_id, "t", 1, &[1])));
+        new
+    }
+
+    #[test]
+    fn a_topic_that_is_created_again_waits_for_the_shard_of_the_deleted_one() {
+        with_shard(&[1], |old, cx| {
+            let mut new = ahead_of(old, cx);
+            old.remove(cx, PARTITION, ErrorCode::UnknownTopicOrPartition);
+            cx.now.monotonic = cx.now.monotonic.plus_ms(OCCUPIED_PAUSE_MS);
+            assert!(new.deadline().is_some_and(|at| at <= cx.now.monotonic));
+            new.tick(cx);
+            let partition = new.partitions.get(&NEW).expect("it is created");
+            assert_eq!((partition.is_leader(), partition.log_end_offset()), (true, 0));
+        });
+    }
+
+    #[test]
+    fn a_directory_that_stays_another_topics_is_a_failure() {
+        with_shard(&[1], |old, cx| {
+            let mut new = ahead_of(old, cx);
+            cx.now.monotonic = cx.now.monotonic.plus_ms(OCCUPIED_MAX_MS);
+            new.tick(cx);
+            assert!(new.not_created.contains_key(&NEW) && new.occupied.is_empty());
+        });
     }
 }
