@@ -178,7 +178,14 @@ impl StreamThread {
     }
 
     fn write(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
-        if self.may_be_zombie() { Ok(()) } else { self.writer.tick(self.now, compressors, &mut self.events) }
+        match self.may_be_zombie() {
+            false => self.writer.tick(self.now, compressors, &mut self.events),
+            // A member that is to join again sends no heartbeat until its tasks have stopped.
+            true if self.member.is_joining() => {
+                Err(Trouble::Setback("the commit before a new join has taken too long".to_owned()))
+            }
+            true => Ok(()),
+        }
     }
 
     /// Without transactions no broker refuses a thread that was replaced while it stood still. Its

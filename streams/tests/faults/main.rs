@@ -27,9 +27,10 @@ fn the_output_is_that_of_an_undisturbed_run() {
 /// 663: a follower came back to a repartition topic that was purged up to the middle of a batch.
 /// 1760: a coordinator that had hung let a member join again, and told it old offsets.
 /// 2235: an instance that had stood still wrote old counts over its successor's.
+/// 1798253795: a commit waited for a heartbeat, and the heartbeat of a new join for the commit.
 #[test]
 fn seeds_that_once_found_something() {
-    play_all(vec![663, 1760, 2235]);
+    play_all(vec![663, 1760, 2235, 1_798_253_795]);
 }
 
 /// Goes on after a seed that fails, and names all such at the end.
