@@ -620,7 +620,7 @@ impl Scenario {
 
     fn remove_voter(&mut self) {
         let (Some(leader), Some(voters)) = (self.leader(), self.voters()) else { return };
-        if !self.is_dynamic() || voters.len() < 3 {
+        if !self.is_dynamic() || voters.len() < 2 {
             return;
         }
         let ids = voters.ids();
@@ -633,9 +633,7 @@ impl Scenario {
                 self.world.nodes.get(&voter.id).is_some_and(|node| node.directory_id == voter.directory_id)
             };
             let left = voters.iter().filter(|voter| voter.id != id).filter(is_there).count();
-            // A leader that alone knows of its removal neither stands again nor votes for a shorter
-            // log. As at Apache Kafka, the others must be able to elect without it.
-            if left * 2 < voters.len() || (id == leader && left < voters.majority()) {
+            if left * 2 < voters.len() {
                 return;
             }
             let request = RemoveRaftVoterRequest {

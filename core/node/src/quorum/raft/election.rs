@@ -72,13 +72,22 @@ impl<S: LogStore> Quorum<S> {
         }
     }
 
+    /// A voter stands for election until it knows that its removal is committed. The others may
+    /// still count it, and it votes for none of them while only its log has that record.
+    pub(super) fn may_stand(&self) -> bool {
+        let history = self.log.voters();
+        let uncommitted = history.last_offset().filter(|offset| self.high_watermark <= Some(*offset));
+        let before = uncommitted.and_then(|offset| history.before(offset));
+        self.is_voter() || before.is_some_and(|voters| voters.is_voter(self.key()))
+    }
+
     /// Does what the role asks for by now. True if it is another one now.
     pub(super) fn poll_role(&mut self, cx: &mut QuorumCx<'_, S>) -> Result<bool, QuorumError> {
         let now = cx.now.monotonic;
         let is_stopping = self.stopping.is_some();
         match &self.role {
             Role::Unattached(role) => {
-                if self.is_voter() && !is_stopping && role.election_at <= now {
+                if self.may_stand() && !is_stopping && role.election_at <= now {
                     self.become_prospective(cx);
                     return Ok(true);
                 }
@@ -135,7 +144,7 @@ impl<S: LogStore> Quorum<S> {
             return None;
         }
         match &self.role {
-            Role::Unattached(role) => self.is_voter().then_some(role.election_at),
+            Role::Unattached(role) => self.may_stand().then_some(role.election_at),
             Role::Prospective(role) => Some(role.timeout_at),
             Role::Candidate(role) => Some(role.timeout_at),
             Role::Leader(leader) => leader.deadline(),
@@ -289,7 +298,7 @@ impl<S: LogStore> Quorum<S> {
     /// Leads no longer, and tells the voters, so that they need not find out.
     pub(super) fn resign(&mut self, cx: &mut QuorumCx<'_, S>) {
         let Role::Leader(leader) = &self.role else { return };
-        let preferred = leader.voters_by_progress(self.config.node_id);
+        let preferred = leader.voters_by_progress();
         let unacknowledged =
             self.voters().ids().into_iter().filter(|id| *id != self.config.node_id).collect();
         let timeout_at = self.random_timeout(cx.now.monotonic);
@@ -326,7 +335,7 @@ impl<S: LogStore> Quorum<S> {
     fn say_that_it_leads(&mut self, cx: &mut QuorumCx<'_, S>) {
         let (now, pause) = (cx.now.monotonic, self.config.fetch_timeout_ms.saturating_div(2));
         let Role::Leader(leader) = &mut self.role else { return };
-        let silent = leader.silent_voters(now, pause, self.config.node_id);
+        let silent = leader.silent_voters(now, pause);
         if leader.begin_at > now {
             return;
         }

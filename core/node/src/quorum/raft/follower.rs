@@ -42,7 +42,7 @@ impl<S: LogStore> Quorum<S> {
         let now = cx.now.monotonic;
         let Role::Follower(role) = &self.role else { return false };
         let is_its_turn = role.stands_at.is_some_and(|at| at <= now);
-        if self.is_voter() && (role.fetch_timeout_at <= now || is_its_turn) {
+        if self.may_stand() && (role.fetch_timeout_at <= now || is_its_turn) {
             self.become_prospective(cx);
             return true;
         }
@@ -72,7 +72,7 @@ impl<S: LogStore> Quorum<S> {
     }
 
     pub(super) fn follower_deadline(&self, role: &Follower, now: Instant) -> Option<Instant> {
-        let fetch = self.is_voter().then_some(role.fetch_timeout_at);
+        let fetch = self.may_stand().then_some(role.fetch_timeout_at);
         let update = (role.update_voter_at > now).then_some(role.update_voter_at);
         fetch.into_iter().chain(update).chain(role.stands_at).min()
     }

@@ -71,6 +71,7 @@ pub(super) struct Leader {
     /// What the voters have said about themselves, to be written with `kraft.version` 1: before
     /// that the log does not say who votes.
     pub said: VoterSet,
+    own_id: i32,
     voters: SmallMap<i32, Progress>,
     observers: SmallMap<ReplicaKey, Progress>,
     /// Voters that have fetched since a majority had last.
@@ -146,6 +147,7 @@ impl Leader {
             begin_at: now,
             change: None,
             said,
+            own_id: config.node_id,
             voters: voters.collect(),
             observers: SmallMap::new(),
             fetched: SmallSet::new(),
@@ -155,31 +157,34 @@ impl Leader {
         }
     }
 
+    /// The voters besides itself. A leader that removes itself has no entry among them.
+    fn others(&self) -> impl Iterator<Item = &Progress> {
+        self.voters.values().filter(|progress| progress.key.id != self.own_id)
+    }
+
     /// A majority of the voters has not fetched for too long.
     pub fn has_lost_quorum(&self, now: Instant) -> bool {
-        self.voters.len() > 1 && self.check_quorum_at <= now
+        self.others().next().is_some() && self.check_quorum_at <= now
     }
 
     pub fn deadline(&self) -> Option<Instant> {
-        let check_quorum = (self.voters.len() > 1).then_some(self.check_quorum_at);
-        let begin = (self.voters.len() > 1).then_some(self.begin_at);
+        let others = self.others().next().map(|_| self.check_quorum_at.min(self.begin_at));
         let change = self.change.as_ref().map(|change| change.until);
         let parked = self.parked.iter().map(|parked| parked.until).min();
-        check_quorum.into_iter().chain(begin).chain(change).chain(parked).min()
+        others.into_iter().chain(change).chain(parked).min()
     }
 
-    /// Voters other than `own` that have not fetched for so long, ms.
-    pub fn silent_voters(&self, now: Instant, pause_ms: i64, own: i32) -> Vec<ReplicaKey> {
+    /// The other voters that have not fetched for so long, ms.
+    pub fn silent_voters(&self, now: Instant, pause_ms: i64) -> Vec<ReplicaKey> {
         let is_silent = |progress: &&Progress| {
             progress.last_fetch.is_none_or(|fetch| now.ms_since(fetch.monotonic) >= pause_ms)
         };
-        let others = self.voters.values().filter(|progress| progress.key.id != own);
-        others.filter(is_silent).map(|progress| progress.key).collect()
+        self.others().filter(is_silent).map(|progress| progress.key).collect()
     }
 
-    /// Voters other than `own`, those with the longest logs first.
-    pub fn voters_by_progress(&self, own: i32) -> Vec<ReplicaKey> {
-        let mut others: Vec<_> = self.voters.values().filter(|progress| progress.key.id != own).collect();
+    /// The other voters, those with the longest logs first.
+    pub fn voters_by_progress(&self) -> Vec<ReplicaKey> {
+        let mut others: Vec<_> = self.others().collect();
         others.sort_unstable_by_key(|progress| (std::cmp::Reverse(progress.end_offset), progress.key));
         others.into_iter().map(|progress| progress.key).collect()
     }

@@ -94,9 +94,11 @@ pub(super) struct Election {
 }
 
 impl Election {
-    /// One in which the candidate has its own vote.
+    /// One in which the candidate has its own vote, if it is among the voters.
     pub fn new(voters: &VoterSet, own: i32) -> Self {
-        Self { voters: voters.ids(), granted: SmallSet::from([own]), rejected: SmallSet::new() }
+        let mut election = Self { voters: voters.ids(), granted: SmallSet::new(), rejected: SmallSet::new() };
+        election.record(own, true);
+        election
     }
 
     pub fn record(&mut self, voter: i32, granted: bool) {

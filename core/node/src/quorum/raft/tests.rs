@@ -156,14 +156,26 @@ impl Bench {
     /// Has replica 1 of three elected by replica 2.
     fn elected() -> Self {
         let mut bench = Self::new(3);
-        bench.sync();
-        bench.wait(2_100);
-        bench.grant(true);
-        bench.sync();
-        bench.grant(false);
-        bench.sync();
-        assert_eq!(bench.quorum.role(), RoleName::Leader);
+        bench.elect();
         bench
+    }
+
+    fn elect(&mut self) {
+        self.sync();
+        self.wait(2_100);
+        self.sync();
+        self.grant(true);
+        self.sync();
+        self.grant(false);
+        self.sync();
+        assert_eq!(self.quorum.role(), RoleName::Leader);
+    }
+
+    /// Replica 2 says that it has the whole log.
+    fn catch_up(&mut self) {
+        self.sync();
+        let epoch = self.quorum.epoch();
+        self.fetch(follower(epoch, self.quorum.log().end_offset(), epoch));
     }
 
     /// The connections fail to all that it asks for records.
@@ -175,6 +187,21 @@ impl Bench {
             });
             let Some(correlation) = sent else { return };
             self.handle(QuorumEvent::Response { correlation, outcome: Err(Failure::Disconnected) });
+        }
+    }
+
+    /// A voter says which levels of `kraft.version` it has; the error code.
+    fn tell(&mut self, id: i32, kraft_versions: (i16, i16)) -> i16 {
+        let voter = Voter {
+            id,
+            directory_id: Uuid::from_u128(id.unsigned_abs().into()),
+            endpoints: vec![("C".into(), format!("n{id}").into(), 9093)],
+            kraft_versions,
+        };
+        let request = super::rpc::voters::update_request(&config(3), self.quorum.epoch(), &voter);
+        match self.ask(Request::UpdateRaftVoter(request)) {
+            Some(Response::UpdateRaftVoter(response)) => response.error_code,
+            other => panic!("{other:?}"),
         }
     }
 
@@ -371,32 +398,44 @@ fn voters_without_kraft_version_1_stay_as_they_are() {
 fn a_quorum_is_upgraded_once_every_voter_has_said_that_it_can() {
     let mut bench = Bench::elected();
     bench.fetch(follower(1, 1, 1));
-    let tell = |bench: &mut Bench, id: i32, kraft_versions| {
-        let voter = Voter {
-            id,
-            directory_id: Uuid::from_u128(id.unsigned_abs().into()),
-            endpoints: vec![("C".into(), format!("n{id}").into(), 9093)],
-            kraft_versions,
-        };
-        let request = super::rpc::voters::update_request(&config(3), bench.quorum.epoch(), &voter);
-        match bench.ask(Request::UpdateRaftVoter(request)) {
-            Some(Response::UpdateRaftVoter(response)) => response.error_code,
-            other => panic!("{other:?}"),
-        }
-    };
-    assert_eq!(tell(&mut bench, 9, KRAFT_VERSIONS), ErrorCode::VoterNotFound.code());
-    assert_eq!(tell(&mut bench, 2, KRAFT_VERSIONS), 0);
+    assert_eq!(bench.tell(9, KRAFT_VERSIONS), ErrorCode::VoterNotFound.code());
+    assert_eq!(bench.tell(2, KRAFT_VERSIONS), 0);
     let refusal =
         "Invalid upgrade of kraft.version to KRAFT_VERSION_1 because not all of the voters support it";
     assert_eq!(bench.quorum.upgrade_refusal(1).as_deref(), Some(refusal), "3 has not been heard");
-    assert_eq!(tell(&mut bench, 3, (0, 0)), 0);
+    assert_eq!(bench.tell(3, (0, 0)), 0);
     assert_eq!(bench.quorum.upgrade_refusal(1).as_deref(), Some(refusal), "3 cannot");
     bench.upgrade(1);
     assert_eq!(bench.quorum.kraft_version(), 0);
-    assert_eq!(tell(&mut bench, 3, KRAFT_VERSIONS), 0);
+    assert_eq!(bench.tell(3, KRAFT_VERSIONS), 0);
     assert_eq!(bench.quorum.upgrade_refusal(1), None);
     bench.upgrade(1);
     assert_eq!(bench.quorum.kraft_version(), 1);
     let directories: Vec<_> = bench.quorum.voters().iter().map(|voter| voter.directory_id).collect();
     assert_eq!(directories, [7, 2, 3].map(Uuid::from_u128), "the log says who votes");
+}
+
+#[test]
+fn a_leader_that_is_cut_off_while_it_removes_itself_stands_until_that_is_committed() {
+    let mut bench = Bench::new(2);
+    bench.elect();
+    bench.catch_up();
+    assert_eq!(bench.tell(2, KRAFT_VERSIONS), 0);
+    bench.upgrade(1);
+    bench.catch_up();
+    let request = super::rpc::voters::remove_request(&config(2), bench.quorum.key());
+    bench.ask(Request::RemoveRaftVoter(request));
+    assert_eq!(bench.quorum.voters().ids(), [2]);
+    bench.sync();
+    bench.wait(3_100);
+    assert_eq!(bench.quorum.role(), RoleName::Resigned);
+    // Replica 2 needs the vote of replica 1, whose log is longer: only replica 1 can be elected.
+    bench.elect();
+    bench.catch_up();
+    assert_eq!(bench.quorum.role(), RoleName::Resigned, "its removal is committed");
+    for _ in 0..3 {
+        bench.wait(2_100);
+        bench.sync();
+        assert_eq!(bench.quorum.role(), RoleName::Unattached);
+    }
 }
