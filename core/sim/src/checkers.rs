@@ -289,8 +289,8 @@ impl Checkers {
         self.histories.entry(partition).or_default().deletes(digest(&[&key]));
     }
 
-    /// Notes that records are to be deleted. A leader that is cut off moves its log start alone,
-    /// and so leads groups past records that the next leader still has.
+    /// Notes that an administrator or retention deletes records. A leader that is cut off moves its
+    /// log start alone, and so leads groups past records that the next leader still has.
     pub fn deletes_records(&mut self, partition: &TopicPartition, below: i64) {
         let pass = |up_to: &mut i64| *up_to = (*up_to).max(below);
         pass(self.forgiven.entry(partition.clone()).or_default());

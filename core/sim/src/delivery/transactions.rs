@@ -12,14 +12,16 @@ use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig, Producer, ProducerConfig,
     ProducerRecord, SessionConfig,
 };
+use ottla_node::broker::Node;
 use ottla_node::broker::internal_topics::TRANSACTION_TOPIC;
 use ottla_node::coordinator::group::partition_for;
 use ottla_node::coordinator::transaction::{Transaction, TransactionRecord};
+use ottla_node::metadata::MetadataImage;
 use ottla_node::partition::Partition;
 use ottla_protocol::{ApiKey, Str};
 
 use super::feeder::{Feeder, INPUT, number, record};
-use super::{Application, COORDINATORS, Client, NODES, Report, Stage};
+use super::{Application, COORDINATORS, Client, NODES, POLL_MS, Report, Stage};
 use crate::checks::Checks;
 use crate::{ProcessId, SimDisk};
 
@@ -66,8 +68,11 @@ struct Copiers {
     workers: Vec<Worker>,
     attempts: Vec<Attempt>,
     copied: BTreeSet<u64>,
-    /// Last stable offsets below their high watermarks, and since when.
-    held: BTreeMap<(TopicIdPartition, i64), Instant>,
+    /// Last stable offsets below their high watermarks, and since which `led_ms`.
+    held: BTreeMap<(TopicIdPartition, i64), i64>,
+    /// How long every partition has had a leader. No transaction can end while all in-sync replicas
+    /// of one of its partitions, or of its coordinator's, are gone.
+    led_ms: i64,
     checks: Checks<Promise>,
 }
 
@@ -118,6 +123,7 @@ impl Application for Copiers {
             attempts: Vec::new(),
             copied: BTreeSet::new(),
             held: BTreeMap::new(),
+            led_ms: 0,
             checks: Checks::default(),
         }
     }
@@ -135,10 +141,12 @@ impl Application for Copiers {
             });
         }
         stage.world.tell(self.reader, ());
-        let now = stage.world.now().monotonic;
+        if newest(stage).is_some_and(is_all_led) {
+            self.led_ms += POLL_MS;
+        }
         for partition in unstable(stage) {
             let offset = partition.log().last_stable_offset();
-            let ms = now.ms_since(*self.held.entry((partition.id(), offset)).or_insert(now));
+            let ms = self.led_ms - *self.held.entry((partition.id(), offset)).or_insert(self.led_ms);
             self.checks.check(Promise::StableOffsetsMove, ms <= OPEN_MAX_MS, || {
                 format!("{} has stood at {offset} for {ms} ms", partition.name())
             });
@@ -325,15 +333,27 @@ fn join(stage: &mut Stage, slot: usize) -> ProcessId {
     stage.world.spawn(Client::Consumer(Consumer::subscribe(config, vec![INPUT.into()])))
 }
 
+fn nodes(stage: &Stage) -> impl Iterator<Item = &Node<SimDisk>> {
+    stage.world.hosts().filter_map(|(_, host)| host.node())
+}
+
+/// The newest metadata that a node has.
+fn newest(stage: &Stage) -> Option<&MetadataImage> {
+    Some(&nodes(stage).map(|node| &node.published).max_by_key(|published| published.offset)?.image)
+}
+
+fn is_all_led(image: &MetadataImage) -> bool {
+    image.topics_by_name().all(|topic| topic.partitions.values().all(|partition| partition.leader >= 0))
+}
+
 /// The leaders that have an open transaction, without those that have been replaced.
 fn unstable(stage: &Stage) -> impl Iterator<Item = &Partition<SimDisk>> {
-    let nodes = || stage.world.hosts().filter_map(|(_, host)| host.node());
-    let newest = nodes().map(|node| &node.published).max_by_key(|published| published.offset);
+    let newest = newest(stage);
     let is_current = move |it: &Partition<SimDisk>| {
-        let known = newest.and_then(|newest| newest.image.partition(it.id().topic_id, it.id().partition));
+        let known = newest.and_then(|newest| newest.partition(it.id().topic_id, it.id().partition));
         known.is_some_and(|known| known.leader_epoch == it.leader_epoch())
     };
-    let replicas = nodes().flat_map(|node| &node.shards).flat_map(|shard| shard.partitions());
+    let replicas = nodes(stage).flat_map(|node| &node.shards).flat_map(|shard| shard.partitions());
     replicas.filter(move |it| {
         it.is_leader() && it.log().last_stable_offset() < it.high_watermark() && is_current(it)
     })
