@@ -11,6 +11,7 @@ from pathlib import Path
 import confluent_kafka
 import kafka
 from kafka.net.sasl.oauth import AbstractTokenProvider
+from kafka.net.transport import KafkaSSLTransport
 
 CLIENT, AUTHORITY = sys.argv[1:]
 
@@ -44,6 +45,13 @@ def kafka_python(port, mechanism, secret):
         def emit(self, record):
             if any(word in record.getMessage() for word in ["Authentication", "certificate", "invalid_token"]):
                 said.put(record.getMessage())
+
+    # A broker refuses and closes. On a busy machine kafka-python reads both at once, and drops the refusal.
+    def receive(transport, receive=KafkaSSLTransport._sock_recv):
+        data, error = receive(transport)
+        return data, None if data else error
+
+    KafkaSSLTransport._sock_recv = receive
 
     config = dict(security_protocol="SSL", ssl_certfile=secret, ssl_keyfile=secret)
     if mechanism != "SSL":
