@@ -173,9 +173,9 @@ impl Bench {
 
     /// Replica 2 says that it has the whole log.
     fn catch_up(&mut self) {
-        self.sync();
         let epoch = self.quorum.epoch();
         self.fetch(follower(epoch, self.quorum.log().end_offset(), epoch));
+        self.sync();
     }
 
     /// The connections fail to all that it asks for records.
