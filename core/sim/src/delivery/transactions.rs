@@ -68,11 +68,10 @@ struct Copiers {
     workers: Vec<Worker>,
     attempts: Vec<Attempt>,
     copied: BTreeSet<u64>,
-    /// Last stable offsets below their high watermarks, and since which `led_ms`.
+    /// Last stable offsets below their high watermarks, and since which `available_ms`.
     held: BTreeMap<(TopicIdPartition, i64), i64>,
-    /// How long every partition has had a leader. No transaction can end while all in-sync replicas
-    /// of one of its partitions, or of its coordinator's, are gone.
-    led_ms: i64,
+    /// How long the cluster has been [available](is_available).
+    available_ms: i64,
     checks: Checks<Promise>,
 }
 
@@ -123,7 +122,7 @@ impl Application for Copiers {
             attempts: Vec::new(),
             copied: BTreeSet::new(),
             held: BTreeMap::new(),
-            led_ms: 0,
+            available_ms: 0,
             checks: Checks::default(),
         }
     }
@@ -141,12 +140,13 @@ impl Application for Copiers {
             });
         }
         stage.world.tell(self.reader, ());
-        if newest(stage).is_some_and(is_all_led) {
-            self.led_ms += POLL_MS;
+        if is_available(stage) {
+            self.available_ms += POLL_MS;
         }
         for partition in unstable(stage) {
             let offset = partition.log().last_stable_offset();
-            let ms = self.led_ms - *self.held.entry((partition.id(), offset)).or_insert(self.led_ms);
+            let ms =
+                self.available_ms - *self.held.entry((partition.id(), offset)).or_insert(self.available_ms);
             self.checks.check(Promise::StableOffsetsMove, ms <= OPEN_MAX_MS, || {
                 format!("{} has stood at {offset} for {ms} ms", partition.name())
             });
@@ -342,8 +342,14 @@ fn newest(stage: &Stage) -> Option<&MetadataImage> {
     Some(&nodes(stage).map(|node| &node.published).max_by_key(|published| published.offset)?.image)
 }
 
-fn is_all_led(image: &MetadataImage) -> bool {
-    image.topics_by_name().all(|topic| topic.partitions.values().all(|partition| partition.leader >= 0))
+/// No transaction can end without a quorum, or while all in-sync replicas are gone of one of its
+/// partitions or of its coordinator's.
+fn is_available(stage: &Stage) -> bool {
+    let world = &stage.world;
+    let awake = world.hosts().filter(|(id, host)| host.node().is_some() && !world.is_paused(*id));
+    let mut topics = newest(stage).into_iter().flat_map(MetadataImage::topics_by_name);
+    awake.count() * 2 > NODES.len()
+        && topics.all(|topic| topic.partitions.values().all(|partition| partition.leader >= 0))
 }
 
 /// The leaders that have an open transaction, without those that have been replaced.
