@@ -377,6 +377,7 @@ fn clippy() -> Command {
 }
 
 /// The tests of `core` and of the page's components: wasm-bindgen's runner opens Chromium.
+/// A test keeps the tab busy, so each `webdriver.json` lifts the driver's 30 s for a script.
 fn in_chromium(hashes: &str, given: &Given) -> Outcome {
     let mut test = Quality::Tested.cargo("test --test wasm --test page");
     test.env("PATH", tools::path()).env("CHROMEDRIVER", "/usr/bin/chromedriver");
