@@ -99,7 +99,8 @@ impl KafkaStreams {
         self.workers[0].lock().hosts_of(store, key)
     }
 
-    /// Commits, leaves the group and releases `state.dir`. Returns the error of a failed thread.
+    /// Commits, leaves the group and releases `state.dir`. Returns the error of a failed thread,
+    /// or of a commit that the cluster has not taken within 30 s.
     pub fn close(self) -> Result {
         self.closer.close();
         self.wait()

@@ -25,6 +25,8 @@ type Output = BTreeMap<String, Vec<i64>>;
 /// The input's keys. Each has a partition of its own.
 const KEYS: [i32; 3] = [0, 1, 2];
 const REMAINDERS: i64 = 7;
+/// A close has 30 s. It may run out of them only if the cluster was available for less than this.
+const CLOSE_MAX_MS: i64 = 15_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
@@ -53,6 +55,15 @@ struct Instance {
     process: ProcessId,
     thread: Rc<RefCell<StreamThread>>,
     disk: (Uuid, Arc<InMemory>),
+    /// The stage's `available_ms` when it was asked to close.
+    closing_since: Option<i64>,
+}
+
+impl Instance {
+    fn close(&mut self, stage: &Stage) {
+        self.closing_since.get_or_insert(stage.available_ms);
+        self.thread.borrow_mut().close();
+    }
 }
 
 /// Counts behind a repartition, and final results of windows that late records miss.
@@ -120,7 +131,7 @@ impl<const EXACTLY_ONCE: bool> Application for Instances<EXACTLY_ONCE> {
         if is_loaded && stage.rng.chance(1, 200) {
             match stage.rng.below(4) {
                 kind @ 0..2 => self.replace_worker(stage, kind == 0),
-                _ => self.instances[stage.rng.below(3) as usize].thread.borrow_mut().close(),
+                _ => self.instances[stage.rng.below(3) as usize].close(stage),
             }
         }
         for record in self.reader.borrow_mut().poll(usize::MAX) {
@@ -129,14 +140,17 @@ impl<const EXACTLY_ONCE: bool> Application for Instances<EXACTLY_ONCE> {
             self.output.entry(key.unwrap()).or_default().push(value.unwrap());
         }
         for at in 0..self.instances.len() {
-            let Instance { process, thread, .. } = &self.instances[at];
+            let Instance { process, thread, closing_since, .. } = &self.instances[at];
             thread
                 .borrow_mut()
                 .take_events()
                 .iter()
                 .for_each(|event| stage.note(format_args!("{process:?} {event}")));
             let Some(outcome) = thread.borrow().outcome() else { continue };
-            self.checks.check(Promise::NoInstanceFails, outcome.is_ok(), || format!("{outcome:?}"));
+            let is_excused = closing_since.is_some_and(|since| stage.available_ms - since < CLOSE_MAX_MS)
+                && outcome.as_ref().is_err_and(|error| error.to_string() == "the last commit has timed out");
+            self.checks
+                .check(Promise::NoInstanceFails, outcome.is_ok() || is_excused, || format!("{outcome:?}"));
             self.restart(stage, at);
         }
     }
@@ -185,7 +199,7 @@ impl<const EXACTLY_ONCE: bool> Instances<EXACTLY_ONCE> {
         let thread = Rc::new(RefCell::new(threads.remove(0)));
         let process =
             stage.world.spawn(Process::Instance { thread: thread.clone(), frozen_until: Instant(0) });
-        Instance { process, thread, disk }
+        Instance { process, thread, disk, closing_since: None }
     }
 
     /// With the old instance's disk, or on a new machine.

@@ -28,9 +28,10 @@ fn the_output_is_that_of_an_undisturbed_run() {
 /// 1760: a coordinator that had hung let a member join again, and told it old offsets.
 /// 2235: an instance that had stood still wrote old counts over its successor's.
 /// 1798253795: a commit waited for a heartbeat, and the heartbeat of a new join for the commit.
+/// 1798258122: the checker blamed a close for its time-out while the only in-sync replica hung.
 #[test]
 fn seeds_that_once_found_something() {
-    play_all(vec![663, 1760, 2235, 1_798_253_795]);
+    play_all(vec![663, 1760, 2235, 1_798_253_795, 1_798_258_122]);
 }
 
 /// Goes on after a seed that fails, and names all such at the end.

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use ottla_base::planted::{Mutation, Planted};
 use ottla_base::rng::Rng;
 use ottla_client::{SessionConfig, Target};
+use ottla_node::broker::Node;
+use ottla_node::metadata::MetadataImage;
 use ottla_protocol::ApiKey;
 
 use self::client::Client;
@@ -108,6 +110,9 @@ pub trait Application {
 pub struct Stage<P: Program = Client> {
     pub world: World<SimDisk, P>,
     pub rng: Rng,
+    /// A clock that stands still while no commit can succeed: without a quorum, or while a
+    /// partition has no leader.
+    pub available_ms: i64,
     bootstrap: Vec<Target>,
     syncs_first: bool,
     journal: Vec<String>,
@@ -164,6 +169,7 @@ impl<P: Program> Stage<P> {
         let mut stage = Self {
             world,
             rng,
+            available_ms: 0,
             bootstrap: shape.bootstrap(),
             syncs_first: shape.syncs_first,
             journal: Vec::new(),
@@ -179,6 +185,23 @@ impl<P: Program> Stage<P> {
                 assert_eq!(self.world.start_host(id), Ok(()), "a start of node {id}");
             }
         }
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &Node<SimDisk>> {
+        self.world.hosts().filter_map(|(_, host)| host.node())
+    }
+
+    /// The newest metadata that a node has.
+    fn metadata(&self) -> Option<&MetadataImage> {
+        Some(&self.nodes().map(|node| &node.published).max_by_key(|published| published.offset)?.image)
+    }
+
+    fn is_available(&self) -> bool {
+        let world = &self.world;
+        let awake = world.hosts().filter(|(id, host)| host.node().is_some() && !world.is_paused(*id));
+        let mut topics = self.metadata().into_iter().flat_map(MetadataImage::topics_by_name);
+        awake.count() * 2 > NODES.len()
+            && topics.all(|topic| topic.partitions.values().all(|partition| partition.leader >= 0))
     }
 
     pub fn session(&self) -> SessionConfig {
@@ -245,6 +268,9 @@ impl<P: Program> Stage<P> {
         let mut seen = self.world.tally().frames;
         for _ in 0..ms / POLL_MS {
             let until = self.world.now().monotonic.plus_ms(POLL_MS);
+            if self.is_available() {
+                self.available_ms += POLL_MS;
+            }
             application.poll(self, is_loaded);
             loop {
                 if let Some(late) = late {

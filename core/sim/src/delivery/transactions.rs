@@ -12,16 +12,14 @@ use ottla_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig, Producer, ProducerConfig,
     ProducerRecord, SessionConfig,
 };
-use ottla_node::broker::Node;
 use ottla_node::broker::internal_topics::TRANSACTION_TOPIC;
 use ottla_node::coordinator::group::partition_for;
 use ottla_node::coordinator::transaction::{Transaction, TransactionRecord};
-use ottla_node::metadata::MetadataImage;
 use ottla_node::partition::Partition;
 use ottla_protocol::{ApiKey, Str};
 
 use super::feeder::{Feeder, INPUT, number, record};
-use super::{Application, COORDINATORS, Client, NODES, POLL_MS, Report, Stage};
+use super::{Application, COORDINATORS, Client, NODES, Report, Stage};
 use crate::checks::Checks;
 use crate::{ProcessId, SimDisk};
 
@@ -68,10 +66,8 @@ struct Copiers {
     workers: Vec<Worker>,
     attempts: Vec<Attempt>,
     copied: BTreeSet<u64>,
-    /// Last stable offsets below their high watermarks, and since which `available_ms`.
+    /// Last stable offsets below their high watermarks, and since which [`Stage::available_ms`].
     held: BTreeMap<(TopicIdPartition, i64), i64>,
-    /// How long the cluster has been [available](is_available).
-    available_ms: i64,
     checks: Checks<Promise>,
 }
 
@@ -122,7 +118,6 @@ impl Application for Copiers {
             attempts: Vec::new(),
             copied: BTreeSet::new(),
             held: BTreeMap::new(),
-            available_ms: 0,
             checks: Checks::default(),
         }
     }
@@ -140,13 +135,10 @@ impl Application for Copiers {
             });
         }
         stage.world.tell(self.reader, ());
-        if is_available(stage) {
-            self.available_ms += POLL_MS;
-        }
         for partition in unstable(stage) {
             let offset = partition.log().last_stable_offset();
             let ms =
-                self.available_ms - *self.held.entry((partition.id(), offset)).or_insert(self.available_ms);
+                stage.available_ms - *self.held.entry((partition.id(), offset)).or_insert(stage.available_ms);
             self.checks.check(Promise::StableOffsetsMove, ms <= OPEN_MAX_MS, || {
                 format!("{} has stood at {offset} for {ms} ms", partition.name())
             });
@@ -333,33 +325,14 @@ fn join(stage: &mut Stage, slot: usize) -> ProcessId {
     stage.world.spawn(Client::Consumer(Consumer::subscribe(config, vec![INPUT.into()])))
 }
 
-fn nodes(stage: &Stage) -> impl Iterator<Item = &Node<SimDisk>> {
-    stage.world.hosts().filter_map(|(_, host)| host.node())
-}
-
-/// The newest metadata that a node has.
-fn newest(stage: &Stage) -> Option<&MetadataImage> {
-    Some(&nodes(stage).map(|node| &node.published).max_by_key(|published| published.offset)?.image)
-}
-
-/// No transaction can end without a quorum, or while all in-sync replicas are gone of one of its
-/// partitions or of its coordinator's.
-fn is_available(stage: &Stage) -> bool {
-    let world = &stage.world;
-    let awake = world.hosts().filter(|(id, host)| host.node().is_some() && !world.is_paused(*id));
-    let mut topics = newest(stage).into_iter().flat_map(MetadataImage::topics_by_name);
-    awake.count() * 2 > NODES.len()
-        && topics.all(|topic| topic.partitions.values().all(|partition| partition.leader >= 0))
-}
-
 /// The leaders that have an open transaction, without those that have been replaced.
 fn unstable(stage: &Stage) -> impl Iterator<Item = &Partition<SimDisk>> {
-    let newest = newest(stage);
+    let newest = stage.metadata();
     let is_current = move |it: &Partition<SimDisk>| {
         let known = newest.and_then(|newest| newest.partition(it.id().topic_id, it.id().partition));
         known.is_some_and(|known| known.leader_epoch == it.leader_epoch())
     };
-    let replicas = nodes(stage).flat_map(|node| &node.shards).flat_map(|shard| shard.partitions());
+    let replicas = stage.nodes().flat_map(|node| &node.shards).flat_map(|shard| shard.partitions());
     replicas.filter(move |it| {
         it.is_leader() && it.log().last_stable_offset() < it.high_watermark() && is_current(it)
     })
