@@ -457,9 +457,9 @@ impl<S: LogStore> Partition<S> {
             return Ok(end);
         }
         let read = self.log.read(cx.store, from, bytes_max, FetchIsolation::LogEnd, true, None);
-        let read = read.map_err(|error| error.to_string())?;
-        let Some(slice) = read.records else { return Ok(end) };
-        let bytes = cx.store.read_slice(&slice).map_err(|error| error.to_string())?;
+        let bytes = read.and_then(|read| Ok(read.records.map(|it| cx.store.read_slice(&it)).transpose()?));
+        let bytes = bytes.inspect_err(|error| self.failed(cx, error)).map_err(|error| error.to_string())?;
+        let Some(bytes) = bytes else { return Ok(end) };
         let mut next = from;
         for batch in ottla_log::record::batches(&bytes) {
             let batch = batch.map_err(|error| error.to_string())?;
