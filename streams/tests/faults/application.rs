@@ -61,7 +61,7 @@ struct Instance {
 
 impl Instance {
     fn close(&mut self, stage: &Stage) {
-        self.closing_since.get_or_insert(stage.available_ms);
+        self.closing_since.get_or_insert(stage.available_ms());
         self.thread.borrow_mut().close();
     }
 }
@@ -147,7 +147,7 @@ impl<const EXACTLY_ONCE: bool> Application for Instances<EXACTLY_ONCE> {
                 .iter()
                 .for_each(|event| stage.note(format_args!("{process:?} {event}")));
             let Some(outcome) = thread.borrow().outcome() else { continue };
-            let is_excused = closing_since.is_some_and(|since| stage.available_ms - since < CLOSE_MAX_MS)
+            let is_excused = closing_since.is_some_and(|since| stage.available_ms() - since < CLOSE_MAX_MS)
                 && outcome.as_ref().is_err_and(|error| error.to_string() == "the last commit has timed out");
             self.checks
                 .check(Promise::NoInstanceFails, outcome.is_ok() || is_excused, || format!("{outcome:?}"));

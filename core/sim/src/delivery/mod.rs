@@ -110,9 +110,7 @@ pub trait Application {
 pub struct Stage<P: Program = Client> {
     pub world: World<SimDisk, P>,
     pub rng: Rng,
-    /// A clock that stands still while no commit can succeed: without a quorum, or while a
-    /// partition has no leader.
-    pub available_ms: i64,
+    available_ms: i64,
     bootstrap: Vec<Target>,
     syncs_first: bool,
     journal: Vec<String>,
@@ -194,6 +192,12 @@ impl<P: Program> Stage<P> {
     /// The newest metadata that a node has.
     fn metadata(&self) -> Option<&MetadataImage> {
         Some(&self.nodes().map(|node| &node.published).max_by_key(|published| published.offset)?.image)
+    }
+
+    /// A clock that stands still while no commit can succeed: without a quorum, or while a
+    /// partition has no leader.
+    pub fn available_ms(&self) -> i64 {
+        self.available_ms
     }
 
     fn is_available(&self) -> bool {

@@ -137,8 +137,8 @@ impl Application for Copiers {
         stage.world.tell(self.reader, ());
         for partition in unstable(stage) {
             let offset = partition.log().last_stable_offset();
-            let ms =
-                stage.available_ms - *self.held.entry((partition.id(), offset)).or_insert(stage.available_ms);
+            let ms = stage.available_ms()
+                - *self.held.entry((partition.id(), offset)).or_insert(stage.available_ms());
             self.checks.check(Promise::StableOffsetsMove, ms <= OPEN_MAX_MS, || {
                 format!("{} has stood at {offset} for {ms} ms", partition.name())
             });

@@ -388,15 +388,7 @@ impl<S: LogStore> PendingFetch<S> {
         let mut with_records = Vec::with_capacity(parts.len());
         let mut leaders = CurrentLeaders::default();
         for (index, (part, wanted)) in parts.into_iter().zip(&resolved.wanted).enumerate() {
-            let read = match part.read {
-                None => Err(ErrorCode::NotLeaderOrFollower),
-                // An old client looks for another leader, which an error that it does not know
-                // would not make it do.
-                Some(Err(ErrorCode::KafkaStorageError)) if request.version < STORAGE_ERROR_VERSION => {
-                    Err(ErrorCode::NotLeaderOrFollower)
-                }
-                Some(read) => read,
-            };
+            let read = part.read.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
             let bounds = match &read {
                 Ok(fetched) => Some(fetched.bounds),
                 Err(_) => None,
@@ -445,11 +437,24 @@ impl<S: LogStore> PendingFetch<S> {
             let slices = std::mem::take(&mut slices);
             old_consumers::down_convert_all(env, version, &resolved.wanted, bytes_max, &mut response, slices);
         }
+        if request.version < STORAGE_ERROR_VERSION {
+            hide_storage_errors(&mut response);
+        }
         let frame = request.respond(&response, slices);
         match unanswered {
             _ if reader.replica.is_some() => Outcome::Exempt(frame),
             Some(unanswered) => Outcome::Fetched(frame, unanswered),
             None => Outcome::Reply(frame),
+        }
+    }
+}
+
+/// An old client looks for another leader, which an error that it does not know would not make it
+/// do.
+fn hide_storage_errors(response: &mut FetchResponse) {
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.error_code == ErrorCode::KafkaStorageError.code() {
+            partition.error_code = ErrorCode::NotLeaderOrFollower.code();
         }
     }
 }

@@ -61,6 +61,7 @@ fn message_set<S: LogStore>(
     offset: i64,
     (limit, share): (usize, usize),
 ) -> Result<Bytes, ErrorCode> {
+    // The directory stays online, as when a slice fails on its way to a consumer of today.
     let log = env.cx.store.read_slice(slice).map_err(|_| ErrorCode::KafkaStorageError)?;
     let convert = |room| {
         down_convert(&log, magic, offset, room, env.cx.compressors).map_err(|_| ErrorCode::CorruptMessage)

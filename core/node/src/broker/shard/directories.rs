@@ -84,3 +84,25 @@ impl<S: LogStore> Shard<S> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_log::sim_disk::Trouble;
+
+    use super::super::fixture::{PARTITION, with_shard};
+    use crate::broker::Message;
+    use crate::broker::log_dirs::LogDirsEvent;
+    use crate::machine::Effect;
+
+    #[test]
+    fn a_read_that_fails_for_a_coordinator_is_reported_to_the_keeper_of_the_directory() {
+        with_shard(&[1], |shard, cx| {
+            cx.store.trouble(0, Some(Trouble::Dead));
+            let partition = shard.partitions.get_mut(&PARTITION).unwrap();
+            assert!(partition.for_each_record(cx, 0, 1, 1 << 20, |_, _| Ok(())).is_err());
+            assert!(cx.effects.drain().any(|effect| {
+                matches!(effect, Effect::Tell(Message::LogDirs(LogDirsEvent::Refused { .. })))
+            }));
+        });
+    }
+}

@@ -75,10 +75,13 @@ impl<S: LogStore> Quorum<S> {
     /// A voter stands for election until it knows that its removal is committed. The others may
     /// still count it, and it votes for none of them while only its log has that record.
     pub(super) fn may_stand(&self) -> bool {
+        if self.is_voter() {
+            return true;
+        }
         let history = self.log.voters();
         let uncommitted = history.last_offset().filter(|offset| self.high_watermark <= Some(*offset));
         let before = uncommitted.and_then(|offset| history.before(offset));
-        self.is_voter() || before.is_some_and(|voters| voters.is_voter(self.key()))
+        before.is_some_and(|voters| voters.is_voter(self.key()))
     }
 
     /// Does what the role asks for by now. True if it is another one now.
