@@ -1,6 +1,7 @@
 //! `zookeeper-shell`: shows and changes znodes, with the output of ZooKeeper's own command line.
 
 mod command;
+mod quota;
 mod root;
 
 use std::collections::VecDeque;

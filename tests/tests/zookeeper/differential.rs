@@ -151,6 +151,18 @@ removewatches /c 1
 removewatches /c 2
 removewatches /c 2
 set /c x -1
+create /q 123 open 0
+create /q/a 45 open 0
+create /zookeeper/quota/q none open 0
+create /zookeeper/quota/q/zookeeper_limits count=1,bytes=-1 open 0
+create /zookeeper/quota/q/zookeeper_stats count=0,bytes=0 open 0
+get /zookeeper/quota/q/zookeeper_stats watch
+create /q/a/b 1234567 open 0
+set /q none -1
+get /zookeeper/quota/q/zookeeper_stats
+delete /q/a/b -1
+exists /zookeeper/quota/q/zookeeper_stats
+raw 16 ff ff ff ff 00 00 00 01 31 ff ff ff ff ff ff ff ff ff ff ff ff
 ping
 raw 1
 raw 1 00 00 00 01

@@ -12,5 +12,6 @@ mod many;
 mod old_consumer;
 mod old_tools;
 mod peer;
+mod quotas;
 mod script;
 mod surviving;

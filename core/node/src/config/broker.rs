@@ -242,6 +242,7 @@ impl BrokerConfig {
         match Self::build(&settings) {
             Ok(config) => {
                 notices.extend(settings.unused_security(&config));
+                notices.extend(settings.alone(&config));
                 Ok(Resolved { config, notices })
             }
             Err((key, error)) => {

@@ -186,6 +186,7 @@ mod tests {
             ("brokr.rack=a", "is broker.rack meant?"),
             ("log.dirs=/data   # big disk", "a comment needs a line of its own"),
             ("log.dirs=\"/data\"", "the quotes are part of the value of log.dirs"),
+            ("process.roles=broker,controller", "f:1: this controller has no port"),
         ] {
             let settings = file_settings("f", properties).unwrap();
             let resolved = BrokerConfig::resolve(settings, false).unwrap();

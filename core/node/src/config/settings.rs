@@ -180,6 +180,14 @@ impl Settings {
         (errors, notices)
     }
 
+    /// Speaks of a controller without a port, if its role was asked for: Kafka refuses that file.
+    pub(super) fn alone(&self, config: &super::BrokerConfig) -> Option<Notice> {
+        let origin = self.fixed.get("process.roles")?.origin.clone();
+        let has_port = config.listeners.iter().any(|listener| config.is_controller_listener(&listener.name));
+        let is_alone = config.process_roles.controller && !has_port && origin != Origin::SingleNode;
+        is_alone.then_some(Notice::Alone { origin })
+    }
+
     /// Settings that look like protection and give none, since nothing uses them.
     pub(super) fn unused_security(&self, config: &super::BrokerConfig) -> Vec<Notice> {
         let listeners = config.listeners.iter().map(|listener| &listener.name);
@@ -309,6 +317,10 @@ pub enum Notice {
         origin: Origin,
         advice: &'static str,
     },
+    /// A controller, by the `process.roles` at this place, that has no listener for other nodes.
+    Alone {
+        origin: Origin,
+    },
 }
 
 impl fmt::Display for Notice {
@@ -332,6 +344,11 @@ impl fmt::Display for Notice {
             Notice::WithoutEffect { name, origin, reason } => {
                 write!(f, "{origin}: {name} is accepted without effect: {reason}")
             }
+            Notice::Alone { origin } => write!(
+                f,
+                "{origin}: this controller has no port, so no other node can join: add CONTROLLER://:9093 to \
+                 listeners, and set controller.listener.names=CONTROLLER"
+            ),
         }
     }
 }

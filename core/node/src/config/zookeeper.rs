@@ -153,9 +153,24 @@ fn speak_tls_to_zookeeper(given: &mut Given) {
 
 /// Takes `secureClientPort` and its keys out of a `zookeeper.properties`, as the node's settings.
 /// Without a `clientPort` it is the port of brokers too, and the ensemble speaks TLS as well.
-fn secure_port(given: &mut Given) -> Given {
+fn secure_port(given: &mut Given) -> Result<Given, String> {
     let mut node = Given::default();
-    let Some(port) = given.remove("secureClientPort") else { return node };
+    let Some(port) = given.remove("secureClientPort") else { return Ok(node) };
+    let client_auth =
+        match given.remove("ssl.clientAuth").map(|it| it.value.trim().to_ascii_lowercase()).as_deref() {
+            Some("none") => "none",
+            Some("want") => "requested",
+            _ => "required",
+        };
+    let stores = [("ssl.keyStore.location", true), ("ssl.trustStore.location", client_auth != "none")];
+    if let Some((store, _)) =
+        stores.iter().find(|(store, is_needed)| *is_needed && !given.contains_key(*store))
+    {
+        return Err(format!(
+            "{}: secureClientPort needs {store}: ottla certs DIR makes the stores",
+            port.origin
+        ));
+    }
     let same = TLS_KEYS.map(|key| (key, key)).into_iter();
     for (old, new) in same.chain(RENAMED_TLS_KEYS) {
         node.extend(given.remove(old).map(|setting| (new.to_ascii_lowercase(), setting)));
@@ -163,12 +178,6 @@ fn secure_port(given: &mut Given) -> Given {
     let mut set = |key: &str, value: String| {
         node.insert(key.to_owned(), Setting { value, origin: port.origin.clone() })
     };
-    let client_auth =
-        match given.remove("ssl.clientAuth").map(|it| it.value.trim().to_ascii_lowercase()).as_deref() {
-            Some("none") => "none",
-            Some("want") => "requested",
-            _ => "required",
-        };
     set("ssl.client.auth", client_auth.to_owned());
     let host = given.remove("secureClientPortAddress");
     if given.iter().any(|(key, it)| key == "clientPort" || key.starts_with(SERVER) && it.value.contains(';'))
@@ -180,7 +189,7 @@ fn secure_port(given: &mut Given) -> Given {
         given.extend(host.map(|host| ("clientPortAddress".to_owned(), host)));
         given.insert("clientPort".to_owned(), port);
     }
-    node
+    Ok(node)
 }
 
 /// The settings of the node that a `zookeeper.properties` asks for; the error is a sentence.
@@ -195,7 +204,7 @@ pub fn controller_settings(
         Origin::SingleNode | Origin::Override => None,
     });
     let file = file.unwrap_or_default();
-    let mut node = secure_port(&mut given);
+    let mut node = secure_port(&mut given)?;
     let protects = |(key, setting): &(&String, &Setting)| {
         PROTECTIONS.iter().any(|prefix| key.starts_with(prefix)) && !HARMLESS.contains(&setting.value.trim())
     };
@@ -444,6 +453,16 @@ mod tests {
         }
         let harmless = "dataDir=/z\nclientPort=1\nsslQuorum=false\nsessionRequireClientSASLAuth=false";
         assert!(controller_settings(given(harmless), |_| None).is_ok());
+    }
+
+    #[test]
+    fn a_secure_port_without_its_stores_is_refused_at_its_line() {
+        let refusal = |lines: &str| {
+            controller_settings(given(&format!("dataDir=/z\nsecureClientPort=1\n{lines}")), |_| None).err()
+        };
+        assert!(refusal("").unwrap().starts_with("f:2: secureClientPort needs ssl.keyStore.location"));
+        assert!(refusal("ssl.keyStore.location=/k").unwrap().contains("needs ssl.trustStore.location"));
+        assert_eq!(refusal("ssl.keyStore.location=/k\nssl.clientAuth=none"), None);
     }
 
     #[test]

@@ -8,10 +8,10 @@ use super::client::Client;
 use super::error::Code;
 use super::jute::Writer;
 use super::operations::Done;
-use super::path;
 use super::request::{Read, Rewatch, op};
 use super::tree::{PASSWORD_BYTES, Stat, Tree};
 use super::watches::{EventType, Kinds, Watches};
+use super::{path, quota};
 
 /// The `xid` of a watch notification, which answers no request.
 const NOTIFICATION: i32 = -1;
@@ -103,7 +103,7 @@ pub fn read(
 ) -> Result<Writer, Code> {
     let mut body = Writer::default();
     let find = |path: &str, perms: i32| {
-        let znode = tree.get(path).ok_or(Code::NoNode)?;
+        let znode = quota::counted(tree, path).ok_or(Code::NoNode)?;
         acl::check(&znode.acl, perms, &client.ids).map(|()| znode)
     };
     match read {
@@ -115,7 +115,7 @@ pub fn read(
                 watches.add(connection, path, Kinds::DATA);
             }
             let path = if path.is_empty() { path::ROOT } else { path };
-            tree.get(path).ok_or(Code::NoNode)?.stat().write(&mut body);
+            quota::counted(tree, path).ok_or(Code::NoNode)?.stat().write(&mut body);
         }
         Read::GetData { path, watch } => {
             let znode = find(path, acl::READ)?;

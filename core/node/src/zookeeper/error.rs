@@ -22,6 +22,7 @@ pub enum Code {
     /// Its client has gone to another server.
     SessionMoved = -118,
     NoWatcher = -121,
+    ReconfigDisabled = -123,
 }
 
 impl Code {
@@ -32,7 +33,7 @@ impl Code {
 
     /// The other way round.
     pub fn from_number(number: i32) -> Option<Self> {
-        const ALL: [Code; 16] = [
+        const ALL: [Code; 17] = [
             Code::RuntimeInconsistency,
             Code::ConnectionLoss,
             Code::MarshallingError,
@@ -49,6 +50,7 @@ impl Code {
             Code::AuthFailed,
             Code::SessionMoved,
             Code::NoWatcher,
+            Code::ReconfigDisabled,
         ];
         ALL.into_iter().find(|code| code.number() == number)
     }

@@ -33,6 +33,7 @@ mod log_format;
 mod operations;
 mod passing_on;
 mod path;
+pub mod quota;
 mod replica;
 mod request;
 mod serving;

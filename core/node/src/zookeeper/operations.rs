@@ -8,12 +8,12 @@ use super::error::Code;
 use super::request::Operation;
 use super::transaction::{Change, Transaction};
 use super::tree::{Lifetime, Session, Stat, Tree, Znode};
-use super::{kafka_tree, path};
+use super::{kafka_tree, path, quota};
 
 /// The longest time to live, ms.
 const TTL_MAX: i64 = 0xff_ffff_ffff;
 /// Znodes that are always there.
-const SPECIAL: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
+const SPECIAL: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", quota::QUOTAS];
 
 /// The session and identities of the requesting client.
 #[derive(Clone, Copy, Debug)]

@@ -25,6 +25,7 @@ pub mod op {
     pub const CHECK: i32 = 13;
     pub const MULTI: i32 = 14;
     pub const CREATE2: i32 = 15;
+    pub const RECONFIG: i32 = 16;
     pub const CHECK_WATCHES: i32 = 17;
     pub const REMOVE_WATCHES: i32 = 18;
     pub const CREATE_CONTAINER: i32 = 19;
@@ -247,6 +248,7 @@ fn read_body(op: i32, reader: &mut Reader<'_>) -> Result<Body, Malformed> {
             Body::Write { operations, is_multi: true }
         }
         op::CHECK => Body::Refused(Code::Unimplemented),
+        op::RECONFIG => Body::Refused(Code::ReconfigDisabled),
         op => match read_operation(op, reader)? {
             Some(operation) => Body::Write { operations: vec![operation], is_multi: false },
             None => read_read(op, reader)?.map_or(Body::Refused(Code::Unimplemented), Body::Read),

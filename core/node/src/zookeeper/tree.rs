@@ -7,8 +7,8 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::acl::{self, Acls};
 use super::jute::{Malformed, Reader, Writer};
-use super::path;
 use super::transaction::Change;
+use super::{path, quota};
 
 /// Everything that is replicated. Cloning it is O(1), a change O(log n).
 #[derive(Clone, Debug)]
@@ -94,9 +94,7 @@ impl Default for Tree {
     /// What a new ensemble begins with.
     fn default() -> Self {
         let mut tree = Self::empty();
-        for (path, children) in
-            [("/", 1), ("/zookeeper", 2), ("/zookeeper/config", 0), ("/zookeeper/quota", 0)]
-        {
+        for (path, children) in [("/", 1), ("/zookeeper", 2), ("/zookeeper/config", 0), (quota::QUOTAS, 0)] {
             let mut znode = Znode::new(0, 0, Some(Bytes::new()), acl::open(), Lifetime::Persistent);
             znode.children = children;
             if path == "/zookeeper/config" {

@@ -3,29 +3,35 @@
 use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
 use ottla_node::zookeeper::op;
 
+use super::quota::Quota;
 use super::root::Root;
 use crate::Output;
 
 pub const HELP: &str = "\
 ZooKeeper -server host:port cmd args
 \taddauth scheme auth
+\tconfig [-s]
 \tcreate [-s] [-e] [-c] [-t ttl] path [data] [acl]
 \tdelete [-v version] path
 \tdeleteall path
+\tdelquota [-n|-b|-N|-B] path
 \tget [-s] path
 \tgetAcl [-s] path
 \thistory
+\tlistquota path
 \tls [-s] [-R] path
 \tredo cmdno
 \tset [-s] [-v version] path data
 \tsetAcl [-s] [-v version] path acl
+\tsetquota -n|-b|-N|-B val path
 \tstat path
 \tsync path
 \tquit
 ";
+pub const NO_NODE: i32 = -101;
 /// Error codes, each with the message printed before the path.
 const ERRORS: [(i32, &str); 8] = [
-    (-101, "Node does not exist: "),
+    (NO_NODE, "Node does not exist: "),
     (-102, "Insufficient permission : "),
     (-103, "version No is not valid : "),
     (-108, "Ephemerals cannot have children: "),
@@ -38,19 +44,17 @@ const ERRORS: [(i32, &str); 8] = [
 const PERMISSIONS: [(char, i32); 5] = [('c', 4), ('d', 8), ('r', 1), ('w', 2), ('a', 16)];
 /// The ACL of a znode that is created without one.
 const OPEN: &str = "world:anyone:cdrwa";
+/// The znode that `config` prints, whatever the chroot.
+const CONFIG: &str = "/zookeeper/config";
 /// Commands of ZooKeeper's own shell that this one refuses.
-const UNBUILT: [&str; 13] = [
+const UNBUILT: [&str; 9] = [
     "addWatch",
-    "config",
     "connect",
-    "delquota",
     "getAllChildrenNumber",
     "getEphemerals",
-    "listquota",
     "printwatches",
     "reconfig",
     "removewatches",
-    "setquota",
     "version",
     "whoami",
 ];
@@ -96,6 +100,7 @@ enum Kind {
     DeleteAll {
         left: Vec<String>,
     },
+    Quota(Quota),
 }
 
 /// What follows an answer.
@@ -113,6 +118,11 @@ impl Command {
         let (name, rest) = words.split_first().ok_or(HELP)?;
         if UNBUILT.contains(&name.as_str()) {
             return Err(unbuilt(name));
+        }
+        if matches!(name.as_str(), "setquota" | "listquota" | "delquota") {
+            let (quota, frame) = Quota::parse(root, name, rest)?;
+            let path = quota.path().to_owned();
+            return Ok((Self { root: root.clone(), path, kind: Kind::Quota(quota) }, frame));
         }
         let (mut flags, mut values, mut operands) = (String::new(), Vec::new(), Vec::new());
         let mut rest = rest.iter();
@@ -135,11 +145,13 @@ impl Command {
                 (path, Kind::List { with_stat: with_stat || name == "ls2" }, root.list(path))
             }
             ("get", [path]) => (path, Kind::Get { with_stat }, root.unwatched(op::GET_DATA, path)),
+            ("config", _) if flags.contains('c') => return Err(unbuilt("config -c")),
+            ("config", []) => {
+                (&CONFIG, Kind::Get { with_stat }, Root::default().unwatched(op::GET_DATA, CONFIG))
+            }
             ("stat", [path]) => (path, Kind::Stat { is_silent: false }, root.unwatched(op::EXISTS, path)),
             ("set", [path, data]) => {
-                let mut frame = root.asking(op::SET_DATA, path);
-                frame.buffer(Some(data.as_bytes())).int(version);
-                (path, Kind::Stat { is_silent: !with_stat }, frame)
+                (path, Kind::Stat { is_silent: !with_stat }, root.set(path, data, version))
             }
             ("getAcl", [path]) => (path, Kind::GetAcl { with_stat }, root.asking(op::GET_ACL, path)),
             ("setAcl", _) if flags.contains('R') => return Err(unbuilt("setAcl -R")),
@@ -192,20 +204,16 @@ impl Command {
 
     /// Takes the answer to its last request.
     pub fn answered(&mut self, error: i32, body: &[u8], output: &mut Output) -> Next {
-        let path = &self.path;
-        if error != 0 {
-            let known = ERRORS.iter().find(|(code, _)| *code == error);
-            let said = known.map(|(_, said)| format!("{said}{path}"));
-            return Next::Failed(said.unwrap_or_else(|| format!("KeeperErrorCode = {error} for {path}")));
-        }
-        self.read(body, output)
+        self.read(error, body, output)
             .unwrap_or_else(|Malformed| Next::Failed("the answer cannot be read".to_owned()))
     }
 
-    fn read(&mut self, body: &[u8], output: &mut Output) -> Result<Next, Malformed> {
+    fn read(&mut self, error: i32, body: &[u8], output: &mut Output) -> Result<Next, Malformed> {
         let (mut reader, root, path) = (Reader::new(body), &self.root, self.path.as_str());
         let shown = |with_stat: bool, stat: String| if with_stat { stat } else { String::new() };
         let next = match &mut self.kind {
+            Kind::Quota(quota) => return quota.answered(root, error, body, output),
+            _ if error != 0 => return Ok(Next::Failed(refusal(error, path))),
             Kind::List { with_stat } => {
                 let names = children(&mut reader)?;
                 let stat = shown(*with_stat, stat(&mut reader)?);
@@ -267,6 +275,14 @@ impl Command {
     }
 }
 
+/// The message for an error code of the server's.
+pub fn refusal(error: i32, path: &str) -> String {
+    match ERRORS.iter().find(|(code, _)| *code == error) {
+        Some((_, said)) => format!("{said}{path}"),
+        None => format!("KeeperErrorCode = {error} for {path}"),
+    }
+}
+
 fn unbuilt(command: &str) -> String {
     format!("{command} is not built into Ottla's zookeeper-shell: help lists the commands that are")
 }
@@ -300,12 +316,12 @@ fn acl_entry(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     Ok(format!("'{scheme},'{id}\n: {letters}\n"))
 }
 
-fn below(path: &str, name: &str) -> String {
+pub fn below(path: &str, name: &str) -> String {
     format!("{}/{name}", if path == "/" { "" } else { path })
 }
 
 /// Their names, in order.
-fn children(reader: &mut Reader<'_>) -> Result<Vec<String>, Malformed> {
+pub fn children(reader: &mut Reader<'_>) -> Result<Vec<String>, Malformed> {
     let mut names = reader.vector(|reader| reader.string().map(str::to_owned))?;
     names.sort_unstable();
     Ok(names)
@@ -414,7 +430,7 @@ mod tests {
         assert!(sent("addauth digest me:secret").unwrap().ends_with(b"digest\0\0\0\x09me:secret"));
         assert_eq!(sent("setAcl /a world:r").unwrap_err(), "world:r does not have the form scheme:id:perm");
         assert_eq!(sent("setAcl /a world:anyone:x").unwrap_err(), "Unknown perm type: x");
-        assert!(sent("setquota -n 1 /a").unwrap_err().starts_with("setquota is not built"));
+        assert!(sent("addWatch /a").unwrap_err().starts_with("addWatch is not built"));
 
         let (mut command, _) = Command::parse(&Root::default(), &words("getAcl /a")).unwrap();
         let mut output = Output::default();

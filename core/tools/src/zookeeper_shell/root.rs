@@ -41,6 +41,21 @@ impl Root {
         self.unwatched(op::GET_CHILDREN2, path)
     }
 
+    /// Creates a persistent znode that is open to all.
+    pub fn create(&self, path: &str, data: Option<&str>) -> Writer {
+        const ALL_PERMISSIONS: i32 = 31;
+        let mut frame = self.asking(op::CREATE, path);
+        frame.buffer(data.map(str::as_bytes));
+        frame.int(1).int(ALL_PERMISSIONS).string("world").string("anyone").int(0);
+        frame
+    }
+
+    pub fn set(&self, path: &str, data: &str, version: i32) -> Writer {
+        let mut frame = self.asking(op::SET_DATA, path);
+        frame.buffer(Some(data.as_bytes())).int(version);
+        frame
+    }
+
     pub fn delete(&self, path: &str, version: i32) -> Writer {
         let mut frame = self.asking(op::DELETE, path);
         frame.int(version);

@@ -261,3 +261,27 @@ fn who_may_not_delete_does_not_learn_what_there_is() {
     server.ask(session, op::CREATE, read_only).unwrap();
     assert_eq!(server.delete(session, "/closed/nothing"), Err(-102));
 }
+
+#[test]
+fn a_reconfiguration_is_refused_and_the_session_goes_on() {
+    let mut server = Server::start();
+    let session = server.session();
+    let joining = |frame: &mut Writer| _ = frame.string("server.2=b:1:2").buffer(None).buffer(None).long(-1);
+    assert_eq!(server.ask(session, op::RECONFIG, joining), Err(-123));
+    assert!(server.exists(session, "/", false) && server.closed.is_empty());
+}
+
+#[test]
+fn a_quota_counts_what_is_below_its_znode() {
+    const STATS: &str = "/zookeeper/quota/a/zookeeper_stats";
+    let mut server = Server::start();
+    let session = server.session();
+    for (path, data) in [("/a", "12"), ("/a/b", "345"), ("/ab", "6"), ("/zookeeper/quota/a", ""), (STATS, "")]
+    {
+        server.write(session, path, data).unwrap();
+    }
+    assert_eq!(server.get(session, STATS).unwrap(), b"count=2,bytes=5");
+    server.write(session, "/a/b/c", "7").unwrap();
+    server.set(session, "/a", b"", -1).unwrap();
+    assert_eq!(server.get(session, STATS).unwrap(), b"count=3,bytes=4");
+}

@@ -1,0 +1,29 @@
+//! Quotas as ZooKeeper has them by default: usage is counted, and no limit is enforced.
+//!
+//! Shells keep a quota in two znodes below [`QUOTAS`]. The usage is not stored: it is counted when
+//! its znode is read, so it cannot drift from the tree.
+
+use std::borrow::Cow;
+
+use super::tree::{Tree, Znode};
+
+/// Below it stand the paths that have a quota.
+pub const QUOTAS: &str = "/zookeeper/quota";
+/// The child there that holds the limits.
+pub const LIMITS: &str = "zookeeper_limits";
+/// The child that holds the usage.
+pub const STATS: &str = "zookeeper_stats";
+
+/// A znode as clients read it.
+pub(super) fn counted<'a>(tree: &'a Tree, path: &str) -> Option<Cow<'a, Znode>> {
+    let znode = tree.get(path)?;
+    let owner = path.strip_prefix(QUOTAS).and_then(|path| path.strip_suffix(STATS)?.strip_suffix('/'));
+    let Some(owner) = owner.filter(|owner| owner.starts_with('/')) else { return Some(Cow::Borrowed(znode)) };
+    let (mut count, mut bytes) = (0_usize, 0_usize);
+    for znode in tree.below(owner).filter_map(|path| tree.get(&path)) {
+        count = count.saturating_add(1);
+        bytes = bytes.saturating_add(znode.data.as_ref().map_or(0, |data| data.len()));
+    }
+    let data = Some(format!("count={count},bytes={bytes}").into());
+    Some(Cow::Owned(Znode { data, ..znode.clone() }))
+}

@@ -1,0 +1,314 @@
+//! `setquota`, `listquota` and `delquota`. The server has no request for them: the shell keeps the
+//! limits in znodes, and the server counts the usage.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+
+use ottla_node::zookeeper::jute::{Malformed, Reader, Writer};
+use ottla_node::zookeeper::op;
+use ottla_node::zookeeper::quota::{LIMITS, QUOTAS, STATS};
+
+use super::command::{NO_NODE, Next, below, children, refusal};
+use super::root::Root;
+use crate::Output;
+
+/// The options, each with the name of its limit.
+const OPTIONS: [(&str, &str); 4] =
+    [("-n", "count"), ("-b", "bytes"), ("-N", "countHardLimit"), ("-B", "byteHardLimit")];
+const NO_LIMIT: i64 = -1;
+
+/// One of the three commands under way.
+#[derive(Clone, Debug)]
+pub struct Quota {
+    /// The znode that the quota is about.
+    path: String,
+    action: Action,
+    step: Step,
+    /// The znodes at and below [`QUOTAS`], parents first.
+    found: Vec<String>,
+    limits: Figures,
+    /// The changes still to make, each with its path.
+    writes: VecDeque<(String, Writer)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    List,
+    Set(&'static str, i64),
+    /// One limit is lifted, and the quota stays.
+    Lift(&'static str),
+    Delete,
+}
+
+/// The request that is on its way.
+#[derive(Clone, Debug)]
+enum Step {
+    Exists,
+    /// For the children of the znode at this index of `found`.
+    Children(usize),
+    Limits,
+    Write(String),
+    Stats,
+}
+
+/// The data of a quota's znodes: limits or usage, by name.
+#[derive(Clone, Debug, Default)]
+struct Figures(BTreeMap<String, i64>);
+
+impl Quota {
+    /// The command and its first request, or the reason why there is none.
+    pub fn parse(root: &Root, name: &str, words: &[String]) -> Result<(Self, Writer), String> {
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let limit = |word: &str| OPTIONS.iter().find(|(option, _)| *option == word).map(|(_, limit)| *limit);
+        let parsed = match (name, words.as_slice()) {
+            ("setquota", [option, value, path] | [path, option, value])
+                if let Some(limit) = limit(option) =>
+            {
+                Some((path, Action::Set(limit, parse_limit(limit, value)?)))
+            }
+            ("delquota", [option, path] | [path, option]) if let Some(limit) = limit(option) => {
+                Some((path, Action::Lift(limit)))
+            }
+            ("delquota", [path]) => Some((path, Action::Delete)),
+            ("listquota", [path]) => Some((path, Action::List)),
+            _ => None,
+        };
+        let (path, action) = parsed.ok_or_else(|| usage(name))?;
+        if !path.starts_with('/') {
+            return Err("Path must start with / character".to_owned());
+        }
+        let mut quota = Self {
+            path: (*path).to_owned(),
+            action,
+            step: Step::Exists,
+            found: vec![QUOTAS.to_owned()],
+            limits: Figures::default(),
+            writes: VecDeque::new(),
+        };
+        let frame = quota.ask(
+            root,
+            match action {
+                Action::Set(..) if path.starts_with(QUOTAS) => {
+                    return Err(format!("cannot set a quota under the path: {QUOTAS}"));
+                }
+                Action::Set(..) => Step::Exists,
+                Action::List => Step::Limits,
+                Action::Lift(_) | Action::Delete => Step::Children(0),
+            },
+        );
+        Ok((quota, frame))
+    }
+
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// The znode that holds this quota's two.
+    fn holder(&self) -> String {
+        format!("{QUOTAS}{}", self.path.trim_end_matches('/'))
+    }
+
+    /// The znode that the request on its way is about.
+    fn asked(&self) -> String {
+        match &self.step {
+            Step::Exists => self.path.clone(),
+            Step::Children(index) => self.found.get(*index).cloned().unwrap_or_default(),
+            Step::Limits => below(&self.holder(), LIMITS),
+            Step::Write(path) => path.clone(),
+            Step::Stats => below(&self.holder(), STATS),
+        }
+    }
+
+    /// The request of a step that reads.
+    fn ask(&mut self, root: &Root, step: Step) -> Writer {
+        self.step = step;
+        match self.step {
+            Step::Exists => root.unwatched(op::EXISTS, &self.asked()),
+            Step::Children(_) => root.list(&self.asked()),
+            _ => root.unwatched(op::GET_DATA, &self.asked()),
+        }
+    }
+
+    /// Takes the answer to its last request.
+    pub fn answered(
+        &mut self,
+        root: &Root,
+        error: i32,
+        body: &[u8],
+        output: &mut Output,
+    ) -> Result<Next, Malformed> {
+        let (mut reader, path) = (Reader::new(body), self.path.clone());
+        if self.action == Action::List && matches!(self.step, Step::Limits) {
+            output.stderr.push_str(&format!("absolute path is {}\n", self.asked()));
+        }
+        Ok(match (&self.step, error) {
+            (Step::Exists, NO_NODE) => Next::Failed(format!("{path} does not exist.")),
+            (Step::Limits | Step::Stats, NO_NODE) => {
+                output.stderr.push_str(&format!("quota for {path} does not exist.\n"));
+                Next::Done
+            }
+            (Step::Exists, 0) => Next::Ask(self.ask(root, Step::Children(0))),
+            (Step::Children(index), 0) => {
+                let (parent, next) = (self.asked(), index + 1);
+                self.found.extend(children(&mut reader)?.iter().map(|name| below(&parent, name)));
+                match next < self.found.len() {
+                    true => Next::Ask(self.ask(root, Step::Children(next))),
+                    false => self.plan(root, output),
+                }
+            }
+            (Step::Limits, 0) => {
+                self.limits = Figures::read(&mut reader)?;
+                match self.action {
+                    Action::Set(limit, value) => self.change(root, limit, value),
+                    Action::Lift(limit) => self.change(root, limit, NO_LIMIT),
+                    Action::List | Action::Delete => {}
+                }
+                self.write(root)
+            }
+            (Step::Write(_), 0) => self.write(root),
+            (Step::Stats, 0) => {
+                output.stdout.push_str(&self.report(&Figures::read(&mut reader)?));
+                Next::Done
+            }
+            _ => Next::Failed(refusal(error, &self.asked())),
+        })
+    }
+
+    /// Decides on the changes, now that all quotas are known.
+    fn plan(&mut self, root: &Root, output: &mut Output) -> Next {
+        let holder = self.holder();
+        let is_there = self.found.contains(&below(&holder, LIMITS));
+        match self.action {
+            Action::Set(..) if let Some(reason) = self.overlap() => return Next::Failed(reason),
+            Action::Set(limit, value) if !is_there => {
+                self.limits = Figures(OPTIONS.map(|(_, limit)| (limit.to_owned(), NO_LIMIT)).into());
+                self.limits.0.insert(limit.to_owned(), value);
+                let missing: Vec<_> = line(&holder).filter(|path| !self.has(path)).collect();
+                let missing = missing.into_iter().rev().map(|path| (path.to_owned(), None));
+                let own = [(LIMITS, self.limits.to_string()), (STATS, "count=0,bytes=0".to_owned())];
+                for (path, data) in missing.chain(own.map(|(name, data)| (below(&holder, name), Some(data))))
+                {
+                    self.writes.push_back((path.clone(), root.create(&path, data.as_deref())));
+                }
+            }
+            _ if !is_there => {
+                output.stdout.push_str(&format!("Quota does not exist for {}\n", self.path));
+                return Next::Done;
+            }
+            Action::Delete => {
+                let own = [LIMITS, STATS].map(|name| below(&holder, name));
+                for path in own.iter().map(String::as_str).chain(line(&holder)) {
+                    if self.has(path) && !self.found.iter().any(|other| is_below(other, path)) {
+                        self.found.retain(|other| other != path);
+                        self.writes.push_back((path.to_owned(), root.delete(path, -1)));
+                    }
+                }
+            }
+            _ => return Next::Ask(self.ask(root, Step::Limits)),
+        }
+        self.write(root)
+    }
+
+    fn has(&self, path: &str) -> bool {
+        self.found.iter().any(|other| other == path)
+    }
+
+    /// The refusal of a quota above or below another.
+    fn overlap(&self) -> Option<String> {
+        let (path, holder) = (&self.path, self.holder());
+        let mut others = self.found.iter().filter_map(|other| other.strip_suffix(LIMITS)?.strip_suffix('/'));
+        others.find_map(|other| {
+            let relation = match (is_below(other, &holder), other != QUOTAS && is_below(&holder, other)) {
+                (true, _) => "child",
+                (_, true) => "parent",
+                _ => return None,
+            };
+            Some(format!("{path} has a {relation} {} which has a quota", other.strip_prefix(QUOTAS)?))
+        })
+    }
+
+    fn change(&mut self, root: &Root, limit: &str, value: i64) {
+        self.limits.0.insert(limit.to_owned(), value);
+        let path = below(&self.holder(), LIMITS);
+        let frame = root.set(&path, &self.limits.to_string(), -1);
+        self.writes.push_back((path, frame));
+    }
+
+    /// Makes the next change. After the last, two of the commands speak of the usage.
+    fn write(&mut self, root: &Root) -> Next {
+        match (self.writes.pop_front(), self.action) {
+            (Some((path, frame)), _) => {
+                self.step = Step::Write(path);
+                Next::Ask(frame)
+            }
+            (None, Action::List | Action::Set(..)) => Next::Ask(self.ask(root, Step::Stats)),
+            (None, Action::Lift(_) | Action::Delete) => Next::Done,
+        }
+    }
+
+    fn report(&self, usage: &Figures) -> String {
+        let Self { path, limits, .. } = self;
+        if self.action == Action::List {
+            return format!("Output quota for {path} {limits}\nOutput stat for {path} {usage}\n");
+        }
+        let warning = |(name, hard): (&str, &str)| {
+            let used = usage.get(name);
+            let is_over = [name, hard].iter().any(|limit| (0..used).contains(&limits.get(limit)));
+            is_over.then(|| {
+                format!("[Warning]: the {name} quota you create is less than the existing {name}:{used}\n")
+            })
+        };
+        [("count", "countHardLimit"), ("bytes", "byteHardLimit")].into_iter().filter_map(warning).collect()
+    }
+}
+
+impl Figures {
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let text = String::from_utf8_lossy(reader.buffer()?.unwrap_or_default());
+        let figure = |pair: &str| {
+            let mut parts = pair.split('=');
+            Some((parts.next()?.to_owned(), parts.next()?.parse().ok()?))
+        };
+        Ok(Self(text.split([',', ';']).filter_map(figure).collect()))
+    }
+
+    fn get(&self, name: &str) -> i64 {
+        self.0.get(name).copied().unwrap_or(NO_LIMIT)
+    }
+}
+
+/// The two figures of ZooKeeper 3.4, then the others behind a `=` at which old readers stop.
+impl fmt::Display for Figures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "count={},bytes={}", self.get("count"), self.get("bytes"))?;
+        let others = self.0.iter().filter(|(name, _)| !["count", "bytes"].contains(&name.as_str()));
+        for (index, (name, value)) in others.enumerate() {
+            write!(f, "{};{name}={value}", if index == 0 { "=" } else { "" })?;
+        }
+        Ok(())
+    }
+}
+
+fn usage(name: &str) -> String {
+    let line = super::command::HELP.lines().map(str::trim).find(|line| line.starts_with(name));
+    line.unwrap_or(name).to_owned()
+}
+
+fn parse_limit(limit: &str, text: &str) -> Result<i64, String> {
+    let value = text.parse().map_err(|_| format!("a quota is a whole number, not {text}"))?;
+    match (limit.starts_with("count"), value) {
+        (true, ..=0) => Err("the num quota must be greater than zero".to_owned()),
+        (false, ..0) => Err("the bytes quota must be greater than or equal to zero".to_owned()),
+        _ => Ok(value),
+    }
+}
+
+/// A znode and its ancestors below [`QUOTAS`], from the bottom up.
+fn line(path: &str) -> impl Iterator<Item = &str> {
+    let ancestors = std::iter::successors(Some(path), |path| Some(path.rsplit_once('/')?.0));
+    ancestors.take_while(|path| *path != QUOTAS)
+}
+
+fn is_below(path: &str, ancestor: &str) -> bool {
+    path.strip_prefix(ancestor).is_some_and(|rest| rest.starts_with('/'))
+}
