@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { BROKER, LAPTOP, PHONE, ROOT, DIST, input, launch, log, open, says, type } from "./page.mjs";
+import { BROKER, HANGS, LAPTOP, PHONE, ROOT, DIST, input, launch, log, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 const SHOTS = resolve(process.argv[3] ?? join(ROOT, ".tools/screenshots"));
@@ -343,11 +343,30 @@ async function phone(browser, url, lang) {
   await page.context().close();
 }
 
+/** The first topic comes where its room was kept while the engine loaded. */
+async function keepsItsPlace(browser, url) {
+  const page = await browser.newPage({ viewport: PHONE, hasTouch: true });
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  await page.route("**/engine_bg.wasm", (route) => released.then(() => route.continue()));
+  await page.goto(`${url}?lang=ko&seed=7`);
+  const top = async (selector) => {
+    await page.locator(selector).waitFor({ timeout: HANGS });
+    return (await page.locator(selector).boundingBox()).y;
+  };
+  const kept = await top(".awaited.stacked > .empty");
+  release();
+  await page.locator(".say .dare").waitFor({ timeout: HANGS });
+  assert.equal(await top(".topics"), kept);
+  await page.close();
+}
+
 const server = await serve(DIST);
 const browser = await launch();
 try {
   await mkdir(SHOTS, { recursive: true });
   await staysNear(browser, server.url);
+  await keepsItsPlace(browser, server.url);
   for (const lang of ["ko", "en"]) {
     for (const [name, run] of [["first visit", begins], ["laptop", laptop], ["phone", phone]]) {
       const began = performance.now();

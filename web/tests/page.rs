@@ -128,6 +128,7 @@ fn cluster(view: View) -> ClusterProps {
         hues: Rc::new(hues),
         event: None,
         about: None,
+        is_awaited: false,
         selected: None,
         on_select: Callback::noop(),
         on_fold: Callback::noop(),

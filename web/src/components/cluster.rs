@@ -31,6 +31,10 @@ pub struct ClusterProps {
     /// The records that the open question is about.
     #[prop_or_default]
     pub about: Option<About>,
+    /// The view is the placeholder for the engine's. The picture may be drawn a frame after the
+    /// page around it, so it cannot go by the page's class.
+    #[prop_or_default]
+    pub is_awaited: bool,
     pub selected: Option<Subject>,
     pub on_select: Callback<Option<Subject>>,
     pub on_fold: Callback<String>,
@@ -67,7 +71,12 @@ pub fn Cluster(props: &ClusterProps) -> Html {
     let readers = Reader::all(view).map(|it| reader::row(props, &it)).collect();
     element(
         "div",
-        if layout.is_stacked { "cluster stacked" } else { "cluster" },
+        match (layout.is_stacked, props.is_awaited) {
+            (true, true) => "cluster stacked awaited",
+            (true, false) => "cluster stacked",
+            (false, true) => "cluster awaited",
+            (false, false) => "cluster",
+        },
         vec![
             element("div", "grid columns", columns),
             element("div", "grid heads", heads),

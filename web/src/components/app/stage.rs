@@ -100,7 +100,7 @@ impl App {
                 };
                 let cluster = html! {
                     <Cluster {lang} view={view.clone()} layout={layout.clone()} hues={self.hues.clone()}
-                        event={event.cloned()} about={self.asked_about()} {selected}
+                        event={event.cloned()} about={self.asked_about()} is_awaited={self.is_awaited} {selected}
                         on_select={on_select.clone()} {on_type} on_fold={self.calls.on_fold.clone()}
                         on_run={self.calls.on_run.clone()} />
                 };
