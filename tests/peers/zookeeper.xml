@@ -1,4 +1,4 @@
-<!-- Apache ZooKeeper as a peer: `mvn dependency:copy-dependencies -DoutputDirectory=…` brings the server and what it needs to run. -->
+<!-- Apache ZooKeeper as a peer: `mvn dependency:copy-dependencies -DoutputDirectory=…` brings the server, its shell and what they need to run. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ottla</groupId>
@@ -20,6 +20,11 @@
       <groupId>org.xerial.snappy</groupId>
       <artifactId>snappy-java</artifactId>
       <version>1.1.10.5</version>
+    </dependency>
+    <dependency>
+      <groupId>commons-cli</groupId>
+      <artifactId>commons-cli</artifactId>
+      <version>1.5.0</version>
     </dependency>
   </dependencies>
 </project>
