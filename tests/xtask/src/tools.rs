@@ -228,7 +228,9 @@ pub fn old_clients() -> Outcome {
     )?;
     npm_packages("old-node", &["--omit=optional", "kafka-node@5.0.0"])?;
     debian(&[("curl", "curl")])?;
-    in_go("tests/clients/old/sarama.go", "github.com/Shopify/sarama v1.38.1")?;
+    // The release of the compression library that sarama names is not on every module proxy.
+    let sarama = ["github.com/Shopify/sarama v1.38.1", "github.com/klauspost/compress v1.20.5"];
+    in_go("tests/clients/old/sarama.go", &sarama)?;
     let manifest = r#"workspace = {}
         package = { name = "client", edition = "2024" }
         bin = [{ name = "client", path = "kafka_crate.rs" }]
@@ -243,12 +245,12 @@ pub fn old_clients() -> Outcome {
 }
 
 pub fn franz_go() -> Outcome {
-    in_go("tests/tests/security/programs/franz.go", "github.com/twmb/franz-go v1.22.3")
+    in_go("tests/tests/security/programs/franz.go", &["github.com/twmb/franz-go v1.22.3"])
 }
 
-fn in_go(path: &str, library: &str) -> Outcome {
+fn in_go(path: &str, libraries: &[&str]) -> Outcome {
     debian(&[("go", "golang-go")])?;
-    let module = format!("module client\ngo 1.19\nrequire {library}\n");
+    let module = format!("module client\ngo 1.19\nrequire (\n{}\n)\n", libraries.join("\n"));
     compiled(path, ("go.mod", &module), "go build -mod=mod -buildvcs=false -o debug/client")
 }
 
