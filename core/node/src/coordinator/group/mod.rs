@@ -354,9 +354,12 @@ impl Coordinator for GroupCoordinator {
             let Some(mut turn) = self.turn(state, now, id) else { continue };
             turn.trace();
             let max = usize::try_from(turn.config.max_size).unwrap_or(0);
-            if turn.group.member_count() > max {
-                // `group.max.size` was lowered: the members get to commit, then the last to come
-                // back are refused.
+            // `group.max.size` was lowered: the members get to commit, then the last to come back
+            // are refused.
+            let is_too_large = turn.group.member_count() > max;
+            // A downgrade left a rebalance to be made.
+            let has_no_leader = state.group_metadata(id).is_some_and(|value| value.leader.is_none());
+            if is_too_large || has_no_leader {
                 turn.prepare_rebalance();
             }
         }

@@ -182,12 +182,17 @@ impl GroupCoordinator {
         let Some(mut turn) = self.turn(&GroupState::default(), draft.now, id) else { return Decided::none() };
         draft.records.extend(draft.group.tombstones(id));
         turn.decided.records = draft.records;
+        let must_rebalance = draft.downgrade == Some(Downgrade::Removed) || draft.group.state() != "Stable";
+        // The log knows only stable groups. A record without a leader tells the next coordinator
+        // that partitions may have no owner.
+        let leader = turn.group.leader_id.take_if(|_| must_rebalance);
         turn.write_group();
+        turn.group.leader_id = turn.group.leader_id.take().or(leader);
         for member in draft.group.members.keys() {
             turn.timers.cancel(&Timer::Rejoin { group: id.clone(), member: member.clone() });
             turn.extend_session(member);
         }
-        if draft.downgrade == Some(Downgrade::Removed) || draft.group.state() != "Stable" {
+        if must_rebalance {
             turn.prepare_rebalance();
         }
         turn.decided

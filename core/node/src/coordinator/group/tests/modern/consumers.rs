@@ -88,15 +88,37 @@ fn a_late_sweep_spares_the_offsets_of_a_new_topic_with_the_same_name() {
     assert_eq!((house.committed("old", "t"), house.committed("new", "t")), (-1, 7));
 }
 
-#[test]
-fn a_change_of_protocol_that_is_not_written_has_not_happened() {
+/// A stable classic group with one consumer of `t`.
+fn classic() -> (House, Member) {
     let (mut house, mut old) = (House::new().with_topic(2), Member::new());
     old.protocols[0].1 = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff".to_vec();
     let token = house.join_with_id(&mut old);
     house.pass(3_000);
     old.learn(&house.joined(token));
     assert_eq!(house.sync_error(&old), ErrorCode::None);
+    (house, old)
+}
 
+#[test]
+fn the_rebalance_after_a_downgrade_is_made_also_by_the_next_coordinator() {
+    let (mut house, mut old) = classic();
+    house.beat("new", 0, &[]).unwrap();
+    house.beat("new", -1, &[]).unwrap();
+    let next = |house: &House| House::load(house.log.clone(), GroupConfig::default(), house.now_ms, 1);
+    let mut house = next(&house);
+    assert_eq!(house.described(GROUP), "PreparingRebalance 1");
+
+    old.generation_id = house.runtime.tip().group_metadata(GROUP).unwrap().generation;
+    assert_eq!(house.heartbeat(&old), ErrorCode::RebalanceInProgress);
+    let token = house.join(&old);
+    old.learn(&house.joined(token));
+    assert_eq!(house.sync_error(&old), ErrorCode::None);
+    assert_eq!(next(&house).described(GROUP), "Stable 1");
+}
+
+#[test]
+fn a_change_of_protocol_that_is_not_written_has_not_happened() {
+    let (mut house, old) = classic();
     house.log.failure = Some(ErrorCode::NotEnoughReplicas);
     assert_eq!(house.beat("new", 0, &[]), Err(ErrorCode::CoordinatorNotAvailable));
     assert_eq!(house.heartbeat(&old), ErrorCode::None);
