@@ -35,13 +35,15 @@ impl<S: LogStore> Partition<S> {
         self.doubtful_from = None;
         let (now, end) = (cx.now.monotonic, self.log.log_end_offset());
         let is_new_epoch = registration.leader_epoch > self.leader_epoch;
+        // In an epoch between, the followers may have cut their logs for another leader.
+        let has_led_throughout = registration.leader_epoch <= self.leader_epoch.saturating_add(1);
         if is_new_epoch {
             self.leader_epoch = registration.leader_epoch;
             self.log.assign_epoch_start_offset(self.leader_epoch, end);
         }
         match &mut self.role {
             _ if registration.replicas.len() <= 1 => self.role = Role::Sole,
-            Role::Leader(leadership) => {
+            Role::Leader(leadership) if has_led_throughout => {
                 // The answer to a proposal was here before: what has been proposed since counts
                 // until it is decided.
                 if !is_known {
@@ -52,7 +54,7 @@ impl<S: LogStore> Partition<S> {
                     leadership.begin_epoch(now, end);
                 }
             }
-            Role::Idle | Role::Sole | Role::Follower => {
+            Role::Idle | Role::Sole | Role::Follower | Role::Leader(_) => {
                 let start = self.epoch_start_offset();
                 let lag_time_max_ms = broker.replica_lag_time_max_ms;
                 let leadership = Leadership::new(now, registration, image, start, lag_time_max_ms);
