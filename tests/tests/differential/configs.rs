@@ -382,7 +382,10 @@ fn topics_inherit_what_is_set_at_run_time() {
         peer.restart();
         let mut session = Session::open(peer.address(), &versions, 0, "d-inherit-again-");
         session.settle();
-        assert_eq!(large(&mut session), ErrorCode::MessageTooLarge.code(), "{kind:?} after a restart");
+        let answer = session.until("the partition is led again", |session| {
+            Some(large(session)).filter(|code| *code != ErrorCode::NotLeaderOrFollower.code())
+        });
+        assert_eq!(answer, ErrorCode::MessageTooLarge.code(), "{kind:?} after a restart");
         limit(&mut session, DELETE, None);
         assert_eq!(large(&mut session), 0, "{kind:?}");
     }
