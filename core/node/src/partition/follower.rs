@@ -100,6 +100,10 @@ impl<S: LogStore> Partition<S> {
         if has_unknown_tail || data.diverging.is_some() {
             return Followed::On { has_committed: false };
         }
+        if self.has_tail_among_cleaned(data.high_watermark) {
+            let is_truncated = self.truncate(cx, self.log.high_watermark());
+            return if is_truncated { Followed::On { has_committed: false } } else { Followed::Failed };
+        }
         if !data.records.is_empty() {
             let appended = self.log.append_as_follower(cx.store, cx.now, self.leader_epoch, &data.records);
             match appended {
@@ -133,12 +137,26 @@ impl<S: LogStore> Partition<S> {
         Followed::On { has_committed: after > before }
     }
 
-    /// Whether this log ends exactly at the leader's log start, in records of earlier epochs not
-    /// known to be committed. The leader has forgotten those epochs and cannot report a divergence;
-    /// above its log start it can, and this replica has vouched for those records.
+    /// Whether this log ends in records of earlier epochs not known to be committed.
+    fn has_old_tail(&self) -> bool {
+        self.log.high_watermark() < self.log.log_end_offset() && self.log.latest_epoch() < self.leader_epoch
+    }
+
+    /// Whether an old tail ends exactly at the leader's log start. The leader has forgotten those
+    /// epochs and cannot report a divergence; above its log start it can, and this replica has
+    /// vouched for those records.
     fn has_unknown_tail(&self, leader_start_offset: i64) -> bool {
-        let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
-        committed < end && end == leader_start_offset && self.log.latest_epoch() < self.leader_epoch
+        self.has_old_tail() && self.log.log_end_offset() == leader_start_offset
+    }
+
+    /// Whether an old tail lies where the leader's log may be compacted. A leader that copied such
+    /// a log missed the first batches of an epoch, takes the one before for longer than it was, and
+    /// reports no divergence. A replica that ends below the leader's commit is not in sync, so no
+    /// commit rests on its tail.
+    fn has_tail_among_cleaned(&self, leader_high_watermark: i64) -> bool {
+        self.config.cleanup_policy.compact
+            && self.has_old_tail()
+            && self.log.log_end_offset() < leader_high_watermark
     }
 
     /// The offset up to which this log is known to match the leader's, given the leader's largest
