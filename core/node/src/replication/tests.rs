@@ -234,6 +234,29 @@ fn what_only_a_lost_leader_had_is_truncated() {
 }
 
 #[test]
+fn a_leader_that_missed_an_epoch_forgets_where_its_followers_ended() {
+    let mut cluster = cluster();
+    cluster.cut(1, 3);
+    let number = cluster.produce(1, -1, 10);
+    cluster.settle();
+    assert_eq!((cluster.ends(1), cluster.ends(2), cluster.ends(3)), ((1, 0), (1, 0), (0, 0)));
+    // Broker 1 does not hear that broker 3 leads, for which broker 2 drops the record.
+    cluster.deafen(1);
+    cluster.cut(1, 2);
+    cluster.elect(3, &[1, 2, 3]);
+    cluster.advance(600);
+    assert_eq!(cluster.ends(2), (0, 0));
+    cluster.elect(1, &[1, 2]);
+    cluster.tell(1);
+    assert_eq!(cluster.ends(1), (1, 0));
+    assert!(cluster.produced(number).is_none());
+    cluster.cut.clear();
+    cluster.advance(2_000);
+    assert_eq!(cluster.ends(1), (1, 1));
+    cluster.assert_identical();
+}
+
+#[test]
 fn followers_of_a_new_leader_do_not_wait_for_what_they_had_asked_it_before() {
     let mut cluster = cluster();
     // Broker 2 leads another partition, so that the others wait at it for records.
@@ -371,6 +394,42 @@ fn dropped_below_the_start(lost: i64) {
     assert_eq!(cluster.registration().isr, [2, 3, 1]);
     assert_eq!((cluster.replica(1).log_start_offset(), cluster.ends(1)), (3, (3, 3)));
     assert!(cluster.bytes(1).is_empty(), "it kept records that its leader never had");
+}
+
+#[test]
+fn what_only_a_lost_leader_had_is_dropped_where_compaction_hides_the_next_epoch() {
+    let mut cluster = Cluster::new(|config| {
+        config.log_cleaner_backoff_ms = 100;
+        let topic = &mut config.topic_defaults;
+        (topic.cleanup_policy.delete, topic.cleanup_policy.compact) = (false, true);
+        // One batch fills a segment.
+        topic.segment_bytes = 200;
+    });
+    let has = |cluster: &mut Cluster, broker, key: &[u8]| {
+        cluster.bytes(broker).windows(key.len()).any(|bytes| bytes == key)
+    };
+    cluster.produce_keyed(1, -1, Some(b"kept"), 100);
+    cluster.advance(600);
+    cluster.kill(3);
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    cluster.produce_keyed(1, 1, Some(b"lost"), 100);
+    cluster.elect(2, &[2]);
+    for _ in 0..4 {
+        cluster.produce_keyed(2, -1, Some(b"again"), 100);
+    }
+    cluster.advance(2_000);
+    // Broker 3 copies a log in which the first batches of epoch 1 are gone, and then leads.
+    cluster.publish(vec![registration(3, 11)]);
+    cluster.start(3);
+    cluster.advance(2_000);
+    cluster.elect(3, &[2, 3]);
+    assert!(has(&mut cluster, 1, b"lost"));
+    cluster.cut.clear();
+    cluster.advance(2_000);
+    assert_eq!(cluster.registration().isr, [2, 3, 1]);
+    assert!(has(&mut cluster, 1, b"kept"));
+    assert!(!has(&mut cluster, 1, b"lost"), "it kept a record that its leader never had");
 }
 
 #[test]

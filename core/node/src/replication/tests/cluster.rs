@@ -491,8 +491,13 @@ impl Cluster {
 
     /// Has a broker append a record of so many bytes.
     pub fn produce(&mut self, broker: i32, acks: i16, bytes: usize) -> u64 {
+        self.produce_keyed(broker, acks, None, bytes)
+    }
+
+    /// The same with a key.
+    pub fn produce_keyed(&mut self, broker: i32, acks: i16, key: Option<&[u8]>, bytes: usize) -> u64 {
         let mut batch = BatchBuilder::new(BatchOptions::default());
-        batch.append(self.now.wall, None, Some(&vec![1; bytes]), &[]);
+        batch.append(self.now.wall, key, Some(&vec![1; bytes]), &[]);
         let records = batch.build(&Compressors::default());
         let parts = vec![ProducePart { index: 0, partition: ID, records }];
         self.ask(
