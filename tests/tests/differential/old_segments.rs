@@ -46,10 +46,11 @@ fn old_segments_are_read_recovered_and_compacted() {
     }
     peer.restart();
     let mut session = open(peer.address());
+    // This waits until the partition is led again.
+    let before = records(&mut session, &topic);
     // In a wrapper of format v1. Apache Kafka finds nothing behind a newer file without timestamps.
     let by_time = session.quietly(&offsets::listing(&topic.0, &[(0, START + 101, -1)]));
     assert_eq!(by_time.topics[0].partitions[0].offset, 28);
-    let before = records(&mut session, &topic);
     configure(&mut session, &topic.0, &[("cleanup.policy", "compact")]);
     let after = session
         .until("compaction", |session| Some(records(session, &topic)).filter(|it| it.len() < before.len()));
