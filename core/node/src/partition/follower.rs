@@ -154,9 +154,7 @@ impl<S: LogStore> Partition<S> {
     /// reports no divergence. A replica that ends below the leader's commit is not in sync, so no
     /// commit rests on its tail.
     fn has_tail_among_cleaned(&self, leader_high_watermark: i64) -> bool {
-        self.config.cleanup_policy.compact
-            && self.has_old_tail()
-            && self.log.log_end_offset() < leader_high_watermark
+        self.is_compacted() && self.has_old_tail() && self.log.log_end_offset() < leader_high_watermark
     }
 
     /// The offset up to which this log is known to match the leader's, given the leader's largest
