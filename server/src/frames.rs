@@ -1,8 +1,9 @@
 //! Kafka's framing on a byte stream: four bytes of length, then a request.
 
-use std::fmt;
-use std::io;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 pub use ottla_link::link::RESPONSE_BYTES_MAX;
@@ -16,7 +17,7 @@ const READ_MIN: usize = 8 * 1024;
 const TRUSTED_MAX: usize = 256 * 1024;
 
 /// Cuts a stream into frames. A frame shares the buffer that it was read into, which is used again
-/// once the frames in it are dropped.
+/// once the frames in it are dropped. While it waits between frames it has no buffer.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
@@ -104,8 +105,17 @@ impl FrameReader {
             Ok(None) | Err(_) => self.last,
         };
         let trusted_max = if self.memory.is_used_up() { COUNTED_MIN } else { TRUSTED_MAX };
-        self.buffer.reserve(missing.min(trusted_max.max(buffered)).max(READ_MIN));
-        from.read_buf(&mut self.buffer).await
+        let room = missing.min(trusted_max.max(buffered)).max(READ_MIN);
+        poll_fn(|cx| {
+            self.buffer.reserve(room);
+            let read = pin!(from.read_buf(&mut self.buffer)).poll(cx);
+            // Most connections wait most of the time, and this room is outside the budget.
+            if read.is_pending() && self.buffer.is_empty() {
+                self.buffer = BytesMut::new();
+            }
+            read
+        })
+        .await
     }
 
     /// What the prefix in front says.
@@ -135,6 +145,10 @@ impl std::error::Error for FrameError {}
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
+
+    use tokio::io::{AsyncWriteExt as _, duplex};
+
     use super::*;
 
     fn framed(body: &[u8]) -> Vec<u8> {
@@ -185,5 +199,22 @@ mod tests {
         assert_eq!(reader.next_frame(), Ok(None));
         let _ = reader.fill(&mut stream).await;
         assert!(reader.buffer.capacity() < 1 << 20);
+    }
+
+    #[tokio::test]
+    async fn a_reader_that_waits_between_frames_has_no_buffer() {
+        let (mut client, mut server) = duplex(1 << 20);
+        let mut reader = FrameReader::new(1 << 20, Memory::new(-1));
+        let mut cx = Context::from_waker(Waker::noop());
+        for body in [vec![1; 10], vec![2; 200_000], vec![3; 10]] {
+            let sent = framed(&body);
+            for piece in [&sent[..6], &sent[6..]] {
+                client.write_all(piece).await.expect("there is room");
+                while pin!(reader.fill(&mut server)).poll(&mut cx).is_ready() {}
+            }
+            assert_eq!(reader.next_frame(), Ok(Some(body.into())));
+            assert!(pin!(reader.fill(&mut server)).poll(&mut cx).is_pending());
+            assert_eq!(reader.buffer.capacity(), 0);
+        }
     }
 }

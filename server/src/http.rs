@@ -33,6 +33,8 @@ use crate::{metrics, tunnel, websocket, zookeeper};
 
 /// Watchers have nothing to say.
 const WATCHER_BYTES_MAX: usize = 1024;
+/// A WebSocket keeps its read buffer while it is idle, and the library's is 128 KiB.
+const READ_BYTES: usize = 8 << 10;
 
 /// What the handlers answer from.
 #[derive(Clone)]
@@ -92,6 +94,10 @@ async fn ready(State(web): State<Web>) -> Response<Body> {
     }
 }
 
+fn bounded(upgrade: WebSocketUpgrade, bytes_max: usize) -> WebSocketUpgrade {
+    upgrade.read_buffer_size(READ_BYTES.min(bytes_max)).max_message_size(bytes_max).max_frame_size(bytes_max)
+}
+
 async fn kafka(
     State(web): State<Web>,
     Path(node): Path<i32>,
@@ -103,7 +109,7 @@ async fn kafka(
     if !web.allows_origin(&headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
-    let upgrade = upgrade.max_message_size(web.request_bytes_max).max_frame_size(web.request_bytes_max);
+    let upgrade = bounded(upgrade, web.request_bytes_max);
     if node == web.node_id {
         // ZooKeeper's port takes both protocols. So does the WebSocket of a client that could reach
         // that port.
@@ -146,8 +152,7 @@ async fn events(
     if !web.allows_origin(&headers) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
-    upgrade
-        .max_message_size(WATCHER_BYTES_MAX)
+    bounded(upgrade, WATCHER_BYTES_MAX)
         .on_upgrade(move |socket| {
             login::as_long_as(pass, Pass::may_watch, events::serve(socket, web.watched, NodeId(web.node_id)))
         })

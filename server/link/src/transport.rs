@@ -89,7 +89,11 @@ impl AsyncRead for Reader {
             if has_ended || room == 0 || into.remaining() < room {
                 return Poll::Ready(Ok(()));
             }
-            ready!(socket.poll_read_ready(cx))?;
+            if socket.poll_read_ready(cx)?.is_pending() {
+                // All of it is decrypted by now, and a connection may wait for minutes.
+                *sealed = BytesMut::new();
+                return Poll::Pending;
+            }
             sealed.reserve(room.clamp(READ_MIN, SEALED_MAX));
             match socket.try_read_buf(sealed) {
                 // Frames have lengths, so an end without TLS's own goodbye cannot cut one short.
