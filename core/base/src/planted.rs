@@ -224,7 +224,7 @@ impl Mutation {
     ];
 
     /// Those that clusters show.
-    pub const CLUSTER: [Self; 16] = [
+    pub const CLUSTER: [Self; 17] = [
         Self::HighWatermarkTooEarly,
         Self::DivergenceNotAsked,
         Self::ServedBeyondHighWatermark,
@@ -241,6 +241,7 @@ impl Mutation {
         Self::LeadsAgainBesideOthers,
         Self::FailureTakenForRefusal,
         Self::BatchAcrossStartRefused,
+        Self::DeletedTakenForCommitted,
     ];
 
     /// Those that share groups show.

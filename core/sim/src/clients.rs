@@ -94,9 +94,14 @@ impl Clients {
     /// A producer or a member dies without a word, and another takes its place.
     pub fn replace_one(&mut self, world: &mut World, rng: &mut Rng) {
         let index = rng.below((self.producers.len() + self.members.len()) as u64) as usize;
-        let Some((process, id)) = self.producers.get_mut(index) else {
-            return self.replace_member(world, index - self.producers.len());
-        };
+        match index.checked_sub(self.producers.len()) {
+            Some(member) => self.replace_member(world, member),
+            None => self.replace_producer(world, index, rng),
+        }
+    }
+
+    pub fn replace_producer(&mut self, world: &mut World, index: usize, rng: &mut Rng) {
+        let (process, id) = &mut self.producers[index];
         world.reap(*process);
         *id += PRODUCERS.len() as u32;
         *process = world.spawn(Client::producer(&self.bootstrap, *id, rng.fork()));

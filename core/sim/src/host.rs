@@ -146,6 +146,11 @@ impl<S: LogStore + Clone> Host<S> {
         self.deliver(now, Node::stop_message())
     }
 
+    /// Hands the leaderships over without stopping.
+    pub fn leave(&mut self, now: Now) -> Vec<Effect<S>> {
+        self.deliver(now, Node::leave_message())
+    }
+
     /// The process is gone, whatever it was doing.
     pub fn crash(&mut self) {
         self.remains = self.node.take().or(self.remains.take());

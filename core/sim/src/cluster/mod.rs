@@ -9,6 +9,7 @@ mod checkers;
 mod disks;
 mod nemesis;
 pub(crate) mod nodes;
+mod parting;
 mod protocols;
 mod scenario;
 

@@ -173,6 +173,10 @@ impl Scenario {
         !self.promises.violations().is_empty() || !self.checkers.violations().is_empty()
     }
 
+    fn is_deleting(&self) -> bool {
+        self.seed % DELETING_RUNS == 1
+    }
+
     /// Goes on for a while; false when the run has ended.
     pub fn step(&mut self) -> bool {
         if self.is_done || self.is_broken() {
@@ -200,7 +204,7 @@ impl Scenario {
             self.clients.replace_member(&mut self.world, index);
         }
         let pause_us = rng.below(STEP_MAX_US);
-        if self.seed % DELETING_RUNS == 1 {
+        if self.is_deleting() {
             self.delete_records(&mut rng);
         }
         self.pass(pause_us);
@@ -264,8 +268,12 @@ impl Scenario {
     fn delete_records(&mut self, rng: &mut Rng) {
         let leaders: Vec<_> = shortened_leaders(self.world.hosts().map(|(_, host)| host)).collect();
         let Some(leader) = pick(rng, &leaders) else { return };
-        let (name, start) = (leader.name(), leader.log().log_start_offset());
+        let (name, start) = (leader.name().clone(), leader.log().log_start_offset());
         let offset = start + rng.below(leader.high_watermark().abs_diff(start) + 1).cast_signed();
+        self.delete_below(&name, offset);
+    }
+
+    pub(super) fn delete_below(&mut self, name: &TopicPartition, offset: i64) {
         let chore = Chore::DeleteRecords(name.topic.clone(), name.partition, offset);
         if self.clients.is_admin_idle(&self.world) {
             self.checkers.deletes_records(name, offset);
@@ -337,10 +345,14 @@ impl Scenario {
         if !self.is_up(id) || is_spared || !self.may_die(id, false) {
             return false;
         }
+        self.begin_stop(id, down_us);
+        true
+    }
+
+    pub(super) fn begin_stop(&mut self, id: i32, down_us: u64) {
         self.checkers.starts_again();
         self.world.stop_host(id);
         self.stopping.insert(id, (self.world.now().monotonic.0, down_us));
-        true
     }
 
     fn watch(&mut self) {
@@ -428,6 +440,9 @@ impl Scenario {
         self.hand_over();
         self.pass(12_000_000);
         self.lead_one_astray();
+        if self.is_deleting() {
+            self.part_slowly();
+        }
         let is_safe = |_, _, id| ProducerKind::of(id) != ProducerKind::LeaderOnly;
         let last = self.clients.send_last(&mut self.world, is_safe);
         let mut waiting = Vec::new();
@@ -478,7 +493,7 @@ fn states(published: &Published) -> Vec<(TopicPartition, String)> {
 }
 
 /// Who believes to lead a partition whose old records are deleted.
-fn shortened_leaders<'a>(
+pub(super) fn shortened_leaders<'a>(
     hosts: impl Iterator<Item = &'a Host<SimDisk>>,
 ) -> impl Iterator<Item = &'a Partition<SimDisk>> {
     let replicas = hosts.filter_map(Host::node).flat_map(partitions);

@@ -309,6 +309,13 @@ impl<S: Disk, P: Program> World<S, P> {
         Ok(())
     }
 
+    /// Has the broker's leaderships moved; it serves its clients until it is stopped.
+    pub fn relieve_host(&mut self, id: i32) {
+        let now = self.now_at(id);
+        let effects = self.hosts.get_mut(&id).map(|host| host.leave(now));
+        self.carry_out(id, effects.unwrap_or_default());
+    }
+
     /// Asks the broker to stop; where it was stands still once it has.
     pub fn stop_host(&mut self, id: i32) {
         let now = self.now_at(id);
