@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_node::config::BrokerConfig;
+use ottla_node::config::{BrokerConfig, is_loopback, is_wildcard};
+use ottla_node::quorum::bootstrap_servers;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -246,9 +247,32 @@ fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
             advertised.port = address.port();
         }
         if advertised.host.is_empty() {
-            advertised.host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+            advertised.host = machine_name();
         }
     }
+    let has_no_name = config.advertised_controller_listeners.iter().any(|it| is_wildcard(&it.host));
+    if has_no_name && let Some(host) = host_among_controllers(config) {
+        let listeners = config.advertised_controller_listeners.iter_mut();
+        listeners.filter(|it| is_wildcard(&it.host)).for_each(|it| it.host.clone_from(&host));
+    }
+}
+
+/// This machine as `controller.quorum.bootstrap.servers` names it, or else by its own name, as in
+/// Kafka. Nothing where all controllers are on loopback, or where static voters name them.
+fn host_among_controllers(config: &BrokerConfig) -> Option<String> {
+    let mut servers = bootstrap_servers(config);
+    servers.retain(|(host, _)| !is_loopback(host));
+    let voters = config.settings.text("controller.quorum.voters").unwrap_or_default();
+    if servers.is_empty() || !voters.is_empty() {
+        return None;
+    }
+    // Only an address of this machine can be bound.
+    let own = servers.iter().find(|(host, _)| std::net::UdpSocket::bind((&**host, 0)).is_ok());
+    Some(own.map_or_else(machine_name, |(host, _)| host.to_string()))
+}
+
+fn machine_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Binds `ottla.http.listeners`. If the default port is taken, the broker runs without the page.
@@ -301,7 +325,7 @@ fn web(
     // A certificate names the hosts that clients are told, so the page is asked for by those.
     let advertised = config.advertised_listeners.iter().map(|listener| listener.host.as_str());
     let hosts = hosts.chain(advertised).map(str::to_ascii_lowercase);
-    let machine = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
+    let machine = machine_name().to_ascii_lowercase();
     let listener = driver.security.visitors_listener();
     Web {
         service: Arc::clone(&driver) as _,

@@ -130,6 +130,16 @@ fn split_entry(entry: &str) -> Option<(&str, &str, u16)> {
     Some((name, host, port.parse().ok()?))
 }
 
+/// Whether an address leads to the machine itself, whichever that is.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.starts_with("127.") || matches!(host, "::1" | "[::1]")
+}
+
+/// Whether a listener's host stands for every interface, and so names no machine.
+pub fn is_wildcard(host: &str) -> bool {
+    matches!(host, "" | "0.0.0.0" | "::")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

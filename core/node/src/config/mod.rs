@@ -35,7 +35,7 @@ pub use describe::{
 pub use error::ConfigError;
 pub(crate) use fields::FromValue;
 pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
-pub use listener::{Listener, SecurityProtocol};
+pub use listener::{Listener, SecurityProtocol, is_loopback, is_wildcard};
 pub use properties::{PropertiesError, Property, file_settings, override_setting, parse_properties};
 pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
 pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};

@@ -6,6 +6,7 @@ use ottla_log::LogStore;
 
 use super::peers::Look;
 use super::{MetadataReplica, Told, suspects};
+use crate::config::{is_loopback, is_wildcard};
 use crate::effect::Cx;
 use crate::metadata::cluster::BrokerRegistration;
 use crate::quorum::OpenError;
@@ -48,9 +49,13 @@ impl<S: LogStore> MetadataReplica<S> {
 
     /// Whether the controllers know each other by addresses that lead nowhere but to this machine.
     fn is_local(&self) -> bool {
-        let (voters, listener) = (self.quorum().voters(), &self.quorum().config().listener);
-        let mut peers = voters.ids().into_iter().filter_map(|id| voters.peer(id, listener));
-        peers.any(|peer| suspects::is_loopback(&peer.host))
+        let (voters, quorum) = (self.quorum().voters(), self.quorum().config());
+        // A lone controller on every interface says `localhost` only for want of a name.
+        let is_nameless = quorum.static_voters.is_empty()
+            && quorum.bootstrap_servers.is_empty()
+            && self.config.advertised_controller_listeners.iter().any(|it| is_wildcard(&it.host));
+        let mut peers = voters.ids().into_iter().filter_map(|id| voters.peer(id, &quorum.listener));
+        !is_nameless && peers.any(|peer| is_loopback(&peer.host))
     }
 
     /// A broker is gone, or hangs.

@@ -12,6 +12,7 @@ use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 
 use super::peers::Look;
+use crate::config::is_loopback;
 use crate::metadata::BrokerRegistration;
 use crate::metadata::cluster::Endpoint;
 
@@ -118,11 +119,6 @@ pub fn endpoint<'a>(
     let endpoints = || broker.endpoint(between_brokers).into_iter().chain(&broker.endpoints);
     let elsewhere = endpoints().find(|endpoint| !is_loopback(&endpoint.host));
     if is_local { endpoints().next() } else { elsewhere }
-}
-
-/// Whether an address leads to the machine itself, whichever that is.
-pub fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.starts_with("127.") || matches!(host, "::1" | "[::1]")
 }
 
 #[cfg(test)]

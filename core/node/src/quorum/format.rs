@@ -12,7 +12,7 @@ use ottla_protocol::{Str, Uuid};
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::control::{KRAFT_VERSIONS, Voter};
 use super::{ToSync, join, log_dirs, metadata_dir};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, is_wildcard};
 use crate::metadata::MetadataVersion;
 use crate::metadata::features::{DEFAULTS, KNOWN, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
 use crate::security::first_user::FirstUser;
@@ -315,10 +315,15 @@ pub(super) fn own_voter(config: &BrokerConfig, directory_id: Uuid) -> Voter {
     Voter { id: config.node_id, directory_id, endpoints, kraft_versions: KRAFT_VERSIONS }
 }
 
-/// Name, host and port of each controller listener.
+/// Name, host and port of each controller listener. One on every interface has the host by which
+/// `controller.quorum.voters` knows this node.
 pub(crate) fn controller_endpoints(config: &BrokerConfig) -> Vec<(Str, Str, u16)> {
     const CONTROLLER_PORT: u16 = 9093;
-    let host = |host: &str| Str::from(if host.is_empty() { "localhost" } else { host });
+    let listed = static_voters(config).into_iter().find(|voter| voter.id == config.node_id);
+    let host = |host: &str| match listed.as_ref().and_then(|voter| voter.endpoints.first()) {
+        Some((_, listed, _)) if is_wildcard(host) => listed.clone(),
+        _ => Str::from(if host.is_empty() { "localhost" } else { host }),
+    };
     let names = &config.controller_listener_names;
     let listeners = config.advertised_controller_listeners.iter();
     let mut endpoints: Vec<_> =

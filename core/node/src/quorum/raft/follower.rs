@@ -83,7 +83,7 @@ impl<S: LogStore> Quorum<S> {
         let has_versions = self.kraft_version() > 0;
         let (own, voters) = (self.as_voter(), self.voters().clone());
         let Role::Follower(role) = &mut self.role else { return false };
-        let Some(leader) = Peer::at(role.leader_id, &role.endpoints, &self.config.listener) else {
+        let Some(leader) = Peer::leader(role.leader_id, &role.endpoints, &self.config) else {
             return false;
         };
         let request = if voters.is_voter(key_of(&own)) {
@@ -115,7 +115,7 @@ impl<S: LogStore> Quorum<S> {
     fn fetch(&mut self, cx: &mut QuorumCx<'_, S>) {
         let now = cx.now.monotonic;
         let Role::Follower(role) = &self.role else { return };
-        let leader = Peer::at(role.leader_id, &role.endpoints, &self.config.listener);
+        let leader = Peer::leader(role.leader_id, &role.endpoints, &self.config);
         let Some(leader) = leader else { return self.fetch_from_anybody(cx) };
         if self.links.has_timed_out(leader.id, now) {
             self.links.reset(leader.id);

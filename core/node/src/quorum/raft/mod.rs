@@ -344,7 +344,7 @@ impl<S: LogStore> Quorum<S> {
     /// Where the leader is reached, if that is known and another one.
     pub fn leader_peer(&self) -> Option<Peer> {
         let leader_id = self.leader_id().filter(|id| *id != self.config.node_id)?;
-        Peer::at(leader_id, self.role.leader_endpoints()?, &self.config.listener)
+        Peer::leader(leader_id, self.role.leader_endpoints()?, &self.config)
     }
 
     /// Where the epoch that it leads began; `None` if it does not lead.

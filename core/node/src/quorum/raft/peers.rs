@@ -4,6 +4,8 @@ use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_protocol::Str;
 
+use super::QuorumConfig;
+use crate::config::{is_loopback, is_wildcard};
 use crate::quorum::control::Endpoints;
 
 /// A node that requests can be sent to.
@@ -20,6 +22,20 @@ impl Peer {
     pub fn at(id: i32, endpoints: &Endpoints, listener: &Str) -> Option<Self> {
         let (_, host, port) = endpoints.iter().find(|(name, ..)| name == listener)?;
         Some(Self { id, host: host.clone(), port: *port })
+    }
+
+    /// The same of a leader. A lone controller on every interface knows no name of its own and says
+    /// `localhost`: from another machine that is the bootstrap server with its port.
+    pub(super) fn leader(id: i32, endpoints: &Endpoints, config: &QuorumConfig) -> Option<Self> {
+        let told = Self::at(id, endpoints, &config.listener)?;
+        let is_nameless = |host: &str| is_loopback(host) || is_wildcard(host);
+        let mut known = config.bootstrap_servers.iter().filter(|(_, port)| *port == told.port);
+        Some(match (known.next(), known.next()) {
+            (Some((host, _)), None) if is_nameless(&told.host) && !is_nameless(host) => {
+                Self { host: host.clone(), ..told }
+            }
+            _ => told,
+        })
     }
 }
 

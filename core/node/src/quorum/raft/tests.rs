@@ -10,9 +10,11 @@ use ottla_protocol::{Bytes, ErrorCode, Uuid};
 
 use super::rpc::{Request, Response, begin_quorum_epoch, fetch, vote};
 use super::voters::ReplicaKey;
-use super::{Failure, Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumEvent, RequestId, RoleName};
+use super::{Failure, Peer, Quorum, QuorumConfig, QuorumCx, QuorumEffect, QuorumEvent, RequestId, RoleName};
+use crate::config::{BrokerConfig, file_settings};
 use crate::machine::SyncOutcome;
 use crate::quorum::control::{KRAFT_VERSIONS, Voter};
+use crate::quorum::format::controller_endpoints;
 
 const ROOT: &str = "d/__cluster_metadata-0";
 
@@ -437,5 +439,31 @@ fn a_leader_that_is_cut_off_while_it_removes_itself_stands_until_that_is_committ
         bench.wait(2_100);
         bench.sync();
         assert_eq!(bench.quorum.role(), RoleName::Unattached);
+    }
+}
+
+#[test]
+fn a_leader_that_says_localhost_is_on_the_machine_where_it_was_found() {
+    let reached = |told: &str, known: &[(&str, u16)]| {
+        let bootstrap_servers = known.iter().map(|(host, port)| ((*host).into(), *port)).collect();
+        let config = QuorumConfig { bootstrap_servers, ..config(0) };
+        Peer::leader(2, &vec![("C".into(), told.into(), 2181)], &config).unwrap().host.to_string()
+    };
+    assert_eq!(reached("localhost", &[("zk", 2181)]), "zk");
+    assert_eq!(reached("0.0.0.0", &[("other", 2182), ("zk", 2181)]), "zk");
+    assert_eq!(reached("named", &[("zk", 2181)]), "named");
+    assert_eq!(reached("localhost", &[("127.0.0.1", 2181)]), "localhost");
+    assert_eq!(reached("localhost", &[("a", 2181), ("b", 2181)]), "localhost");
+}
+
+#[test]
+fn a_voter_on_every_interface_tells_the_host_that_the_voters_know() {
+    for (bound, told) in [("", "two"), ("0.0.0.0", "two"), ("[::]", "two"), ("own", "own")] {
+        let text = format!(
+            "node.id=2\nprocess.roles=controller\nlisteners=C://{bound}:9093\ncontroller.listener.names=C\n\
+             controller.quorum.voters=1@one:9093,2@two:9093"
+        );
+        let config = BrokerConfig::resolve(file_settings("f", &text).unwrap(), false).unwrap().config;
+        assert_eq!(controller_endpoints(&config), [("C".into(), told.into(), 9093)]);
     }
 }
