@@ -9,7 +9,9 @@ use std::time::Instant;
 use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
 use ottla_tools::CHECK;
 
-use crate::{certs, container, format, install, joining, keys, providers, scripts, server, text, tools};
+use crate::{
+    certs, container, format, install, java_options, joining, keys, providers, scripts, server, text, tools,
+};
 
 const HELP: &str = "\
 Ottla: Apache Kafka's protocol and log format, in one binary.
@@ -177,6 +179,11 @@ fn resolve(
     }
     expand(&mut settings)?;
     let connection = zookeeper::Connection::of(&settings).filter(|_| !is_zookeeper);
+    if is_zookeeper {
+        java_options::lay_beneath(&mut settings);
+    } else if connection.is_some() {
+        zookeeper::check_connect(&settings)?;
+    }
     let settings = match is_zookeeper {
         true => zookeeper::controller_settings(settings, |path| text::read(path).ok())?,
         false => zookeeper::broker_settings(settings),

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+use ottla_base::json::quoted;
 use ottla_client::{LinkEvent, Session, SessionConfig, Target};
 use ottla_log::meta_properties::META_PROPERTIES;
 use ottla_node::config::BrokerConfig;
@@ -40,9 +41,7 @@ const SEQUENCE: &str = "/brokers/seqid";
 /// Before a broker starts, ensures that it has the cluster's chroot and a unique id. Returns the
 /// assigned id if its file names none; the error is a message for the user.
 pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i32>, String> {
-    let directories = config.log_dirs.iter().chain([&config.metadata_log_dir]);
-    let mut known = directories.filter_map(|directory| formatted_for(directory));
-    let known = known.next();
+    let known = stored(config, &["node.id", "broker.id"]).and_then(|number| number.parse().ok());
     let given = if connection.is_numbered { None } else { known };
     let number = given.or(connection.is_numbered.then_some(config.node_id));
     if known.is_none() {
@@ -87,11 +86,14 @@ fn is_absent(error: &std::io::Error) -> bool {
     matches!(error.kind(), std::io::ErrorKind::ConnectionRefused | std::io::ErrorKind::NotFound)
 }
 
-/// The number that a log directory was formatted for.
-fn formatted_for(directory: &str) -> Option<i32> {
-    let properties = parse_properties(&text::read(Path::new(directory).join(META_PROPERTIES)).ok()?).ok()?;
-    let number = properties.iter().find(|property| matches!(property.key.as_str(), "node.id" | "broker.id"));
-    number?.value.trim().parse().ok()
+/// The value that the node's directories were formatted with, under any of these keys.
+pub(crate) fn stored(config: &BrokerConfig, keys: &[&str]) -> Option<String> {
+    config.log_dirs.iter().chain([&config.metadata_log_dir]).find_map(|directory| {
+        let properties =
+            parse_properties(&text::read(Path::new(directory).join(META_PROPERTIES)).ok()?).ok()?;
+        let found = properties.iter().find(|property| keys.contains(&property.key.as_str()))?;
+        Some(found.value.trim().to_owned())
+    })
 }
 
 enum Settled {
@@ -111,8 +113,15 @@ fn settle(
     number: Option<i32>,
 ) -> std::io::Result<Settled> {
     // The znodes of Kafka follow once there is a session.
-    if znodes.data("/cluster/id")?.is_none() {
-        return Err(std::io::ErrorKind::WouldBlock.into());
+    let cluster = znodes.data("/cluster/id")?.ok_or(std::io::ErrorKind::WouldBlock)?;
+    if let Some(id) = stored(config, &["cluster.id"])
+        && !String::from_utf8_lossy(&cluster).contains(&quoted(&id))
+    {
+        return Ok(Settled::Refused(format!(
+            "{}/{META_PROPERTIES}: cluster.id={id} is not the cluster at zookeeper.connect. Give that ZooKeeper \
+             its earlier dataDir back, or this broker an empty log.dirs (INCONSISTENT_CLUSTER_ID)",
+            config.metadata_log_dir
+        )));
     }
     let own = &connection.chroot;
     if !znodes.create(CHROOT_MARK, own.as_bytes())? {
@@ -181,6 +190,11 @@ pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
     if !is_new || !config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER) {
         return Ok(());
     }
+    let of_apache = Path::new(&config.metadata_log_dir).join("version-2");
+    if config.process_roles.controller && of_apache.is_dir() {
+        let path = of_apache.display();
+        tracing::warn!(target: "kafka.server", "{path}: Apache ZooKeeper's data are left as they are, and not read: a new cluster begins");
+    }
     let voters = config.settings.text("controller.quorum.voters");
     let options = match (config.process_roles.controller, voters) {
         (true, Some(voters)) => FormatOptions {
@@ -215,7 +229,7 @@ pub async fn tell_of_waiting(config: &BrokerConfig) {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         tracing::warn!(
             target: "kafka.server",
-            "not serving yet: waiting for the controllers{place}. More than half of them have to run and be reachable"
+            "not serving yet: waiting for the controllers{place}. More than half of them have to run, be reachable and accept this broker"
         );
     }
 }

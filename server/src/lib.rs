@@ -17,6 +17,7 @@ pub mod format;
 pub mod frames;
 pub mod http;
 pub mod install;
+mod java_options;
 pub mod joining;
 pub mod kafka_listener;
 pub mod keys;

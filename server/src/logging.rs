@@ -106,6 +106,7 @@ pub fn happened(event: &TraceEvent) {
         TraceEvent::TopicNotCreated { topic, error, reason } => {
             warn_once(&format!("Auto topic creation failed for {topic} with error '{error}': {reason}"));
         }
+        TraceEvent::NodeRefused { reason } => warn_once(reason),
         TraceEvent::AccessDenied { principal, host, api, lacks } => {
             refused(&format!(
                 "Principal = {principal} is Denied {lacks} from host = {host} for request = {api}"

@@ -69,6 +69,8 @@ pub enum TraceEvent {
     MetadataPublished { offset: i64 },
     /// A request, or a part of it, was refused for lack of a permission.
     AccessDenied { principal: Str, host: Str, api: ApiKey, lacks: String },
+    /// A controller did not take this node into its cluster.
+    NodeRefused { reason: String },
 }
 
 /// The sink that a driver lends. It always keeps faults, other events only while it has a listener.

@@ -4,6 +4,8 @@
 //! What it asks goes to the node's own controller machine, which decides or passes it on to the
 //! active one.
 
+mod refusal;
+
 use std::sync::Arc;
 
 use ottla_base::ids::{ConnectionId, ShardId, TopicIdPartition};
@@ -16,6 +18,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Uuid};
 
+use self::refusal::Refusals;
 use super::{Message, RequestContext, ShardEvent};
 use crate::broker::log_dirs::LogDirsEvent;
 use crate::config::BrokerConfig;
@@ -79,6 +82,7 @@ pub struct Lifecycle {
     is_alone: bool,
     published: Arc<Published>,
     phase: Phase,
+    refusals: Refusals,
     /// The registration or heartbeat under way.
     asked: Option<u64>,
     /// Up to where the last heartbeat said that the metadata is known.
@@ -159,6 +163,7 @@ impl Lifecycle {
             is_alone,
             published,
             phase: if is_alone { Phase::Registered { epoch } } else { Phase::Registering },
+            refusals: Refusals::default(),
             asked: None,
             said_offset: -1,
             next_request: 0,
@@ -303,7 +308,12 @@ impl Lifecycle {
     }
 
     fn registered<S: LogStore>(&mut self, cx: &mut Cx<'_, S>, response: &BrokerRegistrationResponse) {
-        if response.error_code != ErrorCode::None.code() || self.phase != Phase::Registering {
+        if self.phase != Phase::Registering {
+            return;
+        }
+        let error = ErrorCode::of(response.error_code);
+        self.refusals.answered(cx, &self.config, &self.published.image, error);
+        if error != ErrorCode::None {
             return;
         }
         let epoch = response.broker_epoch;

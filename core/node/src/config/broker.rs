@@ -49,6 +49,7 @@ config_struct! {
         group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms",
         group_max_size: i32 = "group.max.size",
         group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms",
+        initial_broker_registration_timeout_ms: i32 = "initial.broker.registration.timeout.ms",
         leader_imbalance_check_interval_seconds: i64 = "leader.imbalance.check.interval.seconds",
         leader_replication_throttled_rate: i64 = "leader.replication.throttled.rate",
         log_cleaner_backoff_ms: i64 = "log.cleaner.backoff.ms",

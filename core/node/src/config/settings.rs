@@ -25,6 +25,8 @@ pub enum Origin {
     },
     /// `--override key=value`.
     Override,
+    /// An environment variable, by its name.
+    Variable(String),
 }
 
 impl fmt::Display for Origin {
@@ -33,6 +35,7 @@ impl fmt::Display for Origin {
             Origin::SingleNode => f.write_str("built-in"),
             Origin::File { name, line } => write!(f, "{name}:{line}"),
             Origin::Override => f.write_str("--override"),
+            Origin::Variable(name) => f.write_str(name),
         }
     }
 }

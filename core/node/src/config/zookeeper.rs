@@ -4,6 +4,8 @@
 //! `server.properties` with `zookeeper.connect` makes a broker that finds its cluster by that
 //! address.
 
+use std::net::Ipv6Addr;
+
 use ottla_base::small_map::SmallMap;
 use ottla_protocol::Uuid;
 use sha2::{Digest as _, Sha256};
@@ -92,6 +94,25 @@ impl Connection {
             is_numbered: numbers.into_iter().flatten().any(|number| number != "-1"),
         })
     }
+}
+
+/// Refuses a `zookeeper.connect` at which a broker would wait in vain; the error is a sentence.
+pub fn check_connect(settings: &[(String, Setting)]) -> Result<(), String> {
+    let last = settings.iter().rev().find(|(key, _)| key == "zookeeper.connect");
+    let Some((key, Setting { value, origin })) = last else { return Ok(()) };
+    let is_host = |host: &str| {
+        let is_name = host.chars().all(|it| it.is_alphanumeric() || "-._".contains(it));
+        let address = host.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
+        is_name && !host.is_empty() || address.parse::<Ipv6Addr>().is_ok()
+    };
+    // One good address is enough, as it is for ZooKeeper's own client.
+    if servers(value).iter().any(|(host, _)| is_host(host)) {
+        return Ok(());
+    }
+    Err(format!(
+        "{origin}: {key}={value}: it is host:port, several with commas between them, and at most one /chroot \
+         at the end, as in {key}=localhost:2181"
+    ))
 }
 
 /// Settings in order, the later over the earlier, as
@@ -201,18 +222,27 @@ pub fn controller_settings(
     let mut given: Given = settings.into_iter().collect();
     let file = given.values().find_map(|setting| match &setting.origin {
         Origin::File { name, .. } => Some(format!("{name}: ")),
-        Origin::SingleNode | Origin::Override => None,
+        Origin::SingleNode | Origin::Override | Origin::Variable(_) => None,
     });
     let file = file.unwrap_or_default();
     let mut node = secure_port(&mut given)?;
     let protects = |(key, setting): &(&String, &Setting)| {
-        PROTECTIONS.iter().any(|prefix| key.starts_with(prefix)) && !HARMLESS.contains(&setting.value.trim())
+        PROTECTIONS.iter().any(|prefix| key.starts_with(prefix))
+            && !HARMLESS.iter().any(|value| value.eq_ignore_ascii_case(setting.value.trim()))
     };
     if let Some((key, Setting { value, origin })) = given.iter().find(protects) {
         let value = if key.to_ascii_lowercase().contains("password") { "[hidden]" } else { value.trim() };
         return Err(format!(
             "{origin}: {key}={value} asks for a protection that Ottla does not have in this form: use secureClientPort \
              with ssl.keyStore.location and ssl.trustStore.location, or let clientPortAddress keep others away"
+        ));
+    }
+    if let Some(Setting { value, origin }) = given.remove("enforceQuota")
+        && value.trim().eq_ignore_ascii_case("true")
+    {
+        return Err(format!(
+            "{origin}: enforceQuota=true asks for a protection that Ottla does not have: quotas are counted, and \
+             refuse no write. Take it out to start without"
         ));
     }
     let is_server = |key: &String| key.starts_with(SERVER);
@@ -440,6 +470,7 @@ mod tests {
     fn a_file_that_asks_for_protection_starts_nothing_without_it() {
         for line in [
             "sessionRequireClientSASLAuth=true",
+            "enforceQuota=true",
             "requireClientAuthScheme=sasl",
             "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
             "ssl.keyStore.location=/k",
@@ -451,8 +482,19 @@ mod tests {
             let refused = controller_settings(given(&text), |_| None).unwrap_err();
             assert!(refused.starts_with(&format!("f:3: {line} asks for")), "{refused}");
         }
-        let harmless = "dataDir=/z\nclientPort=1\nsslQuorum=false\nsessionRequireClientSASLAuth=false";
+        let harmless = "dataDir=/z\nclientPort=1\nsslQuorum=False\nenforceQuota=false\nsessionRequireClientSASLAuth=false";
         assert!(controller_settings(given(harmless), |_| None).is_ok());
+    }
+
+    #[test]
+    fn a_connect_string_without_an_address_is_refused_at_its_line() {
+        let check = |value: &str| check_connect(&given(&format!("zookeeper.connect={value}")));
+        for good in ["zk", "zk_1.local:2181 ", "a:1, b:2/kafka/", "[::1]:2181", "a:x,b:2"] {
+            assert_eq!(check(good), Ok(()));
+        }
+        for bad in ["", "/kafka", "zk:21x81", "http://zk:2181", "\"zk:2181\"", "zk:2181 # main", "a:1;b:2"] {
+            assert!(check(bad).unwrap_err().starts_with(&format!("f:1: zookeeper.connect={bad}: ")));
+        }
     }
 
     #[test]

@@ -405,7 +405,10 @@ impl<S: LogStore> MetadataReplica<S> {
     fn take_answers(&mut self, cx: &mut Cx<'_, S, impl Told>) -> Result<(), OpenError> {
         for answer in self.peers.take_answers() {
             match answer {
-                Answered::Quorum(event) => self.tell_quorum(cx, event)?,
+                Answered::Quorum(event) => {
+                    peers::tell_of_another_cluster(cx.traces, &self.config, &event);
+                    self.tell_quorum(cx, event)?;
+                }
                 Answered::Forwarded(producer_ids::TOKEN, response)
                 | Answered::Refused(producer_ids::TOKEN, response) => {
                     let answers = self.producer_ids.answered(&response);

@@ -2,6 +2,7 @@
 
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
+use ottla_base::trace::{TraceEvent, Traces};
 use ottla_client::network::{self, Lane, LinkEffect, LinkEvent, LinkId, Network, Reach, Reply, Target};
 use ottla_protocol::messages::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, EnvelopeResponse,
@@ -10,6 +11,7 @@ use ottla_protocol::{ApiKey, Bytes, Decoder, ErrorCode, Message as _, ResponseHe
 
 use super::apis::{Forward, ReadAnswer};
 use super::{ControllerRequest, ControllerResponse};
+use crate::config::BrokerConfig;
 use crate::coordinator::Token;
 use crate::quorum::raft::rpc::{Request, Response, VERSIONS};
 use crate::quorum::raft::{Failure, Peer, QuorumEvent};
@@ -305,6 +307,23 @@ impl Wrapped {
         let mut inner = Decoder::new(answer.response_data.filter(|_| answer.error_code == 0)?);
         ResponseHeader::decode(&mut inner, self.api.response_header_version(self.version)).ok()?;
         Some(Reply { id: reply.id, version: self.version, body: Ok(inner.rest()), reach: reply.reach })
+    }
+}
+
+/// Nodes that were formatted with different ids would wait for each other without a word.
+pub(super) fn tell_of_another_cluster(traces: &mut Traces, config: &BrokerConfig, event: &QuorumEvent) {
+    let error_code = match event {
+        QuorumEvent::Response { outcome: Ok(Response::Fetch(answer)), .. } => answer.error_code,
+        QuorumEvent::Response { outcome: Ok(Response::Vote(answer)), .. } => answer.error_code,
+        _ => return,
+    };
+    if error_code == ErrorCode::InconsistentClusterId.code() {
+        let reason = format!(
+            "{}/meta.properties: a controller has another cluster.id. All nodes of a cluster are formatted \
+             with one --cluster-id (INCONSISTENT_CLUSTER_ID)",
+            config.metadata_log_dir
+        );
+        traces.fault(TraceEvent::NodeRefused { reason });
     }
 }
 

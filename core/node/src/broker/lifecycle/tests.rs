@@ -38,6 +38,16 @@ impl House {
     }
 
     fn of(config: BrokerConfig) -> Self {
+        let mut house = Self::unregistered(config);
+        let response =
+            BrokerRegistrationResponse { broker_epoch: 1, ..BrokerRegistrationResponse::default() };
+        house.answer(ControllerResponse::BrokerRegistration(response));
+        house.publish(&[broker(1)]);
+        house.beat(|_| ());
+        house
+    }
+
+    fn unregistered(config: BrokerConfig) -> Self {
         let config = Arc::new(BrokerConfig { node_id: 1, ..config });
         let me =
             Incarnation { incarnation_id: Uuid::ONE, directories: DIRECTORIES.to_vec(), previous_epoch: -1 };
@@ -51,12 +61,16 @@ impl House {
             said: Vec::new(),
         };
         house.publish(&[broker(2)]);
-        let response =
-            BrokerRegistrationResponse { broker_epoch: 1, ..BrokerRegistrationResponse::default() };
-        house.answer(ControllerResponse::BrokerRegistration(response));
-        house.publish(&[broker(1)]);
-        house.beat(|_| ());
         house
+    }
+
+    /// Refuses the registration once a second.
+    fn refuse(&mut self, error: ErrorCode, seconds: u32) {
+        for _ in 0..seconds {
+            let response = BrokerRegistrationResponse { error_code: error.code(), ..Default::default() };
+            self.answer(ControllerResponse::BrokerRegistration(response));
+            self.wait(1_000);
+        }
     }
 
     fn tell(&mut self, event: LifecycleEvent) {
@@ -70,6 +84,7 @@ impl House {
             traces: &mut traces,
         };
         self.lifecycle.handle(&mut cx, event);
+        self.said.extend(traces.take().iter().map(|_| "fault"));
         for effect in effects.drain() {
             match effect {
                 Effect::Tell(Message::Controller(ControllerEvent::Request { token, request, .. })) => {
@@ -373,4 +388,17 @@ fn the_controller_is_told_where_replicas_are() {
     house.answer(said(0));
     house.wait(RETRY_MS);
     assert_eq!(asked(&house), [(DIRECTORIES[1], vec![1])]);
+}
+
+#[test]
+fn a_broker_waits_for_absent_controllers_and_its_earlier_life_but_not_for_a_twin() {
+    let mut house = House::unregistered(BrokerConfig::default());
+    house.refuse(ErrorCode::DuplicateBrokerRegistration, 10);
+    house.refuse(ErrorCode::NotController, 100);
+    house.refuse(ErrorCode::DuplicateBrokerRegistration, 10);
+    assert!(house.said.is_empty());
+    house.refuse(ErrorCode::DuplicateBrokerRegistration, 50);
+    assert_eq!(house.said, ["fault"]);
+    house.refuse(ErrorCode::DuplicateBrokerRegistration, 1);
+    assert_eq!(house.said, ["fault", "halt"]);
 }

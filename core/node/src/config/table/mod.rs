@@ -66,7 +66,6 @@ mod rows {
     pub(super) const PURGATORY: &str = "purgatories hold no finished requests, so there is nothing to purge";
     pub(super) const QUEUES: &str = "a connection has one request in work, so none queue";
     pub(super) const QUORUM_BATCH: &str = "the metadata log sizes its batches and segments itself";
-    pub(super) const REGISTRATION: &str = "a broker tries to register until it is stopped";
     pub(super) const REMOTE: &str = "tiered storage is not built yet";
     pub(super) const SHARDS: &str = "threads follow from `ottla.shards` and the machine's cores";
     pub(super) const SHARE: &str = "an idle share-partition gets a new snapshot when its log is pruned";

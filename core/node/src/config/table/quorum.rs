@@ -38,8 +38,9 @@ keys! { KEYS: Broker, internal = false;
     "controller.quorum.voters" List = "", QuorumVoters, High, ReadOnly, Honoured;
     /// How long a request to the controller may stay unanswered.
     "controller.socket.timeout.ms" Int = "30000", Any, Medium, ReadOnly, Honoured;
-    /// How long a starting broker tries to register before it gives up.
-    "initial.broker.registration.timeout.ms" Int = "60000", Any, Medium, ReadOnly, Ignored(REGISTRATION);
+    /// How long a broker's registration may be refused before it gives up. It waits for absent
+    /// controllers without end.
+    "initial.broker.registration.timeout.ms" Int = "60000", Any, Medium, ReadOnly, Honoured;
     /// Directory of the metadata log; the first of `log.dirs` when absent.
     "metadata.log.dir" String = null, Any, High, ReadOnly, Honoured;
     /// Bytes of metadata records after which a snapshot is written.

@@ -1,0 +1,76 @@
+//! A registration that the controller refuses: when the operator hears why, and when the broker
+//! gives up.
+
+use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
+use ottla_log::LogStore;
+use ottla_protocol::ErrorCode;
+
+use crate::config::BrokerConfig;
+use crate::machine::{Cx, Effect};
+use crate::metadata::MetadataImage;
+
+/// Refusals in a row. A controller that is absent refuses nothing, and is waited for without end.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Refusals {
+    since: Option<Instant>,
+    are_told: bool,
+}
+
+impl Refusals {
+    /// Takes the answer to a registration.
+    pub(super) fn answered<S: LogStore>(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        config: &BrokerConfig,
+        image: &MetadataImage,
+        error: ErrorCode,
+    ) {
+        let Some(reason) = reason(config, image, error) else {
+            *self = Self::default();
+            return;
+        };
+        let now = cx.now.monotonic;
+        let refused_ms = now.ms_since(*self.since.get_or_insert(now));
+        // After a crash, the broker's own earlier life holds the number until its session ends.
+        let is_passing = error == ErrorCode::DuplicateBrokerRegistration
+            && other_address(config, image).is_none()
+            && refused_ms <= 2 * i64::from(config.broker_session_timeout_ms);
+        if is_passing {
+            return;
+        }
+        if refused_ms >= config.initial_broker_registration_timeout_ms.into() {
+            cx.effects.push(Effect::Halt { reason });
+        } else if !std::mem::replace(&mut self.are_told, true) {
+            cx.traces.fault(TraceEvent::NodeRefused { reason });
+        }
+    }
+}
+
+fn reason(config: &BrokerConfig, image: &MetadataImage, error: ErrorCode) -> Option<String> {
+    let cause = match error {
+        ErrorCode::DuplicateBrokerRegistration => {
+            let place = other_address(config, image).unwrap_or_else(|| "the same advertised address".into());
+            let id = config.node_id;
+            &format!(
+                "node.id={id} is taken: the broker at {place} has it. Each broker needs a number of its own"
+            )
+        }
+        ErrorCode::InvalidRegistration => {
+            "log.dirs: another broker has a directory with the same directory.id. Format a new one instead of a copy"
+        }
+        ErrorCode::UnsupportedVersion => {
+            "the cluster has a feature level that this broker lacks: kafka-features describe lists them"
+        }
+        _ => return None,
+    };
+    Some(format!("{cause} ({})", error.name()))
+}
+
+/// An address that is registered under this broker's number, and is none of its own.
+fn other_address(config: &BrokerConfig, image: &MetadataImage) -> Option<String> {
+    let own = &config.advertised_listeners;
+    let mut endpoints = image.broker(config.node_id)?.endpoints.iter();
+    let other = endpoints.find(|it| !own.iter().any(|own| *own.host == *it.host && own.port == it.port))?;
+    Some(format!("{}:{}", other.host, other.port))
+}

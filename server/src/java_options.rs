@@ -1,0 +1,31 @@
+//! The keys of `zookeeper.properties` that people give to Java instead, as `-Dzookeeper.KEY=VALUE`.
+
+use ottla_node::config::{Origin, Setting};
+
+/// Where the scripts of Kafka and of ZooKeeper take Java's options.
+const VARIABLES: [&str; 5] = ["JAVA_TOOL_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS", "SERVER_JVMFLAGS", "JVMFLAGS"];
+/// Keys that decide which clients and requests are served. Others concern Java, or ZooKeeper's files.
+const HEEDED: [&str; 4] =
+    ["4lw.commands.whitelist", "enforce.auth.enabled", "enforceQuota", "sessionRequireClientSASLAuth"];
+/// Keys that offer a login, and keep no client out at Apache ZooKeeper either.
+const LOGINS: [&str; 2] = ["authProvider", "requireClientAuthScheme"];
+
+/// Puts them beneath the settings of the file, which count for more at Apache ZooKeeper too.
+pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
+    // Without that port the stores are meant for tools that share the variable.
+    let has_tls = settings.iter().any(|(key, _)| key == "secureClientPort");
+    let mut heeded = Vec::new();
+    for name in VARIABLES {
+        for option in std::env::var(name).unwrap_or_default().split_whitespace() {
+            let option = option.trim_matches(['"', '\'']).strip_prefix("-Dzookeeper.");
+            let Some((key, value)) = option.and_then(|it| it.split_once('=')) else { continue };
+            if HEEDED.contains(&key) || has_tls && key.starts_with("ssl.") {
+                let value = value.trim_matches(['"', '\'']).to_owned();
+                heeded.push((key.to_owned(), Setting { value, origin: Origin::Variable(name.to_owned()) }));
+            } else if LOGINS.iter().any(|login| key.starts_with(login)) {
+                tracing::warn!(target: "kafka.server", "{name}: {key} has no effect: it does not close ZooKeeper's port");
+            }
+        }
+    }
+    settings.splice(..0, heeded);
+}
