@@ -3,13 +3,14 @@
 
 mod security;
 mod variables;
+mod volumes;
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ottla_node::config::SecurityProtocol;
 use ottla_node::security::Keys;
@@ -20,7 +21,7 @@ use crate::cli::{self, refuse};
 use crate::link::Dialer;
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
 use crate::security::doors;
-use crate::{text, tools};
+use crate::{joining, text, tools};
 
 /// The files of the image, which know nothing of the container: variables take their place.
 const OWN_FILES: [&str; 4] = [
@@ -37,9 +38,10 @@ const MOUNTED: [&str; 3] = [
 ];
 /// The properties file generated from the environment variables.
 const FILE: &str = "from-environment.properties";
-/// The data directories of other images. A volume mounted at one is taken as the data directory.
-const DATA: [&str; 5] =
-    ["/var/lib/kafka/data", "/bitnami/kafka", "/bitnami/zookeeper", "/var/lib/zookeeper/data", "/kafka"];
+/// The default cluster id, as in Apache Kafka's image. It is fixed so that all nodes agree.
+const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+/// How often the creation of a topic is tried. The pauses double from one second on.
+const CREATION_ATTEMPTS: u32 = 8;
 
 /// Runs a command, the container's own with what its variables say.
 pub fn run(command: &[String]) -> ExitCode {
@@ -64,15 +66,18 @@ pub fn run(command: &[String]) -> ExitCode {
     let (own_path, own) = found.unzip();
     own.iter().for_each(|text| variables.lay_over(text));
     let properties = match is_zookeeper {
-        true => variables.zookeeper_properties(data_directory().as_deref()),
-        false => variables.broker_properties(own.is_some(), data_directory().as_deref()),
+        true => variables.zookeeper_properties(volumes::data_directory()),
+        false => variables.broker_properties(own.is_some(), volumes::data_directory()),
     };
     variables.ignored().iter().for_each(|sentence| eprintln!("{sentence}"));
     let Some(properties) = properties.or(is_mounted.then(String::new)) else {
-        return if command.is_empty() {
-            refuse("USAGE: ottla entrypoint COMMAND...")
-        } else {
-            execute(command)
+        let has_chores = variables.cluster_id().is_some() || !variables.topics().is_empty();
+        return match file.filter(|_| has_chores && !is_zookeeper) {
+            Some(file) => {
+                variables.lay_over(&text::read(file).unwrap_or_default());
+                start(&variables, Path::new(file), rest, false)
+            }
+            None => execute(command),
         };
     };
     // A mounted file applies, but the variables override it.
@@ -126,23 +131,35 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
             return refuse(&format!("{}: {error}", my_id.display()));
         }
     }
-    if !is_zookeeper && let Some(id) = variables.cluster_id() {
-        let format = ["--ignore-formatted", "--cluster-id", id.as_str(), "--config", &file];
-        let mut arguments: Vec<String> = format.map(str::to_owned).to_vec();
-        arguments.extend(variables.first_voters().map(str::to_owned));
-        arguments.extend(variables.first_users());
-        if format_with(arguments, &overrides) != ExitCode::SUCCESS {
-            return ExitCode::FAILURE;
+    if !is_zookeeper && !variables.has_zookeeper() {
+        let formatted = match format_arguments(variables, &file, &overrides) {
+            Ok(arguments) => format_with(arguments, &overrides),
+            Err(sentence) => refuse(&sentence),
+        };
+        if formatted != ExitCode::SUCCESS {
+            return formatted;
         }
     }
     if !is_zookeeper {
         let topics = variables.topics();
         let secured = if topics.is_empty() { None } else { as_a_broker(path, &overrides) };
         let (servers, dialer) = secured.unwrap_or_else(|| (variables.own_address(), Dialer::default()));
-        std::thread::spawn(move || create(&topics, &servers, &dialer));
+        std::thread::spawn(move || create(topics, &servers, &dialer));
     }
     let arguments: Vec<String> = [file].into_iter().chain(rest.iter().cloned()).collect();
     cli::serve(&arguments, is_zookeeper, Instant::now())
+}
+
+/// A volume that is formatted keeps its cluster, unless a variable names another.
+fn format_arguments(variables: &Variables, file: &str, overrides: &[String]) -> Result<Vec<String>, String> {
+    let config = cli::configuration(Some(Path::new(file)), overrides)?.config;
+    let stored = joining::stored(&config, &["cluster.id"]);
+    let id = variables.cluster_id().or(stored.as_deref()).unwrap_or(CLUSTER_ID);
+    let mut arguments =
+        ["--ignore-formatted", "--cluster-id", id, "--config", file].map(str::to_owned).to_vec();
+    arguments.extend(variables.first_voters(stored.is_none())?);
+    arguments.extend(variables.first_users());
+    Ok(arguments)
 }
 
 /// Formats the directories that the server will use. Only `ottla format` takes overrides.
@@ -155,13 +172,21 @@ fn format_with(mut arguments: Vec<String>, overrides: &[String]) -> ExitCode {
     crate::format::run(&arguments)
 }
 
-/// `KAFKA_CREATE_TOPICS`; the tool waits until the broker answers.
-fn create(topics: &[Vec<String>], servers: &str, dialer: &Dialer) {
-    for topic in topics {
-        let common = ["--create", "--if-not-exists", "--bootstrap-server", servers];
-        let arguments: Vec<String> =
-            common.into_iter().map(str::to_owned).chain(topic.iter().cloned()).collect();
-        tools::run_by("kafka-topics", &arguments, Some(dialer.clone()));
+/// `KAFKA_CREATE_TOPICS`. The tool waits until this broker answers, but a topic with replicas also
+/// needs the brokers of containers that start later.
+fn create(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
+    let common = ["--create", "--if-not-exists", "--bootstrap-server", servers].map(str::to_owned);
+    for attempt in 1..=CREATION_ATTEMPTS {
+        topics.retain(|topic| {
+            let arguments = [&common[..], topic].concat();
+            tools::run_by("kafka-topics", &arguments, Some(dialer.clone())) != ExitCode::SUCCESS
+        });
+        if topics.is_empty() || attempt == CREATION_ATTEMPTS {
+            return;
+        }
+        let pause_s = 1 << (attempt - 1);
+        eprintln!("WARN KAFKA_CREATE_TOPICS: trying again in {pause_s} s");
+        std::thread::sleep(Duration::from_secs(pause_s));
     }
 }
 
@@ -178,14 +203,6 @@ fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
 fn data_of(path: &Path) -> Option<String> {
     let properties = ottla_node::config::parse_properties(&text::read(path).ok()?).ok()?;
     properties.into_iter().rev().find(|property| property.key == "dataDir").map(|found| found.value)
-}
-
-/// The directory of an image of others that has been mounted, and can be written to.
-fn data_directory() -> Option<String> {
-    let is_there = |path: &&&str| {
-        rustix::fs::access(**path, rustix::fs::Access::WRITE_OK).is_ok() && Path::new(**path).is_dir()
-    };
-    DATA.iter().find(is_there).map(|path| (*path).to_owned())
 }
 
 /// Writes the file beside the one that the command names, or where temporary files are.

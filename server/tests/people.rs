@@ -7,6 +7,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+const STARTED: &str = "Kafka Server started";
+const OTHER_CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 
 /// A server that ends with its test.
 struct Server(Child);
@@ -34,6 +36,14 @@ fn said(directory: &Path, name: &str) -> String {
     std::fs::read_to_string(directory.join(format!("{name}.out"))).unwrap_or_default()
 }
 
+fn await_said(directory: &Path, name: &str, expected: &str) {
+    let begun = Instant::now();
+    while !said(directory, name).contains(expected) {
+        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said(directory, name));
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
 fn await_port(port: u16) {
     let begun = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
@@ -57,12 +67,17 @@ fn tool(arguments: &[&str]) -> String {
 }
 
 fn start_zookeeper(directory: &Path, port: u16) -> Server {
-    let text = format!("dataDir=zk\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n");
-    std::fs::write(directory.join("zk.properties"), text).expect("written");
-    let started =
-        spawn(directory, "zookeeper", Command::new(OTTLA).args(["zookeeper-server-start", "zk.properties"]));
+    let started = start_zookeeper_with(directory, port, "");
     await_port(port);
     started
+}
+
+fn start_zookeeper_with(directory: &Path, port: u16, java_options: &str) -> Server {
+    let text = format!("dataDir=zk\nclientPort={port}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\n");
+    std::fs::write(directory.join("zk.properties"), text).expect("written");
+    let mut command = Command::new(OTTLA);
+    command.args(["zookeeper-server-start", "zk.properties"]).env("KAFKA_OPTS", java_options);
+    spawn(directory, "zookeeper", &mut command)
 }
 
 fn start_broker(directory: &Path, name: &str, port: u16, more: &str) -> Server {
@@ -256,32 +271,141 @@ fn a_topic_that_cannot_be_created_is_in_the_log() {
         .expect("the tool runs");
     let expected =
         "Auto topic creation failed for __consumer_offsets with error 'INVALID_REPLICATION_FACTOR'";
-    let begun = Instant::now();
-    while !said(directory.path(), "broker").contains(expected) {
-        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said(directory.path(), "broker"));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    await_said(directory.path(), "broker", expected);
     consumer.kill().and_then(|()| consumer.wait()).expect("it ends");
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(said(directory.path(), "broker").matches(expected).count(), 1);
+}
+
+/// A container of a cluster without ZooKeeper: a broker, unless `more` says otherwise.
+fn start_container(directory: &Path, name: &str, more: &[(&str, &str)]) -> Server {
+    let home = directory.join(name);
+    std::fs::create_dir_all(&home).expect("directory");
+    let mut command = Command::new(OTTLA);
+    command.arg("entrypoint").env("TMPDIR", &home).env("KAFKA_LOG_DIRS", home.join("data")).envs([
+        ("KAFKA_PROCESS_ROLES", "broker"),
+        ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_OTTLA_HTTP_LISTENERS", ""),
+    ]);
+    spawn(directory, name, command.envs(more.iter().copied()))
+}
+
+/// The same of a node that is a controller too. Its name is its number.
+fn start_voter(directory: &Path, id: &str, port: u16, more: &[(&str, &str)]) -> Server {
+    let listeners = format!("PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{port}", free_port());
+    let own = [
+        ("KAFKA_NODE_ID", id),
+        ("KAFKA_PROCESS_ROLES", "broker,controller"),
+        ("KAFKA_LISTENERS", &listeners),
+    ];
+    start_container(directory, id, &[&own, more].concat())
 }
 
 #[test]
 fn a_broker_without_controllers_says_where_it_looks_for_them() {
     let (directory, voters) =
         (tempfile::tempdir().expect("directory"), format!("2@127.0.0.1:{}", free_port()));
-    let mut command = Command::new(OTTLA);
-    command.arg("entrypoint").env("TMPDIR", directory.path()).envs([
-        ("KAFKA_PROCESS_ROLES", "broker"),
-        ("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters),
-        ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
-        ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
-        ("KAFKA_LOG_DIRS", "data"),
-        ("KAFKA_OTTLA_HTTP_LISTENERS", ""),
-    ]);
-    let (_broker, begun) = (spawn(directory.path(), "broker", &mut command), Instant::now());
-    while !said(directory.path(), "broker").contains(&format!("controller.quorum.voters={voters}")) {
-        assert!(begun.elapsed() < Duration::from_secs(120), "{}", said(directory.path(), "broker"));
-        std::thread::sleep(Duration::from_millis(50));
+    let _broker = start_container(directory.path(), "broker", &[("KAFKA_CONTROLLER_QUORUM_VOTERS", &voters)]);
+    await_said(directory.path(), "broker", &format!("controller.quorum.voters={voters}"));
+}
+
+#[test]
+fn a_broker_that_the_controllers_refuse_says_why() {
+    let (directory, port) = (tempfile::tempdir().expect("directory"), free_port());
+    let (directory, voters) = (directory.path(), format!("1@127.0.0.1:{port}"));
+    let voters = ("KAFKA_CONTROLLER_QUORUM_VOTERS", voters.as_str());
+    let _voter = start_voter(directory, "1", port, &[voters]);
+    let broker = |name, more| start_container(directory, name, &[voters, ("KAFKA_NODE_ID", "2"), more]);
+    let address = format!("127.0.0.1:{}", free_port());
+    let listeners = format!("PLAINTEXT://{address}");
+    let _first = broker("first", ("KAFKA_LISTENERS", &listeners));
+    await_said(directory, "first", STARTED);
+
+    let mut twin = broker("twin", ("KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS", "200"));
+    await_said(directory, "twin", &format!("node.id=2 is taken: the broker at {address} has it"));
+    assert_eq!(ended(&mut twin), Some(70));
+
+    let _stranger = broker("stranger", ("CLUSTER_ID", OTHER_CLUSTER));
+    await_said(directory, "stranger", "meta.properties: a controller has another cluster.id");
+}
+
+#[test]
+fn controllers_of_one_bootstrap_list_begin_one_cluster_or_none() {
+    let (directory, [one, two]) = (tempfile::tempdir().expect("directory"), [free_port(), free_port()]);
+    let (directory, servers) = (directory.path(), format!("127.0.0.1:{one},127.0.0.1:{two}"));
+    let servers = ("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", servers.as_str());
+    assert_eq!(ended(&mut start_voter(directory, "1", one, &[servers])), Some(1));
+    assert!(said(directory, "1").contains("KAFKA_INITIAL_CONTROLLERS="));
+
+    let voters = format!("1@127.0.0.1:{one}:JEXY6aqzQY-32P5TStzaFg,2@127.0.0.1:{two}:MvDxzVmcRsaTz33bUuRU6A");
+    let more = [servers, ("KAFKA_INITIAL_CONTROLLERS", &voters), ("KAFKA_CREATE_TOPICS", "both:1:2")];
+    let _voters = [start_voter(directory, "1", one, &more), start_voter(directory, "2", two, &more[..2])];
+    await_said(directory, "1", "Created topic both.");
+}
+
+#[test]
+fn a_containers_topic_waits_for_the_brokers_of_its_replicas() {
+    let (directory, port) = (tempfile::tempdir().expect("directory"), free_port());
+    let (directory, voters) = (directory.path(), format!("1@127.0.0.1:{port}"));
+    let voters = ("KAFKA_CONTROLLER_QUORUM_VOTERS", voters.as_str());
+    let _first = start_voter(directory, "1", port, &[voters, ("KAFKA_CREATE_TOPICS", "both:1:2,one:1:1")]);
+    await_said(directory, "1", "Created topic one.");
+    let _second = start_container(directory, "2", &[voters, ("KAFKA_NODE_ID", "2")]);
+    await_said(directory, "1", "Created topic both.");
+}
+
+#[test]
+fn cluster_and_topics_are_heard_beside_a_file_and_a_volume_keeps_its_cluster() {
+    let directory = tempfile::tempdir().expect("directory");
+    let directory = directory.path();
+    let text =
+        format!("listeners=PLAINTEXT://127.0.0.1:{}\nlog.dirs=data\nottla.http.listeners=\n", free_port());
+    std::fs::write(directory.join("own.properties"), text).expect("written");
+    for (name, value, expected) in
+        [("CLUSTER_ID", OTHER_CLUSTER, STARTED), ("KAFKA_CREATE_TOPICS", "t:1:1", "Created topic t.")]
+    {
+        let mut command = Command::new(OTTLA);
+        command.args(["entrypoint", "kafka-server-start.sh", "own.properties"]).env(name, value);
+        let _broker = spawn(directory, "broker", &mut command);
+        await_said(directory, "broker", expected);
+        let stored = std::fs::read_to_string(directory.join("data/meta.properties")).expect("formatted");
+        assert!(stored.contains(OTHER_CLUSTER), "{stored}");
     }
+}
+
+#[test]
+fn a_broker_whose_zookeeper_has_lost_its_data_is_told_so() {
+    let (directory, port) = (tempfile::tempdir().expect("directory"), free_port());
+    let directory = directory.path();
+    let start =
+        || start_broker(directory, "broker", 0, &format!("broker.id=0\nzookeeper.connect=127.0.0.1:{port}"));
+    let first_life = (start_zookeeper(directory, port), start());
+    await_said(directory, "broker", STARTED);
+    drop(first_life);
+
+    std::fs::remove_dir_all(directory.join("zk")).expect("removed");
+    std::fs::create_dir_all(directory.join("zk/version-2")).expect("directory");
+    let _zookeeper = start_zookeeper(directory, port);
+    await_said(directory, "zookeeper", "Apache ZooKeeper's data are left as they are");
+    tool(&["zookeeper-shell", &format!("127.0.0.1:{port}"), "get", "/cluster/id"]);
+    assert_eq!(ended(&mut start()), Some(1));
+    assert!(said(directory, "broker").contains("is not the cluster at zookeeper.connect"));
+}
+
+#[test]
+fn zookeeper_hears_its_keys_among_the_options_of_java() {
+    let (directory, port) = (tempfile::tempdir().expect("directory"), free_port());
+    let directory = directory.path();
+    let mut closed = start_zookeeper_with(directory, port, "-Dzookeeper.sessionRequireClientSASLAuth=true");
+    assert_eq!(ended(&mut closed), Some(1));
+    assert!(said(directory, "zookeeper").starts_with("KAFKA_OPTS: sessionRequireClientSASLAuth=true asks"));
+
+    let options = "-Xmx1g -Dzookeeper.authProvider.1=Sasl -Dzookeeper.4lw.commands.whitelist=ruok";
+    let _zookeeper = start_zookeeper_with(directory, port, options);
+    await_said(directory, "zookeeper", STARTED);
+    assert!(said(directory, "zookeeper").contains("authProvider.1 has no effect"));
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("connected");
+    stream.write_all(b"ruok").expect("written");
+    assert_eq!(std::io::read_to_string(stream).expect("an answer"), "imok");
 }

@@ -13,7 +13,7 @@ done
 cp "$ottla" "$root/usr/bin/ottla"
 cp "$bash" "$root/bin/bash"
 cp "$busybox" "$root/bin/busybox"
-for tool in sh cat cp echo env grep head hostname id kill less ls mkdir mv nc ping ps pwd rm sed sleep tail vi wget; do
+for tool in sh awk cat cp cut echo env grep head hostname id kill less ls mkdir mv nc ping ps pwd rm sed sleep tail tr vi wget; do
   ln -sf busybox "$root/bin/$tool"
 done
 echo 'kafka:x:1000:1000::/opt/kafka:/bin/bash' > "$root/etc/passwd"
@@ -28,5 +28,9 @@ mkdir -p "$root/etc/confluent/docker" "$root/opt/bitnami"
 printf '#!/bin/sh\nexec /usr/bin/ottla entrypoint kafka-server-start.sh config/server.properties\n' > "$root/etc/confluent/docker/run"
 chmod 755 "$root/etc/confluent/docker/run"
 ln -sfn /opt/kafka "$root/opt/bitnami/kafka"
+# Docker gives a new volume the owner of the directory that it is mounted at.
+for directory in /var/lib/kafka /var/lib/kafka/data /var/lib/zookeeper/data /bitnami/kafka /bitnami/kafka/data /bitnami/zookeeper /kafka; do
+  install -d -o 1000 -g 1000 "$root$directory"
+done
 chown -R 1000:1000 "$root/opt/kafka" "$root/var/lib/ottla"
 chmod 1777 "$root/tmp"

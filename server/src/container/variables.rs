@@ -1,21 +1,17 @@
 //! Environment variables as the properties that they stand for.
 
 use std::collections::BTreeMap;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use ottla_node::broker::authorizer;
 use ottla_node::config::{Scope, key, parse_properties};
 
-use super::security;
+use super::{security, volumes};
 use crate::providers::property_line;
 
-/// The default cluster id, as in Apache Kafka's image. It is fixed so that all nodes agree.
-const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
-/// Where the image keeps its data.
-const DATA: &str = "/var/lib/ottla";
 /// Names behind `KAFKA_` that are of a Java machine, of an image, or of what Docker and Kubernetes
 /// tell of neighbours.
-const NO_SETTINGS: [&str; 16] = [
+const NO_SETTINGS: [&str; 17] = [
     "OPTS",
     "HOME",
     "VERSION",
@@ -27,6 +23,7 @@ const NO_SETTINGS: [&str; 16] = [
     "GC",
     "CREATE_TOPICS",
     "ENABLE_KRAFT",
+    "INITIAL_CONTROLLERS",
     "KRAFT_CLUSTER_ID",
     "CLUSTER_ID",
     "SERVICE",
@@ -44,6 +41,9 @@ const ONE_BROKER: [(&str, &str); 5] = [
 /// Keys of before Kafka 4 that a file may still have.
 const OLD_KEYS: [&str; 6] =
     ["host.name", "port", "advertised.host.name", "advertised.port", "zookeeper.connect", "config.providers"];
+/// The number of a ZooKeeper in its ensemble, and the ensemble.
+const ZOOKEEPER_IDS: [&str; 3] = ["ZOOKEEPER_SERVER_ID", "ZOO_MY_ID", "ZOO_SERVER_ID"];
+const ZOOKEEPER_SERVERS: [&str; 2] = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"];
 
 /// The variables of a container.
 #[derive(Debug)]
@@ -111,20 +111,29 @@ impl Variables {
     }
 
     fn said(&self, name: &str) -> Option<String> {
-        let output = Command::new("sh").args(["-c", self.all.get(name)?]).output().ok()?;
+        let command = self.first_of(&[name])?;
+        let output = Command::new("sh").args(["-c", command]).stderr(Stdio::inherit()).output().ok()?;
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    }
+
+    /// The first of these variables that is not empty.
+    fn first_of(&self, names: &[&str]) -> Option<&str> {
+        names.iter().filter_map(|name| Some(self.all.get(*name)?.trim())).find(|value| !value.is_empty())
     }
 
     /// What the images conclude.
     fn derive(&mut self) {
         for (name, key) in [
+            ("KAFKA_NODE_ID_COMMAND", "node.id"),
+            ("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "controller.quorum.voters"),
+            ("KAFKA_BROKER_ID_COMMAND", "broker.id"),
             ("BROKER_ID_COMMAND", "broker.id"),
             ("RACK_COMMAND", "broker.rack"),
             ("HOSTNAME_COMMAND", "advertised.host.name"),
             ("PORT_COMMAND", "advertised.port"),
         ] {
-            let is_told =
-                self.settings.contains_key(key) || self.settings.contains_key("advertised.listeners");
+            let is_told = !self.in_force(key).is_empty()
+                || key.starts_with("advertised.") && self.settings.contains_key("advertised.listeners");
             if !is_told && let Some(said) = self.said(name) {
                 self.settings.insert(key.to_owned(), said);
             }
@@ -168,7 +177,14 @@ impl Variables {
 
     /// Whether they configure a ZooKeeper, and no broker.
     pub fn are_of_zookeeper(&self) -> bool {
-        self.settings.is_empty() && !self.of_zookeeper().is_empty()
+        self.settings.is_empty() && self.speak_of_zookeeper()
+    }
+
+    fn speak_of_zookeeper(&self) -> bool {
+        // Often one of these is all that Bitnami's image is given.
+        let logins = ["ALLOW_ANONYMOUS_LOGIN", "ZOO_ENABLE_AUTH"];
+        let names = [&logins[..], &ZOOKEEPER_IDS, &ZOOKEEPER_SERVERS].concat();
+        self.first_of(&names).is_some() || !self.of_zookeeper().is_empty()
     }
 
     /// The properties of a broker, if variables say anything. `has_file` is for one that is
@@ -183,7 +199,7 @@ impl Variables {
         };
         if !has_file {
             if !self.settings.contains_key("log.dir") {
-                add("log.dirs", data.unwrap_or(DATA));
+                add("log.dirs", data.unwrap_or(volumes::OWN));
             }
             add("ottla.http.listeners", "0.0.0.0:8080");
             if self.begins_with_kafkas_file() {
@@ -200,26 +216,35 @@ impl Variables {
             || self.settings.keys().any(|key| matches!(key.as_str(), "advertised.host.name" | "port"))
     }
 
-    /// The id of a cluster that keeps its metadata itself; a broker with `zookeeper.connect` learns
-    /// it there.
-    pub fn cluster_id(&self) -> Option<String> {
-        if !self.in_force("zookeeper.connect").is_empty() && self.in_force("process.roles").is_empty() {
-            return None;
-        }
-        let named = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"];
-        let named = named.iter().find_map(|name| self.all.get(*name)).filter(|id| !id.trim().is_empty());
-        Some(named.map_or_else(|| CLUSTER_ID.to_owned(), |id| id.trim().to_owned()))
+    /// Whether the broker learns its cluster at `zookeeper.connect`, and so is not formatted.
+    pub fn has_zookeeper(&self) -> bool {
+        !self.in_force("zookeeper.connect").is_empty() && self.in_force("process.roles").is_empty()
     }
 
-    /// How a node without `controller.quorum.voters` begins.
-    pub fn first_voters(&self) -> Option<&'static str> {
-        let text = |key| self.in_force(key);
-        let is_controller = text("process.roles").is_empty() || text("process.roles").contains("controller");
-        match (text("controller.quorum.voters").is_empty(), is_controller) {
-            (false, _) => None,
-            (true, true) => Some("--standalone"),
-            (true, false) => Some("--no-initial-controllers"),
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.first_of(&["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"])
+    }
+
+    /// How a node without `controller.quorum.voters` is formatted. The error is a sentence.
+    pub fn first_voters(&self, is_new: bool) -> Result<Option<String>, String> {
+        if !self.in_force("controller.quorum.voters").is_empty() {
+            return Ok(None);
         }
+        let servers = self.in_force("controller.quorum.bootstrap.servers");
+        let option = match self.first_of(&["KAFKA_INITIAL_CONTROLLERS"]) {
+            _ if self.in_force("process.roles") == "broker" => "--no-initial-controllers".to_owned(),
+            Some(voters) => format!("--initial-controllers={voters}"),
+            // Each of them would begin a cluster of its own, and all under one id.
+            None if is_new && servers.contains(',') => {
+                return Err(format!(
+                    "controller.quorum.bootstrap.servers={servers} names several controllers, and nothing says \
+                     which of them vote: set KAFKA_CONTROLLER_QUORUM_VOTERS=ID@HOST:PORT,… or \
+                     KAFKA_INITIAL_CONTROLLERS=ID@HOST:PORT:DIRECTORY_ID,…"
+                ));
+            }
+            None => "--standalone".to_owned(),
+        };
+        Ok(Some(option))
     }
 
     /// The arguments of `kafka-storage format` for the users that variables name.
@@ -303,21 +328,24 @@ impl Variables {
                 settings.insert(key, value.clone());
             }
         }
+        let lines = self.first_of(&["ZOO_CFG_EXTRA"]).unwrap_or_default().split_whitespace();
+        settings
+            .extend(lines.filter_map(|it| it.split_once('=')).map(|(key, value)| (key.into(), value.into())));
         settings
     }
 
     /// The properties of a ZooKeeper, if variables say anything.
     pub fn zookeeper_properties(&self, data: Option<&str>) -> Option<String> {
-        let mut settings = self.of_zookeeper();
-        if settings.is_empty() && self.servers().is_empty() {
+        if !self.speak_of_zookeeper() {
             return None;
         }
+        let mut settings = self.of_zookeeper();
         settings.extend(self.servers());
         let has_port = settings.iter().chain(&self.in_file).any(|(key, value)| {
             key == "secureClientPort" || key.starts_with("server.") && value.contains(';')
         });
         for (key, value) in
-            [("clientPort", "2181"), ("maxClientCnxns", "0"), ("dataDir", data.unwrap_or(DATA))]
+            [("clientPort", "2181"), ("maxClientCnxns", "0"), ("dataDir", data.unwrap_or(volumes::OWN))]
         {
             let is_told = self.in_file.contains_key(key) || key == "clientPort" && has_port;
             if !is_told {
@@ -329,19 +357,13 @@ impl Variables {
 
     /// Which of the servers it is.
     pub fn zookeeper_id(&self) -> Option<&str> {
-        let names = ["ZOOKEEPER_SERVER_ID", "ZOO_MY_ID", "ZOO_SERVER_ID"];
-        names
-            .iter()
-            .find_map(|name| self.all.get(*name))
-            .map(String::as_str)
-            .filter(|_| !self.servers().is_empty())
+        self.first_of(&ZOOKEEPER_IDS).filter(|_| !self.servers().is_empty())
     }
 
     /// `a:2888:3888;b:2888:3888`, or `server.1=a:2888:3888;2181 server.2=…`, as lines of
     /// `server.N`.
     fn servers(&self) -> Vec<(String, String)> {
-        let list = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"].iter().find_map(|name| self.all.get(*name));
-        let list = list.map_or("", String::as_str);
+        let list = self.first_of(&ZOOKEEPER_SERVERS).unwrap_or_default();
         let is_named = list.contains("server.");
         let separators: &[char] = if is_named { &[' ', ',', '\n'] } else { &[';', ',', ' ', '\n'] };
         let servers = list.split(separators).filter(|server| !server.is_empty());
@@ -467,6 +489,10 @@ mod tests {
 
     #[test]
     fn a_zookeeper_is_known_by_its_variables() {
+        let bitnami = variables(&[("ALLOW_ANONYMOUS_LOGIN", "yes")]);
+        assert!(bitnami.are_of_zookeeper() && bitnami.zookeeper_properties(None).is_some());
+        let official = variables(&[("ZOO_CFG_EXTRA", "enforceQuota=true tickTime=9")]);
+        assert!(official.zookeeper_properties(None).unwrap().contains("enforceQuota=true\n"));
         let one = variables(&[("ZOOKEEPER_CLIENT_PORT", "2182"), ("ZOOKEEPER_TICK_TIME", "2000")]);
         assert!(one.are_of_zookeeper() && one.zookeeper_id().is_none());
         let expected = "clientPort=2182\ndataDir=/d\nmaxClientCnxns=0\ntickTime=2000\n";
@@ -476,6 +502,7 @@ mod tests {
             [("ZOO_MY_ID", "2"), ("ZOO_SERVERS", "server.1=a:2888:3888;2181 server.2=b:2888:3888;2181")],
         ] {
             let several = variables(&given);
+            assert!(several.are_of_zookeeper());
             assert_eq!(several.zookeeper_id(), Some("2"));
             let properties = several.zookeeper_properties(None).unwrap_or_default();
             assert!(properties.contains("server.2=b:2888:3888"), "{properties}");
@@ -488,10 +515,19 @@ mod tests {
         let given = [("KAFKA_LISTENERS", listeners), ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER")];
         let all = variables(&given);
         assert_eq!(all.own_address(), "localhost:19092");
-        assert_eq!(
-            (all.first_voters(), all.cluster_id().as_deref()),
-            (Some("--standalone"), Some(CLUSTER_ID))
-        );
+        assert_eq!((all.first_voters(true), all.cluster_id()), (Ok(Some("--standalone".into())), None));
+    }
+
+    #[test]
+    fn commands_give_number_and_rack_beside_advertised_listeners() {
+        let properties = broker(&[
+            ("KAFKA_ADVERTISED_LISTENERS", "A://_{HOSTNAME_COMMAND}:1"),
+            ("HOSTNAME_COMMAND", "echo h"),
+            ("BROKER_ID_COMMAND", "echo 7"),
+            ("RACK_COMMAND", "echo seoul"),
+        ]);
+        assert!(properties.starts_with("advertised.listeners=A://h:1\nbroker.id=7\nbroker.rack=seoul\n"));
+        assert!(broker(&[("KAFKA_NODE_ID_COMMAND", "echo 8")]).contains("node.id=8\n"));
     }
 
     #[test]
@@ -500,7 +536,7 @@ mod tests {
         it.lay_over(
             "listeners=C://:9093,A://:9092\ncontroller.listener.names=C\ncontroller.quorum.voters=1@a:9093",
         );
-        assert_eq!((it.first_voters(), &*it.own_address()), (None, "localhost:9092"));
+        assert_eq!((it.first_voters(true), &*it.own_address()), (Ok(None), "localhost:9092"));
         assert_eq!(it.broker_properties(true, None).unwrap().lines().count(), 1);
     }
 

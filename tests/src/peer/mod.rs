@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 pub use self::ottla::binary;
-use self::process::Supervised;
+pub use self::process::Supervised;
 use crate::program::{Ended, command, run};
 
 /// How long a broker may take from exec to its first Metadata answer, on a busy machine.

@@ -288,12 +288,12 @@ const DEEP: &[Phase] = &[
     Phase {
         name: "cluster",
         budget_s: 480,
-        about: "three nodes killed in turn under load; metadata quorums with Apache Kafka's among them; its tools against clusters of both",
-        advice: "run `cargo test -p ottla-tests --test cluster --test quorum --test cluster_differential -- --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
+        about: "three nodes killed in turn under load; containers on machines of their own; metadata quorums with Apache Kafka's among them; its tools against clusters of both",
+        advice: "run `cargo test -p ottla-tests --test cluster --test machines --test quorum --test cluster_differential -- --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {
-            tools::debian(&[("kcat", "kcat")])?;
+            tools::debian(&[("kcat", "kcat"), ("ip", "iproute2")])?;
             tools::kafka()?;
-            live(&["cluster", "quorum", "cluster_differential"], given)
+            live(&["cluster", "machines", "quorum", "cluster_differential"], given)
         },
     },
     Phase {

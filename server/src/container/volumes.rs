@@ -1,0 +1,52 @@
+//! The volume in which a container keeps its data.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use ottla_log::meta_properties::META_PROPERTIES;
+
+/// Where the image keeps its data.
+pub const OWN: &str = "/var/lib/ottla";
+/// Where other images do. Ours has them too, as Docker gives a new volume its directory's owner.
+const OF_OTHERS: [&str; 6] = [
+    "/var/lib/kafka/data",
+    "/bitnami/kafka",
+    "/bitnami/kafka/data",
+    "/bitnami/zookeeper",
+    "/var/lib/zookeeper/data",
+    "/kafka",
+];
+
+/// The directory of another image that has a node's data, or else one that is mounted.
+pub fn data_directory() -> Option<&'static str> {
+    let device = |path: &str| std::fs::metadata(path).ok().filter(|it| it.is_dir()).map(|it| it.dev());
+    choose(&OF_OTHERS, |path| device(path).is_some_and(|it| Some(it) != device("/")))
+}
+
+/// A volume that cannot be written is chosen too: the server then says so, instead of keeping the
+/// data where they end with the container.
+fn choose<'a>(paths: &[&'a str], is_mounted: impl Fn(&str) -> bool) -> Option<&'a str> {
+    let formatted = paths.iter().find(|path| Path::new(path).join(META_PROPERTIES).exists());
+    formatted.or_else(|| paths.iter().find(|path| is_mounted(path))).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_that_are_there_go_before_an_empty_volume() {
+        let directories = [(); 2].map(|()| tempfile::tempdir().expect("directory"));
+        let paths = directories.each_ref().map(|it| it.path().to_str().expect("text"));
+        assert_eq!(choose(&paths, |_| false), None);
+        assert_eq!(choose(&paths, |_| true), Some(paths[0]));
+        std::fs::write(directories[1].path().join(META_PROPERTIES), "").expect("written");
+        assert_eq!(choose(&paths, |_| true), Some(paths[1]));
+    }
+
+    #[test]
+    fn the_image_has_the_directories_of_others() {
+        let script = include_str!("../../deploy/image/assemble.sh");
+        assert!(OF_OTHERS.iter().all(|path| script.contains(&format!(" {path}"))));
+    }
+}
