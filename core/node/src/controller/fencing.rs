@@ -48,7 +48,7 @@ impl<S: LogStore> MetadataReplica<S> {
     }
 
     /// Whether the controllers know each other by addresses that lead nowhere but to this machine.
-    fn is_local(&self) -> bool {
+    pub(super) fn is_local(&self) -> bool {
         let (voters, quorum) = (self.quorum().voters(), self.quorum().config());
         // A lone controller on every interface says `localhost` only for want of a name.
         let is_nameless = quorum.static_voters.is_empty()

@@ -9,7 +9,7 @@ use ottla_protocol::records::metadata::RegisterBrokerRecord;
 
 use super::*;
 use crate::metadata::MetadataState;
-use crate::quorum::{QuorumState, SnapshotId};
+use crate::quorum::{FirstVoters, FormatOptions, QuorumState, SnapshotId};
 
 #[test]
 fn a_new_node_is_formatted_and_registered() {
@@ -300,5 +300,22 @@ fn lost_brokers_are_news_where_news_comes_fast() {
         world.handle(ControllerEvent::Lost(2));
         let lost = world.published.last().map(|published| published.lost.keys().copied().collect());
         assert_eq!(lost, Some(expected), "{enable}");
+    }
+}
+
+/// Its own machine refuses a connection to the `localhost` of a broker elsewhere.
+#[test]
+fn a_lone_controller_on_every_interface_may_have_its_brokers_elsewhere() {
+    for (host, is_local) in [("localhost", true), ("", false)] {
+        let listeners = format!("CONTROLLER://{host}:9093");
+        let config = config(&[
+            ("process.roles", "controller"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", &listeners),
+        ]);
+        let (mut store, mut rng) = (MemoryStore::new(), Rng::from_seed(1));
+        let options = FormatOptions { voters: FirstVoters::Standalone, ..FormatOptions::default() };
+        crate::quorum::format(&mut store, Now::default(), &mut rng, &config, &options).unwrap();
+        assert_eq!(World::open(store, config).unwrap().controller.is_local(), is_local);
     }
 }
