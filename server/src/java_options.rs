@@ -4,7 +4,7 @@ use ottla_node::config::{Origin, Setting};
 
 /// Where the scripts of Kafka and of ZooKeeper take Java's options.
 const VARIABLES: [&str; 5] = ["JAVA_TOOL_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS", "SERVER_JVMFLAGS", "JVMFLAGS"];
-/// Keys that decide which clients and requests are served. Others concern Java, or ZooKeeper's files.
+/// Keys that decide which clients and requests are served. Others have no meaning here.
 const HEEDED: [&str; 4] =
     ["4lw.commands.whitelist", "enforce.auth.enabled", "enforceQuota", "sessionRequireClientSASLAuth"];
 /// Keys that offer a login, and keep no client out at Apache ZooKeeper either.

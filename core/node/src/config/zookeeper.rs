@@ -4,8 +4,6 @@
 //! `server.properties` with `zookeeper.connect` makes a broker that finds its cluster by that
 //! address.
 
-use std::net::Ipv6Addr;
-
 use ottla_base::small_map::SmallMap;
 use ottla_protocol::Uuid;
 use sha2::{Digest as _, Sha256};
@@ -102,8 +100,8 @@ pub fn check_connect(settings: &[(String, Setting)]) -> Result<(), String> {
     let Some((key, Setting { value, origin })) = last else { return Ok(()) };
     let is_host = |host: &str| {
         let is_name = host.chars().all(|it| it.is_alphanumeric() || "-._".contains(it));
-        let address = host.trim_matches(['[', ']']).split('%').next().unwrap_or_default();
-        is_name && !host.is_empty() || address.parse::<Ipv6Addr>().is_ok()
+        let is_ipv6 = host.matches(':').count() >= 2 && !host.contains([';', ' ', '"']);
+        is_name && !host.is_empty() || is_ipv6
     };
     // One good address is enough, as it is for ZooKeeper's own client.
     if servers(value).iter().any(|(host, _)| is_host(host)) {
