@@ -105,8 +105,9 @@ impl Lesson {
                 at + 1
             )));
         }
-        let json =
+        let mut json =
             Json::read(text).map_err(|Unread { line, column, .. }| LessonFault::NotJson { line, column })?;
+        lower_names(&mut json);
         Self::of(&json).map_err(LessonFault::Content)
     }
 
@@ -235,6 +236,22 @@ impl Prediction {
             choices,
             why: text("why")?,
         })
+    }
+}
+
+/// Unknown members are passed over, so a lesson with `Setup` would begin without its topics.
+fn lower_names(json: &mut Json) {
+    match json {
+        Json::Object(members) => {
+            // The last of a name counts: that is to be the one written in small letters.
+            members.sort_by_key(|(name, _)| *name == name.to_ascii_lowercase());
+            for (name, value) in members {
+                name.make_ascii_lowercase();
+                lower_names(value);
+            }
+        }
+        Json::List(items) => items.iter_mut().for_each(lower_names),
+        Json::Word(_) | Json::Text(_) => {}
     }
 }
 

@@ -66,6 +66,20 @@ fn errors_of_a_lesson_say_where() {
 }
 
 #[test]
+fn names_of_members_may_have_capitals() {
+    let file = include_str!("../../../../www/lessons/4.json");
+    let lesson = Ok(Lesson::parse(file).unwrap());
+    for name in ["Setup", "SEED", "Forbid", "Solution", "KO", "Intro", "Predict", "Why"] {
+        let name = format!("\"{name}\":");
+        let saved = file.replace(&name.to_lowercase(), &name);
+        assert!(saved.contains(&name));
+        assert_eq!(Lesson::parse(&saved), lesson, "{name}");
+    }
+    let with_notes = file.replacen(r#""picture":"#, r#""Setup": "old", "author": "Kim", "picture":"#, 1);
+    assert_eq!(Lesson::parse(&with_notes), lesson);
+}
+
+#[test]
 fn a_wait_lasts_up_to_ten_minutes() {
     assert_eq!(["+5", "+300", "+9000", "+x"].map(seconds_to_wait), [Some(5), Some(300), Some(600), None]);
 }
