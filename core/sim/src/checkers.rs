@@ -456,7 +456,7 @@ impl Checkers {
                     let Ok(batch) = batch else { break };
                     let header = *batch.header();
                     // The log may begin in the middle of a batch.
-                    let first = header.base_offset.max(next);
+                    let first = header.base_offset.max(stored.start);
                     let holds_start = next == stored.start && first == next && next < header.next_offset();
                     let follows = match stored.is_compacted {
                         true => header.base_offset >= next,

@@ -43,12 +43,27 @@ pub(super) fn is_as_synced<S: LogStore>(
     let batch_bytes_max = u64::try_from(options.config.max_message_bytes).unwrap_or(0);
     let unindexed_max = options.config.index_interval_bytes.saturating_add(batch_bytes_max.saturating_mul(2));
     match last.load_tail(store) {
-        Ok(end) if end == options.recovery_point => {
-            Ok(last.bytes_since_last_index_entry <= unindexed_max && last.has_sound_indexes(store, end)?)
-        }
+        Ok(end) if end == options.recovery_point => Ok(last.bytes_since_last_index_entry <= unindexed_max
+            && tail_rises(store, last)?
+            && last.has_sound_indexes(store, end)?),
         Ok(_) | Err(LogError::Corrupt { .. }) => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// Whether each batch after the last index entry begins past the one before it. A torn write can
+/// zero a base offset, which no checksum covers, so that the batch seems to end at the recovery
+/// point.
+fn tail_rises<S: LogStore>(store: &mut S, segment: &Segment<S::File>) -> Result<bool, LogError> {
+    let mut position = segment.offset_index.last(store)?.map_or(0, |entry| entry.position);
+    let mut next_offset = segment.base_offset;
+    while let Some(batch) = segment.batch_at(store, position)? {
+        if batch.header.base_offset < next_offset {
+            return Ok(false);
+        }
+        (position, next_offset) = (batch.end(), batch.header.next_offset());
+    }
+    Ok(true)
 }
 
 /// The leader epochs, and whether they have to be read from the batches: the file is broken, or a
