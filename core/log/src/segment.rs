@@ -368,13 +368,32 @@ impl<F: Clone> Segment<F> {
     /// Reads the batches after the last index entry: the offset after the last batch is returned,
     /// the newest timestamp and the distance from the index entry are brought up to date.
     pub fn load_tail<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<i64, LogError> {
+        Ok(self.walk_tail(store)?.next_offset)
+    }
+
+    /// Loads the tail, and tells whether it leads up to `end`. A torn write can zero a base offset,
+    /// which no checksum covers, so that the last batch only seems to end there.
+    pub(super) fn tail_ends_at<S: LogStore<File = F>>(
+        &mut self,
+        store: &mut S,
+        end: i64,
+    ) -> Result<bool, LogError> {
+        match self.walk_tail(store) {
+            Ok(tail) => Ok(tail.rises && tail.next_offset == end),
+            Err(LogError::Corrupt { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn walk_tail<S: LogStore<File = F>>(&mut self, store: &mut S) -> Result<Tail, LogError> {
         let indexed = self.offset_index.last(store)?;
         let mut position = indexed.map_or(0, |entry| entry.position);
-        let mut next_offset = self.base_offset;
+        let mut tail = Tail { next_offset: self.base_offset, rises: true };
         self.newest = self.time_index.last();
         self.bytes_since_last_index_entry = 0;
         while let Some(batch) = self.batch_at(store, position)? {
-            next_offset = batch.header.next_offset();
+            tail.rises &= batch.header.base_offset >= tail.next_offset;
+            tail.next_offset = batch.header.next_offset();
             position = batch.end();
             if batch.header.max_timestamp > self.newest.timestamp {
                 let timestamp = batch.header.max_timestamp;
@@ -384,7 +403,7 @@ impl<F: Clone> Segment<F> {
                 self.bytes_since_last_index_entry.saturating_add(batch.header.size_in_bytes() as u64);
         }
         self.first_batch_timestamp(store)?;
-        Ok(next_offset)
+        Ok(tail)
     }
 
     /// Whether the indexes are as the completion of the segment has left them: entries rise, and
@@ -619,6 +638,13 @@ impl<F: Clone> Segment<F> {
             reason: error.to_string(),
         }
     }
+}
+
+/// The batches after the last index entry.
+struct Tail {
+    next_offset: i64,
+    /// Each begins past the one before it.
+    rises: bool,
 }
 
 /// Where a read ends.

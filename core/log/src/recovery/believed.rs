@@ -16,15 +16,12 @@ pub(super) fn ends_at_recovery_point<S: LogStore>(
     options: &OpenLog,
 ) -> Result<bool, LogError> {
     let Some(last) = segments.last_mut() else { return Ok(true) };
-    match last.load_tail(store) {
-        // An index that points past the end of the file hides the batches before that point.
-        Ok(end) => Ok(end == options.recovery_point
-            && last.times_end_below(end)
-            && index_is_possible(store, last)?
-            && last.has_sound_txn_index(store, end)?),
-        Err(LogError::Corrupt { .. }) => Ok(false),
-        Err(error) => Err(error),
-    }
+    let end = options.recovery_point;
+    // An index that points past the end of the file hides the batches before that point.
+    Ok(last.tail_ends_at(store, end)?
+        && last.times_end_below(end)
+        && index_is_possible(store, last)?
+        && last.has_sound_txn_index(store, end)?)
 }
 
 /// Whether the log is unchanged since its last sync, despite an unclean stop: it ends at its
@@ -42,28 +39,9 @@ pub(super) fn is_as_synced<S: LogStore>(
     // Reject an index whose rebuild never happened: it is unchanged, but useless for lookups.
     let batch_bytes_max = u64::try_from(options.config.max_message_bytes).unwrap_or(0);
     let unindexed_max = options.config.index_interval_bytes.saturating_add(batch_bytes_max.saturating_mul(2));
-    match last.load_tail(store) {
-        Ok(end) if end == options.recovery_point => Ok(last.bytes_since_last_index_entry <= unindexed_max
-            && tail_rises(store, last)?
-            && last.has_sound_indexes(store, end)?),
-        Ok(_) | Err(LogError::Corrupt { .. }) => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
-/// Whether each batch after the last index entry begins past the one before it. A torn write can
-/// zero a base offset, which no checksum covers, so that the batch seems to end at the recovery
-/// point.
-fn tail_rises<S: LogStore>(store: &mut S, segment: &Segment<S::File>) -> Result<bool, LogError> {
-    let mut position = segment.offset_index.last(store)?.map_or(0, |entry| entry.position);
-    let mut next_offset = segment.base_offset;
-    while let Some(batch) = segment.batch_at(store, position)? {
-        if batch.header.base_offset < next_offset {
-            return Ok(false);
-        }
-        (position, next_offset) = (batch.end(), batch.header.next_offset());
-    }
-    Ok(true)
+    Ok(last.tail_ends_at(store, options.recovery_point)?
+        && last.bytes_since_last_index_entry <= unindexed_max
+        && last.has_sound_indexes(store, options.recovery_point)?)
 }
 
 /// The leader epochs, and whether they have to be read from the batches: the file is broken, or a

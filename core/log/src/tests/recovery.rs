@@ -244,6 +244,26 @@ fn a_log_that_ends_where_it_was_synced_is_not_scanned() {
 }
 
 #[test]
+fn a_torn_base_offset_does_not_make_a_log_end_at_an_old_recovery_point() {
+    // The torn batch has an index entry, or follows one. A power loss can bring back the mark of a
+    // clean stop.
+    for (batches, clean_shutdown) in (3..8).flat_map(|batches| [(batches, false), (batches, true)]) {
+        let (mut store, mut log) = fresh(LogConfig { segment_bytes: 10_000, ..small() });
+        let batch = batch(2, 100, 1_000);
+        for _ in 0..batches {
+            append(&mut log, &mut store, &batch, 0);
+        }
+        log.plan_flush(&mut store, now(0), FlushScope::All).unwrap();
+        overwrite(&mut store, &format!("{DIR}/{}", with_offset(0, ".log")), |bytes| {
+            let last = bytes.len() - batch.size_in_bytes();
+            bytes[last..last + 8].fill(0);
+        });
+        let (log, _) = reopen(&mut store, 2, clean_shutdown).unwrap();
+        assert_eq!(log.log_end_offset(), (batches - 1) * 2, "{batches} batches, {clean_shutdown}");
+    }
+}
+
+#[test]
 fn its_indexes_are_looked_at_and_rebuilt_where_a_power_loss_has_torn_them() {
     let whole = {
         let (mut store, log) = synced(|_, _| ());
