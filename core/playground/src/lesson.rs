@@ -105,10 +105,12 @@ impl Lesson {
                 at + 1
             )));
         }
-        let mut json =
+        let json =
             Json::read(text).map_err(|Unread { line, column, .. }| LessonFault::NotJson { line, column })?;
-        lower_names(&mut json);
-        Self::of(&json).map_err(LessonFault::Content)
+        let mut lowered = json.clone();
+        lower_names(&mut lowered);
+        // A member with capitals may be its author's note, as `"About": "by Kim"` is.
+        Self::of(&lowered).or_else(|error| Self::of(&json).map_err(|_| LessonFault::Content(error)))
     }
 
     /// The error names the member that is wrong.

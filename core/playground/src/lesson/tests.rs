@@ -80,6 +80,14 @@ fn names_of_members_may_have_capitals() {
 }
 
 #[test]
+fn a_note_may_have_the_name_of_a_member_with_a_capital() {
+    let lesson =
+        r#""seed": 1, "goals": ["key-split t"], "en": {"title": "t", "goals": ["g"], "hints": ["h"]}"#;
+    let with_note = Lesson::parse(&format!(r#"{{"About": "by Kim", {lesson}}}"#)).unwrap();
+    assert_eq!(Lesson::parse(&format!("{{{lesson}}}")), Ok(with_note));
+}
+
+#[test]
 fn a_wait_lasts_up_to_ten_minutes() {
     assert_eq!(["+5", "+300", "+9000", "+x"].map(seconds_to_wait), [Some(5), Some(300), Some(600), None]);
 }
