@@ -561,14 +561,19 @@ impl Checkers {
     pub fn compare(&mut self, snapshot: &Snapshot) {
         for (name, log) in &snapshot.logs {
             let mut newest: BTreeMap<u32, u32> = BTreeMap::new();
-            let mut seen: BTreeSet<Tag> = BTreeSet::new();
+            let mut seen: BTreeMap<Tag, i64> = BTreeMap::new();
+            let deleted_below = self.histories.get(name).map_or(0, |history| history.log_start_offset);
             for record in &log.records {
                 let Some(tag) = record.tag else { continue };
                 self.ever.insert((name.clone(), record.offset, tag));
                 let is_idempotent = ProducerKind::of(tag.producer).is_idempotent();
-                let is_first = seen.insert(tag);
+                let earlier = seen.insert(tag, record.offset);
+                let is_first = earlier.is_none();
                 if is_idempotent {
-                    self.check(Checker::NoDuplicate, is_first, || format!("{name}: {tag:?} is there twice"));
+                    // As in Apache Kafka, a restart may forget a producer whose records are
+                    // deleted. Its retry is appended, and a power loss may undo the deletion.
+                    let is_once = earlier.is_none_or(|earlier| earlier < deleted_below);
+                    self.check(Checker::NoDuplicate, is_once, || format!("{name}: {tag:?} is there twice"));
                     let owner = *self.producer_ids.entry(record.producer_id).or_insert(tag.producer);
                     self.check(Checker::ProducerIdsUnique, owner == tag.producer, || {
                         format!("{} is the id of producers {owner} and {}", record.producer_id, tag.producer)
