@@ -159,6 +159,9 @@ struct Position {
     /// The timestamp to look up, when the position must be found: −2 earliest, −1 latest, or a
     /// time.
     look_up: Option<i64>,
+    /// The request that is to find or validate this position. An answer to any other is about an
+    /// earlier position of the partition.
+    awaited: Option<RequestId>,
     /// The leader epoch up to which the position is known to be on the leader's log (KIP-320).
     validated_epoch: i32,
     /// Since then the metadata has named an older leader than a committed offset does.
@@ -178,6 +181,7 @@ impl Position {
             fetched_epoch: -1,
             consumed_epoch: -1,
             look_up,
+            awaited: None,
             validated_epoch: -1,
             doubted_since: None,
             readable_end: None,
@@ -190,6 +194,7 @@ impl Position {
     fn begin_at(&mut self, offset: i64, epoch: i32) {
         (self.fetch, self.consumed, self.look_up) = (Some(offset), Some(offset), None);
         (self.fetched_epoch, self.consumed_epoch, self.validated_epoch) = (epoch, epoch, -1);
+        (self.awaited, self.doubted_since, self.not_before) = (None, None, Instant(0));
     }
 }
 
@@ -375,10 +380,16 @@ impl Consumer {
 
     /// Reads on from `offset`.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) {
-        self.buffered.retain(|record| (&record.topic, record.partition) != (&partition.0, partition.1));
+        self.drop_undelivered(partition);
         if let Some(position) = self.positions.get_mut(partition) {
             position.begin_at(offset, -1);
         }
+    }
+
+    /// Drops what the caller has not yet taken of a position that it gives up.
+    fn drop_undelivered(&mut self, partition: &TopicPartition) {
+        self.buffered.retain(|record| (&record.topic, record.partition) != (&partition.0, partition.1));
+        self.events.retain(|event| !matches!(event, ConsumerEvent::NoOffset(of) if of == partition));
     }
 
     /// Stops or goes on fetching a partition.
@@ -558,12 +569,18 @@ impl Consumer {
         self.events.push(ConsumerEvent::Revoked);
     }
 
-    fn is_asked(&self, partition: &TopicPartition) -> bool {
-        self.asked.values().any(|asked| match asked {
-            Asked::ListOffsets(partitions) | Asked::Committed(partitions) => partitions.contains(partition),
-            Asked::EpochEnds(partitions) => partitions.iter().any(|(asked, _)| asked == partition),
-            Asked::Fetch(..) | Asked::Commit(..) => false,
-        })
+    fn await_answer<'a>(&mut self, id: RequestId, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
+        for partition in partitions {
+            if let Some(position) = self.positions.get_mut(partition) {
+                position.awaited = Some(id);
+            }
+        }
+    }
+
+    /// Ends a position's wait for this reply. False if the position was replaced meanwhile.
+    fn end_wait(&mut self, partition: &TopicPartition, reply: &Reply) -> bool {
+        let position = self.positions.get_mut(partition);
+        position.and_then(|position| position.awaited.take_if(|id| *id == reply.id)).is_some()
     }
 
     /// Asks the group where the partitions stand that are new here.
@@ -573,11 +590,11 @@ impl Consumer {
         let unknown: Vec<TopicPartition> = self
             .positions
             .iter()
-            .filter(|(partition, position)| {
+            .filter(|(_, position)| {
                 position.fetch.is_none()
                     && position.look_up.is_none()
                     && position.not_before <= now
-                    && !self.is_asked(partition)
+                    && position.awaited.is_none()
             })
             .map(|(partition, _)| partition.clone())
             .collect();
@@ -609,6 +626,7 @@ impl Consumer {
         let (link, timeout_ms) = ((&target, Lane::Coordination), self.session.config().request_timeout_ms);
         let id =
             self.session.network().send_encoded(now, link, (ApiKey::OffsetFetch, 1, 7), encode, timeout_ms);
+        self.await_answer(id, &unknown);
         self.asked.insert(id, Asked::Committed(unknown));
     }
 
@@ -617,7 +635,7 @@ impl Consumer {
         let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i64)>> = SmallMap::new();
         for (partition, position) in &self.positions {
             let Some(timestamp) = position.look_up.filter(|_| position.not_before <= now) else { continue };
-            if self.is_asked(partition) {
+            if position.awaited.is_some() {
                 continue;
             }
             if let Some((leader, _)) = self.session.cluster().leader(&partition.0, partition.1) {
@@ -645,7 +663,8 @@ impl Consumer {
                 ..ListOffsetsRequest::default()
             };
             if let Some(id) = self.session.send(now, &Destination::Node(leader), (1, 10), request) {
-                let partitions = partitions.into_iter().map(|(partition, _)| partition).collect();
+                let partitions: Vec<_> = partitions.into_iter().map(|(partition, _)| partition).collect();
+                self.await_answer(id, &partitions);
                 self.asked.insert(id, Asked::ListOffsets(partitions));
             }
         }
@@ -721,12 +740,21 @@ impl Consumer {
                     Err(_) => partitions.iter().for_each(|(partition, _)| self.back_off(now, partition)),
                 }
             }
-            Some(Asked::ListOffsets(partitions)) => self.positions_found(now, &partitions, reply),
-            Some(Asked::Committed(partitions)) => self.committed_found(now, &partitions, reply),
+            Some(Asked::ListOffsets(mut partitions)) => {
+                partitions.retain(|partition| self.end_wait(partition, reply));
+                self.positions_found(now, &partitions, reply);
+            }
+            Some(Asked::Committed(mut partitions)) => {
+                partitions.retain(|partition| self.end_wait(partition, reply));
+                self.committed_found(now, &partitions, reply);
+            }
             Some(Asked::Commit(offsets, generation_id)) => {
                 self.commit_answered(now, offsets, generation_id, reply);
             }
-            Some(Asked::EpochEnds(asked)) => self.epoch_ends_found(now, &asked, reply),
+            Some(Asked::EpochEnds(mut asked)) => {
+                asked.retain(|(partition, _)| self.end_wait(partition, reply));
+                self.epoch_ends_found(now, &asked, reply);
+            }
             None => {}
         }
     }
@@ -870,13 +898,14 @@ impl Consumer {
         for topic in &answer.topics {
             for found in &topic.partitions {
                 let partition = (topic.name.detached(), found.partition_index);
+                if !partitions.contains(&partition) {
+                    continue;
+                }
                 if found.error_code != 0 {
                     self.back_off(now, &partition);
                     continue;
                 }
-                if let Some(position) = self.positions.get_mut(&partition)
-                    && position.look_up.is_some()
-                {
+                if let Some(position) = self.positions.get_mut(&partition) {
                     if found.offset < 0 {
                         // No record is as new as the time asked for: begin with the next one.
                         position.look_up = Some(-1);
@@ -912,6 +941,9 @@ impl Consumer {
         for topic in &answer.topics {
             for found in &topic.partitions {
                 let partition = (topic.name.detached(), found.partition_index);
+                if !partitions.contains(&partition) {
+                    continue;
+                }
                 if found.error_code != 0 {
                     self.back_off(now, &partition);
                     continue;

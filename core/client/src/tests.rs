@@ -2,4 +2,5 @@
 
 mod brokers;
 mod consuming;
+mod late_answers;
 mod producing;

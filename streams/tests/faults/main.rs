@@ -29,9 +29,10 @@ fn the_output_is_that_of_an_undisturbed_run() {
 /// 2235: an instance that had stood still wrote old counts over its successor's.
 /// 1798253795: a commit waited for a heartbeat, and the heartbeat of a new join for the commit.
 /// 1798258122: the checker blamed a close for its time-out while the only in-sync replica hung.
+/// 1798431760: a task came back, and a late answer about its old position reset the new one.
 #[test]
 fn seeds_that_once_found_something() {
-    play_all(vec![663, 1760, 2235, 1_798_253_795, 1_798_258_122]);
+    play_all(vec![663, 1760, 2235, 1_798_253_795, 1_798_258_122, 1_798_431_760]);
 }
 
 /// Goes on after a seed that fails, and names all such at the end.

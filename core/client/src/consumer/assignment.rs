@@ -33,7 +33,7 @@ impl Consumer {
     /// Stops reading a partition, and forgets its records that were not handed out.
     pub fn remove_partition(&mut self, partition: &TopicPartition) {
         self.positions.remove(partition);
-        self.buffered.retain(|record| (&record.topic, record.partition) != (&partition.0, partition.1));
+        self.drop_undelivered(partition);
     }
 
     /// The offsets between the position and the readable end, as of the last fetch.

@@ -47,10 +47,7 @@ impl Consumer {
                 (position.fetch, position.fetched_epoch) = (position.consumed, position.consumed_epoch);
                 moved.push(partition.clone());
             }
-            let is_asked = self.asked.values().any(
-                |asked| matches!(asked, Asked::EpochEnds(ends) if ends.iter().any(|(asked, _)| asked == partition)),
-            );
-            if !is_asked
+            if position.awaited.is_none()
                 && position.not_before <= now
                 && let Some((leader, _)) = cluster.leader(&partition.0, partition.1)
             {
@@ -85,6 +82,7 @@ impl Consumer {
         }
         let request = OffsetForLeaderEpochRequest { replica_id: -1, topics };
         if let Some(id) = self.session.send(now, &Destination::Node(leader), VERSIONS, request) {
+            self.await_answer(id, partitions.iter().map(|(partition, _)| partition));
             self.asked.insert(id, Asked::EpochEnds(partitions));
         }
     }

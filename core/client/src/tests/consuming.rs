@@ -25,6 +25,35 @@ fn consumer(read_committed: bool) -> Consumer {
     Consumer::assign(config, vec![(("t".into(), 0), Some(0))])
 }
 
+pub fn member() -> Consumer {
+    let membership = Some(MembershipConfig {
+        group_id: "g".into(),
+        group_instance_id: None,
+        session_timeout_ms: 6_000,
+        heartbeat_interval_ms: 500,
+        rebalance_timeout_ms: 3_000,
+        assignors: vec![Assignor::Range],
+    });
+    let config = ConsumerConfig { session: Brokers::session(), membership, ..ConsumerConfig::default() };
+    Consumer::subscribe(config, vec!["t".into()])
+}
+
+pub fn found_coordinator(asked: &Asked) -> Bytes {
+    let (key, host, node_id, port) = ("g".into(), Str::from("b"), 1, 9091);
+    let found = Coordinator { key, host: host.clone(), node_id, port, ..Default::default() };
+    let coordinators = vec![found];
+    let answer = match asked.version {
+        ..4 => FindCoordinatorResponse { host, node_id, port, ..Default::default() },
+        _ => FindCoordinatorResponse { coordinators, ..Default::default() },
+    };
+    asked.with(&answer)
+}
+
+pub fn joined(asked: &Asked) -> Bytes {
+    let (member_id, protocol_name) = ("m".into(), Some("range".into()));
+    asked.with(&JoinGroupResponse { member_id, protocol_name, generation_id: 1, ..Default::default() })
+}
+
 /// The offset from which a Fetch reads.
 fn fetch_offset(asked: &mut Asked) -> i64 {
     let request = FetchRequest::decode(&mut asked.body, asked.version).unwrap();
@@ -145,33 +174,12 @@ fn a_record_that_cannot_be_read_is_not_skipped_in_silence() {
 #[test]
 fn a_member_of_an_old_generation_keeps_its_id_and_an_unknown_one_does_not() {
     for (error, next_id) in [(ErrorCode::IllegalGeneration, "m"), (ErrorCode::UnknownMemberId, "")] {
-        let membership = Some(MembershipConfig {
-            group_id: "g".into(),
-            group_instance_id: None,
-            session_timeout_ms: 6_000,
-            heartbeat_interval_ms: 500,
-            rebalance_timeout_ms: 3_000,
-            assignors: vec![Assignor::Range],
-        });
-        let config = ConsumerConfig { session: Brokers::session(), membership, ..ConsumerConfig::default() };
-        let (mut consumer, mut ids) = (Consumer::subscribe(config, vec!["t".into()]), Vec::new());
+        let (mut consumer, mut ids) = (member(), Vec::new());
         Brokers::new(&[(1, 0)]).pass(&mut consumer, 1_000, |asked| match asked.api {
-            ApiKey::FindCoordinator => {
-                let (key, host, node_id, port) = ("g".into(), Str::from("b"), 1, 9091);
-                let found = Coordinator { key, host: host.clone(), node_id, port, ..Default::default() };
-                let coordinators = vec![found];
-                let answer = match asked.version {
-                    ..4 => FindCoordinatorResponse { host, node_id, port, ..Default::default() },
-                    _ => FindCoordinatorResponse { coordinators, ..Default::default() },
-                };
-                Some(asked.with(&answer))
-            }
+            ApiKey::FindCoordinator => Some(found_coordinator(asked)),
             ApiKey::JoinGroup => {
                 ids.push(JoinGroupRequest::decode(&mut asked.body, asked.version).unwrap().member_id);
-                let (member_id, protocol_name) = ("m".into(), Some("range".into()));
-                let joined =
-                    JoinGroupResponse { member_id, protocol_name, generation_id: 1, ..Default::default() };
-                (ids.len() == 1).then(|| asked.with(&joined))
+                (ids.len() == 1).then(|| joined(asked))
             }
             ApiKey::SyncGroup => {
                 Some(asked.with(&SyncGroupResponse { error_code: error.code(), ..Default::default() }))
