@@ -14,7 +14,10 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use ottla_protocol::messages::{ListOffsetsRequest, SyncGroupResponse};
-use ottla_protocol::{ApiKey, Message as _, Str};
+use ottla_protocol::records::embedded::consumer_protocol_assignment::{
+    ConsumerProtocolAssignment, TopicPartition,
+};
+use ottla_protocol::{ApiKey, Encoder, Message as _, Str};
 
 use super::brokers::{Asked, Brokers, Client};
 use super::consuming::{found_coordinator, joined, member};
@@ -91,9 +94,12 @@ fn answer(asked: &mut Asked) -> Option<Bytes> {
         ApiKey::FindCoordinator => found_coordinator(asked),
         ApiKey::JoinGroup => joined(asked),
         ApiKey::SyncGroup => {
-            // Version 0, one topic `t` with the one partition 0, no user data.
-            let assignment = Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0\0\0\0\0");
-            asked.with(&SyncGroupResponse { assignment, ..Default::default() })
+            let assigned_partitions = vec![TopicPartition { topic: "t".into(), partitions: vec![0] }];
+            let (mut encoder, version) = (Encoder::new(), 0);
+            encoder.put_i16(version);
+            let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
+            assignment.encode(&mut encoder, version).unwrap();
+            asked.with(&SyncGroupResponse { assignment: encoder.into_bytes().unwrap(), ..Default::default() })
         }
         _ => return None,
     })
