@@ -279,7 +279,8 @@ async fn read_requests(
         }
         match frames.next_frame() {
             Ok(Some(frame)) => {
-                if outbox.attend(|| session.received(frame)) && !outbox.drain_in_time().await {
+                let is_stuck = memory.work_on(frame, |frame| outbox.attend(|| session.received(frame))).await;
+                if is_stuck && !outbox.drain_in_time().await {
                     return;
                 }
                 continue;

@@ -3,6 +3,7 @@
 //!
 //! While the budget is used up, connections wait to read, as in Apache Kafka (KIP-72); the last
 //! grant may exceed it. Meanwhile connections that hold memory and make no progress are closed.
+//! Decoding and answering has a second budget of the same size: see [`Memory::work_on`].
 
 use std::fs;
 use std::sync::Arc;
@@ -14,6 +15,9 @@ use tokio::sync::Notify;
 
 /// Requests and answers up to this size are not counted: a connection has few of them.
 pub const COUNTED_MIN: usize = 64 << 10;
+/// A request takes about this many times its length while it is decoded and answered. Measured with
+/// a Fetch of 50,000 partitions.
+const WORK_FACTOR: usize = 20;
 /// How long a client may keep what others wait for.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -44,6 +48,8 @@ pub struct Memory {
     bytes_max: usize,
     waiting: AtomicUsize,
     given_back: Notify,
+    in_work: AtomicUsize,
+    worked: Notify,
 }
 
 /// A part of it, until dropped.
@@ -57,12 +63,14 @@ pub struct Charge {
 impl Memory {
     /// Room for so many bytes; without a number a quarter of what the machine has, as a JVM's heap.
     pub fn new(queued_max_request_bytes: i64) -> Arc<Self> {
-        let bytes_max = usize::try_from(queued_max_request_bytes).unwrap_or_else(|_| available() / 4);
+        let asked = usize::try_from(queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
         Arc::new(Self {
             used: AtomicUsize::new(0),
-            bytes_max,
+            bytes_max: asked.unwrap_or_else(|| available() / 4),
             waiting: AtomicUsize::new(0),
             given_back: Notify::new(),
+            in_work: AtomicUsize::new(0),
+            worked: Notify::new(),
         })
     }
 
@@ -87,6 +95,29 @@ impl Memory {
             }
             given_back.await;
         }
+    }
+
+    /// Runs `work` on a request once the long requests of other threads leave room for it.
+    ///
+    /// This is counted apart from the frames: a request that waits here holds its frame, so with
+    /// one count the requests would wait for each other forever.
+    pub(crate) async fn work_on<T>(&self, frame: Bytes, work: impl FnOnce(Bytes) -> T) -> T {
+        if frame.len() < COUNTED_MIN {
+            return work(frame);
+        }
+        let bytes = frame.len().saturating_mul(WORK_FACTOR);
+        let admit = |others: usize| others.checked_add(bytes).filter(|_| others < self.bytes_max);
+        loop {
+            let worked = self.worked.notified();
+            if self.in_work.fetch_update(Ordering::SeqCst, Ordering::SeqCst, admit).is_ok() {
+                break;
+            }
+            worked.await;
+        }
+        let outcome = work(frame);
+        self.in_work.fetch_sub(bytes, Ordering::SeqCst);
+        self.worked.notify_waiters();
+        outcome
     }
 
     /// Returns once memory held from `since` is overdue and other connections are waiting.
@@ -148,4 +179,41 @@ fn available() -> usize {
     let container =
         fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
     usize::try_from(container.map_or(machine, |bytes: u64| bytes.min(machine))).unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn frame(len: usize) -> Bytes {
+        vec![0; len].into()
+    }
+
+    #[test]
+    fn a_long_request_waits_while_another_fills_the_budget() {
+        let memory = Memory::new(16 << 20);
+        let _frames = memory.take(16 << 20);
+        let mut second = pin!(memory.work_on(frame(COUNTED_MIN), drop));
+        let first = memory.work_on(frame(1 << 20), |_| {
+            (second.as_mut().now_or_never(), memory.work_on(frame(100), drop).now_or_never())
+        });
+        assert_eq!(first.now_or_never(), Some((None, Some(()))), "only the short one goes beside it");
+        assert_eq!(second.now_or_never(), Some(()));
+    }
+
+    #[test]
+    fn long_requests_that_fit_are_worked_on_at_once() {
+        let memory = Memory::new(100 << 20);
+        let both = memory.work_on(frame(1 << 20), |_| memory.work_on(frame(1 << 20), drop).now_or_never());
+        assert_eq!(both.now_or_never(), Some(Some(())));
+    }
+
+    #[test]
+    fn a_budget_of_zero_is_the_default() {
+        assert_eq!(Memory::new(0).bytes_max, Memory::new(-1).bytes_max);
+    }
 }

@@ -254,13 +254,7 @@ fn hostile_lengths(attack: &Attack) -> usize {
 /// Large but well-formed requests: a batch that unpacks to a hundred times its size, very many
 /// partitions, sessions, long metadata.
 fn crowded(attack: &Attack) -> usize {
-    let partition = |partition| FetchPartition { partition, ..FetchPartition::default() };
-    let topic = FetchTopic {
-        topic: "large".into(),
-        partitions: (0..50_000).map(partition).collect(),
-        ..FetchTopic::default()
-    };
-    let many = FetchRequest { topics: vec![topic], session_epoch: 0, ..FetchRequest::default() };
+    let many = FetchRequest { session_epoch: 0, ..wide_fetch() };
     let protocol = JoinGroupRequestProtocol { name: "range".into(), metadata: vec![0; 7 << 20].into() };
     let join = |number: usize| JoinGroupRequest {
         group_id: format!("hostile-{}", number % 50).into(),
@@ -285,6 +279,17 @@ fn crowded(attack: &Attack) -> usize {
         }
     }
     count
+}
+
+/// A Fetch of very many partitions.
+pub fn wide_fetch() -> FetchRequest {
+    let partition = |partition| FetchPartition { partition, ..FetchPartition::default() };
+    let topic = FetchTopic {
+        topic: "large".into(),
+        partitions: (0..50_000).map(partition).collect(),
+        ..FetchTopic::default()
+    };
+    FetchRequest { topics: vec![topic], ..FetchRequest::default() }
 }
 
 fn bomb(compression: CompressionType) -> ProduceRequest {

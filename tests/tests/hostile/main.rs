@@ -15,7 +15,7 @@ use ottla_core::record::{BatchBuilder, BatchOptions, Compressors};
 use ottla_tests::load::Client;
 use ottla_tests::peer::{Kind, Peer};
 use ottla_tests::program::{command, run};
-use ottla_tests::wire::create_topic;
+use ottla_tests::wire::{Wire, create_topic};
 
 const IDLE: usize = 5_000;
 const SLOW_READERS: usize = 500;
@@ -102,6 +102,25 @@ fn others_are_served() {
     assert!(peak <= RESIDENT_MIB_MAX, "{peak} MiB resident");
 }
 
+#[test]
+fn long_requests_that_come_at_once_take_turns() {
+    let peer = Peer::start(Kind::Ottla, BOUNDS);
+    let (address, fetch) = (peer.address(), attackers::wide_fetch());
+    create_topic(address, "large", 1);
+    thread::scope(|scope| {
+        for _ in 0..24 {
+            scope.spawn(|| {
+                let mut wire = Wire::connect_within(address, 10 * ATTACK).expect("it listens");
+                let answer = wire.call(&fetch, 12).expect("an answer");
+                assert_eq!(answer.responses[0].partitions.len(), fetch.topics[0].partitions.len());
+            });
+        }
+    });
+    let peak = status_mib(&peer, "VmHWM:");
+    println!("at most {peak} MiB resident");
+    assert!(peak <= RESIDENT_MIB_MAX, "{peak} MiB resident");
+}
+
 fn batch(value: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     // Of now, or it is deleted for its age.
@@ -111,7 +130,11 @@ fn batch(value: &[u8]) -> Bytes {
 }
 
 fn resident_mib(peer: &Peer) -> u64 {
+    status_mib(peer, "VmRSS:")
+}
+
+fn status_mib(peer: &Peer, key: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", peer.pid())).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
-    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap_or(0) / 1024
+    let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    line.trim().trim_end_matches(" kB").parse::<u64>().expect("the server runs") / 1024
 }

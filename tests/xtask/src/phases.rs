@@ -279,7 +279,7 @@ const DEEP: &[Phase] = &[
         name: "kill9",
         budget_s: 120,
         about: "kill -9 in the middle of a mixed load; full disks and directories that fail, alone and among three nodes; thousands of hostile clients",
-        advice: "run `cargo test -p ottla-tests --test kill9 --test disks -- --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
+        advice: "run `cargo test -p ottla-tests --test kill9 --test disks --test hostile -- --nocapture`; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {
             tools::kafka()?;
             live(&["kill9", "disks", "hostile"], given)
