@@ -10,8 +10,9 @@ use ottla_tests::program::{Dialogue, Ended, java};
 
 use crate::{known, masks};
 
-/// How long a change may take to reach every node.
-const SOON: Duration = Duration::from_secs(20);
+/// How long a change may take to reach every node. A new node's JVM has to start within it, beside
+/// seven others.
+const SOON: Duration = Duration::from_secs(120);
 
 /// What all nodes are told.
 const CONFIGURATION: &[(&str, &str)] = &[

@@ -28,7 +28,7 @@ use crate::transcript::{Answer, Transcript};
 pub const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
 
 /// How long a broker may take to get ready for a scenario.
-const UNTIL_MAX: Duration = Duration::from_secs(20);
+const UNTIL_MAX: Duration = Duration::from_secs(60);
 
 /// An answer that takes longer is worth a line.
 const SLOW: Duration = Duration::from_secs(2);

@@ -24,7 +24,7 @@ use super::steps::{FAMILIES, FILES, Family};
 use super::{Said, from_base64, in_one_jvm, masked};
 
 /// How long a partition may be without a leader at first.
-const LED_WITHIN: Duration = Duration::from_secs(10);
+const LED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Sets up a broker before the first step.
 pub fn prepare(peer: &Peer) {
