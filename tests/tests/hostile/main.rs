@@ -69,10 +69,9 @@ fn others_are_served() {
             })
         })
         .collect();
-    let (started, mut peak) = (Instant::now(), 0);
+    let started = Instant::now();
     while !attackers.are_all_there() || started.elapsed() < ATTACK {
         assert!(peer.runs() && started.elapsed() < 10 * ATTACK, "{}", peer.last_words());
-        peak = peak.max(resident_mib(&peer));
         thread::sleep(Duration::from_millis(100));
     }
     over.store(true, Ordering::Relaxed);
@@ -90,6 +89,7 @@ fn others_are_served() {
         waited.extend(took);
     }
     waited.sort();
+    let peak = peak_mib(&peer);
     let at = |part: usize| waited[(waited.len() - 1) * part / 1_000];
     println!(
         "{} requests served: median {:?}, p99 {:?}, worst {:?}; at most {peak} MiB resident, {} MiB afterwards",
@@ -116,7 +116,7 @@ fn long_requests_that_come_at_once_take_turns() {
             });
         }
     });
-    let peak = status_mib(&peer, "VmHWM:");
+    let peak = peak_mib(&peer);
     println!("at most {peak} MiB resident");
     assert!(peak <= RESIDENT_MIB_MAX, "{peak} MiB resident");
 }
@@ -131,6 +131,11 @@ fn batch(value: &[u8]) -> Bytes {
 
 fn resident_mib(peer: &Peer) -> u64 {
     status_mib(peer, "VmRSS:")
+}
+
+/// The kernel's own record, because samples miss short peaks.
+fn peak_mib(peer: &Peer) -> u64 {
+    status_mib(peer, "VmHWM:")
 }
 
 fn status_mib(peer: &Peer, key: &str) -> u64 {
