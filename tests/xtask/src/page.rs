@@ -217,7 +217,7 @@ pub fn build_if_stale() -> Outcome {
 
 pub fn is_stale() -> bool {
     let built = modified(&Quality::Published.folder().join("index.html"));
-    let sources = ["web", "core", "streams/src", "www", "Trunk.toml", "Cargo.toml", "Cargo.lock"]
+    let sources = ["web", "core", "libs/streams/src", "www", "Trunk.toml", "Cargo.toml", "Cargo.lock"]
         .map(|name| newest(&root().join(name)));
     built.is_none_or(|built| sources.iter().flatten().any(|source| *source > built))
 }

@@ -6,7 +6,7 @@ use ottla_streams::*;
 
 #[test]
 fn the_manual_begins_with_an_example() {
-    assert!(include_str!("../../docs/streams.md").contains(include_str!("../examples/word_count.rs")));
+    assert!(include_str!("../../../docs/streams.md").contains(include_str!("../examples/word_count.rs")));
 }
 
 #[test]

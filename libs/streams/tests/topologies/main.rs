@@ -47,7 +47,8 @@ fn random_topologies_give_javas_records() {
 
 fn java(cases: &str) -> String {
     let jars = format!("{}/*", ottla_tests::tools().join("streams-4.3.1").display());
-    program::run_with(program::java_with(&jars, "streams/tests/topologies/Topologies.java", &[]), cases).ok()
+    program::run_with(program::java_with(&jars, "libs/streams/tests/topologies/Topologies.java", &[]), cases)
+        .ok()
 }
 
 fn play(case: &str) -> Result<String> {
