@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ottla_node::security::jaas::{self, Module};
-use ottla_node::security::login::Credentials;
-use ottla_node::security::{Keys, Mechanism, oauth};
+use ottla_auth::jaas::{self, Module};
+use ottla_auth::login::Credentials;
+use ottla_auth::{Keys, Mechanism, oauth};
 
 use crate::identity_provider::{TOKEN_URL, Tokens};
 use crate::process::now_ms;

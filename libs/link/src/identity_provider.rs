@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::Uri;
+use ottla_auth::Keys;
+use ottla_auth::jaas::Module;
+use ottla_auth::oauth::{self, JWKS_URL, Signers};
 use ottla_base::json::Json;
 use ottla_client::network::Target;
-use ottla_node::security::Keys;
-use ottla_node::security::jaas::Module;
-use ottla_node::security::oauth::{self, JWKS_URL, Signers};
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

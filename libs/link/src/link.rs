@@ -7,11 +7,11 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
+use ottla_auth::Keys;
+use ottla_auth::SecurityProtocol;
+use ottla_auth::jaas::{self, Module};
+use ottla_auth::login::{Login, Progress};
 use ottla_client::network::Target;
-use ottla_node::config::SecurityProtocol;
-use ottla_node::security::Keys;
-use ottla_node::security::jaas::{self, Module};
-use ottla_node::security::login::{Login, Progress};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::mpsc;

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use ottla_node::config::text;
+use ottla_auth::text;
 
 /// The text of a file; bytes that are not UTF-8 are kept, and matter where a value has to be text.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {

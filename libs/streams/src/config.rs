@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
+use ottla_auth::Keys;
+use ottla_auth::properties::parse_properties;
 use ottla_client::{AutoOffsetReset, ConsumerConfig, ProducerConfig, SessionConfig, Target};
 use ottla_log::record::{Compression, CompressionType};
-use ottla_node::config::parse_properties;
-use ottla_node::security::Keys;
 use ottla_protocol::Str;
 
 use crate::{ErrorKind, Result};

@@ -4,10 +4,11 @@
 use ottla_base::small_map::SmallMap;
 use ottla_base::tree::BTreeMap;
 
+use super::SecurityProtocol;
 use super::authorizer::Authorizer;
 use super::error::ConfigError;
 use super::fields::{Password, config_struct};
-use super::listener::{Listener, SecurityProtocol, parse_listeners, parse_protocol_map};
+use super::listener::{Listener, parse_listeners, parse_protocol_map};
 use super::rules;
 use super::settings::{Origin, Resolved, Setting, Settings, StartError};
 use super::topic::TopicConfig;

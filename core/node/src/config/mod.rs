@@ -1,5 +1,5 @@
 //! Configuration: every broker, topic, group and client-metrics key declared once, and what follows
-//! from the table: the properties parser, [`BrokerConfig`] and [`TopicConfig`], validation,
+//! from the table: [`BrokerConfig`] and [`TopicConfig`], validation,
 //! incremental changes and DescribeConfigs.
 //!
 //! Nothing here reads a file: the shell hands text in and prints what comes back.
@@ -14,13 +14,12 @@ mod fields;
 mod group;
 mod key;
 mod listener;
-mod properties;
 mod retired;
 mod rules;
 mod settings;
+mod sources;
 mod synonym;
 mod table;
-pub mod text;
 mod topic;
 mod validate;
 mod value;
@@ -35,9 +34,11 @@ pub use describe::{
 pub use error::ConfigError;
 pub(crate) use fields::FromValue;
 pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, UpdateMode};
-pub use listener::{Listener, SecurityProtocol, is_loopback, is_wildcard};
-pub use properties::{PropertiesError, Property, file_settings, override_setting, parse_properties};
+pub use listener::{Listener, is_loopback, is_wildcard};
+pub use ottla_auth::properties::{PropertiesError, Property, parse_properties};
+pub use ottla_auth::{SecurityProtocol, text};
 pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
+pub use sources::{file_settings, override_setting};
 pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};
 pub use table::{key, keys};
 pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicConfig};

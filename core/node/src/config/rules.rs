@@ -1,8 +1,9 @@
 //! Consistency rules between a broker's settings.
 
+use super::SecurityProtocol;
 use super::broker::{BrokerConfig, RACK_AWARE_REPLICA_SELECTOR};
 use super::error::ConfigError;
-use super::listener::{Listener, SecurityProtocol};
+use super::listener::Listener;
 use super::settings::Settings;
 use super::value::Value;
 

@@ -12,7 +12,7 @@ mod trust;
 use std::io;
 use std::sync::Arc;
 
-use ottla_node::security::{Keys, User};
+use ottla_auth::{Keys, User};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;

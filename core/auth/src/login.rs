@@ -12,7 +12,7 @@ use ottla_protocol::{Decoder, Encoder, ErrorCode, Request, Response, encode_requ
 use super::Mechanism;
 use super::scram::Hello;
 
-/// Of all requests of a login. [`Network`](ottla_client::network::Network) uses no negative one.
+/// Of all requests of a login. `ottla_client::Network` uses no negative one.
 const CORRELATION_ID: i32 = -0x5a51;
 /// Of SaslHandshake and SaslAuthenticate: brokers have both since Kafka 2.2.
 const VERSION: i16 = 1;

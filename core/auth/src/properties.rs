@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use super::settings::{Origin, Setting};
-
 /// One `key=value` of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
@@ -58,22 +56,6 @@ pub fn parse_properties(text: &str) -> Result<Vec<Property>, PropertiesError> {
         properties.push(Property { key: unescape(key)?, value: unescape(value)?, line });
     }
     Ok(properties)
-}
-
-/// The settings of a file whose name is `file`, for `BrokerConfig::resolve`. The error names the
-/// file and the line.
-pub fn file_settings(file: &str, text: &str) -> Result<Vec<(String, Setting)>, String> {
-    let properties = parse_properties(text).map_err(|error| format!("{file}: {error}"))?;
-    let setting = |Property { key, value, line }| {
-        (key, Setting { value, origin: Origin::File { name: file.to_owned(), line } })
-    };
-    Ok(properties.into_iter().map(setting).collect())
-}
-
-/// One `key=value` of the command line; `None` without `=`.
-pub fn override_setting(argument: &str) -> Option<(String, Setting)> {
-    let (key, value) = argument.split_once('=')?;
-    Some((key.trim().to_owned(), Setting { value: value.to_owned(), origin: Origin::Override }))
 }
 
 const BLANK: [char; 3] = [' ', '\t', '\x0c'];

@@ -1,0 +1,123 @@
+//! The security settings of one client, or of one listener.
+
+use std::ops::Deref;
+
+use ottla_base::tree::BTreeMap;
+
+use crate::properties::parse_properties;
+
+/// Values by key, each with the place where it was written, for complaints.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Keys(BTreeMap<String, Given>);
+
+#[derive(Clone, PartialEq, Eq)]
+struct Given {
+    value: String,
+    /// `server.properties:7: listener.name.x.ssl.key.password`
+    place: String,
+}
+
+/// A node's settings, whose type this crate cannot name.
+pub trait NodeSettings {
+    /// The keys of security among them.
+    fn security_keys(&self) -> Keys;
+}
+
+impl<Pointer: Deref<Target: NodeSettings>> NodeSettings for Pointer {
+    fn security_keys(&self) -> Keys {
+        (**self).security_keys()
+    }
+}
+
+impl Keys {
+    /// A node's settings of security.
+    pub fn of_node(settings: &impl NodeSettings) -> Self {
+        settings.security_keys()
+    }
+
+    /// Adds the properties of a file. A file that cannot be parsed adds nothing.
+    pub fn read(&mut self, path: &str, text: &str) {
+        for property in parse_properties(text).unwrap_or_default() {
+            self.set(&property.key, &property.value, &format!("{path}:{}", property.line));
+        }
+    }
+
+    /// Sets a key; `origin` is a file and line, or an option.
+    pub fn set(&mut self, key: &str, value: &str, origin: &str) {
+        let given = Given { value: value.trim().to_owned(), place: format!("{origin}: {key}") };
+        self.0.insert(key.to_owned(), given);
+    }
+
+    /// The keys as a listener sees them: `listener.name.x.key` takes the place of `key`.
+    #[must_use]
+    pub fn of_listener(&self, listener: &str) -> Self {
+        self.within(&format!("listener.name.{listener}"))
+    }
+
+    /// The same keys, where `scope.key` takes the place of `key`.
+    #[must_use]
+    pub fn within(&self, scope: &str) -> Self {
+        let prefix = format!("{}.", scope.to_ascii_lowercase());
+        let mut keys = self.clone();
+        for (key, given) in &self.0 {
+            if let Some(key) = key.to_ascii_lowercase().strip_prefix(&prefix) {
+                keys.0.insert(key.to_owned(), given.clone());
+            }
+        }
+        keys
+    }
+
+    /// The same keys but one.
+    #[must_use]
+    pub fn without(&self, key: &str) -> Self {
+        let mut keys = self.clone();
+        keys.0.remove(key);
+        keys
+    }
+
+    /// A value, which may be empty.
+    pub fn written(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|given| given.value.as_str())
+    }
+
+    /// A value that is not empty.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.written(key).filter(|value| !value.is_empty())
+    }
+
+    /// The elements of a list between commas.
+    pub fn list(&self, key: &str) -> Vec<&str> {
+        let elements = self.get(key).unwrap_or_default().split(',').map(str::trim);
+        elements.filter(|element| !element.is_empty()).collect()
+    }
+
+    /// A number, or its default.
+    pub fn number(&self, key: &str, default: i64) -> Result<i64, String> {
+        self.get(key).map_or(Ok(default), |text| text.parse().map_err(|_| self.blame(key, "it is no number")))
+    }
+
+    /// All keys with their values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, given)| (key.as_str(), given.value.as_str()))
+    }
+
+    /// A complaint that names file, line and key.
+    pub fn blame(&self, key: &str, sentence: impl std::fmt::Display) -> String {
+        format!("{}: {sentence}", self.0.get(key).map_or(key, |given| &given.place))
+    }
+
+    /// Refuses a plugin, unless it is one of Kafka's own, whose work is built in.
+    pub fn refuse_plugin(&self, key: &str) -> Result<(), String> {
+        match self.get(key).filter(|class| !class.starts_with("org.apache.kafka.common.security.")) {
+            Some(class) => Err(self.blame(key, format!("Ottla cannot load the Java class {class}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The values are secrets.
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}

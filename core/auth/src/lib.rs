@@ -1,0 +1,24 @@
+//! A client's half of logins, and the reading of the properties that configure them.
+//!
+//! Nothing here reads a file or a socket. TLS and signatures are in `ottla_link`; the server's half
+//! of SASL is in `ottla_node::security`.
+
+#![forbid(unsafe_code)]
+
+pub mod jaas;
+mod keys;
+pub mod login;
+mod mechanism;
+pub mod oauth;
+pub mod properties;
+pub mod scram;
+mod security_protocol;
+pub mod text;
+mod user;
+
+pub use self::keys::Keys;
+#[doc(hidden)]
+pub use self::keys::NodeSettings;
+pub use self::mechanism::Mechanism;
+pub use self::security_protocol::SecurityProtocol;
+pub use self::user::User;

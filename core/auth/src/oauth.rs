@@ -1,0 +1,52 @@
+//! OAUTHBEARER (RFC 7628, KIP-255, KIP-768): JSON Web Tokens and their claims.
+
+use std::fmt::Debug;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use ottla_base::json::{Json, quoted};
+use ottla_base::time::Timestamp;
+
+use super::jaas::Module;
+
+/// Where the identity provider's public keys are.
+pub const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+
+/// The identity provider's public keys, which the shell fetches and applies.
+pub trait Signers: Debug + Send + Sync {
+    /// Whether one of the keys has signed `text`; `algorithm` and `key_id` are the token's word.
+    fn have_signed(&self, algorithm: &str, key_id: Option<&str>, text: &[u8], signature: &[u8]) -> bool;
+}
+
+/// The unsigned token that a module's `unsecuredLogin…` options describe, if it has any.
+pub fn unsigned_token(module: &Module, now: Timestamp) -> Option<String> {
+    let claim = |(name, value)| format!("{}:{},", quoted(name), quoted(value));
+    let claims: String = module.prefixed("unsecuredLoginStringClaim_").map(claim).collect();
+    let lifetime = module.option("unsecuredLoginLifetimeSeconds").and_then(|seconds| seconds.parse().ok());
+    let issued = now / 1_000;
+    let all =
+        format!("{{{claims}\"iat\":{issued},\"exp\":{}}}", issued.saturating_add(lifetime.unwrap_or(3_600)));
+    (!claims.is_empty()).then(|| format!("{}.{}.", BASE64.encode(r#"{"alg":"none"}"#), BASE64.encode(all)))
+}
+
+/// When a token says that it ends. Nothing of it is checked.
+pub fn expiry(token: &str) -> Option<Timestamp> {
+    time(&json(token.split('.').nth(1)?)?, "exp")
+}
+
+/// Base64url, with or without padding.
+pub fn decode(text: &str) -> Option<Vec<u8>> {
+    BASE64.decode(text.trim_end_matches('=')).ok()
+}
+
+/// A part of a token.
+#[doc(hidden)]
+pub fn json(part: &str) -> Option<Json> {
+    Json::parse(std::str::from_utf8(&decode(part)?).ok()?)
+}
+
+/// A claim that is a time.
+#[doc(hidden)]
+pub fn time(claims: &Json, name: &str) -> Option<Timestamp> {
+    let Json::Word(seconds) = claims.get(name)? else { return None };
+    Some((seconds.parse::<f64>().ok()? * 1_000.0) as Timestamp)
+}

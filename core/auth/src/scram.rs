@@ -1,0 +1,182 @@
+//! SCRAM (RFC 5802, KIP-84): its keys, and its four messages.
+
+use std::ops::RangeInclusive;
+
+use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
+use hmac::{Hmac, Mac};
+use ottla_protocol::Bytes;
+use sha2::{Digest as _, Sha256, Sha512};
+use subtle::ConstantTimeEq as _;
+
+/// The rounds of PBKDF2 that Kafka takes.
+pub const ITERATIONS: RangeInclusive<i32> = 4_096..=16_384;
+
+/// What a server needs to know of a password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ScramCredential {
+    /// The salt.
+    pub salt: Bytes,
+    /// `H(ClientKey)`.
+    pub stored_key: Bytes,
+    /// `HMAC(SaltedPassword, "Server Key")`.
+    pub server_key: Bytes,
+    /// Rounds of PBKDF2.
+    pub iterations: i32,
+}
+
+impl std::fmt::Debug for ScramCredential {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "ScramCredential {{ iterations: {}, .. }}", self.iterations)
+    }
+}
+
+/// The hash function, by its number in the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scram {
+    Sha256 = 1,
+    Sha512 = 2,
+}
+
+impl Scram {
+    /// By its number, which the caller has checked.
+    pub fn numbered(number: i8) -> Self {
+        if number == Self::Sha256 as i8 { Self::Sha256 } else { Self::Sha512 }
+    }
+
+    /// `SaltedPassword`: PBKDF2 with one block.
+    pub fn salted(self, password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
+        self.iterate(password, &[salt, &[0, 0, 0, 1]].concat(), iterations)
+    }
+
+    /// `StoredKey` and `ServerKey`.
+    pub fn keys(self, salted: &[u8]) -> (Bytes, Bytes) {
+        (self.hash(&self.hmac(salted, b"Client Key")).into(), self.hmac(salted, b"Server Key").into())
+    }
+
+    /// What a server keeps of a password.
+    pub fn credential(self, password: &[u8], salt: &[u8], iterations: i32) -> ScramCredential {
+        let (stored_key, server_key) = self.keys(&self.salted(password, salt, iterations));
+        ScramCredential { salt: Bytes::copy_from_slice(salt), stored_key, server_key, iterations }
+    }
+
+    /// Whether a credential was made of this password.
+    pub fn is_password(self, known: &ScramCredential, password: &str) -> bool {
+        let made = self.credential(password.as_bytes(), &known.salt, known.iterations);
+        made.stored_key.ct_eq(&known.stored_key).into()
+    }
+
+    /// HMAC with this hash function.
+    pub fn hmac(self, key: &[u8], text: &[u8]) -> Vec<u8> {
+        self.iterate(key, text, 1)
+    }
+
+    fn iterate(self, key: &[u8], text: &[u8], rounds: i32) -> Vec<u8> {
+        let sum = match self {
+            Self::Sha256 => Hmac::<Sha256>::new_from_slice(key).map(|mac| iterate(&mac, text, rounds)),
+            Self::Sha512 => Hmac::<Sha512>::new_from_slice(key).map(|mac| iterate(&mac, text, rounds)),
+        };
+        // HMAC takes keys of any length.
+        sum.unwrap_or_default()
+    }
+
+    fn hash(self, bytes: &[u8]) -> Vec<u8> {
+        match self {
+            Self::Sha256 => Sha256::digest(bytes).to_vec(),
+            Self::Sha512 => Sha512::digest(bytes).to_vec(),
+        }
+    }
+}
+
+fn iterate<M: Mac + Clone>(keyed: &M, text: &[u8], rounds: i32) -> Vec<u8> {
+    let mut last = keyed.clone().chain_update(text).finalize().into_bytes();
+    let mut sum = last.to_vec();
+    for _ in 1..rounds {
+        last = keyed.clone().chain_update(&last).finalize().into_bytes();
+        xor(&mut sum, &last);
+    }
+    sum
+}
+
+fn xor(into: &mut [u8], other: &[u8]) {
+    into.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
+}
+
+/// The value of `name=` in a message.
+fn attribute<'a>(message: &'a str, name: &str) -> Option<&'a str> {
+    message.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// The client's first message.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct Hello {
+    pub name: String,
+    /// The user that the client wants to act as, or nothing.
+    pub acts_as: String,
+    /// The name is the id of a delegation token.
+    pub is_token: bool,
+    nonce: String,
+    /// The message without its header.
+    bare: String,
+}
+
+impl Hello {
+    pub fn new(name: &str, is_token: bool, nonce: &str) -> Self {
+        let escaped = name.replace('=', "=3D").replace(',', "=2C");
+        let bare = format!("n={escaped},r={nonce}{}", if is_token { ",tokenauth=true" } else { "" });
+        Self { name: name.to_owned(), acts_as: String::new(), is_token, nonce: nonce.to_owned(), bare }
+    }
+
+    pub fn parse(message: &str) -> Option<Self> {
+        let unescaped = |name: &str| name.replace("=2C", ",").replace("=3D", "=");
+        let (acts_as, bare) = message.strip_prefix("n,")?.split_once(',')?;
+        Some(Self {
+            name: unescaped(attribute(bare, "n")?),
+            acts_as: unescaped(acts_as.strip_prefix("a=").unwrap_or(acts_as)),
+            is_token: attribute(bare, "tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true")),
+            nonce: attribute(bare, "r").filter(|nonce| !nonce.is_empty())?.to_owned(),
+            bare: bare.to_owned(),
+        })
+    }
+
+    pub fn message(&self) -> String {
+        format!("n,,{}", self.bare)
+    }
+
+    /// The server's first message.
+    pub fn challenge(&self, known: &ScramCredential, nonce: &str) -> String {
+        format!("r={}{nonce},s={},i={}", self.nonce, BASE64.encode(&known.salt), known.iterations)
+    }
+
+    /// The client's last message, and the answer by which the server proves itself.
+    pub fn prove(&self, scram: Scram, password: &str, challenge: &str) -> Option<(String, String)> {
+        let nonce = attribute(challenge, "r").filter(|nonce| nonce.starts_with(&self.nonce))?;
+        let salt = BASE64.decode(attribute(challenge, "s")?).ok()?;
+        let iterations = attribute(challenge, "i")?.parse().ok().filter(|it| ITERATIONS.contains(it))?;
+        let salted = scram.salted(password.as_bytes(), &salt, iterations);
+        let (stored_key, server_key) = scram.keys(&salted);
+        let signed = format!("{},{challenge},c=biws,r={nonce}", self.bare);
+        let mut proof = scram.hmac(&salted, b"Client Key");
+        xor(&mut proof, &scram.hmac(&stored_key, signed.as_bytes()));
+        let signature = BASE64.encode(scram.hmac(&server_key, signed.as_bytes()));
+        Some((format!("c=biws,r={nonce},p={}", BASE64.encode(proof)), format!("v={signature}")))
+    }
+
+    /// The server's last message, if the client's last one proves the password.
+    pub fn verify(
+        &self,
+        scram: Scram,
+        known: &ScramCredential,
+        challenge: &str,
+        last: &str,
+    ) -> Option<String> {
+        let (unproved, proof) = last.rsplit_once(",p=")?;
+        // Before 2.6.1 librdkafka repeats its own nonce in front.
+        attribute(unproved, "r")?.strip_suffix(attribute(challenge, "r")?)?;
+        let signed = format!("{},{challenge},{unproved}", self.bare);
+        let mut client_key = BASE64.decode(proof).ok()?;
+        xor(&mut client_key, &scram.hmac(&known.stored_key, signed.as_bytes()));
+        let is_proved = bool::from(scram.hash(&client_key).ct_eq(&known.stored_key));
+        is_proved.then(|| format!("v={}", BASE64.encode(scram.hmac(&known.server_key, signed.as_bytes()))))
+    }
+}
