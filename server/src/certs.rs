@@ -15,9 +15,9 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 
-use crate::cli::{refuse, say};
-use crate::providers::property_line;
-use crate::security::nonce;
+use crate::output::{refuse, say};
+use ottla_link::process::nonce;
+use ottla_link::providers::property_line;
 
 const HELP: &str = "\
 USAGE: ottla certs DIR [--host NAME]... [--client NAME]... [--days N]

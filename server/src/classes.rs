@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
-use crate::cli::refuse;
+use crate::output::refuse;
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
@@ -78,8 +78,8 @@ fn run_streams(
     files: &[String],
 ) -> Result<(), Box<dyn std::error::Error>> {
     for path in files {
-        let text = crate::text::read(path).map_err(|error| format!("{path}: {error}"))?;
-        config = config.with_properties(path, &crate::providers::expanded(path, text)?)?;
+        let text = ottla_link::text::read(path).map_err(|error| format!("{path}: {error}"))?;
+        config = config.with_properties(path, &ottla_link::providers::expanded(path, text)?)?;
     }
     Ok(KafkaStreams::run(topology, &config)?)
 }

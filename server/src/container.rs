@@ -17,11 +17,14 @@ use ottla_node::security::Keys;
 use ottla_tools::STORAGE;
 
 use self::variables::Variables;
-use crate::cli::{self, refuse};
-use crate::link::Dialer;
+use crate::output::refuse;
 use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
-use crate::security::doors;
-use crate::{joining, text, tools};
+use crate::serve;
+use crate::tools;
+use ottla_broker::node::joining;
+use ottla_broker::security::listeners;
+use ottla_link::link::Dialer;
+use ottla_link::text;
 
 /// The files of the image, which know nothing of the container: variables take their place.
 const OWN_FILES: [&str; 4] = [
@@ -122,7 +125,7 @@ fn own_file<'a>(named: Option<&'a str>, mounted: &[&'a str]) -> Result<Option<(&
 fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool) -> ExitCode {
     let file = path.to_string_lossy().into_owned();
     // Wrong arguments are refused when the server starts.
-    let overrides = cli::parse_server(rest).unwrap_or_default().overrides;
+    let overrides = serve::parse_server(rest).unwrap_or_default().overrides;
     if let (true, Some(directory), Some(id)) = (is_zookeeper, &data_of(path), variables.zookeeper_id()) {
         let my_id = Path::new(directory).join("myid");
         let written =
@@ -147,12 +150,12 @@ fn start(variables: &Variables, path: &Path, rest: &[String], is_zookeeper: bool
         std::thread::spawn(move || create(topics, &servers, &dialer));
     }
     let arguments: Vec<String> = [file].into_iter().chain(rest.iter().cloned()).collect();
-    cli::serve(&arguments, is_zookeeper, Instant::now())
+    serve::serve(&arguments, is_zookeeper, Instant::now())
 }
 
 /// A volume that is formatted keeps its cluster, unless a variable names another.
 fn format_arguments(variables: &Variables, file: &str, overrides: &[String]) -> Result<Vec<String>, String> {
-    let config = cli::configuration(Some(Path::new(file)), overrides)?.config;
+    let config = serve::configuration(Some(Path::new(file)), overrides)?.config;
     let stored = joining::stored(&config, &["cluster.id"]);
     let id = variables.cluster_id().or(stored.as_deref()).unwrap_or(CLUSTER_ID);
     let mut arguments =
@@ -192,11 +195,14 @@ fn create(mut topics: Vec<Vec<String>>, servers: &str, dialer: &Dialer) {
 
 /// Where a listener has TLS or SASL: how the other brokers reach this one.
 fn as_a_broker(file: &Path, overrides: &[String]) -> Option<(String, Dialer)> {
-    let config = cli::configuration(Some(file), overrides).ok()?.config;
+    let config = serve::configuration(Some(file), overrides).ok()?.config;
     config.listeners.iter().find(|it| it.security_protocol != SecurityProtocol::Plaintext)?;
     let own = config.advertised_listeners.iter().find(|it| it.name == config.inter_broker_listener_name)?;
     let host = if own.host.is_empty() { "localhost" } else { &own.host };
-    Some((format!("{host}:{}", own.port), doors::to_brokers(&config, &Keys::of_node(&config.settings)).ok()?))
+    Some((
+        format!("{host}:{}", own.port),
+        listeners::to_brokers(&config, &Keys::of_node(&config.settings)).ok()?,
+    ))
 }
 
 /// The `dataDir` of a file.

@@ -4,16 +4,15 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use ottla_base::rng::Rng;
+use ottla_broker::node::{self, format};
+use ottla_broker::store::lock::DirectoryLocks;
 use ottla_log::meta_properties::META_PROPERTIES;
 use ottla_node::config::BrokerConfig;
-use ottla_node::quorum::{self, FormatError, FormatOptions, Formatted};
+use ottla_node::quorum::{self, FormatError, FormatOptions};
 use ottla_tools::storage::{self, Disks, Found, Written};
 
-use crate::cli::{configuration, refuse};
-use crate::driver::Clock;
-use crate::lock::DirectoryLocks;
-use crate::store::{Durable as _, File, FileStore};
-use crate::tools::end;
+use crate::output::{end, refuse};
+use crate::serve::configuration;
 
 /// Runs `ottla format`.
 pub fn run(arguments: &[String]) -> ExitCode {
@@ -26,7 +25,7 @@ pub fn run_storage(arguments: &[String]) -> ExitCode {
 }
 
 fn with_seed(run: impl FnOnce(u64) -> ottla_tools::Exit) -> ExitCode {
-    crate::server::seed().map_or_else(|sentence| refuse(&sentence), |seed| end(run(seed)))
+    node::seed().map_or_else(|sentence| refuse(&sentence), |seed| end(run(seed)))
 }
 
 /// This machine.
@@ -56,22 +55,7 @@ impl Disks for Own {
         let directories = quorum::log_dirs(config);
         let locks = DirectoryLocks::take(directories.iter().map(String::as_str));
         let _locks = locks.map_err(FormatError::Unavailable)?;
-        let done = write(config, options, self.seed)?;
+        let done = format::write(config, options, self.seed)?;
         Ok((done.cluster_id, done.directories))
     }
-}
-
-/// Formats directories that are locked; what was written is on the disk when it returns.
-pub(crate) fn write(
-    config: &BrokerConfig,
-    options: &FormatOptions,
-    seed: u64,
-) -> Result<Formatted<File>, FormatError> {
-    let (mut store, mut rng) = (FileStore::default(), Rng::from_seed(seed));
-    let done = quorum::format(&mut store, Clock::start().now(), &mut rng, config, options)?;
-    let files = done.sync.files.iter().try_for_each(|file| store.sync_file(file));
-    let synced =
-        files.and_then(|()| done.sync.directories.iter().try_for_each(|path| store.sync_directory(path)));
-    synced.map_err(|error| FormatError::Store(config.metadata_log_dir.clone(), error))?;
-    Ok(done)
 }

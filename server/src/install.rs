@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::cli::{refuse, say};
+use crate::output::{refuse, say};
 use crate::{scripts, tools};
 
 /// What `config` holds.

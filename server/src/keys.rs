@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use ottla_node::config::{ConfigKey, Preset, Scope, Status, UpdateMode, keys};
 
-use crate::cli::{refuse, say};
+use crate::output::{refuse, say};
 
 const HELP: &str = "\
 ottla config [--scope SCOPE] [--status STATUS] [TEXT]...

@@ -9,7 +9,8 @@ use std::time::Instant;
 
 use ottla_tools::ZOOKEEPER_SHELL;
 
-use crate::cli::{self, refuse, say};
+use crate::output::{refuse, say};
+use crate::serve;
 use crate::{classes, tools};
 
 /// Starts a broker as a `server.properties` says.
@@ -67,7 +68,7 @@ fn start(name: &str, arguments: &[String]) -> ExitCode {
     }
     match rest.len() < arguments.len() {
         true => daemon(name, rest).unwrap_or_else(|reason| refuse(&reason)),
-        false => cli::serve(rest, name == ZOOKEEPER_START, started),
+        false => serve::serve(rest, name == ZOOKEEPER_START, started),
     }
 }
 
@@ -206,10 +207,10 @@ fn stop(kind: Kind, arguments: &[String]) -> ExitCode {
 
 /// What its files and overrides say.
 fn node_id(node: &Node) -> Option<String> {
-    let arguments = cli::parse_server(&node.arguments).ok()?;
+    let arguments = serve::parse_server(&node.arguments).ok()?;
     let directory = PathBuf::from(format!("/proc/{}/cwd", node.pid));
     let file = arguments.file.map(|file| directory.join(file));
-    let resolved = cli::configuration(file.as_deref(), &arguments.overrides).ok()?;
+    let resolved = serve::configuration(file.as_deref(), &arguments.overrides).ok()?;
     Some(resolved.config.node_id.to_string())
 }
 

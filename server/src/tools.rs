@@ -5,7 +5,7 @@
 mod security;
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+use std::io::{self, BufRead as _, IsTerminal as _};
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::time::Duration;
@@ -18,12 +18,16 @@ use ottla_tools::{
     Check, DUMP_LOG, DumpLent, DumpLog, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolCx, ToolEvent,
 };
 
-use crate::compressors::compressors;
-use crate::link::Dialer;
-use crate::links::Links;
-use crate::lock::DirectoryLocks;
-use crate::store::FileStore;
-use crate::{providers, text};
+use ottla_broker::store::FileStore;
+use ottla_broker::store::lock::DirectoryLocks;
+use ottla_link::compressors::compressors;
+use ottla_link::link::Dialer;
+use ottla_link::links::Links;
+use ottla_link::{providers, text};
+
+#[doc(hidden)]
+pub use crate::output::end;
+use crate::output::{exit_code, print};
 
 /// Lines that are read ahead of the records that have not been delivered.
 const LINES_AHEAD: usize = 10_000;
@@ -77,11 +81,11 @@ pub fn run(name: &str, arguments: &[String]) -> ExitCode {
 pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -> ExitCode {
     let mut environment = match environment(arguments) {
         Ok(environment) => environment,
-        Err(sentence) => return crate::cli::refuse(&sentence),
+        Err(sentence) => return crate::output::refuse(&sentence),
     };
     let dialer = match dialer.map_or_else(|| security::dialer(arguments, &environment), Ok) {
         Ok(dialer) => dialer,
-        Err(sentence) => return crate::cli::refuse(&sentence),
+        Err(sentence) => return crate::output::refuse(&sentence),
     };
     if !dialer.is_plain() {
         environment.secure_links();
@@ -91,12 +95,6 @@ pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -
         Some(Err(exit)) => end(exit),
         None => end(Exit::not_found(name)),
     }
-}
-
-/// Says why a tool did not start, or all that it has to say.
-pub fn end(Exit { stdout, stderr, code }: Exit) -> ExitCode {
-    print(&Output { stdout, stderr });
-    exit_code(code)
 }
 
 /// The tool that reads files and needs no cluster.
@@ -148,10 +146,6 @@ impl Buffered {
     fn flush(&mut self) {
         print(&std::mem::take(&mut self.0));
     }
-}
-
-fn exit_code(code: i32) -> ExitCode {
-    u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
 /// The option that names a file, or is short for one that does.
@@ -257,16 +251,6 @@ fn next(inbox: &Receiver<Event>, deadline: Option<Instant>, now: Instant) -> Too
     match inbox.recv_timeout(wait) {
         Ok(Event(event)) => event,
         Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => ToolEvent::Tick,
-    }
-}
-
-/// Prints, and ends the process if the reader has gone.
-fn print(output: &Output) {
-    let mut stdout = io::stdout().lock();
-    let written = stdout.write_all(&encoding::bytes(&output.stdout)).and_then(|()| stdout.flush());
-    let _ = io::stderr().lock().write_all(&encoding::bytes(&output.stderr));
-    if written.is_err() {
-        std::process::exit(0);
     }
 }
 

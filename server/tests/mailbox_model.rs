@@ -6,7 +6,7 @@ mod sync {
     pub(crate) use loom::sync::{Mutex, MutexGuard};
 }
 
-#[path = "../src/mailbox.rs"]
+#[path = "../broker/src/driver/mailbox.rs"]
 #[allow(dead_code, unreachable_pub)]
 mod mailbox;
 

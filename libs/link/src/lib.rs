@@ -3,11 +3,14 @@
 //! Nodes, tools and stream applications all open theirs here. [`links::Links`] carries out the
 //! effects of a client without IO.
 
+#[cfg(feature = "zstd")]
+pub mod compressors;
 pub mod credentials;
 pub mod identity_provider;
 pub mod link;
 pub mod links;
 pub mod process;
+pub mod providers;
 pub mod text;
 pub mod tls;
 pub mod transport;

@@ -11,9 +11,9 @@ use ottla_log::record::Compressors;
 use tokio::sync::Notify;
 
 use super::{Config, Error};
-use crate::compressors::compressors;
-use crate::link::Dialer;
-use crate::links::Links;
+use ottla_link::compressors::compressors;
+use ottla_link::link::Dialer;
+use ottla_link::links::Links;
 
 /// The thread ends within this time after its client was dropped.
 const SLEEP_MAX: Duration = Duration::from_secs(1);

@@ -84,7 +84,7 @@ fn named_stores(all: &Map, settings: &mut Map, warnings: &mut Vec<String>) {
             |end| all.get(&variable(end)).map(|file| Path::new(SECRETS).join(file).display().to_string());
         settings.extend(path("FILENAME").map(|path| (format!("ssl.{part}.location"), path)));
         let Some(path) = path("CREDENTIALS") else { continue };
-        match crate::text::read(&path) {
+        match ottla_link::text::read(&path) {
             Ok(password) => _ = settings.insert(format!("ssl.{part}.password"), password.trim().to_owned()),
             Err(error) => warnings.push(format!("WARN {}: {path}: {error}", variable("CREDENTIALS"))),
         }
@@ -97,8 +97,8 @@ fn bitnami_stores(all: &Map, folder: &Path, settings: &mut Map) {
     let path =
         |file: &str| Some(folder.join(file)).filter(|it| it.exists()).map(|it| it.display().to_string());
     set("keystore.location", path("kafka.keystore.jks"));
-    set("keystore.key", crate::text::read(folder.join("kafka.keystore.key")).ok());
-    set("keystore.certificate.chain", crate::text::read(folder.join("kafka.keystore.pem")).ok());
+    set("keystore.key", ottla_link::text::read(folder.join("kafka.keystore.key")).ok());
+    set("keystore.certificate.chain", ottla_link::text::read(folder.join("kafka.keystore.pem")).ok());
     set("truststore.location", path("kafka.truststore.jks").or_else(|| path("kafka.truststore.pem")));
     for key in ["key.password", "keystore.password", "truststore.password"] {
         set(key, all.get("KAFKA_CERTIFICATE_PASSWORD").cloned());

@@ -7,7 +7,7 @@ use ottla_node::broker::authorizer;
 use ottla_node::config::{Scope, key, parse_properties};
 
 use super::{security, volumes};
-use crate::providers::property_line;
+use ottla_link::providers::property_line;
 
 /// Names behind `KAFKA_` that are of a Java machine, of an image, or of what Docker and Kubernetes
 /// tell of neighbours.

@@ -4,7 +4,7 @@ use ottla_node::security::Keys;
 use ottla_tools::Environment;
 
 use super::{CLIENT_OPTIONS, file_option};
-use crate::link::Dialer;
+use ottla_link::link::Dialer;
 
 /// Options that are followed by a client's `key=value`, one or several.
 const PAIR_OPTIONS: [&str; 4] =

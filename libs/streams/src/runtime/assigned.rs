@@ -11,7 +11,7 @@ use super::admin::{Admin, Ask};
 use super::member::Progress;
 use super::offsets::{self, Marks};
 use super::restorer::{EARLIEST, LATEST, Restorer};
-use super::{Event, Role, StreamThread, Trouble};
+use super::{Event, Role, StreamThread, ThreadError};
 use crate::state::{Forks, Memory, Storage, Store};
 use crate::task::Task;
 use crate::topology::Plan;
@@ -154,14 +154,14 @@ impl StreamThread {
             .insert(id, Assigned { task, phase, metadata_epoch: self.admin.refresh(), idle_since: None });
     }
 
-    pub(super) fn prepare_tasks(&mut self) -> Result<(), Trouble> {
+    pub(super) fn prepare_tasks(&mut self) -> Result<(), ThreadError> {
         let epoch = self.admin.session.metadata_epoch();
         let may_start = self.globals.are_loaded && self.commit.is_idle() && self.writer.has_room();
         for (id, it) in self.tasks.iter_mut().filter(|(_, it)| it.metadata_epoch < epoch) {
             if it.is_running() {
                 it.metadata_epoch = epoch;
                 if inputs(&it.task, &self.admin)?.len() > it.task.inputs.queues.len() {
-                    return Err(Trouble::Setback(format!("task {id} has a new partition")));
+                    return Err(ThreadError::Recoverable(format!("task {id} has a new partition")));
                 }
             } else if it.prepare(&mut self.restorer, &mut self.admin, &mut self.events)? && may_start {
                 it.stop_restoring(&mut self.restorer);

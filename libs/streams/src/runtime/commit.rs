@@ -14,7 +14,7 @@ use ottla_protocol::messages::offset_commit_request::{
 
 use super::admin::{Admin, Ask};
 use super::member::Member;
-use super::{StreamThread, Trouble, offsets};
+use super::{StreamThread, ThreadError, offsets};
 use crate::Result;
 use crate::state::Store;
 use crate::task::{Queue, Task};
@@ -53,7 +53,7 @@ impl StreamThread {
             || self.running().any(|task| has_written(task) || task.inputs.queues.iter().any(has_moved))
     }
 
-    pub(super) fn maybe_commit(&mut self) -> Result<(), Trouble> {
+    pub(super) fn maybe_commit(&mut self) -> Result<(), ThreadError> {
         let pending: usize =
             self.running().flat_map(|task| task.stores.values()).map(Store::pending_bytes).sum();
         let is_urgent =
@@ -66,7 +66,7 @@ impl StreamThread {
         Ok(())
     }
 
-    pub(super) fn advance_commit(&mut self) -> Result<(), Trouble> {
+    pub(super) fn advance_commit(&mut self) -> Result<(), ThreadError> {
         if matches!(self.commit, Commit::Flushing) && self.writer.flush() {
             self.note_changelog_ends();
             self.commit = match self.plan.settings.is_exactly_once {
@@ -171,7 +171,7 @@ fn commit_offsets(
     member: &Member,
     admin: &mut Admin,
     ask: &mut Ask,
-) -> Result<bool, Trouble> {
+) -> Result<bool, ThreadError> {
     let partitions = all.offsets.iter().zip(&all.metadata).zip(&all.leader_epochs).map(
         |(((at, offset), metadata), epoch)| {
             let partition = OffsetCommitRequestPartition {
@@ -201,7 +201,7 @@ fn commit_offsets(
         | ErrorCode::UnknownMemberId
         | ErrorCode::GroupIdNotFound
         | ErrorCode::UnknownTopicOrPartition) => {
-            Err(Trouble::Setback(format!("the commit was refused with {}", error.name())))
+            Err(ThreadError::Recoverable(format!("the commit was refused with {}", error.name())))
         }
         error => Ok(admin.is_accepted(error)?),
     }

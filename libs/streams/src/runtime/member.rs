@@ -13,7 +13,7 @@ use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::admin::{Admin, Ask};
 use super::events::Obstacle;
-use super::{Event, Role, Trouble};
+use super::{Event, Role, ThreadError};
 use crate::topology::Plan;
 use crate::{ErrorKind, Result, TaskId};
 
@@ -112,7 +112,7 @@ impl Member {
         mut held: Tasks,
         progress: impl FnOnce() -> Vec<Progress>,
         events: &mut Vec<Event>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ThreadError> {
         if plan.subtopologies.is_empty() || self.has_left() {
             // Global tables alone need no group.
             self.course =
@@ -157,7 +157,7 @@ impl Member {
                 (self.reports_offsets, self.warm_ups) = (false, BTreeSet::new());
             }
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
-                return Err(Trouble::Setback(sentence));
+                return Err(ThreadError::Recoverable(sentence));
             }
             error if error.is_retriable() => self.ask.was_lost |= !admin.is_accepted(error)?,
             error => return Err(ErrorKind::Cluster.because(sentence).at(error.name()).into()),

@@ -76,9 +76,9 @@ pub struct StreamThread {
     events: Vec<Event>,
 }
 
-enum Trouble {
+enum ThreadError {
     /// The work since the last commit is lost, and is done again.
-    Setback(String),
+    Recoverable(String),
     Fatal(Error),
 }
 
@@ -149,8 +149,8 @@ impl StreamThread {
         (self.now, self.has_work) = (now, false);
         match self.work(compressors) {
             Ok(()) => {}
-            Err(Trouble::Fatal(error)) => self.fail(error),
-            Err(Trouble::Setback(reason)) => {
+            Err(ThreadError::Fatal(error)) => self.fail(error),
+            Err(ThreadError::Recoverable(reason)) => {
                 self.events.push(Event::RolledBack(reason));
                 self.roll_back();
             }
@@ -158,7 +158,7 @@ impl StreamThread {
         self.update_state();
     }
 
-    fn work(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
+    fn work(&mut self, compressors: &Compressors) -> Result<(), ThreadError> {
         self.admin.tick(self.now.monotonic, &mut self.events);
         self.write(compressors)?;
         self.advance_commit()?;
@@ -177,12 +177,12 @@ impl StreamThread {
         self.write(compressors)
     }
 
-    fn write(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
+    fn write(&mut self, compressors: &Compressors) -> Result<(), ThreadError> {
         match self.may_be_zombie() {
             false => self.writer.tick(self.now, compressors, &mut self.events),
             // A member that is to join again sends no heartbeat until its tasks have stopped.
             true if self.member.is_joining() => {
-                Err(Trouble::Setback("the commit before a new join has taken too long".to_owned()))
+                Err(ThreadError::Recoverable("the commit before a new join has taken too long".to_owned()))
             }
             true => Ok(()),
         }
@@ -299,7 +299,7 @@ impl StreamThread {
     }
 }
 
-impl From<Error> for Trouble {
+impl From<Error> for ThreadError {
     fn from(error: Error) -> Self {
         Self::Fatal(error)
     }

@@ -6,7 +6,7 @@ use ottla_log::record::Compressors;
 
 use super::assigned::{Assigned, reset_offset};
 use super::restorer::{by_partition, out_of_range};
-use super::{Event, StreamThread, Trouble};
+use super::{Event, StreamThread, ThreadError};
 use crate::state::Store;
 use crate::task::{Output, Task};
 use crate::{PunctuationType, Result};
@@ -39,7 +39,7 @@ impl Pace {
 }
 
 impl StreamThread {
-    pub(super) fn process(&mut self, compressors: &Compressors) -> Result<(), Trouble> {
+    pub(super) fn process(&mut self, compressors: &Compressors) -> Result<(), ThreadError> {
         if !self.commit.is_idle() || self.is_revoking() || !self.writer.has_room() || self.may_be_zombie() {
             return Ok(());
         }
@@ -70,7 +70,7 @@ impl StreamThread {
         self.tasks.values().filter(|it| it.is_running()).map(|it| &it.task)
     }
 
-    pub(super) fn take_output(&mut self, flushes: bool) -> Result<(), Trouble> {
+    pub(super) fn take_output(&mut self, flushes: bool) -> Result<(), ThreadError> {
         for Assigned { task, .. } in self.tasks.values_mut().filter(|it| it.is_running()) {
             // A record takes less memory in a batch, and a flush gives many.
             let mut send = |output: &mut Output| {

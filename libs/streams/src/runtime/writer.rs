@@ -10,7 +10,7 @@ use ottla_client::{DeliveryError, Producer, Topics};
 use ottla_log::record::Compressors;
 use ottla_protocol::{ErrorCode, Str};
 
-use super::{Event, Trouble, refused};
+use super::{Event, ThreadError, refused};
 use crate::ErrorKind;
 use crate::task::{Output, Route, dead_letter};
 use crate::topology::Plan;
@@ -110,7 +110,7 @@ impl Writer {
         self.producer.commit_transaction();
     }
 
-    pub fn has_committed(&self) -> Result<bool, Trouble> {
+    pub fn has_committed(&self) -> Result<bool, ThreadError> {
         match self.producer.transaction_status() {
             Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(cause)))) => Err(trouble(
                 "the transaction",
@@ -125,7 +125,7 @@ impl Writer {
         now: Now,
         compressors: &Compressors,
         events: &mut Vec<Event>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ThreadError> {
         if self.is_ready() {
             self.is_aborting = false;
         }
@@ -155,7 +155,7 @@ impl Writer {
     }
 
     /// Gives the producer as many records as it can take now.
-    pub fn hand_over(&mut self, now: Now) -> Result<(), Trouble> {
+    pub fn hand_over(&mut self, now: Now) -> Result<(), ThreadError> {
         if self.outbox.is_empty() || !self.is_ready() {
             return Ok(());
         }
@@ -177,7 +177,7 @@ impl Writer {
     }
 
     /// The count of a topic's partitions; `None` while it is asked for.
-    fn partitions(&mut self, now: Instant, topic: &Str) -> Result<Option<u32>, Trouble> {
+    fn partitions(&mut self, now: Instant, topic: &Str) -> Result<Option<u32>, ThreadError> {
         let session = self.producer.session();
         if let count @ 1.. = session.cluster().partition_count(topic) {
             self.blocked_since = None;
@@ -204,12 +204,12 @@ impl Writer {
         topic: &Str,
         error: &DeliveryError,
         events: &mut Vec<Event>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ThreadError> {
         let Plan { settings, changelogs, .. } = &*self.plan;
         let is_needed = settings.is_exactly_once
             || changelogs.iter().flatten().chain(&settings.dead_letter_topic).any(|it| it == topic);
         match trouble(topic, error) {
-            Trouble::Fatal(error) if !is_needed && settings.skipped.contains(&error.kind()) => {
+            ThreadError::Fatal(error) if !is_needed && settings.skipped.contains(&error.kind()) => {
                 let mut letter = Output::default();
                 dead_letter(settings, &error, None, None, &mut letter);
                 self.send(letter);
@@ -222,7 +222,7 @@ impl Writer {
 }
 
 /// A failure is fatal if the same records would meet it again.
-fn trouble(subject: &str, error: &DeliveryError) -> Trouble {
+fn trouble(subject: &str, error: &DeliveryError) -> ThreadError {
     use ErrorCode as E;
     match *error {
         DeliveryError::TooLarge { bytes, max } => ErrorKind::Production
@@ -244,9 +244,9 @@ fn trouble(subject: &str, error: &DeliveryError) -> Trouble {
             | E::OffsetMetadataTooLarge
             | E::UnsupportedVersion),
         ) => refused(subject, code).into(),
-        DeliveryError::Refused(code) => Trouble::Setback(format!("{subject}: {}", code.name())),
+        DeliveryError::Refused(code) => ThreadError::Recoverable(format!("{subject}: {}", code.name())),
         DeliveryError::TimedOut | DeliveryError::Network(_) => {
-            Trouble::Setback(format!("{subject} is missing, or has not taken a record in time"))
+            ThreadError::Recoverable(format!("{subject} is missing, or has not taken a record in time"))
         }
     }
 }

@@ -1,0 +1,126 @@
+//! Connections that the machines of this node hold to other nodes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use bytes::Bytes;
+use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_node::broker::{Message, router};
+use ottla_node::config::SecurityProtocol::{SaslSsl, Ssl};
+use ottla_node::controller::ControllerEvent;
+use ottla_node::machine::LinkOwner;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use super::Driver;
+use crate::logging;
+use crate::store::Durable;
+use ottla_link::link::{Dialer, connect, refusal};
+
+type Key = (LinkOwner, LinkId);
+
+/// The send queue of each link. Unbounded, because machines limit their own frames in flight.
+#[derive(Debug)]
+pub(super) struct Links {
+    runtime: Handle,
+    open: Arc<Mutex<BTreeMap<Key, UnboundedSender<Bytes>>>>,
+}
+
+impl Links {
+    /// None yet.
+    pub fn new(runtime: Handle) -> Self {
+        Self { runtime, open: Arc::default() }
+    }
+
+    /// Does what a machine asks for.
+    pub fn perform<S: Durable>(&self, owner: LinkOwner, effect: LinkEffect, driver: &Weak<Driver<S>>) {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        match effect {
+            LinkEffect::Open { link, target } => {
+                let (frames, to_send) = unbounded_channel();
+                open.insert((owner, link), frames);
+                let (driver, all) = (driver.clone(), Arc::clone(&self.open));
+                self.runtime.spawn(async move {
+                    let Some((dialer, is_look)) = driver.upgrade().map(|it| it.dialer(owner, &target)) else {
+                        return;
+                    };
+                    let ended = speak((owner, link), (&target, dialer), to_send, &driver).await;
+                    if let Some(refusal) = ended.as_ref().err().filter(|_| !is_look).and_then(refusal) {
+                        logging::warn_once(&format!("no link to {}:{}: {refusal}", target.host, target.port));
+                    }
+                    all.lock().unwrap_or_else(PoisonError::into_inner).remove(&(owner, link));
+                    let reason =
+                        ended.err().map_or_else(|| "closed by the other side".to_owned(), |e| e.to_string());
+                    tell(&driver, owner, LinkEvent::Closed(link, reason));
+                });
+            }
+            LinkEffect::Send { link, frame } => {
+                if let Some(frames) = open.get(&(owner, link)) {
+                    let _ = frames.send(frame);
+                }
+            }
+            LinkEffect::Close { link } => _ = open.remove(&(owner, link)),
+        }
+    }
+}
+
+fn tell<S: Durable>(driver: &Weak<Driver<S>>, owner: LinkOwner, event: LinkEvent) {
+    if let Some(driver) = driver.upgrade() {
+        driver.tell(router::linked(owner, event));
+    }
+}
+
+/// Sends and receives until either side has enough.
+async fn speak<S: Durable>(
+    (owner, link): Key,
+    (target, dialer): (&Target, Dialer),
+    mut frames: UnboundedReceiver<Bytes>,
+    driver: &Weak<Driver<S>>,
+) -> io::Result<()> {
+    let connected = connect(target).await;
+    if connected.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+        && owner == LinkOwner::Controller
+        && let Some(driver) = driver.upgrade()
+    {
+        driver.tell(Message::Controller(ControllerEvent::LinkRefused(link)));
+    }
+    let stream = connected?;
+    // Told before the handshake, so that a node which hangs in it counts as silent. Frames wait.
+    tell(driver, owner, LinkEvent::Opened(link));
+    let (mut sender, mut receiver) = dialer.secure(stream, target).await?;
+    let read = async {
+        while let Some(frame) = receiver.next().await? {
+            tell(driver, owner, LinkEvent::Received(link, frame));
+        }
+        Ok(())
+    };
+    let write = async {
+        while let Some(frame) = frames.recv().await {
+            sender.send(frame).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = read => ended,
+        ended = write => ended,
+    }
+}
+
+impl<S: Durable> Driver<S> {
+    /// How a link is secured, and whether it is a controller's look at a broker. A look only asks
+    /// whether a process reacts: it needs no login, and a failed handshake is no fault.
+    fn dialer(&self, owner: LinkOwner, target: &Target) -> (Dialer, bool) {
+        let (settings, published) = (self.security.settings(), self.published());
+        let mut endpoints = published.image.brokers().flat_map(|broker| &broker.endpoints);
+        match (owner, endpoints.find(|it| it.host == target.host && it.port == target.port)) {
+            (LinkOwner::Shard(_), _) => (settings.to_brokers.clone(), false),
+            (LinkOwner::Controller, Some(endpoint)) => {
+                let has_tls = [Ssl.id(), SaslSsl.id()].contains(&endpoint.security_protocol);
+                let tls = settings.to_brokers.tls.as_ref().or(settings.to_controllers.tls.as_ref());
+                (Dialer { tls: tls.filter(|_| has_tls).cloned(), login: None }, true)
+            }
+            _ => (settings.to_controllers.clone(), false),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! The node as its listeners see it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use ottla_client::network::Target;
+use ottla_node::broker::quotas::ConnectionLimits;
+use ottla_node::broker::{Connection, ConnectionEvent, Peer as ConnectionPeer, cluster_view, router};
+use tokio::sync::Notify;
+
+use super::Driver;
+use super::connections::Client;
+use super::ready::Ready;
+use super::slot::Slot;
+use crate::driver::outbox::Outbox;
+use crate::driver::service::{Peer, Proof, Service, Session};
+use crate::security::{Security, nonce};
+use crate::store::Durable;
+
+struct ClientSession<S: Durable> {
+    driver: Arc<Driver<S>>,
+    client: Arc<Client<S>>,
+}
+
+impl<S: Durable> Service for Driver<S> {
+    fn connected(self: Arc<Self>, peer: Peer, outbox: Arc<dyn Outbox>) -> Box<dyn Session> {
+        self.connected_with(peer, Proof::None, outbox)
+    }
+
+    fn security(&self) -> Option<&Arc<Security>> {
+        Some(&self.security)
+    }
+
+    fn connected_with(
+        self: Arc<Self>,
+        peer: Peer,
+        proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
+        if *peer.listener == *crate::security::listeners::ZOOKEEPER {
+            return self.welcome(&peer, proof, outbox);
+        }
+        self.admit(peer, proof, outbox)
+    }
+
+    fn connection_limits(&self, listener: &str, host: IpAddr) -> ConnectionLimits {
+        ConnectionLimits::new(&self.config, &self.published().image, listener, host)
+    }
+
+    fn address(&self, node: i32, listener: &str) -> Option<Target> {
+        cluster_view::plain_endpoint(&self.published().image, node, listener)
+    }
+}
+
+impl<S: Durable> Driver<S> {
+    /// A client that speaks Kafka's protocol.
+    pub(super) fn admit(
+        self: Arc<Self>,
+        peer: Peer,
+        proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
+        let protocol = self.config.security_protocol(&peer.listener);
+        if protocol.has_tls() && proof == Proof::None {
+            return turn_away(&*outbox, "the clients of this listener come by its TLS");
+        }
+        let realm = protocol
+            .has_sasl()
+            .then(|| self.security.settings().of(&peer.listener).realm.clone().zip(nonce().ok()))
+            .flatten();
+        let mut is_logged_in = false;
+        let shards = u16::try_from(self.shards.len()).unwrap_or(u16::MAX);
+        let client = self.connections.add(outbox, |id, published, seed| {
+            let peer = ConnectionPeer {
+                id,
+                listener: (*peer.listener).into(),
+                host: format!("/{}", peer.host).into(),
+            };
+            let machine = Connection::new(peer, Arc::clone(&self.config), published, shards, seed);
+            let machine = match (proof, realm) {
+                (Proof::Visitor(user), _) => machine.of_user(user),
+                (Proof::Tls(Some(user)), _) if !protocol.has_sasl() => machine.of_user(user),
+                (_, Some((realm, nonce))) => machine.in_realm(realm, nonce),
+                (_, None) => machine,
+            };
+            is_logged_in = machine.is_logged_in();
+            Slot::new(machine, &self.store)
+        });
+        client.is_logged_in.store(is_logged_in, Ordering::Release);
+        tracing::debug!(target: "kafka.network", connection = client.id.0, host = %peer.host, listener = %peer.listener, "connected");
+        Box::new(ClientSession { driver: self, client })
+    }
+}
+
+impl<S: Durable> Session for ClientSession<S> {
+    fn received(&self, frame: Bytes) {
+        if self.client.slot.mailbox.post(ConnectionEvent::Received(frame)) {
+            let mut ready = Ready::default();
+            ready.client(Arc::clone(&self.client));
+            self.driver.run(ready);
+        }
+    }
+
+    fn wants_more(&self) -> bool {
+        self.client.wants_more()
+    }
+
+    fn resumed(&self) -> &Notify {
+        &self.client.resumed
+    }
+
+    fn is_logged_in(&self) -> bool {
+        self.client.is_logged_in.load(Ordering::Acquire)
+    }
+
+    fn may_part(&self) -> bool {
+        self.client.slot.mailbox.at_rest(|seat| seat.machine.may_part()) == Some(true)
+    }
+}
+
+impl<S: Durable> Drop for ClientSession<S> {
+    fn drop(&mut self) {
+        let id = self.client.id;
+        self.driver.connections.remove(id);
+        self.driver.meters.clients().forget(id.0);
+        let mut ready = Ready::default();
+        for message in router::closed(self.driver.shards.len(), id) {
+            self.driver.post(message, &mut ready);
+        }
+        self.driver.run(ready);
+    }
+}
+
+/// Closes a connection, and gives a session that takes nothing of it.
+pub(super) fn turn_away(outbox: &dyn Outbox, reason: &str) -> Box<dyn Session> {
+    outbox.close(&format!("Failed authentication: {reason}"));
+    Box::new(TurnedAway(Notify::new()))
+}
+
+struct TurnedAway(Notify);
+
+impl Session for TurnedAway {
+    fn received(&self, _frame: Bytes) {}
+
+    fn wants_more(&self) -> bool {
+        false
+    }
+
+    fn resumed(&self) -> &Notify {
+        &self.0
+    }
+
+    fn may_part(&self) -> bool {
+        true
+    }
+}

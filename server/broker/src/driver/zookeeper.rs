@@ -1,0 +1,241 @@
+//! Clients of ZooKeeper's port: routes their answers, and tells Kafka clients apart.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use bytes::Bytes;
+use ottla_base::ids::ConnectionId;
+use ottla_node::broker::Message;
+use ottla_node::machine::Frame;
+use ottla_node::zookeeper::ZooKeeperEvent;
+use tokio::sync::Notify;
+
+use super::Driver;
+use super::session::turn_away;
+use super::zookeeper_login::ZooKeeperLogin;
+use crate::driver::dispatcher::Dispatcher;
+use crate::driver::outbox::Outbox;
+use crate::driver::service::{Peer, Proof, Session};
+use crate::store::{Durable, Slice};
+
+/// Requests of one client that are not answered; then nothing more is read from it.
+const IN_HAND_MAX: usize = 1_000;
+
+/// A client of ZooKeeper.
+#[derive(Debug)]
+struct Guest {
+    id: ConnectionId,
+    outbox: Arc<dyn Outbox>,
+    in_hand: AtomicUsize,
+    /// Its transport has stopped reading and waits to be told.
+    is_paused: AtomicBool,
+    resumed: Arc<Notify>,
+}
+
+impl Guest {
+    /// Whether its transport may read on; if not, it will be told.
+    fn wants_more(&self) -> bool {
+        let wants_more = || self.in_hand.load(Ordering::SeqCst) < IN_HAND_MAX;
+        if wants_more() {
+            return true;
+        }
+        self.is_paused.store(true, Ordering::SeqCst);
+        // The answer that would have told it may have left just before.
+        wants_more()
+    }
+}
+
+/// All of them.
+#[derive(Debug, Default)]
+pub(super) struct Guests {
+    here: Mutex<HashMap<ConnectionId, Arc<Guest>>>,
+    /// Clients with new output or a finished request since the last flush.
+    touched: Mutex<Vec<Arc<Guest>>>,
+}
+
+impl Guests {
+    fn with(&self, id: ConnectionId, act: impl FnOnce(&Guest)) {
+        let Some(guest) = lock(&self.here).get(&id).cloned() else { return };
+        act(&guest);
+        let mut touched = lock(&self.touched);
+        if touched.last().is_none_or(|last| last.id != id) {
+            touched.push(guest);
+        }
+    }
+
+    pub(super) fn send(&self, to: ConnectionId, frame: Frame<Slice>) {
+        self.with(to, |guest| guest.outbox.push(frame));
+    }
+
+    pub(super) fn close(&self, id: ConnectionId, reason: &str) {
+        self.with(id, |guest| guest.outbox.close(reason));
+    }
+
+    /// A request is over.
+    pub(super) fn served(&self, id: ConnectionId) {
+        self.with(id, |guest| _ = guest.in_hand.fetch_sub(1, Ordering::SeqCst));
+    }
+
+    /// Sends what was pushed, and has those read on who were waited for. Called when no machine is
+    /// held.
+    pub(super) fn flush(&self, dispatcher: &Dispatcher) {
+        for guest in std::mem::take(&mut *lock(&self.touched)) {
+            guest.outbox.flush();
+            if guest.in_hand.load(Ordering::SeqCst) < IN_HAND_MAX
+                && guest.is_paused.swap(false, Ordering::SeqCst)
+            {
+                dispatcher.wake(Arc::clone(&guest.resumed));
+            }
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A connection to ZooKeeper's port. Its first frame says what it speaks.
+struct AnySession<S: Durable> {
+    driver: Arc<Driver<S>>,
+    host: IpAddr,
+    outbox: Arc<dyn Outbox>,
+    proof: Proof,
+    /// It may use the znodes without a password.
+    is_trusted: bool,
+    speaks: OnceLock<Box<dyn Session>>,
+    silent: Notify,
+}
+
+/// The session of a client of ZooKeeper.
+struct GuestSession<S: Durable> {
+    driver: Arc<Driver<S>>,
+    guest: Arc<Guest>,
+}
+
+impl<S: Durable> Driver<S> {
+    /// A client came by ZooKeeper's port.
+    pub(super) fn welcome(
+        self: Arc<Self>,
+        peer: &Peer,
+        proof: Proof,
+        outbox: Arc<dyn Outbox>,
+    ) -> Box<dyn Session> {
+        let (host, silent) = (peer.host, Notify::new());
+        let pass = match &proof {
+            Proof::Visitor(user) => Some(self.security.pass(host, user.clone())),
+            Proof::Tls(user) => self.security.wave_in(host, user.as_ref()),
+            Proof::None => self.security.wave_in(host, None),
+        };
+        let is_trusted = pass.is_some_and(|pass| pass.is_unlimited());
+        Box::new(AnySession {
+            driver: self,
+            host,
+            outbox,
+            proof,
+            is_trusted,
+            speaks: OnceLock::new(),
+            silent,
+        })
+    }
+}
+
+impl<S: Durable> AnySession<S> {
+    /// A ConnectRequest begins with the protocol's version, 0; Kafka's requests with an API key,
+    /// which is not that of Produce at first.
+    fn meet(&self, frame: &Bytes) -> Box<dyn Session> {
+        if frame.len() == 4 || frame.starts_with(&[0; 4]) { self.of_zookeeper() } else { self.of_kafka() }
+    }
+
+    fn of_zookeeper(&self) -> Box<dyn Session> {
+        let guest = Arc::new(Guest {
+            id: self.driver.connections.number(),
+            outbox: Arc::clone(&self.outbox),
+            in_hand: AtomicUsize::new(0),
+            is_paused: AtomicBool::new(false),
+            resumed: Arc::default(),
+        });
+        lock(&self.driver.guests.here).insert(guest.id, Arc::clone(&guest));
+        let host = self.host.to_string();
+        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Connected { connection: guest.id, host }));
+        let session = Box::new(GuestSession { driver: Arc::clone(&self.driver), guest });
+        if self.is_trusted {
+            return session;
+        }
+        Box::new(Arc::new(ZooKeeperLogin {
+            session,
+            outbox: Arc::clone(&self.outbox),
+            security: Arc::clone(&self.driver.security),
+            host: self.host,
+            has_certificate: matches!(self.proof, Proof::Tls(Some(_))),
+            stage: Mutex::default(),
+        }))
+    }
+
+    /// The client was told that a broker is here.
+    fn of_kafka(&self) -> Box<dyn Session> {
+        let place = self.driver.config.zookeepers_place();
+        // A handshake of this port proves nothing for another listener.
+        if matches!(self.proof, Proof::Tls(_)) && !place.is_some_and(|it| it.security_protocol.has_tls()) {
+            return turn_away(
+                &*self.outbox,
+                "brokers can use secureClientPort only where there is no clientPort",
+            );
+        }
+        let listener = place.map_or_else(|| self.driver.security.visitors_listener(), |it| it.name.clone());
+        if listener.is_empty() && self.proof == Proof::None && !self.is_trusted {
+            return turn_away(&*self.outbox, "a controller is spoken to at its own listener");
+        }
+        let peer = Peer { listener: listener.into(), host: self.host };
+        Arc::clone(&self.driver).admit(peer, self.proof.clone(), Arc::clone(&self.outbox))
+    }
+}
+
+impl<S: Durable> Session for AnySession<S> {
+    fn received(&self, frame: Bytes) {
+        self.speaks.get_or_init(|| self.meet(&frame)).received(frame);
+    }
+
+    fn wants_more(&self) -> bool {
+        self.speaks.get().is_none_or(|session| session.wants_more())
+    }
+
+    fn resumed(&self) -> &Notify {
+        self.speaks.get().map_or(&self.silent, |session| session.resumed())
+    }
+
+    fn may_part(&self) -> bool {
+        self.speaks.get().is_none_or(|session| session.may_part())
+    }
+
+    fn is_logged_in(&self) -> bool {
+        self.speaks.get().map_or(self.is_trusted, |session| session.is_logged_in())
+    }
+}
+
+impl<S: Durable> Session for GuestSession<S> {
+    fn received(&self, frame: Bytes) {
+        self.guest.in_hand.fetch_add(1, Ordering::SeqCst);
+        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Received { connection: self.guest.id, frame }));
+    }
+
+    fn wants_more(&self) -> bool {
+        self.guest.wants_more()
+    }
+
+    fn resumed(&self) -> &Notify {
+        &self.guest.resumed
+    }
+
+    fn may_part(&self) -> bool {
+        true
+    }
+}
+
+impl<S: Durable> Drop for GuestSession<S> {
+    fn drop(&mut self) {
+        lock(&self.driver.guests.here).remove(&self.guest.id);
+        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Closed(self.guest.id)));
+    }
+}

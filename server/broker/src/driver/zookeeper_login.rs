@@ -1,0 +1,114 @@
+//! The login at ZooKeeper's port of a secured node.
+//!
+//! Znodes show every topic and credential, and writing them changes the cluster. So a client has
+//! to be a user that no ACL binds: by its certificate, or by `addauth digest name:password`.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::{Buf as _, Bytes};
+use ottla_node::machine::{Chunk, Frame};
+use tokio::sync::Notify;
+
+use crate::driver::outbox::Outbox;
+use crate::driver::service::Session;
+use crate::security::Security;
+use crate::security::visitors::Claim;
+
+const PING: i32 = 11;
+const CLOSE_SESSION: i32 = -11;
+const AUTH: i32 = 100;
+const NO_AUTH: i32 = -102;
+const AUTH_FAILED: i32 = -115;
+/// The four letter words that name no znode and no client.
+const HARMLESS_WORDS: [&[u8]; 4] = [b"ruok", b"srvr", b"isro", b"mntr"];
+
+/// Stands before the session of a ZooKeeper's client until that has logged in.
+pub(super) struct ZooKeeperLogin {
+    pub session: Box<dyn Session>,
+    pub outbox: Arc<dyn Outbox>,
+    pub security: Arc<Security>,
+    pub host: IpAddr,
+    pub has_certificate: bool,
+    pub stage: Mutex<Stage>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    #[default]
+    New,
+    Connected,
+    /// Nothing is read: a password is being checked, or the client was refused.
+    Held,
+    LoggedIn,
+}
+
+impl ZooKeeperLogin {
+    fn stage(&self) -> MutexGuard<'_, Stage> {
+        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn log_in(self: Arc<Self>, frame: Bytes) {
+        let claim = Claim::Password(digest(&frame).unwrap_or_default());
+        let pass = self.security.log_in(self.host, self.has_certificate, claim).await;
+        if !pass.is_some_and(|pass| pass.is_unlimited()) {
+            return self.refuse(&frame, AUTH_FAILED);
+        }
+        self.session.received(frame);
+        *self.stage() = Stage::LoggedIn;
+        self.session.resumed().notify_one();
+    }
+
+    fn refuse(&self, frame: &[u8], error: i32) {
+        *self.stage() = Stage::Held;
+        if let Some((xid, [_, ..])) = frame.split_first_chunk::<4>() {
+            let reply = [&16_i32.to_be_bytes()[..], xid, &[0; 8], &error.to_be_bytes()].concat();
+            self.outbox.push(Frame { len: reply.len(), chunks: vec![Chunk::Bytes(reply.into())] });
+        }
+        self.outbox.close("Failed authentication: ZooKeeper's port takes super users, by addauth digest");
+    }
+}
+
+/// `name:password` of an auth request.
+fn digest(frame: &[u8]) -> Option<String> {
+    let mut rest = frame.get(12..)?.strip_prefix(b"\0\0\0\x06digest")?;
+    let length = usize::try_from(rest.try_get_i32().ok()?).ok()?;
+    String::from_utf8(rest.get(..length)?.to_vec()).ok()
+}
+
+impl Session for Arc<ZooKeeperLogin> {
+    fn received(&self, frame: Bytes) {
+        let operation = frame.get(4..).and_then(|mut rest| rest.try_get_i32().ok());
+        let stage = *self.stage();
+        match (stage, operation) {
+            (Stage::LoggedIn, _) | (Stage::Connected, Some(PING | CLOSE_SESSION)) => {
+                self.session.received(frame);
+            }
+            (Stage::New, _) if operation.is_some() || HARMLESS_WORDS.contains(&&frame[..]) => {
+                *self.stage() = Stage::Connected;
+                self.session.received(frame);
+            }
+            (Stage::Connected, Some(AUTH)) => {
+                *self.stage() = Stage::Held;
+                tokio::spawn(Arc::clone(self).log_in(frame));
+            }
+            _ => self.refuse(&frame, NO_AUTH),
+        }
+    }
+
+    fn wants_more(&self) -> bool {
+        *self.stage() != Stage::Held && self.session.wants_more()
+    }
+
+    fn resumed(&self) -> &Notify {
+        self.session.resumed()
+    }
+
+    fn may_part(&self) -> bool {
+        true
+    }
+
+    fn is_logged_in(&self) -> bool {
+        *self.stage() == Stage::LoggedIn
+    }
+}

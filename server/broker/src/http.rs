@@ -1,0 +1,252 @@
+//! HTTP: the page, `/health`, `/ready`, `/metrics`, and the WebSockets `/kafka/{node}` (this one or
+//! another) and `/events`.
+//!
+//! A browser lets any page on the internet talk to a port of this machine. So a request is answered
+//! when its `Host` is an address, a loopback name or the listener's own name, which no page
+//! elsewhere can make it (DNS rebinding), and a WebSocket is opened when its `Origin` is such a
+//! host too.
+
+pub mod events;
+mod login;
+pub mod metrics;
+pub mod page;
+pub mod tunnel;
+pub mod visitors;
+pub mod websocket;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Path, Request, State, WebSocketUpgrade};
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::IntoResponse as _;
+use axum::routing::{any, get};
+use axum::{Extension, Router};
+use ottla_base::ids::NodeId;
+
+use self::page::plain;
+use self::visitors::{Caller, Visit, Visitors};
+use crate::driver::dispatcher::Dispatcher;
+use crate::driver::events::Watched;
+use crate::driver::metrics::Metered;
+use crate::driver::service::{Peer, Proof, Service};
+use crate::listeners::zookeeper;
+use crate::memory::Memory;
+use crate::security::visitors::Pass;
+use ottla_link::link::Dialer;
+
+/// Watchers have nothing to say.
+const WATCHER_BYTES_MAX: usize = 1024;
+/// A WebSocket keeps its read buffer while it is idle, and the library's is 128 KiB.
+const READ_BYTES: usize = 8 << 10;
+
+/// What the handlers answer from.
+#[derive(Clone)]
+pub struct Web {
+    /// The node that WebSockets lead to.
+    pub service: Arc<dyn Service>,
+    /// The same node, for `/events`.
+    pub watched: Arc<dyn Watched>,
+    /// The same node, for `/metrics`.
+    pub metered: Arc<dyn Metered>,
+    /// Its number: `/kafka/{node}`.
+    pub node_id: i32,
+    /// Name of the Kafka listener whose addresses WebSocket clients are told.
+    pub listener: Arc<str>,
+    /// Where ZooKeeper's clients are listened to.
+    pub zookeeper: Arc<[IpAddr]>,
+    /// `socket.request.max.bytes`
+    pub request_bytes_max: usize,
+    /// Names by which this server may be called, besides loopback and addresses.
+    pub own_names: Arc<[String]>,
+    /// For wakes.
+    pub dispatcher: Dispatcher,
+    /// For long answers.
+    pub memory: Arc<Memory>,
+}
+
+/// Serves one of `ottla.http.listeners` until `stop` ends.
+pub async fn serve(
+    listener: Visitors,
+    web: Web,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> std::io::Result<()> {
+    let service = router(web).into_make_service_with_connect_info::<Visit>();
+    axum::serve(listener, service).with_graceful_shutdown(stop).await
+}
+
+fn router(web: Web) -> Router {
+    Router::new()
+        .route("/kafka/{node}", any(kafka))
+        .route("/events", any(events))
+        .route("/metrics", get(async |State(web): State<Web>| metrics::respond(&*web.metered).await))
+        .fallback(async |request: Request| {
+            page::respond(request.method(), request.uri().path(), request.headers()).await
+        })
+        .layer(middleware::from_fn_with_state(web.clone(), login::check))
+        .route("/ready", get(ready))
+        .layer(middleware::from_fn_with_state(web.clone(), check_host))
+        // Probes come by whatever name.
+        .route("/health", get(async || "ok\n"))
+        .with_state(web)
+}
+
+async fn ready(State(web): State<Web>) -> Response<Body> {
+    match web.metered.is_ready() {
+        true => plain(StatusCode::OK, "ready\n"),
+        false => plain(StatusCode::SERVICE_UNAVAILABLE, "not now: the broker is fenced, or leaves\n"),
+    }
+}
+
+fn bounded(upgrade: WebSocketUpgrade, bytes_max: usize) -> WebSocketUpgrade {
+    upgrade.read_buffer_size(READ_BYTES.min(bytes_max)).max_message_size(bytes_max).max_frame_size(bytes_max)
+}
+
+async fn kafka(
+    State(web): State<Web>,
+    Path(node): Path<i32>,
+    ConnectInfo(Visit { caller: Caller(host), .. }): ConnectInfo<Visit>,
+    Extension(pass): Extension<Option<Pass>>,
+    headers: HeaderMap,
+    upgrade: WebSocketUpgrade,
+) -> Response<Body> {
+    if !web.allows_origin(&headers) {
+        return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
+    }
+    let upgrade = bounded(upgrade, web.request_bytes_max);
+    if node == web.node_id {
+        // ZooKeeper's port takes both protocols. So does the WebSocket of a client that could reach
+        // that port.
+        let listener = match reaches(host, &headers, &web.zookeeper) {
+            true => zookeeper::LISTENER.into(),
+            false => Arc::clone(&web.listener),
+        };
+        let peer = Peer { listener, host };
+        let proof = pass.as_ref().map_or(Proof::None, |pass| Proof::Visitor(pass.user.clone()));
+        let serve =
+            |socket| websocket::serve_with(socket, web.service, (peer, proof), web.dispatcher, web.memory);
+        return upgrade.on_upgrade(|socket| login::as_long_as(pass, |_| true, serve(socket))).into_response();
+    }
+    let way = match &pass {
+        Some(pass) => pass.tunnel(node),
+        None => web.service.address(node, &web.listener).map(|target| (target, Dialer::default())),
+    };
+    let Some((target, dialer)) = way else {
+        return plain(StatusCode::NOT_FOUND, "no such broker, or none that a tunnel may lead to now\n");
+    };
+    match dialer.open(&target).await {
+        Ok(link) => upgrade
+            .on_upgrade(move |socket| {
+                login::as_long_as(pass, Pass::may_tunnel, tunnel::carry_link(socket, link, node))
+            })
+            .into_response(),
+        Err(error) => {
+            tracing::info!(target: "kafka.network", node, %error, "a tunnel cannot be opened");
+            plain(StatusCode::BAD_GATEWAY, "that broker cannot be reached from here\n")
+        }
+    }
+}
+
+async fn events(
+    State(web): State<Web>,
+    Extension(pass): Extension<Option<Pass>>,
+    headers: HeaderMap,
+    upgrade: WebSocketUpgrade,
+) -> Response<Body> {
+    if !web.allows_origin(&headers) {
+        return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
+    }
+    bounded(upgrade, WATCHER_BYTES_MAX)
+        .on_upgrade(move |socket| {
+            login::as_long_as(pass, Pass::may_watch, events::serve(socket, web.watched, NodeId(web.node_id)))
+        })
+        .into_response()
+}
+
+async fn check_host(State(web): State<Web>, request: Request, next: Next) -> Response<Body> {
+    let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+    if !host.is_some_and(|host| web.is_own(host)) {
+        return plain(StatusCode::MISDIRECTED_REQUEST, "not a name of this server\n");
+    }
+    let mut response = next.run(request).await;
+    let headers = response.headers_mut();
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    response
+}
+
+impl Web {
+    /// Whether an authority (`host` or `host:port`) names this server and cannot be made to by
+    /// others.
+    fn is_own(&self, authority: &str) -> bool {
+        let host = host_of(authority);
+        let name = host.trim_end_matches('.').to_ascii_lowercase();
+        host.parse::<IpAddr>().is_ok() || is_loopback_name(&name) || self.own_names.contains(&name)
+    }
+
+    /// Whether the page that opens a WebSocket, if any, is ours or on this machine.
+    fn allows_origin(&self, headers: &HeaderMap) -> bool {
+        let mut origins = headers.get_all(header::ORIGIN).iter();
+        let Some(origin) = origins.next() else { return true };
+        let authority =
+            origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, rest)| rest);
+        let (Some(origin), None) = (authority, origins.next()) else { return false };
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        let on_this_machine = is_loopback(host_of(origin)) && is_loopback(host_of(host));
+        self.is_own(host) && (on_this_machine || origin.eq_ignore_ascii_case(host))
+    }
+}
+
+/// Whether a client at `host` could connect to one of the `bound` addresses. A proxied client
+/// counts as remote; a forwarding header or a non-loopback `Host` reveals it.
+fn reaches(host: IpAddr, headers: &HeaderMap, bound: &[IpAddr]) -> bool {
+    let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
+    let name = headers.get(header::HOST).and_then(|name| name.to_str().ok()).unwrap_or_default();
+    let is_here = host.is_loopback() && is_loopback(host_of(name)) && !is_passed_on;
+    bound.iter().any(|address| is_here || !address.is_loopback())
+}
+
+/// An authority without its port and without the brackets of IPv6.
+fn host_of(authority: &str) -> &str {
+    if let Some((host, _)) = authority.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        return host;
+    }
+    authority.rsplit_once(':').map_or(authority, |(host, _)| host)
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.parse::<IpAddr>().map_or_else(|_| is_loopback_name(host), |address| address.is_loopback())
+}
+
+fn is_loopback_name(name: &str) -> bool {
+    name.eq_ignore_ascii_case("localhost") || name.to_ascii_lowercase().ends_with(".localhost")
+}
+
+impl std::fmt::Debug for Web {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Web").field("node_id", &self.node_id).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_addresses_are_for_those_on_this_machine() {
+        let (own, other) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 7]));
+        let asked_for = |name| HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(name))]);
+        let (direct, named) = (asked_for("localhost:8080"), asked_for("ottla.example"));
+        let mut proxied = direct.clone();
+        proxied.insert("x-forwarded-for", HeaderValue::from_static("10.0.0.7"));
+        let reached = |bound: &[IpAddr]| {
+            [(own, &direct), (own, &proxied), (own, &named), (other, &direct)]
+                .map(|(host, headers)| reaches(host, headers, bound))
+        };
+        assert_eq!(reached(&[own]), [true, false, false, false]);
+        assert_eq!(reached(&[IpAddr::from([0, 0, 0, 0])]), [true; 4]);
+        assert_eq!(reached(&[]), [false; 4]);
+    }
+}

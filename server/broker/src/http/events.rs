@@ -1,0 +1,75 @@
+//! `/events`: streams this node's events to watchers. See [`ottla_base::feed`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::ws::{Message, WebSocket};
+use bytes::Bytes;
+use ottla_base::feed::{self, Feed};
+use ottla_base::ids::NodeId;
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::time::sleep;
+
+use crate::driver::events::{Watched, Watching};
+
+/// Events of one message.
+const TOGETHER_MAX: usize = 512;
+
+/// Without events a watcher is asked this often whether it is there.
+const QUIET_MAX: Duration = Duration::from_secs(60);
+
+/// Sends the feed until either side ends it. Each message is a list of [`Feed`] behind
+/// [`feed::SCHEMA`].
+pub async fn serve(mut socket: WebSocket, node: Arc<dyn Watched>, node_id: NodeId) {
+    let (_watching, mut receiver) = Watching::begin(node.events());
+    loop {
+        // What comes before the survey is told by it; what comes after follows in order.
+        receiver = receiver.resubscribe();
+        if !send(&mut socket, &[Arc::new(Feed::Begins { node: node_id })]).await {
+            return;
+        }
+        node.survey();
+        if !follow(&mut socket, &mut receiver).await {
+            return;
+        }
+    }
+}
+
+/// `false` at the end of the connection, `true` when the watcher fell behind.
+async fn follow(socket: &mut WebSocket, receiver: &mut Receiver<Arc<Feed>>) -> bool {
+    loop {
+        let mut news = tokio::select! {
+            event = receiver.recv() => match event {
+                Ok(event) => vec![event],
+                Err(RecvError::Lagged(_)) => return true,
+                Err(RecvError::Closed) => return false,
+            },
+            // To a watcher that is there, a node without news is not one that is gone.
+            () = sleep(QUIET_MAX) => match socket.send(Message::Ping(Bytes::new())).await {
+                Ok(()) => continue,
+                Err(_) => return false,
+            },
+            // Watchers have nothing to say; what they send keeps the connection alive, or ends it.
+            message = socket.recv() => match message {
+                Some(Ok(Message::Close(_)) | Err(_)) | None => return false,
+                Some(Ok(_)) => continue,
+            },
+        };
+        while news.len() < TOGETHER_MAX {
+            match receiver.try_recv() {
+                Ok(event) => news.push(event),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+                Err(TryRecvError::Lagged(_)) => return true,
+            }
+        }
+        if !send(socket, &news).await {
+            return false;
+        }
+    }
+}
+
+async fn send(socket: &mut WebSocket, news: &[Arc<Feed>]) -> bool {
+    let news: Vec<&Feed> = news.iter().map(AsRef::as_ref).collect();
+    socket.send(Message::Binary(feed::encode(feed::SCHEMA, &news).into())).await.is_ok()
+}

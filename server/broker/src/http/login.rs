@@ -1,0 +1,66 @@
+//! HTTP's authentication, with the users of the cluster: `Basic` for PLAIN and SCRAM, `Bearer` for
+//! OAUTHBEARER, or the certificate of the connection.
+
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::middleware::Next;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use super::Web;
+use crate::http::page::plain;
+use crate::http::visitors::Visit;
+use crate::security::visitors::{Claim, Pass};
+
+/// These show all topics and groups.
+const WATCHING: [&str; 2] = ["/metrics", "/events"];
+
+/// Lets a request on with its `Option<Pass>`, or asks for a login.
+pub(super) async fn check(
+    State(web): State<Web>,
+    ConnectInfo(visit): ConnectInfo<Visit>,
+    mut request: Request,
+    next: Next,
+) -> Response<Body> {
+    let mut pass = None;
+    if let Some(security) = web.service.security() {
+        pass = security.wave_in(visit.caller.0, visit.certified.as_ref());
+        if let (None, Some(claim)) = (&pass, claim(request.headers())) {
+            pass = security.log_in(visit.caller.0, visit.certified.is_some(), claim).await;
+        }
+        let Some(pass) = &pass else {
+            let mut response = plain(StatusCode::UNAUTHORIZED, "log in as a user of this cluster\n");
+            let challenge = HeaderValue::from_static(r#"Basic realm="Ottla", charset="UTF-8""#);
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+            return response;
+        };
+        visit.logged_in.notify_one();
+        if WATCHING.contains(&request.uri().path()) && !pass.may_watch() {
+            return plain(StatusCode::FORBIDDEN, "this needs the permission Describe on the cluster\n");
+        }
+    }
+    request.extensions_mut().insert(pass);
+    next.run(request).await
+}
+
+fn claim(headers: &HeaderMap) -> Option<Claim> {
+    let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    match scheme.to_ascii_lowercase().as_str() {
+        "basic" => String::from_utf8(BASE64_STANDARD.decode(value).ok()?).ok().map(Claim::Password),
+        "bearer" => Some(Claim::Token(value.to_owned())),
+        _ => None,
+    }
+}
+
+/// Serves a WebSocket until the visitor's token ends, or `holds` no longer does.
+pub(super) async fn as_long_as(
+    pass: Option<Pass>,
+    holds: fn(&Pass) -> bool,
+    serving: impl Future<Output = ()>,
+) {
+    let Some(pass) = pass else { return serving.await };
+    tokio::select! {
+        () = serving => {}
+        () = pass.lapsed(holds) => {}
+    }
+}

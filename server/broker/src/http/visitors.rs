@@ -1,0 +1,202 @@
+//! HTTP connections, limited and closed like Kafka connections so that no client takes them all.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
+use ottla_node::security::User;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::listeners::kafka::{Limits, Place};
+use crate::security::Security;
+use crate::security::listeners::HTTPS;
+use crate::security::pending_logins::PendingLogin;
+use ottla_link::transport::Transport;
+
+/// A listener that lets in as many as there may be.
+#[derive(Debug)]
+pub struct Visitors {
+    listener: TcpListener,
+    limits: Limits,
+    security: Option<Arc<Security>>,
+    has_tls: bool,
+    handshakes: JoinSet<Option<(Visitor, SocketAddr)>>,
+}
+
+/// One of them, until nothing has come or gone for `connections.max.idle.ms`.
+#[derive(Debug)]
+pub struct Visitor {
+    transport: Transport,
+    visit: Visit,
+    probation: Option<JoinHandle<bool>>,
+    idle: Option<(Duration, Pin<Box<Sleep>>)>,
+    _place: Place,
+}
+
+/// The address of the client behind an HTTP request.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller(pub IpAddr);
+
+/// The same, with what the connection knows of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Visit {
+    pub caller: Caller,
+    /// The user that its certificate names.
+    pub certified: Option<User>,
+    /// Told when a request on the connection has shown a login.
+    pub logged_in: Arc<Notify>,
+}
+
+impl Visitors {
+    pub fn new(listener: TcpListener, limits: Limits) -> Self {
+        Self { listener, limits, security: None, has_tls: false, handshakes: JoinSet::new() }
+    }
+
+    /// The same, with the node's bounds before a login, and its TLS if `has_tls`.
+    #[must_use]
+    pub fn secured(self, security: Arc<Security>, has_tls: bool) -> Self {
+        Self { security: Some(security), has_tls, ..self }
+    }
+
+    /// Makes a visitor of a connection, on a task of its own: a handshake may take long.
+    fn greet(&mut self, stream: TcpStream, address: SocketAddr, place: Place) {
+        let (host, has_tls) = (address.ip().to_canonical(), self.has_tls);
+        let security = self.security.clone().filter(|it| has_tls || it.settings().locked_front().is_some());
+        let idle = self.limits.idle_max().map(|max| (max, Box::pin(sleep(max))));
+        self.handshakes.spawn(async move {
+            let pending = security.as_ref().map(|security| security.strangers.admit(host));
+            let (transport, certified) = match has_tls {
+                true => security?.accept(HTTPS, host, stream, pending.as_ref()?).await?,
+                false => (Transport::plain(stream), None),
+            };
+            let visit = Visit { caller: Caller(host), certified, logged_in: Arc::default() };
+            let probation = pending.map(|it| tokio::spawn(probation(it, Arc::clone(&visit.logged_in))));
+            Some((Visitor { transport, visit, probation, idle, _place: place }, address))
+        });
+    }
+}
+
+/// Whether a client has logged in before it had to go.
+async fn probation(pending: PendingLogin, logged_in: Arc<Notify>) -> bool {
+    tokio::select! {
+        () = logged_in.notified() => true,
+        () = pending.dismissed() => false,
+    }
+}
+
+impl Listener for Visitors {
+    type Io = Visitor;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Visitor, SocketAddr) {
+        loop {
+            let next = async { (self.limits.permit().await, Listener::accept(&mut self.listener).await) };
+            let (permit, (stream, address)) = tokio::select! {
+                accepted = next => accepted,
+                Some(greeted) = self.handshakes.join_next() => match greeted {
+                    Ok(Some(visitor)) => return visitor,
+                    _ => continue,
+                },
+            };
+            let host = address.ip().to_canonical();
+            let Some(place) = self.limits.admit(host, permit) else {
+                tracing::info!(target: "kafka.network", %host, "refusing a connection to the page: too many from this address");
+                continue;
+            };
+            self.greet(stream, address, place);
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+impl Connected<IncomingStream<'_, Visitors>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, Visitors>) -> Self {
+        Self(stream.remote_addr().ip().to_canonical())
+    }
+}
+
+impl Connected<IncomingStream<'_, Visitors>> for Visit {
+    fn connect_info(stream: IncomingStream<'_, Visitors>) -> Self {
+        stream.io().visit.clone()
+    }
+}
+
+impl Drop for Visitor {
+    fn drop(&mut self) {
+        self.probation.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl Visitor {
+    /// Begins the time anew when something moved; when nothing did and it is over, the connection
+    /// is, too.
+    fn watch<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if moved.is_pending()
+            && let Some(probation) = &mut self.probation
+            && let Poll::Ready(passed) = Pin::new(probation).poll(cx)
+        {
+            self.probation = None;
+            if !passed.unwrap_or(false) {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+        }
+        let Some((max, idle)) = &mut self.idle else { return moved };
+        if moved.is_ready() {
+            idle.as_mut().reset(Instant::now() + *max);
+            return moved;
+        }
+        ready!(idle.as_mut().poll(cx));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl AsyncRead for Visitor {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.transport.reader).poll_read(cx, buffer);
+        self.watch(cx, read)
+    }
+}
+
+impl AsyncWrite for Visitor {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.transport.writer).poll_write(cx, bytes);
+        self.watch(cx, written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.transport.writer).poll_write_vectored(cx, pieces);
+        self.watch(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.transport.writer.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.transport.writer).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.transport.writer).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,23 @@
+//! A node natively: sockets, files, threads and the real clock around the core.
+//!
+//! Nothing here decides anything about Kafka. Each module imports only those before it: `logging`
+//! and `memory`; `store` keeps bytes in files; `security` has TLS and logins; `driver` lets threads
+//! drive the core's machines; `listeners` and `http` carry frames; `node` is a node's life from its
+//! configuration to its clean stop.
+
+pub mod driver;
+pub mod http;
+pub mod listeners;
+pub mod logging;
+pub mod memory;
+pub mod node;
+pub mod security;
+pub mod store;
+
+/// The version of this binary.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The primitives that `mailbox` is built from; its model test has others.
+mod sync {
+    pub(crate) use std::sync::{Mutex, MutexGuard};
+}

@@ -1,0 +1,78 @@
+//! ZooKeeper's port: where it is bound, and the words that operators say to it without a frame.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_node::config::{BrokerConfig, Listener, SecurityProtocol};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::kafka::KafkaListener;
+pub use crate::security::listeners::ZOOKEEPER as LISTENER;
+
+/// How long a client may take for its first four bytes.
+const FIRST_BYTES: Duration = Duration::from_secs(10);
+/// How often to poll for the rest of those bytes. Real clients send all four at once.
+const FIRST_BYTES_CHECK: Duration = Duration::from_millis(5);
+
+/// Binds `ottla.zookeeper.listeners`, and removes unbound addresses from `config`. If a real
+/// ZooKeeper has the default port, the broker runs without this listener.
+pub async fn bind(config: &mut BrokerConfig) -> Result<Vec<KafkaListener>, String> {
+    let (plain, secure) =
+        (config.ottla_zookeeper_listeners.clone(), config.ottla_zookeeper_secure_listeners.clone());
+    config.ottla_zookeeper_listeners.clear();
+    let plain = plain.into_iter().map(|address| (address, SecurityProtocol::Plaintext));
+    let mut bound = Vec::new();
+    for (address, security_protocol) in plain.chain(secure.into_iter().map(|it| (it, SecurityProtocol::Ssl)))
+    {
+        let key = key(security_protocol.has_tls());
+        let is_default = config.settings.is_default(key);
+        let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let Some((host, port)) = parts else { return Err(format!("{key}={address}: it is no host:port")) };
+        let listener = Listener {
+            name: LISTENER.to_owned(),
+            security_protocol,
+            host: host.trim_start_matches('[').trim_end_matches(']').to_owned(),
+            port,
+        };
+        match KafkaListener::bind(&listener, config).await {
+            Ok(listener) => {
+                bound.push(listener);
+                config.ottla_zookeeper_listeners.extend((!security_protocol.has_tls()).then_some(address));
+            }
+            Err(error) if is_default => {
+                tracing::warn!(target: "kafka.server", "no ZooKeeper: {key}={address}: {error}");
+            }
+            Err(error) => return Err(format!("{key}={address}: {error}")),
+        }
+    }
+    Ok(bound)
+}
+
+/// The key that opens such a port.
+pub(crate) fn key(has_tls: bool) -> &'static str {
+    if has_tls { "ottla.zookeeper.secure.listeners" } else { "ottla.zookeeper.listeners" }
+}
+
+/// The four letters that some send in the place of a frame, whose length they would be otherwise.
+/// Without any bytes in time, an error.
+pub async fn word(stream: &mut TcpStream) -> Result<Option<Bytes>, ()> {
+    let mut letters = [0; 4];
+    let first_bytes = async {
+        loop {
+            match stream.peek(&mut letters).await {
+                Ok(0) | Err(_) => return Err(()),
+                Ok(4) => return Ok(letters),
+                Ok(_) => sleep(FIRST_BYTES_CHECK).await,
+            }
+        }
+    };
+    let letters = timeout(FIRST_BYTES, first_bytes).await.map_err(|_| ())??;
+    if !letters.iter().all(u8::is_ascii_lowercase) {
+        return Ok(None);
+    }
+    let mut taken = [0; 4];
+    stream.read_exact(&mut taken).await.map_err(|_| ())?;
+    Ok(Some(Bytes::copy_from_slice(&taken)))
+}

@@ -1,0 +1,389 @@
+//! A node's life: bind, open, serve, stop.
+
+pub mod format;
+pub mod joining;
+pub mod znodes;
+
+use std::io::Write as _;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ottla_node::config::{BrokerConfig, is_loopback, is_wildcard};
+use ottla_node::quorum::bootstrap_servers;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
+
+use crate::driver::dispatcher::Dispatcher;
+use crate::driver::metrics;
+use crate::driver::{Clock, Driver, Surroundings};
+use crate::http::visitors::Visitors;
+use crate::http::{self, Web, page};
+use crate::listeners::kafka::{KafkaListener, Limits, Stops};
+use crate::listeners::zookeeper;
+use crate::logging;
+use crate::memory::{self, Memory};
+use crate::security::warning::{self, Port};
+use crate::store::FileStore;
+use crate::store::lock::DirectoryLocks;
+use ottla_link::compressors::compressors;
+
+/// How long clients may take to see that a stopping node has closed their connections.
+const PARTING: Duration = Duration::from_secs(1);
+/// How long flushing may take; a service manager kills at some point, too.
+const STOP_MAX: Duration = Duration::from_secs(60);
+/// Threads that stay for others when every shard, the controller and the log directories wait for a
+/// disk.
+const SPARE_WORKERS: usize = 2;
+
+/// Runs a node until it is told to stop. The error is a sentence.
+pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
+    memory::keep_few_heaps();
+    logging::end_on_panic();
+    metrics::begin();
+    raise_descriptor_limit();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let shards = usize::try_from(config.ottla_shards).ok().filter(|shards| *shards > 0).unwrap_or(8);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads((shards + 2).max(cores) + SPARE_WORKERS)
+        .thread_name("ottla")
+        .enable_all()
+        .build()
+        .map_err(|error| format!("no threads: {error}"))?;
+    let lived = runtime.block_on(live(config, started));
+    // What still runs waits for clients that are gone.
+    runtime.shutdown_background();
+    lived
+}
+
+/// Takes as many descriptors as the system allows: each connection and each open segment is one.
+fn raise_descriptor_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+        tracing::debug!(target: "kafka.server", %error, "the limit of descriptors stays as it is");
+    }
+}
+
+async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> {
+    let directories = config.log_dirs.iter().chain([&config.metadata_log_dir]);
+    let mut directories: Vec<&str> = directories.map(String::as_str).collect();
+    directories.sort_unstable();
+    directories.dedup();
+    let _locks = DirectoryLocks::take_usable(directories)?;
+
+    let mut kafka = Vec::new();
+    for listener in &config.listeners {
+        let bound = KafkaListener::bind(listener, &config).await;
+        kafka.push(bound.map_err(|error| {
+            format!("listeners: {}://{}:{}: {error}", listener.name, listener.host, listener.port)
+        })?);
+    }
+    let http = bind_http(&config).await?;
+    let zookeeper = zookeeper::bind(&mut config).await?;
+    advertise(&mut config, &kafka);
+    let ports = ports(&kafka, &zookeeper, &http);
+
+    let config = Arc::new(config);
+    let runtime = tokio::runtime::Handle::current();
+    let dispatcher = Dispatcher::start(runtime.clone()).map_err(|error| format!("no threads: {error}"))?;
+    let driver = {
+        let (config, dispatcher) = (Arc::clone(&config), dispatcher.clone());
+        // Opening reads the metadata log, and a file of each partition.
+        let opened = tokio::task::spawn_blocking(move || open(config, dispatcher, runtime));
+        opened.await.map_err(|error| error.to_string())??
+    };
+
+    let security = Arc::clone(&driver.security);
+    if let Some(sentence) = warning::of(&config, &security.settings(), &ports) {
+        tracing::warn!(target: "kafka.server", "{sentence}");
+    }
+
+    let (close, closed) = watch::channel(false);
+    let (part, parted) = watch::channel(false);
+    let limits = Limits::new(&config).await;
+    let mut addresses = Vec::new();
+    // Controllers speak to each other before the broker has a place in the cluster.
+    let (controllers, brokers): (Vec<_>, Vec<_>) =
+        kafka.into_iter().partition(|listener| config.is_controller_listener(listener.name()));
+    let (_never, forever) = watch::channel(false);
+    let mut serve =
+        |listener: KafkaListener, limits: &Limits, [closed, parted]: [&watch::Receiver<bool>; 2]| {
+            addresses.extend(listener.address().map(|address| format!("{}://{address}", listener.name())));
+            let service = Arc::clone(&driver) as _;
+            let stops = Stops { listener: closed.clone(), connections: parted.clone() };
+            tokio::spawn(listener.serve(service, limits.clone(), dispatcher.clone(), stops))
+        };
+    let mut signals = Signals::listen()?;
+    // Until the end: while this node hands over, others need to reach it.
+    let of_controllers = limits.apart(&config);
+    for listener in controllers {
+        serve(listener, &of_controllers, [&forever, &forever]);
+    }
+    if config.process_roles.broker {
+        tokio::select! {
+            () = driver.let_in() => {}
+            () = joining::tell_of_waiting(&config) => {}
+            signal = signals.next() => {
+                tracing::info!(target: "kafka.server", signal, "stopping before the cluster has let the broker in");
+                end_at_once_on_the_next(signals);
+                return stop(&driver, &dispatcher).await;
+            }
+        }
+    }
+    // Clients meet the settings that the cluster has for this broker, not those of its file.
+    tokio::task::block_in_place(|| security.reload());
+    joining::say_what_is_not_heeded(&config, &driver.published().image);
+    let brokers: Vec<_> =
+        brokers.into_iter().map(|listener| serve(listener, &limits, [&closed, &parted])).collect();
+    let of_zookeeper = limits.of_zookeeper(&config);
+    let zookeepers: Arc<[IpAddr]> = zookeeper
+        .iter()
+        .filter(|it| !it.has_tls())
+        .filter_map(|listener| Some(listener.address().ok()?.ip()))
+        .collect();
+    let zookeeper: Vec<_> =
+        zookeeper.into_iter().map(|listener| serve(listener, &of_zookeeper, [&closed, &parted])).collect();
+    drop(parted);
+    let page = |(listener, has_tls): &(TcpListener, bool)| {
+        Some(format!("http{}://{}/", if *has_tls { "s" } else { "" }, listener.local_addr().ok()?))
+    };
+    let pages: Vec<String> = http.iter().filter_map(page).collect();
+    let of_the_page = limits.of_the_page(&config);
+    for (listener, has_tls) in http {
+        let listener = Visitors::new(listener, of_the_page.clone()).secured(Arc::clone(&security), has_tls);
+        let mut closed = closed.clone();
+        let web = web(&config, Arc::clone(&driver), dispatcher.clone(), limits.memory(), &zookeepers);
+        tokio::spawn(async move {
+            let stopping = async move {
+                let _ = closed.wait_for(|closed| *closed).await;
+            };
+            if let Err(error) = http::serve(listener, web, stopping).await {
+                tracing::error!(target: "kafka.server", %error, "the page is not served any more");
+            }
+        });
+    }
+    announce(&config, &addresses, &pages, started);
+
+    let signal = signals.next().await;
+    tracing::info!(target: "kafka.server", signal, "stopping");
+    end_at_once_on_the_next(signals);
+    if tokio::time::timeout(STOP_MAX, driver.leave()).await.is_err() {
+        tracing::warn!(target: "kafka.server", "stopping while it still leads partitions");
+    }
+    // A client that comes back to a listener that still accepts would take a second to look
+    // elsewhere.
+    close.send_replace(true);
+    for mut listener in brokers.into_iter().chain(zookeeper) {
+        // One that has as many clients as it may have waits for one of them to go.
+        if tokio::time::timeout(PARTING, &mut listener).await.is_err() {
+            listener.abort();
+        }
+    }
+    part.send_replace(true);
+    let _ = tokio::time::timeout(PARTING, part.closed()).await;
+    stop(&driver, &dispatcher).await
+}
+
+/// A second signal skips the clean shutdown.
+fn end_at_once_on_the_next(mut signals: Signals) {
+    tokio::spawn(async move {
+        let signal = signals.next().await;
+        tracing::warn!(target: "kafka.server", signal, "stopping at once: the next start will recover");
+        std::process::exit(1);
+    });
+}
+
+/// Brings everything to the disk, and notes there that the stop was clean.
+async fn stop(driver: &Driver<FileStore>, dispatcher: &Dispatcher) -> Result<(), String> {
+    if tokio::time::timeout(STOP_MAX, driver.stop()).await.is_err() {
+        return Err(format!(
+            "the stop was not clean after {} s: the next start will recover",
+            STOP_MAX.as_secs()
+        ));
+    }
+    dispatcher.end();
+    tracing::info!(target: "kafka.server", "stopped");
+    Ok(())
+}
+
+/// Opens the node and starts to drive it.
+fn open(
+    config: Arc<BrokerConfig>,
+    dispatcher: Dispatcher,
+    runtime: tokio::runtime::Handle,
+) -> Result<Arc<Driver<FileStore>>, String> {
+    joining::prepare(&config)?;
+    let seed = seed()?;
+    let halt = move |reason: &str| {
+        tracing::error!(target: "kafka.server", seed, "the node cannot go on: {reason}");
+        std::process::exit(logging::EXIT_BROKEN);
+    };
+    let (store, compressors, halt) = (FileStore::default(), compressors(), Box::new(halt));
+    Driver::open(
+        config,
+        Surroundings { store, compressors, clock: Clock::start(), dispatcher, runtime, halt, seed },
+    )
+}
+
+/// A seed from the system.
+pub fn seed() -> Result<u64, String> {
+    let mut bytes = [0; 8];
+    let drawn = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
+    drawn.map_err(|error| format!("no randomness: {error}"))?;
+    Ok(u64::from_ne_bytes(bytes))
+}
+
+/// Fills in what only the shell knows of the addresses that clients are told: ports that the system
+/// chose, and this machine's name.
+fn advertise(config: &mut BrokerConfig, bound: &[KafkaListener]) {
+    for advertised in &mut config.advertised_listeners {
+        let address =
+            bound.iter().find(|listener| listener.name() == advertised.name).map(KafkaListener::address);
+        if let (0, Some(Ok(address))) = (advertised.port, address) {
+            advertised.port = address.port();
+        }
+        if advertised.host.is_empty() {
+            advertised.host = machine_name();
+        }
+    }
+    let has_no_name = config.advertised_controller_listeners.iter().any(|it| is_wildcard(&it.host));
+    if has_no_name && let Some(host) = host_among_controllers(config) {
+        let listeners = config.advertised_controller_listeners.iter_mut();
+        listeners.filter(|it| is_wildcard(&it.host)).for_each(|it| it.host.clone_from(&host));
+    }
+}
+
+/// This machine as `controller.quorum.bootstrap.servers` names it, or else by its own name, as in
+/// Kafka. Nothing where all controllers are on loopback, or where static voters name them.
+fn host_among_controllers(config: &BrokerConfig) -> Option<String> {
+    let mut servers = bootstrap_servers(config);
+    servers.retain(|(host, _)| !is_loopback(host));
+    let voters = config.settings.text("controller.quorum.voters").unwrap_or_default();
+    if servers.is_empty() || !voters.is_empty() {
+        return None;
+    }
+    // Only an address of this machine can be bound.
+    let own = servers.iter().find(|(host, _)| std::net::UdpSocket::bind((&**host, 0)).is_ok());
+    Some(own.map_or_else(machine_name, |(host, _)| host.to_string()))
+}
+
+fn machine_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Binds `ottla.http.listeners`. If the default port is taken, the broker runs without the page.
+async fn bind_http(config: &BrokerConfig) -> Result<Vec<(TcpListener, bool)>, String> {
+    let is_default = config.settings.text("ottla.http.listeners").is_none();
+    let mut bound = Vec::new();
+    for address in &config.ottla_http_listeners {
+        match TcpListener::bind(address).await {
+            Ok(listener) => bound.push((listener, false)),
+            Err(error) if is_default => {
+                tracing::warn!(target: "kafka.server", "no page: ottla.http.listeners={address}: {error}");
+            }
+            Err(error) => return Err(format!("ottla.http.listeners={address}: {error}")),
+        }
+    }
+    for address in &config.ottla_https_listeners {
+        let listener = TcpListener::bind(address).await;
+        bound.push((listener.map_err(|error| format!("ottla.https.listeners={address}: {error}"))?, true));
+    }
+    Ok(bound)
+}
+
+/// All that is bound; the page's listeners come with whether they have TLS.
+fn ports(kafka: &[KafkaListener], zookeeper: &[KafkaListener], http: &[(TcpListener, bool)]) -> Vec<Port> {
+    let kafka = kafka.iter().map(|it| (it.name(), it.address(), it.has_tls()));
+    let zookeeper = zookeeper.iter().map(|it| (zookeeper::key(it.has_tls()), it.address(), it.has_tls()));
+    let http = http.iter().map(|(it, has_tls)| {
+        (if *has_tls { "ottla.https.listeners" } else { "ottla.http.listeners" }, it.local_addr(), *has_tls)
+    });
+    let all = kafka.chain(zookeeper).chain(http);
+    all.filter_map(|(name, address, has_tls)| {
+        Some(Port { name: name.to_owned(), address: address.ok()?, has_tls })
+    })
+    .collect()
+}
+
+fn web(
+    config: &BrokerConfig,
+    driver: Arc<Driver<FileStore>>,
+    dispatcher: Dispatcher,
+    memory: &Arc<Memory>,
+    zookeeper: &Arc<[IpAddr]>,
+) -> Web {
+    let hosts = config
+        .ottla_http_listeners
+        .iter()
+        .chain(&config.ottla_https_listeners)
+        .filter_map(|address| address.rsplit_once(':'));
+    let hosts = hosts.map(|(host, _)| host);
+    // A certificate names the hosts that clients are told, so the page is asked for by those.
+    let advertised = config.advertised_listeners.iter().map(|listener| listener.host.as_str());
+    let hosts = hosts.chain(advertised).map(str::to_ascii_lowercase);
+    let machine = machine_name().to_ascii_lowercase();
+    let listener = driver.security.visitors_listener();
+    Web {
+        service: Arc::clone(&driver) as _,
+        watched: Arc::clone(&driver) as _,
+        metered: driver,
+        node_id: config.node_id,
+        listener: listener.into(),
+        zookeeper: Arc::clone(zookeeper),
+        request_bytes_max: usize::try_from(config.socket_request_max_bytes).unwrap_or(usize::MAX),
+        own_names: hosts.chain([machine]).collect(),
+        dispatcher,
+        memory: Arc::clone(memory),
+    }
+}
+
+/// Prints the startup summary for the operator.
+fn announce(config: &BrokerConfig, kafka: &[String], pages: &[String], started: Instant) {
+    let mut block = format!("Ottla {}, node {}\n", crate::VERSION, config.node_id);
+    let mut line = |name: &str, values: &[String]| {
+        if !values.is_empty() {
+            block.push_str(&format!("  {name:<10}{}\n", values.join("  ")));
+        }
+    };
+    let (zookeeper, kafka): (Vec<String>, _) =
+        kafka.iter().cloned().partition(|address| address.starts_with(zookeeper::LISTENER));
+    line("kafka", &kafka);
+    line("zookeeper", &zookeeper);
+    let mut addresses = pages.to_vec();
+    if !addresses.is_empty() && !page::is_there() {
+        addresses.push(format!("({})", page::MISSING));
+    }
+    line("page", &addresses);
+    line("data", &config.log_dirs);
+    line("ready", &[format!("after {} ms", started.elapsed().as_millis())]);
+    // Scripts that start a broker wait for these words.
+    block.push_str(&format!("[KafkaRaftServer nodeId={}] Kafka Server started\n", config.node_id));
+    // A closed pipe is the reader's choice.
+    let _ = std::io::stdout().write_all(block.as_bytes());
+}
+
+/// The signals that end a server.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    fn listen() -> Result<Signals, String> {
+        let listen = |kind| signal(kind).map_err(|error| format!("no signals: {error}"));
+        Ok(Signals {
+            terminate: listen(SignalKind::terminate())?,
+            interrupt: listen(SignalKind::interrupt())?,
+        })
+    }
+
+    async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
+    }
+}

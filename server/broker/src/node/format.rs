@@ -1,0 +1,23 @@
+//! Formats the log directories of this machine.
+
+use ottla_base::rng::Rng;
+use ottla_node::config::BrokerConfig;
+use ottla_node::quorum::{self, FormatError, FormatOptions, Formatted};
+
+use crate::driver::Clock;
+use crate::store::{Durable as _, File, FileStore};
+
+/// Formats directories that are locked; what was written is on the disk when it returns.
+pub fn write(
+    config: &BrokerConfig,
+    options: &FormatOptions,
+    seed: u64,
+) -> Result<Formatted<File>, FormatError> {
+    let (mut store, mut rng) = (FileStore::default(), Rng::from_seed(seed));
+    let done = quorum::format(&mut store, Clock::start().now(), &mut rng, config, options)?;
+    let files = done.sync.files.iter().try_for_each(|file| store.sync_file(file));
+    let synced =
+        files.and_then(|()| done.sync.directories.iter().try_for_each(|path| store.sync_directory(path)));
+    synced.map_err(|error| FormatError::Store(config.metadata_log_dir.clone(), error))?;
+    Ok(done)
+}

@@ -1,0 +1,317 @@
+//! Nodes that are configured as in ZooKeeper's time are not formatted by hand: the one in
+//! ZooKeeper's place begins a cluster, and a broker learns at `zookeeper.connect` which cluster it
+//! joins, below which chroot, and by which number.
+
+use std::path::Path;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+use ottla_base::json::quoted;
+use ottla_client::{LinkEvent, Session, SessionConfig, Target};
+use ottla_log::meta_properties::META_PROPERTIES;
+use ottla_node::config::BrokerConfig;
+use ottla_node::config::parse_properties;
+use ottla_node::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
+use ottla_node::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use ottla_node::quorum::{FirstVoters, FormatOptions, bootstrap_servers};
+use ottla_node::security::Keys;
+
+use super::format;
+use crate::driver::Clock;
+use crate::node::znodes::Session as Znodes;
+use crate::security::listeners;
+use ottla_link::links::Links;
+use ottla_link::text;
+
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+/// The interval between warnings that no server answers.
+const COMPLAINT: Duration = Duration::from_secs(5);
+
+/// How long a broker that was here before may still be known after its end: a session, and a little
+/// more.
+const EARLIER_LIFE: Duration = Duration::from_secs(12);
+/// How long a broker that has its place looks for the znodes of its cluster.
+const KNOWN_PATIENCE: Duration = Duration::from_secs(3);
+const LOOK_AGAIN: Duration = Duration::from_millis(250);
+/// Numbers that are given begin above this one, as `reserved.broker.max.id` had it.
+const RESERVED_MAX: i32 = 1_000;
+/// Kafka's counter of the numbers that were given.
+const SEQUENCE: &str = "/brokers/seqid";
+
+/// Before a broker starts, ensures that it has the cluster's chroot and a unique id. Returns the
+/// assigned id if its file names none; the error is a message for the user.
+pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i32>, String> {
+    let known = stored(config, &["node.id", "broker.id"]).and_then(|number| number.parse().ok());
+    let given = if connection.is_numbered { None } else { known };
+    let number = given.or(connection.is_numbered.then_some(config.node_id));
+    if known.is_none() {
+        // Make sure that the server is an Ottla cluster: a real ZooKeeper would not have the znodes
+        // needed here.
+        cluster_id(config)?;
+    }
+    let dialer = listeners::to_controllers(config, &Keys::of_node(&config.settings))?;
+    let began = Instant::now();
+    let mut said = Instant::now();
+    loop {
+        let settled = Znodes::secured(&connection.servers, &dialer)
+            .and_then(|mut znodes| settle(&mut znodes, config, connection, number));
+        match settled {
+            Ok(Settled::Admitted(number)) => return Ok(given.or(number)),
+            Ok(Settled::Refused(sentence)) => return Err(sentence),
+            Ok(Settled::Taken { address, is_alive }) => {
+                let number = number.unwrap_or_default();
+                let sentence = format!(
+                    "broker.id={number} is taken: the broker at {address} has it. Each broker needs a number of its own"
+                );
+                if is_alive || began.elapsed() >= EARLIER_LIFE {
+                    return Err(sentence);
+                }
+            }
+            // It has its place already, and finds its controllers as any node does.
+            Err(error) if known.is_some() && (is_absent(&error) || began.elapsed() >= KNOWN_PATIENCE) => {
+                return Ok(given);
+            }
+            Err(error) if said.elapsed() >= COMPLAINT => {
+                said = Instant::now();
+                tracing::warn!(target: "kafka.server", %error, "waiting for the znodes of the cluster");
+            }
+            Err(_) => {}
+        }
+        std::thread::sleep(LOOK_AGAIN);
+    }
+}
+
+/// Whether the server is absent, rather than not ready.
+fn is_absent(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::ConnectionRefused | std::io::ErrorKind::NotFound)
+}
+
+/// The value that the node's directories were formatted with, under any of these keys.
+pub fn stored(config: &BrokerConfig, keys: &[&str]) -> Option<String> {
+    config.log_dirs.iter().chain([&config.metadata_log_dir]).find_map(|directory| {
+        let properties =
+            parse_properties(&text::read(Path::new(directory).join(META_PROPERTIES)).ok()?).ok()?;
+        let found = properties.iter().find(|property| keys.contains(&property.key.as_str()))?;
+        Some(found.value.trim().to_owned())
+    })
+}
+
+enum Settled {
+    /// With a number, if it had to be given one.
+    Admitted(Option<i32>),
+    Refused(String),
+    Taken {
+        address: String,
+        is_alive: bool,
+    },
+}
+
+fn settle(
+    znodes: &mut Znodes,
+    config: &BrokerConfig,
+    connection: &Connection,
+    number: Option<i32>,
+) -> std::io::Result<Settled> {
+    // The znodes of Kafka follow once there is a session.
+    let cluster = znodes.data("/cluster/id")?.ok_or(std::io::ErrorKind::WouldBlock)?;
+    if let Some(id) = stored(config, &["cluster.id"])
+        && !String::from_utf8_lossy(&cluster).contains(&quoted(&id))
+    {
+        return Ok(Settled::Refused(format!(
+            "{}/{META_PROPERTIES}: cluster.id={id} is not the cluster at zookeeper.connect. Give that ZooKeeper \
+             its earlier dataDir back, or this broker an empty log.dirs (INCONSISTENT_CLUSTER_ID)",
+            config.metadata_log_dir
+        )));
+    }
+    let own = &connection.chroot;
+    if !znodes.create(CHROOT_MARK, own.as_bytes())? {
+        let marked = znodes.data(CHROOT_MARK)?.unwrap_or_default();
+        let marked = String::from_utf8_lossy(&marked);
+        if marked != own.as_str() {
+            let servers = connection.servers.iter().map(|(host, port)| format!("{host}:{port}"));
+            let servers = servers.collect::<Vec<_>>().join(",");
+            let shown = |chroot: &str| {
+                if chroot == "/" { "no chroot".to_owned() } else { format!("the chroot {chroot}") }
+            };
+            return Ok(Settled::Refused(format!(
+                "zookeeper.connect: the cluster at {servers} has {}, and this broker {}: Ottla keeps one cluster at each \
+                 zookeeper-server-start, so start another one for another cluster",
+                shown(&marked),
+                shown(own)
+            )));
+        }
+    }
+    let Some(number) = number else {
+        let given = RESERVED_MAX + znodes.touch(SEQUENCE)?;
+        return Ok(Settled::Admitted(Some(given)));
+    };
+    let Some(registered) = znodes.data(&format!("/brokers/ids/{number}"))? else {
+        return Ok(Settled::Admitted(None));
+    };
+    let endpoints = endpoints(&String::from_utf8_lossy(&registered));
+    let ports: Vec<u16> = config.advertised_listeners.iter().map(|listener| listener.port).collect();
+    let hosts: Vec<&str> =
+        config.advertised_listeners.iter().map(|listener| listener.host.as_str()).collect();
+    let is_own = |(host, port): &(String, u16)| {
+        ports.contains(port) && (hosts.contains(&host.as_str()) || hosts.contains(&""))
+    };
+    if endpoints.is_empty() || endpoints.iter().any(is_own) {
+        return Ok(Settled::Admitted(None));
+    }
+    let (host, port) = endpoints.into_iter().next().unwrap_or_default();
+    let is_alive = is_listened_at(&host, port);
+    Ok(Settled::Taken { address: format!("{host}:{port}"), is_alive })
+}
+
+/// The addresses in a broker's znode: `"endpoints":["PLAINTEXT://host:9092"]`.
+fn endpoints(registered: &str) -> Vec<(String, u16)> {
+    let listed = registered.split_once("\"endpoints\":[").and_then(|(_, rest)| rest.split_once("\"]"));
+    let entries = listed.map_or("", |(entries, _)| entries).split(',');
+    let address = |entry: &str| {
+        let (_, address) = entry.trim().trim_matches('"').split_once("://")?;
+        let (host, port) = address.rsplit_once(':')?;
+        Some((host.to_owned(), port.parse().ok()?))
+    };
+    entries.filter_map(address).collect()
+}
+
+/// Whether anybody takes connections at the address that a broker has registered: one that has
+/// ended does not.
+fn is_listened_at(host: &str, port: u16) -> bool {
+    use std::net::{TcpStream, ToSocketAddrs as _};
+    let addresses = (host, port).to_socket_addrs().into_iter().flatten();
+    let mut connected = addresses.map(|address| TcpStream::connect_timeout(&address, Duration::from_secs(1)));
+    connected.any(|connection| connection.is_ok())
+}
+
+/// Formats a node that needs no `--cluster-id`, if it is new.
+pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
+    let is_new = !Path::new(&config.metadata_log_dir).join("meta.properties").exists();
+    if !is_new || !config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER) {
+        return Ok(());
+    }
+    let of_apache = Path::new(&config.metadata_log_dir).join("version-2");
+    if config.process_roles.controller && of_apache.is_dir() {
+        let path = of_apache.display();
+        tracing::warn!(target: "kafka.server", "{path}: Apache ZooKeeper's data are left as they are, and not read: a new cluster begins");
+    }
+    let voters = config.settings.text("controller.quorum.voters");
+    let options = match (config.process_roles.controller, voters) {
+        (true, Some(voters)) => FormatOptions {
+            voters: FirstVoters::Configured,
+            cluster_id: Some(zookeeper::cluster_id(voters)),
+            ..FormatOptions::default()
+        },
+        (true, None) => FormatOptions { voters: FirstVoters::Standalone, ..FormatOptions::default() },
+        (false, _) => FormatOptions {
+            voters: FirstVoters::Unknown,
+            cluster_id: Some(cluster_id(config)?),
+            ..FormatOptions::default()
+        },
+    };
+    format::write(config, &options, super::seed()?).map(|_| ()).map_err(|error| error.to_string())
+}
+
+/// What the file of a broker could say in ZooKeeper's time, and the controllers decide now, with
+/// its default.
+const DECIDED_BY_CONTROLLERS: [(&str, &str); 3] = [
+    ("unclean.leader.election.enable", "false"),
+    ("auto.leader.rebalance.enable", "true"),
+    ("delete.topic.enable", "true"),
+];
+
+/// Says now and then that the broker is not let in yet, and where it asks. It never returns.
+pub async fn tell_of_waiting(config: &BrokerConfig) {
+    let keys = ["zookeeper.connect", "controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    let named = |key| Some(format!(" at {key}={}", config.settings.text(key).filter(|it| !it.is_empty())?));
+    let place = keys.into_iter().find_map(named).unwrap_or_default();
+    for seconds in [5].into_iter().chain(std::iter::repeat(30)) {
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        tracing::warn!(
+            target: "kafka.server",
+            "not serving yet: waiting for the controllers{place}. More than half of them have to run, be reachable and accept this broker"
+        );
+    }
+}
+
+/// Says which settings of a broker's old file have no effect.
+pub fn say_what_is_not_heeded(config: &BrokerConfig, image: &MetadataImage) {
+    let is_of_old = config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER);
+    if !is_of_old || config.process_roles.controller {
+        return;
+    }
+    let given = |key: &str| config.settings.fixed.get(key).map(|setting| setting.value.trim());
+    for (key, default) in DECIDED_BY_CONTROLLERS {
+        if let Some(value) = given(key).filter(|value| !value.eq_ignore_ascii_case(default)) {
+            tracing::warn!(target: "kafka.server", "{key}={value} has no effect in the file of a broker: the node in ZooKeeper's place decides");
+        }
+    }
+    let of_all = ConfigResource::new(ConfigResourceType::Broker, "");
+    if let (Some(value), Some(holds)) =
+        (given(MIN_INSYNC_REPLICAS), image.configs.value(&of_all, MIN_INSYNC_REPLICAS))
+        && value != &**holds
+    {
+        tracing::warn!(target: "kafka.server", "{MIN_INSYNC_REPLICAS}={value} has no effect in the file of a broker: for the cluster it is {holds}. kafka-configs.sh --alter --entity-type brokers --entity-default --add-config {MIN_INSYNC_REPLICAS}={value} changes that");
+    }
+}
+
+/// Asks the controllers; it waits until one answers, as a broker waits for its registration.
+fn cluster_id(config: &BrokerConfig) -> Result<String, String> {
+    let servers = bootstrap_servers(config).into_iter();
+    let bootstrap: Vec<Target> = servers.map(|(host, port)| Target { host, port }).collect();
+    let (events, inbox) = channel::<LinkEvent>();
+    let dialer = listeners::to_controllers(config, &Keys::of_node(&config.settings))?;
+    let (mut links, clock, mut said) = (Links::secured(events, dialer), Clock::start(), None);
+    let mut session = Session::new(SessionConfig {
+        bootstrap: bootstrap.clone(),
+        client_id: format!("broker-{}", config.node_id).into(),
+        controllers: true,
+        ..SessionConfig::default()
+    });
+    session.tick(clock.now().monotonic);
+    loop {
+        session.take_effects().into_iter().for_each(|effect| links.perform(effect));
+        let wait = session.deadline().map_or(COMPLAINT, |deadline| {
+            Duration::from_micros(deadline.0.saturating_sub(clock.now().monotonic.0)).min(COMPLAINT)
+        });
+        let event = match inbox.recv_timeout(wait) {
+            Ok(event) => Some(event),
+            Err(RecvTimeoutError::Timeout) => None,
+            Err(RecvTimeoutError::Disconnected) => return Err("no threads for a connection".to_owned()),
+        };
+        let now = clock.now().monotonic;
+        match event {
+            Some(event) => session.handle(now, event),
+            None => session.tick(now),
+        }
+        session.take_replies(now);
+        if let Some(refusal) = links.refusal() {
+            return Err(format!("zookeeper.connect: {refusal}"));
+        }
+        if let Some(id) = &session.cluster().cluster_id {
+            let id = id.to_string();
+            session.network().close();
+            session.take_effects().into_iter().for_each(|effect| links.perform(effect));
+            return Ok(id);
+        }
+        let is_due = said.is_none_or(|said: Instant| said.elapsed() >= COMPLAINT);
+        if session.trouble().is_some() && is_due {
+            said = Some(Instant::now());
+            let addresses = bootstrap.iter().map(|target| format!("{}:{}", target.host, target.port));
+            let addresses = addresses.collect::<Vec<_>>().join(",");
+            tracing::warn!(target: "kafka.server", trouble = ?session.trouble(), "waiting for the cluster at {addresses}: zookeeper-server-start.sh starts one");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::endpoints;
+
+    #[test]
+    fn a_brokers_znode_says_where_it_is() {
+        let znode = r#"{"features":{},"endpoints":["IN://[::1]:19092","OUT://h:9092"],"jmx_port":-1,"port":-1,"host":null}"#;
+        assert_eq!(endpoints(znode), [("[::1]".to_owned(), 19092), ("h".to_owned(), 9092)]);
+        assert_eq!(endpoints("{}"), []);
+    }
+}

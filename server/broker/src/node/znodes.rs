@@ -1,0 +1,162 @@
+//! A session with ZooKeeper's port, for the little that a broker of old does there before it
+//! starts.
+
+use std::io;
+use std::time::Duration;
+
+use ottla_client::network::Target;
+
+use crate::security::credentials::Source;
+use ottla_link::link::{self, Dialer, Receiver, Sender};
+use ottla_link::links;
+
+/// How long a server may take to connect, and to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+const SESSION_TIMEOUT_MS: i32 = 6_000;
+const CREATE: i32 = 1;
+const GET_DATA: i32 = 4;
+const SET_DATA: i32 = 5;
+const AUTH: i32 = 100;
+const CLOSE_SESSION: i32 = -11;
+const NO_NODE: i32 = -101;
+const NODE_EXISTS: i32 = -110;
+/// Where a znode's version stands in its `Stat`.
+const VERSION_AT: usize = 32;
+/// Everybody may do anything with a znode: the access control list of one entry.
+const OPEN: (i32, &str, &str) = (31, "world", "anyone");
+
+/// One session; it ends when it is dropped.
+#[derive(Debug)]
+pub struct Session(Sender, Receiver);
+
+impl Session {
+    /// With the first server that answers.
+    pub fn open(servers: &[(String, u16)]) -> io::Result<Self> {
+        Self::secured(servers, &Dialer::default())
+    }
+
+    /// The same, with the TLS and the password of a node's links to its controllers.
+    pub fn secured(servers: &[(String, u16)], dialer: &Dialer) -> io::Result<Self> {
+        let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        for (host, port) in servers {
+            match Self::with((host, *port), dialer) {
+                Ok(session) => return Ok(session),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    fn with((host, port): (&str, u16), dialer: &Dialer) -> io::Result<Self> {
+        let host = if host.is_empty() { "localhost" } else { host };
+        let target = Target { host: host.into(), port };
+        let (sender, receiver) = link::halves(in_time(link::transport(&target, dialer.tls.as_ref()))?);
+        let mut session = Self(sender, receiver);
+        let mut hello = Vec::new();
+        hello.extend_from_slice(&0_i32.to_be_bytes());
+        hello.extend_from_slice(&0_i64.to_be_bytes());
+        hello.extend_from_slice(&SESSION_TIMEOUT_MS.to_be_bytes());
+        hello.extend_from_slice(&0_i64.to_be_bytes());
+        put(&mut hello, &[0; 16]);
+        session.send(&hello)?;
+        session.receive()?;
+        let Some(Source::Fixed(own)) = &dialer.login else { return Ok(session) };
+        let (error, _) = session.ask(AUTH, |frame| {
+            frame.extend_from_slice(&0_i32.to_be_bytes());
+            put(frame, b"digest");
+            put(frame, format!("{}:{}", own.name, own.secret).as_bytes());
+        })?;
+        if error == 0 { Ok(session) } else { Err(refused("the login", error)) }
+    }
+
+    /// What a znode holds, if it is there.
+    pub fn data(&mut self, path: &str) -> io::Result<Option<Vec<u8>>> {
+        let (error, body) = self.ask(GET_DATA, |frame| {
+            put(frame, path.as_bytes());
+            frame.push(0);
+        })?;
+        match error {
+            0 => {
+                let length = int(&body, 0)?;
+                let data = usize::try_from(length).ok().and_then(|length| body.get(4..4 + length));
+                Ok(Some(data.unwrap_or_default().to_vec()))
+            }
+            NO_NODE => Ok(None),
+            error => Err(refused(path, error)),
+        }
+    }
+
+    /// Creates a znode. Whether it was not there.
+    pub fn create(&mut self, path: &str, data: &[u8]) -> io::Result<bool> {
+        let (error, _) = self.ask(CREATE, |frame| {
+            put(frame, path.as_bytes());
+            put(frame, data);
+            let (permissions, scheme, id) = OPEN;
+            frame.extend_from_slice(&1_i32.to_be_bytes());
+            frame.extend_from_slice(&permissions.to_be_bytes());
+            put(frame, scheme.as_bytes());
+            put(frame, id.as_bytes());
+            frame.extend_from_slice(&0_i32.to_be_bytes());
+        })?;
+        match error {
+            0 => Ok(true),
+            NODE_EXISTS => Ok(false),
+            error => Err(refused(path, error)),
+        }
+    }
+
+    /// Writes a znode that is there, and says how often it has been written.
+    pub fn touch(&mut self, path: &str) -> io::Result<i32> {
+        let (error, body) = self.ask(SET_DATA, |frame| {
+            put(frame, path.as_bytes());
+            put(frame, b"");
+            frame.extend_from_slice(&(-1_i32).to_be_bytes());
+        })?;
+        if error == 0 { int(&body, VERSION_AT) } else { Err(refused(path, error)) }
+    }
+
+    /// The error and the body of an answer. There is one request at a time, and no watch.
+    fn ask(&mut self, operation: i32, write: impl FnOnce(&mut Vec<u8>)) -> io::Result<(i32, Vec<u8>)> {
+        let mut frame = [1_i32.to_be_bytes(), operation.to_be_bytes()].concat();
+        write(&mut frame);
+        self.send(&frame)?;
+        let mut answer = self.receive()?;
+        let error = int(&answer, 12)?;
+        answer.drain(..16);
+        Ok((error, answer))
+    }
+
+    fn send(&mut self, frame: &[u8]) -> io::Result<()> {
+        let length = u32::try_from(frame.len()).unwrap_or(u32::MAX).to_be_bytes();
+        in_time(self.0.send(&[&length[..], frame].concat()[..]))
+    }
+
+    fn receive(&mut self) -> io::Result<Vec<u8>> {
+        Ok(in_time(self.1.next())?.ok_or(io::ErrorKind::UnexpectedEof)?.into())
+    }
+}
+
+fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    links::wait(async { tokio::time::timeout(PATIENCE, step).await? })
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let frame = [1_i32.to_be_bytes(), CLOSE_SESSION.to_be_bytes()].concat();
+        let _ = self.send(&frame).and_then(|()| self.receive());
+    }
+}
+
+fn put(frame: &mut Vec<u8>, bytes: &[u8]) {
+    frame.extend_from_slice(&i32::try_from(bytes.len()).unwrap_or(i32::MAX).to_be_bytes());
+    frame.extend_from_slice(bytes);
+}
+
+fn int(bytes: &[u8], at: usize) -> io::Result<i32> {
+    let four = bytes.get(at..at + 4).and_then(|four| four.try_into().ok());
+    four.map(i32::from_be_bytes).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+fn refused(path: &str, error: i32) -> io::Error {
+    io::Error::other(format!("{path}: ZooKeeper's error {error}"))
+}

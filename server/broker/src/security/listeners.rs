@@ -1,0 +1,179 @@
+//! The security of each listener and of links to other nodes, derived from a node's settings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_node::config::BrokerConfig;
+use ottla_node::security::jaas::{self, Module};
+use ottla_node::security::oauth::JWKS_URL;
+use ottla_node::security::realm::Realm;
+use ottla_node::security::{Keys, Mechanism};
+
+use super::credentials::{Source, jaas_file};
+use super::identity_provider::KeySet;
+use ottla_link::link::Dialer;
+use ottla_link::tls::{Acceptor, CLIENT_AUTH, Connector};
+
+/// The name of `ottla.https.listeners` among the listeners. Those of Kafka are in upper case.
+pub const HTTPS: &str = "https";
+/// The name of ZooKeeper's port among the listeners.
+pub const ZOOKEEPER: &str = "ZOOKEEPER";
+/// The longest frame before a login, unless `sasl.server.max.receive.size` is set. Kafka's default
+/// of 512 KiB is for Kerberos.
+const LOGIN_BYTES_MAX: i64 = 32 << 10;
+
+/// How clients get in at one listener.
+#[derive(Debug, Default)]
+pub struct ListenerSecurity {
+    pub tls: Option<Acceptor>,
+    pub realm: Option<Arc<Realm>>,
+}
+
+impl ListenerSecurity {
+    /// Whether every client has to show a certificate.
+    pub fn needs_certificate(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.needs_certificate)
+    }
+
+    /// Whether every client has to prove its name.
+    pub fn asks_for_login(&self) -> bool {
+        self.realm.is_some() || self.needs_certificate()
+    }
+}
+
+/// All of them, as the settings and files were at one moment.
+#[derive(Debug, Default)]
+pub struct SecuritySettings {
+    listeners: BTreeMap<String, ListenerSecurity>,
+    /// The listener whose clients the visitors of the page and of ZooKeeper's port count as: the
+    /// first that asks for a login, and if possible not the one between brokers.
+    pub front: String,
+    is_locked: bool,
+    /// For tunnels to that listener of other brokers.
+    pub tunnel: Option<Connector>,
+    pub to_brokers: Dialer,
+    pub to_controllers: Dialer,
+    pub login_bytes_max: usize,
+    /// By address.
+    pub(super) key_sets: BTreeMap<String, Arc<KeySet>>,
+}
+
+impl SecuritySettings {
+    /// Reads the stores. Key sets are taken over from `before`. The error is a sentence.
+    pub(super) fn new(config: &BrokerConfig, keys: &Keys, before: &Self) -> Result<Self, String> {
+        let mut settings = Self::default();
+        for listener in &config.listeners {
+            let (name, protocol) = (&listener.name, listener.security_protocol);
+            let keys = keys_of(config, keys, name);
+            let named = |sentence| format!("{sentence} (listener {name})");
+            let tls = protocol.has_tls().then(|| Acceptor::new(&keys)).transpose().map_err(named)?;
+            let realm = protocol
+                .has_sasl()
+                .then(|| settings.realm(&keys, name, before))
+                .transpose()
+                .map_err(named)?;
+            settings.listeners.insert(name.clone(), ListenerSecurity { tls, realm });
+        }
+        settings.front = settings.choose_front(config);
+        settings.is_locked = settings.of(&settings.front).asks_for_login();
+        let front = keys_of(config, keys, &settings.front);
+        for (name, addresses) in
+            [(HTTPS, &config.ottla_https_listeners), (ZOOKEEPER, &config.ottla_zookeeper_secure_listeners)]
+        {
+            if !addresses.is_empty() {
+                let tls = Acceptor::new(&front.of_listener(name))
+                    .map_err(|it| format!("{it} (listener {name})"))?;
+                settings.listeners.entry(name.to_owned()).or_default().tls = Some(tls);
+            }
+        }
+        if config.process_roles.broker {
+            let has_tls = config.security_protocol(&settings.front).has_tls();
+            settings.tunnel = has_tls.then(|| Connector::nameless(&front)).transpose()?;
+            settings.to_brokers = to_brokers(config, keys)?;
+        }
+        settings.to_controllers = to_controllers(config, keys)?;
+        let bytes_max = keys.number("sasl.server.max.receive.size", LOGIN_BYTES_MAX)?;
+        settings.login_bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        Ok(settings)
+    }
+
+    /// The security of a listener.
+    pub fn of(&self, listener: &str) -> &ListenerSecurity {
+        static OPEN: ListenerSecurity = ListenerSecurity { tls: None, realm: None };
+        self.listeners.get(listener).unwrap_or(&OPEN)
+    }
+
+    /// The security of [`Self::front`], if it asks for a login.
+    pub fn locked_front(&self) -> Option<&ListenerSecurity> {
+        self.is_locked.then(|| self.of(&self.front))
+    }
+
+    /// Whether nothing has TLS or SASL.
+    pub(super) fn are_plain(&self) -> bool {
+        self.to_controllers.is_plain()
+            && self.listeners.values().all(|it| it.tls.is_none() && it.realm.is_none())
+    }
+
+    fn choose_front(&self, config: &BrokerConfig) -> String {
+        let listeners =
+            if config.process_roles.broker { &config.advertised_listeners } else { &config.listeners };
+        let names = listeners.iter().map(|listener| &listener.name);
+        let locked = names.clone().filter(|name| self.of(name).asks_for_login());
+        let best = locked
+            .min_by_key(|name| (self.of(name).realm.is_none(), **name == config.inter_broker_listener_name));
+        best.or(names.clone().next()).cloned().unwrap_or_default()
+    }
+
+    fn realm(&mut self, keys: &Keys, listener: &str, before: &Self) -> Result<Arc<Realm>, String> {
+        let file = jaas_file()?;
+        let section = file.of_listener(listener);
+        let realm = Realm::new(keys, section, |keys| {
+            let url = keys.get(JWKS_URL).unwrap_or_default();
+            let module = Module::find(keys, section, Mechanism::OAuthBearer)?.unwrap_or_default();
+            let set = match self.key_sets.get(url).or(before.key_sets.get(url)) {
+                Some(set) => Arc::clone(set),
+                None => Arc::new(KeySet::open(keys, &module)?),
+            };
+            self.key_sets.insert(url.to_owned(), Arc::clone(&set));
+            Ok(set)
+        });
+        realm.map(Arc::new)
+    }
+}
+
+/// A listener with SASL asks for certificates only by a key of its own (KIP-684).
+fn keys_of(config: &BrokerConfig, keys: &Keys, listener: &str) -> Keys {
+    let mut keys = keys.clone();
+    if config.security_protocol(listener).has_sasl() {
+        keys.set(CLIENT_AUTH, "none", "built-in");
+    }
+    keys.of_listener(listener)
+}
+
+/// How a broker speaks to the others.
+pub fn to_brokers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
+    dialer(config, keys, &config.inter_broker_listener_name, "sasl.mechanism.inter.broker.protocol")
+}
+
+/// How a node speaks to controllers: as their first listener asks.
+pub fn to_controllers(config: &BrokerConfig, keys: &Keys) -> Result<Dialer, String> {
+    let listener = config.controller_listener_names.first().map_or("", String::as_str);
+    dialer(config, keys, listener, "sasl.mechanism.controller.protocol")
+}
+
+fn dialer(config: &BrokerConfig, keys: &Keys, listener: &str, choice: &str) -> Result<Dialer, String> {
+    let (protocol, mut keys) = (config.security_protocol(listener), keys.of_listener(listener));
+    let tls = protocol.has_tls().then(|| Connector::new(&keys)).transpose()?;
+    if !protocol.has_sasl() {
+        return Ok(Dialer { tls, login: None });
+    }
+    // Kafka's default, GSSAPI, could only fail here.
+    if let (None, Some(first)) = (keys.get(choice), keys.clone().list("sasl.enabled.mechanisms").first()) {
+        keys.set(choice, first, "built-in");
+    }
+    let file = jaas_file()?;
+    let section = file.of_listener(listener);
+    let login =
+        Source::new(&jaas::of_server(&keys, section), choice, section).unwrap_or_else(Source::Missing);
+    Ok(Dialer { tls, login: Some(login) })
+}

@@ -1,0 +1,154 @@
+//! A node's TLS and SASL: read at the start, and again whenever a setting or a file changes.
+
+pub mod listeners;
+pub mod pending_logins;
+pub(crate) mod visitors;
+pub(crate) mod warning;
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::{Duration, SystemTime};
+
+pub(crate) use ottla_link::process::{nonce, now_ms};
+pub use ottla_link::{credentials, identity_provider};
+use ottla_node::config::BrokerConfig;
+use ottla_node::metadata::Published;
+use ottla_node::security::{Keys, User};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+use self::listeners::SecuritySettings;
+use self::pending_logins::{PendingLogin, PendingLogins};
+use crate::logging;
+use ottla_link::transport::Transport;
+
+/// How often settings and files are looked at.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// Of one node.
+#[derive(Debug)]
+pub struct Security {
+    config: Arc<BrokerConfig>,
+    settings: RwLock<Arc<SecuritySettings>>,
+    /// The settings and files that `settings` were read from.
+    sources: Mutex<Sources>,
+    published: RwLock<Arc<Published>>,
+    pub strangers: PendingLogins,
+    /// Passwords outside of SASL are hashed here, one at a time.
+    hashing: Arc<Semaphore>,
+}
+
+/// The settings of security, and the length and time of each file that they name.
+#[derive(Debug, PartialEq)]
+struct Sources(Keys, Vec<Option<(u64, SystemTime)>>);
+
+impl Security {
+    /// By the node's file. The error is a sentence.
+    pub fn open(config: Arc<BrokerConfig>) -> Result<Arc<Self>, String> {
+        let sources = Sources::of(&config);
+        Ok(Arc::new(Self {
+            settings: RwLock::new(Arc::new(SecuritySettings::new(
+                &config,
+                &sources.0,
+                &SecuritySettings::default(),
+            )?)),
+            config,
+            sources: Mutex::new(sources),
+            published: RwLock::new(Published::first(Default::default(), -1, 0, 0)),
+            strangers: PendingLogins::default(),
+            hashing: Arc::new(Semaphore::new(1)),
+        }))
+    }
+
+    /// As they are now.
+    pub fn settings(&self) -> Arc<SecuritySettings> {
+        Arc::clone(&self.settings.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    #[doc(hidden)]
+    pub fn doors(&self) -> Arc<SecuritySettings> {
+        self.settings()
+    }
+
+    /// Takes the newest users, ACLs and settings.
+    pub(crate) fn publish(&self, published: &Arc<Published>) {
+        *self.published.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(published);
+    }
+
+    fn published(&self) -> Arc<Published> {
+        Arc::clone(&self.published.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Follows settings and files from now on, as long as the node lives.
+    pub(crate) fn watch(self: &Arc<Self>) {
+        if self.settings().are_plain() {
+            return;
+        }
+        self.reload();
+        let this = Arc::downgrade(self);
+        std::thread::spawn(move || {
+            while let Some(this) = this.upgrade() {
+                this.reload();
+                for sentence in this.settings().key_sets.values().filter_map(|set| set.refresh().err()) {
+                    logging::warn_once(&format!("the keys of OAUTHBEARER stay as they were: {sentence}"));
+                }
+                std::thread::sleep(LOOK_AGAIN);
+            }
+        });
+    }
+
+    /// Takes what has changed. Open connections stay as they are.
+    pub(crate) fn reload(&self) {
+        if self.settings().are_plain() {
+            return;
+        }
+        let mut known = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = Sources::of(&self.published().image.in_force(&self.config));
+        if *known == sources {
+            return;
+        }
+        match SecuritySettings::new(&self.config, &sources.0, &self.settings()) {
+            Ok(settings) => {
+                *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(settings);
+                *known = sources;
+                tracing::info!(target: "kafka.server", "certificates and logins were read again");
+            }
+            Err(sentence) => {
+                logging::warn_once(&format!("certificates and logins stay as they were: {sentence}"));
+            }
+        }
+    }
+
+    /// Shakes hands with a client of a listener; `None` if that fails or takes too long.
+    pub async fn accept(
+        &self,
+        listener: &str,
+        host: IpAddr,
+        stream: TcpStream,
+        pending: &PendingLogin,
+    ) -> Option<(Transport, Option<User>)> {
+        let settings = self.settings();
+        let accepted = tokio::select! {
+            accepted = settings.of(listener).tls.as_ref()?.accept(stream) => accepted,
+            () = pending.dismissed() => return None,
+        };
+        // Health checks connect and leave.
+        let is_notable = |error: &&io::Error| error.get_ref().is_some();
+        if let Some(error) = accepted.as_ref().err().filter(is_notable) {
+            logging::refused(&format!("Failed authentication with /{host} (SSL handshake failed: {error})"));
+        }
+        accepted.ok()
+    }
+}
+
+impl Sources {
+    fn of(config: &BrokerConfig) -> Self {
+        let keys = Keys::of_node(&config.settings);
+        let stores =
+            keys.iter().filter(|(key, _)| key.ends_with("store.location")).map(|(_, path)| path.to_owned());
+        let stamp = |path| std::fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok();
+        let stamps = stores.chain(credentials::jaas_path()).map(stamp).collect();
+        Self(keys, stamps)
+    }
+}

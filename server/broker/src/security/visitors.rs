@@ -1,0 +1,151 @@
+//! Logins outside of Kafka's protocol: at the page and at ZooKeeper's port. Both count as clients
+//! of the node's front listener, with its users and its demands.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_client::network::Target;
+use ottla_node::broker::authorizer::{Access, Operation, Resource};
+use ottla_node::broker::cluster_view;
+use ottla_node::metadata::acls::WILDCARD;
+use ottla_node::request::RequestContext;
+use ottla_node::security::User;
+use ottla_node::security::login::Credentials;
+
+use super::credentials::{Source, bearer};
+use super::{LOOK_AGAIN, Security, now_ms};
+use crate::logging;
+use ottla_link::link::Dialer;
+
+/// What a visitor says of itself.
+pub(crate) enum Claim {
+    /// `name:password`
+    Password(String),
+    Token(String),
+}
+
+/// A visitor that was let in.
+#[derive(Clone, Debug)]
+pub(crate) struct Pass {
+    security: Arc<Security>,
+    host: IpAddr,
+    pub user: User,
+    /// For tunnels, which log in at other brokers as the visitor.
+    credentials: Option<Credentials>,
+}
+
+impl Security {
+    /// Lets a visitor in that needs no password. `certified` is the user of its certificate.
+    pub(crate) fn wave_in(self: &Arc<Self>, host: IpAddr, certified: Option<&User>) -> Option<Pass> {
+        let user = match self.settings().locked_front() {
+            None => certified.cloned().unwrap_or_else(|| User::named("ANONYMOUS")),
+            Some(front) => certified.filter(|_| front.realm.is_none())?.clone(),
+        };
+        Some(self.pass(host, user))
+    }
+
+    /// For a visitor whose name is proved.
+    pub(crate) fn pass(self: &Arc<Self>, host: IpAddr, user: User) -> Pass {
+        Pass { security: Arc::clone(self), host, user, credentials: None }
+    }
+
+    /// The listener whose addresses visitors are told; none at a controller.
+    pub(crate) fn visitors_listener(&self) -> String {
+        if self.config.process_roles.broker { self.settings().front.clone() } else { String::new() }
+    }
+
+    /// Checks a password or a token. A failure is told after the delay of failed logins.
+    pub(crate) async fn log_in(
+        self: &Arc<Self>,
+        host: IpAddr,
+        has_certificate: bool,
+        claim: Claim,
+    ) -> Option<Pass> {
+        let (security, turn) = (Arc::clone(self), Arc::clone(&self.hashing).acquire_owned().await);
+        let checked = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let (user, credentials) = security.check(has_certificate, claim)?;
+            Some(Pass { security, host, user, credentials: Some(credentials) })
+        });
+        let pass = checked.await.ok().flatten();
+        if pass.is_none() {
+            logging::refused(&format!(
+                "Failed authentication with /{host} (at the page or ZooKeeper's port)"
+            ));
+            let delay_ms = self.config.connection_failed_authentication_delay_ms;
+            tokio::time::sleep(Duration::from_millis(delay_ms.unsigned_abs().into())).await;
+        }
+        pass
+    }
+
+    fn check(&self, has_certificate: bool, claim: Claim) -> Option<(User, Credentials)> {
+        let settings = self.settings();
+        let realm = settings
+            .locked_front()
+            .filter(|front| has_certificate || !front.needs_certificate())?
+            .realm
+            .as_ref()?;
+        match claim {
+            Claim::Token(token) => Some((realm.check_token(&token, now_ms()).ok()?, bearer(token))),
+            Claim::Password(pair) => {
+                let (name, password) = pair.split_once(':').filter(|(_, password)| !password.is_empty())?;
+                let mechanism = realm.check_password(&self.published().image, name, password)?;
+                let credentials = Credentials {
+                    mechanism,
+                    name: name.to_owned(),
+                    secret: password.to_owned(),
+                    is_token: false,
+                };
+                Some((User::named(name), credentials))
+            }
+        }
+    }
+}
+
+impl Pass {
+    fn ask(&self, question: impl FnOnce(Access<'_>) -> bool) -> bool {
+        let anonymous = RequestContext::anonymous("", format!("/{}", self.host));
+        let context = RequestContext { principal: self.user.principal.clone(), ..anonymous };
+        question(Access {
+            config: &self.security.config,
+            image: &self.security.published().image,
+            context: &context,
+        })
+    }
+
+    /// Whether no ACL binds the visitor.
+    pub fn is_unlimited(&self) -> bool {
+        self.ask(|access| access.is_unlimited())
+    }
+
+    /// Whether it may see all topics and groups, as DescribeLogDirs and ListGroups would show them.
+    pub fn may_watch(&self) -> bool {
+        self.ask(|access| access.allows(Operation::Describe, Resource::Cluster))
+    }
+
+    /// Returns once the visitor's token has ended, or `holds` no longer does.
+    pub async fn lapsed(&self, holds: fn(&Self) -> bool) {
+        while holds(self) && self.user.expires.is_none_or(|end| now_ms() < end) {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Whether other brokers would judge the visitor as this one does, though they see this node's
+    /// address.
+    pub fn may_tunnel(&self) -> bool {
+        self.ask(|access| access.is_unlimited() || access.image.acls.values().all(|acl| acl.host == WILDCARD))
+    }
+
+    /// The way to another broker. There is none where that asks for a certificate.
+    pub fn tunnel(&self, node: i32) -> Option<(Target, Dialer)> {
+        let (settings, published) = (self.security.settings(), self.security.published());
+        if !self.may_tunnel() || settings.of(&settings.front).needs_certificate() {
+            return None;
+        }
+        let (host, port) = cluster_view::endpoint(&published.image, node, &settings.front)?;
+        let dialer =
+            Dialer { tls: settings.tunnel.clone(), login: self.credentials.clone().map(Source::Fixed) };
+        Some((Target { host, port: port.try_into().ok()? }, dialer))
+    }
+}

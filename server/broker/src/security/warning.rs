@@ -1,0 +1,85 @@
+//! The warning at the start about ports that are open to other machines.
+
+use std::net::SocketAddr;
+
+use ottla_node::config::BrokerConfig;
+
+use super::listeners::SecuritySettings;
+
+/// A port of the node.
+pub struct Port {
+    /// A listener's name, or the key that has opened the port.
+    pub name: String,
+    pub address: SocketAddr,
+    pub has_tls: bool,
+}
+
+/// A warning that lists the unprotected ports and the settings that secure them; `None` if there
+/// are none.
+pub fn of(config: &BrokerConfig, settings: &SecuritySettings, ports: &[Port]) -> Option<String> {
+    let (mut faults, mut lines) = (Vec::new(), Vec::new());
+    for Port { name, address, has_tls } in ports.iter().filter(|port| !port.address.ip().is_loopback()) {
+        let listener = config.listeners.iter().find(|listener| listener.name == *name);
+        let secured = match listener {
+            Some(it) => Some(settings.of(name)).filter(|_| *has_tls || it.security_protocol.has_sasl()),
+            None => settings.locked_front(),
+        };
+        let takes_any_name =
+            secured.and_then(|secured| secured.realm.as_ref()).is_some_and(|it| it.takes_unsigned_tokens());
+        let lack = match (has_tls, secured.is_some_and(|secured| secured.asks_for_login())) {
+            _ if takes_any_name => "with tokens that nobody has signed",
+            (false, false) => "without encryption or a login",
+            (false, true) => "without encryption",
+            (true, false) => "without a login",
+            (true, true) => continue,
+        };
+        faults.push(format!("{name} at {address} {lack}"));
+        let line = match listener {
+            Some(_) if config.zookeepers_place().is_some() => "clientPortAddress=127.0.0.1".to_owned(),
+            Some(_) => {
+                let all = config.listeners.iter().map(|it| format!("{}://127.0.0.1:{}", it.name, it.port));
+                format!("listeners={}", all.collect::<Vec<_>>().join(","))
+            }
+            None => format!("{name}=127.0.0.1:{}", address.port()),
+        };
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+    (!faults.is_empty()).then(|| {
+        format!(
+            "other machines can reach {}. To keep them out: {}. To let them in by TLS and a password: \
+             ottla certs DIR --host NAME prints the lines",
+            faults.join(", "),
+            lines.join(" and ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_ports_that_other_machines_reach_are_named() {
+        let warning = |host: &str| {
+            let port = |name: &str, port| Port {
+                name: name.into(),
+                address: format!("{host}:{port}").parse().unwrap(),
+                has_tls: false,
+            };
+            of(
+                &BrokerConfig::default(),
+                &SecuritySettings::default(),
+                &[port("PLAINTEXT", 9092), port("ottla.http.listeners", 80)],
+            )
+        };
+        assert_eq!(warning("127.0.0.1"), None);
+        let said = warning("0.0.0.0").unwrap();
+        assert!(said.contains("PLAINTEXT at 0.0.0.0:9092 without encryption or a login"), "{said}");
+        assert!(
+            said.contains("listeners=PLAINTEXT://127.0.0.1:9092 and ottla.http.listeners=127.0.0.1:80"),
+            "{said}"
+        );
+    }
+}

@@ -1,0 +1,34 @@
+//! The text of `ottla --help`.
+
+pub(crate) const HELP: &str = "\
+Ottla: Apache Kafka's protocol and log format, in one binary.
+
+  ottla server [FILE] [--override KEY=VALUE]... [--log LEVELS]
+      Runs a node as FILE says, a server.properties of Kafka's. Without FILE: a node of its own on 127.0.0.1:9092 with
+      its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.
+  ottla format --config FILE [--cluster-id ID] [...]
+      Prepares the log directories that FILE names: kafka-storage format with defaults. See ottla format --help.
+  ottla certs DIR [--host NAME]... [--client NAME]...
+      Makes an authority, certificates and a first user for a cluster, and prints the lines that use them.
+  ottla config [TEXT]...
+      Lists configuration keys: values, defaults, and what Ottla does with each. See ottla config --help.
+  ottla check DIR...
+      Looks over log directories offline and names file, position and fault; changes nothing. See ottla check --help.
+  ottla TOOL ...
+      One of Kafka's tools, with its options: see ottla TOOL --help. A link to this binary that has the name of a tool,
+      with or without .sh, is that tool.
+  ottla install-tools DIR
+      Lays out DIR as Kafka's archive is: bin/kafka-topics.sh and all other scripts as such links, config/server.properties
+      and config/zookeeper.properties.
+  ottla entrypoint COMMAND...
+      What a container begins with: COMMAND, and where that starts a server, one that KAFKA_NUM_PARTITIONS and all such
+      variables configure.
+  ottla kafka-server-start [-daemon] FILE [--override KEY=VALUE]..., ottla zookeeper-server-start [-daemon] FILE
+      Runs a broker, and what brokers with a zookeeper.connect find their cluster by. kafka-server-stop, zookeeper-server-stop
+      and jps go with them.
+
+  --log LEVELS  Of the log, to standard error: fatal, error, warn, info, debug or trace, and LOGGER=LEVEL, with commas between
+                them; RUST_LOG if it is not given. `kafka-configs --entity-type broker-loggers` shows the loggers, and changes
+                their levels while the server runs.
+  --version     Prints the version.
+";

@@ -1,0 +1,39 @@
+//! The last words of a command, and its exit code.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use ottla_node::config::text as encoding;
+use ottla_tools::{Exit, Output};
+
+/// Prints to standard output; a closed pipe is the reader's choice.
+pub(crate) fn say(text: &str) -> ExitCode {
+    let _ = io::stdout().write_all(text.as_bytes());
+    ExitCode::SUCCESS
+}
+
+/// Prints the reason for a refusal, and returns a failing exit code.
+pub(crate) fn refuse(sentence: &str) -> ExitCode {
+    eprintln!("{sentence}");
+    ExitCode::FAILURE
+}
+
+/// Says why a tool did not start, or all that it has to say.
+pub fn end(Exit { stdout, stderr, code }: Exit) -> ExitCode {
+    print(&Output { stdout, stderr });
+    exit_code(code)
+}
+
+pub(crate) fn exit_code(code: i32) -> ExitCode {
+    u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from)
+}
+
+/// Prints, and ends the process if the reader has gone.
+pub(crate) fn print(output: &Output) {
+    let mut stdout = io::stdout().lock();
+    let written = stdout.write_all(&encoding::bytes(&output.stdout)).and_then(|()| stdout.flush());
+    let _ = io::stderr().lock().write_all(&encoding::bytes(&output.stderr));
+    if written.is_err() {
+        std::process::exit(0);
+    }
+}

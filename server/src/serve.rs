@@ -1,0 +1,221 @@
+//! `ottla server`: from options and a file to a node's configuration.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Instant;
+
+use ottla_broker::logging;
+use ottla_broker::node::{self, joining};
+use ottla_link::{providers, text};
+use ottla_node::config::{self, BrokerConfig, Notice, Resolved, zookeeper};
+
+use crate::help::HELP;
+use crate::java_options;
+use crate::output::{refuse, say};
+
+/// What `ottla server` was asked for.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServerArguments {
+    pub file: Option<PathBuf>,
+    pub overrides: Vec<String>,
+    log: Option<String>,
+}
+
+/// Runs a node; the file may be a `zookeeper.properties`.
+pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) -> ExitCode {
+    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+        return say(HELP);
+    }
+    let arguments = match parse_server(arguments) {
+        Ok(arguments) => arguments,
+        Err(sentence) => return refuse(&sentence),
+    };
+    if let Err(sentence) = logging::start(arguments.log.as_deref()) {
+        return refuse(&sentence);
+    }
+    match resolve(arguments.file.as_deref(), &arguments.overrides, is_zookeeper) {
+        Ok((resolved, connection)) => {
+            for notice in resolved.notices.iter().filter(|notice| !is_of_a_provider(notice)) {
+                tracing::warn!(target: "kafka.server", "{notice}");
+            }
+            let admitted =
+                connection.map_or(Ok(None), |connection| joining::admit(&resolved.config, &connection));
+            let numbered = admitted.and_then(|number| match number {
+                None => Ok(resolved.config),
+                Some(number) => {
+                    let mut overrides = arguments.overrides.clone();
+                    overrides.extend([format!("broker.id={number}"), format!("node.id={number}")]);
+                    resolve(arguments.file.as_deref(), &overrides, false).map(|(resolved, _)| resolved.config)
+                }
+            });
+            match numbered {
+                Ok(config) => run(config, started),
+                Err(sentence) => refuse(&sentence),
+            }
+        }
+        Err(sentences) => refuse(&sentences),
+    }
+}
+
+/// Runs a node until it is told to stop.
+pub fn run(config: BrokerConfig, started: Instant) -> ExitCode {
+    node::run(config, started).map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
+}
+
+/// The keys of each provider have no row in the core's table, so the core calls them unknown.
+pub fn is_of_a_provider(notice: &Notice) -> bool {
+    matches!(notice, Notice::UnknownKey { name, .. } if name.starts_with("config.providers."))
+}
+
+pub(crate) fn parse_server(arguments: &[String]) -> Result<ServerArguments, String> {
+    let mut parsed = ServerArguments::default();
+    let mut rest = arguments.iter();
+    while let Some(argument) = rest.next() {
+        let (option, attached) = match argument.split_once('=') {
+            Some((option, value)) if option.starts_with("--") => (option, Some(value.to_owned())),
+            _ => (argument.as_str(), None),
+        };
+        let mut value = || {
+            attached.clone().or_else(|| rest.next().cloned()).ok_or_else(|| format!("{option} needs a value"))
+        };
+        match option {
+            "--override" => parsed.overrides.push(value()?),
+            "--log" => parsed.log = Some(value()?),
+            _ if option.starts_with('-') => {
+                return Err(format!("{option} is no option of ottla server: see ottla --help"));
+            }
+            _ if parsed.file.is_some() => return Err("ottla server takes one file".to_owned()),
+            _ => parsed.file = Some(argument.into()),
+        }
+    }
+    Ok(parsed)
+}
+
+/// The configuration that a file and overrides make; the error is one sentence a line.
+pub(crate) fn configuration(file: Option<&Path>, overrides: &[String]) -> Result<Resolved, String> {
+    resolve(file, overrides, false).map(|(resolved, _)| resolved)
+}
+
+/// The same of any node, and where a broker of old finds its cluster.
+fn resolve(
+    file: Option<&Path>,
+    overrides: &[String],
+    is_zookeeper: bool,
+) -> Result<(Resolved, Option<zookeeper::Connection>), String> {
+    let mut settings = Vec::new();
+    if let Some(path) = file {
+        let name = path.display().to_string();
+        let text = text::read(path).map_err(|error| format!("{name}: cannot be read: {error}"))?;
+        settings = config::file_settings(&name, &text)?;
+    }
+    let in_file: Vec<String> = settings.iter().map(|(key, _)| key.clone()).collect();
+    for argument in overrides {
+        let setting = config::override_setting(argument);
+        settings.push(setting.ok_or_else(|| format!("--override {argument}: it is not KEY=VALUE"))?);
+    }
+    expand(&mut settings)?;
+    let connection = zookeeper::Connection::of(&settings).filter(|_| !is_zookeeper);
+    if is_zookeeper {
+        java_options::lay_beneath(&mut settings);
+    } else if connection.is_some() {
+        zookeeper::check_connect(&settings)?;
+    }
+    let settings = match is_zookeeper {
+        true => zookeeper::controller_settings(settings, |path| text::read(path).ok())?,
+        false => zookeeper::broker_settings(settings),
+    };
+    let has_roles = settings.contains_key("process.roles");
+    let resolved =
+        BrokerConfig::resolve(settings, file.is_none()).map_err(|errors| config::complaints(&errors))?;
+    if let Some(path) = file.filter(|_| !has_roles) {
+        check_some_key_is_known(path, &in_file, &resolved.notices)?;
+    }
+    Ok((resolved, connection))
+}
+
+/// Refuses a file that has only unknown keys: the defaults would hold in its place.
+fn check_some_key_is_known(file: &Path, keys: &[String], notices: &[Notice]) -> Result<(), String> {
+    let mut lines = Vec::new();
+    for key in keys {
+        let is_about = |notice: &&Notice| matches!(notice, Notice::UnknownKey { name, .. } if name == key);
+        let Some(notice) = notices.iter().find(is_about) else { return Ok(()) };
+        lines.push(notice.to_string());
+    }
+    if lines.is_empty() {
+        return Ok(());
+    }
+    Err(format!("{}\n{}: none of its keys is known: see ottla config", lines.join("\n"), file.display()))
+}
+
+/// Follows the references of `config.providers`.
+fn expand(settings: &mut [(String, config::Setting)]) -> Result<(), String> {
+    let get = |key: &str| {
+        settings.iter().rev().find(|(other, _)| other == key).map(|(_, setting)| setting.value.as_str())
+    };
+    if get("config.providers").is_none() {
+        return Ok(());
+    }
+    let providers = providers::Providers::of(get)?;
+    for (key, setting) in settings {
+        let expanded = providers.expand(&setting.value);
+        setting.value = expanded.map_err(|sentence| format!("{}: {key}: {sentence}", setting.origin))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(arguments: &[&str]) -> Result<ServerArguments, String> {
+        let arguments: Vec<String> = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        parse_server(&arguments)
+    }
+
+    #[test]
+    fn options_of_the_server() {
+        let parsed = parse(&["--override", "a=b", "x.properties", "--override=c=d", "--log", "debug"]);
+        let expected = ServerArguments {
+            file: Some("x.properties".into()),
+            overrides: vec!["a=b".into(), "c=d".into()],
+            log: Some("debug".into()),
+        };
+        assert_eq!(parsed, Ok(expected));
+        assert_eq!(parse(&["a=b.properties"]).expect("a file").file, Some("a=b.properties".into()));
+        for wrong in [&["--override"][..], &["--bogus"], &["a", "b"]] {
+            assert!(parse(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn errors_name_file_line_and_key() {
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("server.properties");
+        std::fs::write(&path, "node.id=1\n\nnum.partitions=many\n").expect("written");
+        let sentence = configuration(Some(&path), &[]).expect_err("wrong");
+        assert!(sentence.contains("server.properties:3"), "{sentence}");
+        assert!(sentence.contains("num.partitions"), "{sentence}");
+        assert_eq!(sentence.lines().count(), 1, "{sentence}");
+        let sentence = configuration(None, &["no-equals-sign".into()]).expect_err("wrong");
+        assert!(sentence.contains("no-equals-sign"), "{sentence}");
+        assert!(configuration(Some(&directory.path().join("nowhere")), &[]).is_err());
+    }
+
+    #[test]
+    fn a_file_without_a_known_key_is_refused() {
+        let directory = tempfile::tempdir().expect("directory");
+        let path = directory.path().join("server.properties");
+        std::fs::write(&path, "NODE.ID=2\nLISTENERS=PLAINTEXT://127.0.0.1:1\n").expect("written");
+        let sentence = configuration(Some(&path), &[]).expect_err("unknown");
+        assert!(sentence.contains(":2: unknown key LISTENERS; is listeners meant?"), "{sentence}");
+        assert!(sentence.contains("none of its keys is known"), "{sentence}");
+        std::fs::write(&path, "NODE.ID=2\nnum.partitions=2\n").expect("written");
+        assert!(configuration(Some(&path), &[]).is_ok());
+    }
+
+    #[test]
+    fn the_table_of_keys_calls_providers_honoured() {
+        let row = config::key(config::Scope::Broker, "config.providers").expect("a key");
+        assert_eq!(row.status, config::Status::Honoured);
+    }
+}
