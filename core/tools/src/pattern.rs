@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use regex_lite::Regex;
+use ottla_pattern::JavaPattern;
 
 /// Which names are meant.
 #[derive(Clone)]
@@ -16,7 +16,7 @@ pub struct Pattern {
 enum Kind {
     Any,
     Literal,
-    Regex(Regex),
+    Regex(JavaPattern),
 }
 
 impl Pattern {
@@ -35,7 +35,7 @@ impl Pattern {
     pub fn parse(text: &str) -> Result<Self, String> {
         let cleaned = text.trim().replace(',', "|").replace(' ', "");
         let cleaned = cleaned.trim_start_matches(['"', '\'']).trim_end_matches(['"', '\'']);
-        let regex = Regex::new(&format!("^(?:{cleaned})$"));
+        let regex = JavaPattern::new(cleaned);
         let regex = regex.map_err(|_| format!("{cleaned} is an invalid regex."))?;
         Ok(Self { text: Some(text.to_owned()), kind: Kind::Regex(regex) })
     }
@@ -45,12 +45,12 @@ impl Pattern {
         self.text.as_deref()
     }
 
-    /// Whether a name is meant.
+    /// Whether a name is meant. One on which the pattern backtracks without end is not.
     pub fn matches(&self, name: &str) -> bool {
         match &self.kind {
             Kind::Any => true,
             Kind::Literal => self.text.as_deref() == Some(name),
-            Kind::Regex(regex) => regex.is_match(name),
+            Kind::Regex(regex) => regex.matches(name) == Ok(true),
         }
     }
 }
@@ -71,5 +71,11 @@ mod tests {
         assert!(pattern.matches("a") && pattern.matches("b") && pattern.matches("b.x"));
         assert!(!pattern.matches("ab") && !pattern.matches("xb"));
         assert!(Pattern::parse("(").is_err());
+    }
+
+    #[test]
+    fn patterns_are_in_the_dialect_of_java() {
+        let pattern = Pattern::parse(r"^(?!__)[\w-.]+\Q.v1\E$").unwrap();
+        assert_eq!(["a-b.v1", "__a.v1", "a-v1"].map(|name| pattern.matches(name)), [true, false, false]);
     }
 }

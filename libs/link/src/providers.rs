@@ -4,7 +4,7 @@
 use std::path::{Component, Path};
 
 use ottla_auth::properties::{Property, parse_properties};
-use regex_lite::Regex;
+use ottla_pattern::JavaPattern;
 
 use crate::text;
 
@@ -18,7 +18,7 @@ pub struct Providers(Vec<(String, Provider)>);
 #[derive(Debug)]
 enum Provider {
     /// The variables whose whole names match, if it has to be.
-    Environment(Option<Regex>),
+    Environment(Option<JavaPattern>),
     File(AllowedPaths),
     Directory(AllowedPaths),
 }
@@ -47,8 +47,7 @@ impl Providers {
             let allowed = || AllowedPaths(parameter("allowed.paths").map(str::to_owned));
             let provider = match class.strip_prefix(PACKAGE) {
                 Some("EnvVarConfigProvider") => {
-                    let pattern =
-                        parameter("allowlist.pattern").map(|text| Regex::new(&format!("^(?:{text})$")));
+                    let pattern = parameter("allowlist.pattern").map(JavaPattern::new);
                     let pattern = pattern.transpose().map_err(|error| {
                         format!("{KEY}.{name}.param.allowlist.pattern is no regular expression: {error}")
                     })?;
@@ -104,7 +103,7 @@ impl Providers {
                 return Err(format!("${{{reference}}}: an environment variable has no path"));
             }
             Provider::Environment(allowed) => {
-                let is_allowed = allowed.as_ref().is_none_or(|allowed| allowed.is_match(key));
+                let is_allowed = allowed.as_ref().is_none_or(|allowed| allowed.matches(key) == Ok(true));
                 is_allowed.then(|| std::env::var(key).ok()).flatten()
             }
             Provider::File(allowed) if !path.is_empty() && allowed.allow(path) => {

@@ -9,6 +9,7 @@ mod batches;
 mod broker;
 mod fill;
 mod messages;
+mod patterns;
 mod properties;
 mod recovery;
 mod requests;
@@ -29,6 +30,7 @@ pub const ENTRIES: &[Entry] = &[
     ("transactions", requests::run_transactions),
     ("shares", requests::run_shares),
     ("properties", properties::run),
+    ("patterns", patterns::run),
     ("arguments", arguments::run),
     ("websocket", websocket::run),
     ("zookeeper", zookeeper::run),

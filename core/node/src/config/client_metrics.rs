@@ -1,6 +1,6 @@
 //! Subscriptions to client metrics (KIP-714): the matching clients, the metrics and the interval.
 
-use regex_lite::Regex;
+use ottla_pattern::JavaPattern;
 
 /// What of a client a subscription can look at.
 pub const SELECTORS: [&str; 6] = [
@@ -14,7 +14,7 @@ pub const SELECTORS: [&str; 6] = [
 
 /// Which clients are meant: all whose selectors match.
 #[derive(Clone, Debug, Default)]
-pub struct Matching(Vec<(&'static str, Regex)>);
+pub struct Matching(Vec<(&'static str, JavaPattern)>);
 
 impl Matching {
     /// Reads `match`: `selector=regular expression`, separated by commas. The error is the part
@@ -26,14 +26,14 @@ impl Matching {
             let selector = SELECTORS.into_iter().find(|selector| *selector == name.trim())?;
             let pattern =
                 Some(pattern.trim()).filter(|pattern| !pattern.is_empty() && !pattern.contains('='))?;
-            Some((selector, Regex::new(&format!("^(?:{pattern})$")).ok()?))
+            Some((selector, JavaPattern::new(pattern).ok()?))
         };
         parts.map(|part| read(part).ok_or(part)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Whether a client is meant, of whom `tell` knows.
     pub fn is_met<'a>(&self, tell: impl Fn(&str) -> &'a str) -> bool {
-        self.0.iter().all(|(selector, pattern)| pattern.is_match(tell(selector)))
+        self.0.iter().all(|(selector, pattern)| pattern.matches(tell(selector)) == Ok(true))
     }
 }
 
@@ -48,6 +48,7 @@ mod tests {
             ("", true),
             ("client_id=billing-.*", true),
             ("client_id=billing", false),
+            (r"client_id=(?!test)[\p{Alpha}-]+\d", true),
             ("client_id = .*1 , client_software_name=else", true),
             ("client_id=.*,client_software_name=librdkafka", false),
         ] {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ottla_base::rng::Rng;
 use ottla_node::config::text;
-use regex_lite::Regex;
+use ottla_pattern::JavaPattern;
 
 /// Where values come from.
 #[derive(Clone, Debug)]
@@ -20,12 +20,14 @@ impl Payload {
     /// The parts of a text between which the delimiter stands, a regular expression: as
     /// `java.util.Scanner` sees them.
     pub fn split(whole: &str, delimiter: &str) -> Option<Vec<Bytes>> {
-        let delimiter = Regex::new(delimiter).ok()?;
-        let start = delimiter.find(whole).filter(|first| first.start() == 0).map_or(0, |first| first.end());
-        let mut parts: Vec<&str> = delimiter.split(whole.get(start..)?).collect();
-        if parts.last().is_some_and(|last| last.is_empty()) {
-            parts.pop();
+        let (mut parts, mut start) = (Vec::new(), 0);
+        for found in JavaPattern::new(delimiter).ok()?.find_all(whole).ok()? {
+            if found.start > 0 {
+                parts.push(whole.get(start..found.start)?);
+            }
+            start = found.end;
         }
+        parts.extend(whole.get(start..).filter(|last| !last.is_empty()));
         Some(parts.into_iter().map(|part| Bytes::copy_from_slice(&text::bytes(part))).collect())
     }
 

@@ -1,84 +1,92 @@
 //! `ssl.principal.mapping.rules`: from a certificate's subject to the name of a user (KIP-371).
 
-use regex_lite::Regex;
+use ottla_pattern::{JavaPattern, TooManySteps};
 
-const RULE: &str = r"^\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)[^,]*)\s*(?:,|$)";
+use crate::process::warn_once;
 
 /// The rules in their order.
 #[derive(Debug)]
 pub struct Rules(Vec<Rule>);
 
 #[derive(Debug)]
-struct Rule {
-    /// The pattern, anchored at both ends.
-    whole: Regex,
-    pattern: Regex,
-    replacement: String,
-    case: fn(&str) -> String,
+enum Rule {
+    /// The subject is the name.
+    Default,
+    Replace {
+        pattern: JavaPattern,
+        replacement: String,
+        case: fn(&str) -> String,
+    },
 }
 
 impl Rules {
     /// The error is a sentence.
     pub fn parse(mut text: &str) -> Result<Self, String> {
-        let regex = |pattern: &str| Regex::new(pattern).map_err(|error| format!("{pattern}: {error}"));
-        let (rule, reference) = (regex(RULE)?, regex(r"\$(\d+)|\\(.)")?);
         let mut rules = Vec::new();
         loop {
             text = text.trim_start_matches(|letter: char| letter == ',' || letter.is_whitespace());
             if text.is_empty() {
                 return Ok(Self(rules));
             }
-            let found = rule.captures(text);
-            let found = found
-                .ok_or_else(|| format!("{text} is neither DEFAULT nor RULE:pattern/replacement/[LU]"))?;
-            let part = |at, default| found.get(at).map_or(default, |part| part.as_str());
-            let pattern = regex(part(1, "(?s).*"))?;
-            // Java escapes with a backslash.
-            let replacement =
-                reference.replace_all(part(2, "$0"), |it: &regex_lite::Captures<'_>| match it.get(1) {
-                    Some(digits) => group_reference(digits.as_str(), pattern.captures_len()),
-                    None => it[2].replace('$', "$$"),
-                });
-            rules.push(Rule {
-                whole: regex(&format!("^(?:{})$", pattern.as_str()))?,
-                pattern,
-                replacement: replacement.into_owned(),
-                case: match part(3, "") {
-                    "L" => str::to_lowercase,
-                    "U" => str::to_uppercase,
-                    _ => str::to_owned,
-                },
-            });
-            text = &text[found[0].len()..];
+            let (rule, rest) = Rule::parse(text)?;
+            rules.push(rule);
+            text = rest;
         }
     }
 
-    /// By the first rule that matches the whole subject.
+    /// By the first rule that matches the whole subject. A rule that is given up names no user:
+    /// the next one might name another.
     pub fn name(&self, subject: &str) -> Option<String> {
-        let rule = self.0.iter().find(|rule| rule.whole.is_match(subject))?;
-        // Java replaces every match, unlike `replace_all` even an empty one after another.
-        let (mut name, mut copied, mut from) = (String::new(), 0, 0);
-        while from <= subject.len()
-            && let Some(found) = rule.pattern.captures_at(subject, from)
-        {
-            let span = found.get(0)?.range();
-            name.push_str(&subject[copied..span.start]);
-            found.expand(&rule.replacement, &mut name);
-            let next = subject[span.end..].chars().next().map_or(1, char::len_utf8);
-            (copied, from) = (span.end, if span.is_empty() { span.end + next } else { span.end });
-        }
-        name.push_str(&subject[copied..]);
-        Some((rule.case)(&name))
+        let named = self.0.iter().find_map(|rule| rule.name(subject).transpose())?;
+        let warn = |error: &_| warn_once(&format!("ssl.principal.mapping.rules for {subject:?}: {error}"));
+        named.inspect_err(warn).ok()
     }
 }
 
-/// A reference takes as many of its digits as name one of the groups. If none do, it is text.
-fn group_reference(digits: &str, groups: usize) -> String {
-    let mut splits = (1..=digits.len()).rev().map(|at| digits.split_at(at));
-    match splits.find(|(group, _)| group.parse::<usize>().is_ok_and(|group| group < groups)) {
-        Some((group, rest)) => format!("${{{group}}}{rest}"),
-        None => format!("$${digits}"),
+impl Rule {
+    /// The first rule of `text`, and the rest.
+    fn parse(text: &str) -> Result<(Self, &str), String> {
+        let (first, rest) = text.split_once(',').unwrap_or((text, ""));
+        if first.trim_end() == "DEFAULT" {
+            return Ok((Self::Default, rest));
+        }
+        let parts = text.strip_prefix("RULE:").and_then(up_to_slash);
+        let Some((pattern, (replacement, rest))) =
+            parts.and_then(|(pattern, rest)| Some((pattern, up_to_slash(rest)?)))
+        else {
+            return Err(format!("{text} is neither DEFAULT nor RULE:pattern/replacement/[LU]"));
+        };
+        let rule = Self::Replace {
+            pattern: JavaPattern::new(pattern).map_err(|error| format!("{pattern}: {error}"))?,
+            replacement: replacement.to_owned(),
+            case: match rest.chars().next() {
+                Some('L') => str::to_lowercase,
+                Some('U') => str::to_uppercase,
+                _ => str::to_owned,
+            },
+        };
+        Ok((rule, rest.split_once(',').map_or("", |(_, rest)| rest)))
     }
+
+    fn name(&self, subject: &str) -> Result<Option<String>, TooManySteps> {
+        match self {
+            Self::Default => Ok(Some(subject.to_owned())),
+            Self::Replace { pattern, .. } if !pattern.matches(subject)? => Ok(None),
+            Self::Replace { pattern, replacement, case } => {
+                Ok(Some(case(&pattern.replace_all(subject, replacement)?)))
+            }
+        }
+    }
+}
+
+/// Splits at the first slash without a backslash in front.
+fn up_to_slash(text: &str) -> Option<(&str, &str)> {
+    let mut is_escaped = false;
+    text.split_once(|letter| {
+        let is_end = letter == '/' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        is_end
+    })
 }
 
 #[cfg(test)]
@@ -96,6 +104,23 @@ mod tests {
         assert_eq!(rules.name("CN=LEE,C=KR"), None);
         assert_eq!(Rules::parse(&format!("{text},DEFAULT")).unwrap().name("C=KR").unwrap(), "C=KR");
         assert!(Rules::parse("RULE:a/b").is_err() && Rules::parse("RULE:(/b/").is_err());
+    }
+
+    #[test]
+    fn patterns_are_in_the_dialect_of_java() {
+        for (text, subject, expected) in [
+            (r"RULE:^CN=([\w-.]+),.*$/$1/,DEFAULT", "CN=shop-1.eu,O=Example", "shop-1.eu"),
+            (r"RULE:^CN=(?<name>\p{L}+),\QO=(주)수달\E$/${name}/", "CN=김철수,O=(주)수달", "김철수"),
+            (r"RULE:^CN=(?!admin)(\p{Alnum}++).*/$1/U,DEFAULT", "CN=admin,O=a", "CN=admin,O=a"),
+        ] {
+            assert_eq!(Rules::parse(text).unwrap().name(subject).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_rule_that_backtracks_without_end_names_no_user() {
+        let rules = Rules::parse(r"RULE:CN=((?=a)a|a|aa)+\1b/$1/,DEFAULT").unwrap();
+        assert_eq!(rules.name(&format!("CN={}cb", "a".repeat(64))), None);
     }
 
     #[test]

@@ -50,6 +50,7 @@ use std::sync::Arc;
 
 pub use classic_group::ClassicGroupState;
 pub use config::GroupConfig;
+#[doc(hidden)]
 pub use consumer::topic_regex;
 pub use modern::{GroupKind, ModernGroup};
 use ottla_base::time::{Instant, Now, Timestamp};

@@ -4,6 +4,7 @@ use ottla_base::ids::{TopicIdPartition, by_topic};
 use ottla_base::time::Timestamp;
 use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
+use ottla_pattern::Re2Pattern;
 use ottla_protocol::messages::describe_transactions_response::{TopicData, TransactionState as Described};
 use ottla_protocol::messages::list_transactions_response::TransactionState as Listed;
 use ottla_protocol::messages::{
@@ -14,7 +15,6 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::{Checked, Env};
 use crate::broker::internal_topics::TRANSACTION_TOPIC;
-use crate::coordinator::group::topic_regex;
 use crate::coordinator::transaction::{
     Transaction, TransactionRequest, TransactionResponse, TransactionState,
 };
@@ -69,7 +69,7 @@ pub fn listed(
     let refusal =
         |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..Default::default() };
     let pattern = asked.transactional_id_pattern.as_ref().filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(|pattern| topic_regex(pattern)).transpose() else {
+    let Ok(pattern) = pattern.map(|pattern| Re2Pattern::new(pattern)).transpose() else {
         return refusal(ErrorCode::InvalidRegularExpression);
     };
     let states: BTreeSet<&str> = asked.state_filters.iter().map(|name| &**name).collect();
@@ -78,7 +78,7 @@ pub fn listed(
         (states.is_empty() || states.contains(it.state.name()))
             && (producers.is_empty() || producers.contains(&it.producer.id))
             && (asked.duration_filter < 0 || now.saturating_sub(it.started_at) > asked.duration_filter)
-            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+            && pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
     };
     let mut transaction_states = Vec::new();
     for answer in answers {

@@ -1,0 +1,123 @@
+//! Patterns that operators write.
+
+use std::fmt;
+use std::ops::Range;
+
+use fancy_regex::{Captures, Regex, RegexBuilder};
+
+use crate::translate::{Dialect, translate};
+use crate::{AUTOMATON_BYTES_MAX, PatternError};
+
+/// How often one search may backtrack: some tens of milliseconds.
+const STEPS_MAX: usize = 1_000_000;
+
+/// A pattern of `java.util.regex`, with look-around, back references and possessive repetitions.
+///
+/// `\X`, `\b{g}` and `\N{name}` are refused. A search that backtracks a million times fails with
+/// [`TooManySteps`].
+#[derive(Clone, Debug)]
+pub struct JavaPattern {
+    whole: Regex,
+    anywhere: Regex,
+    /// The name of each group from 1 on; empty if it has none.
+    group_names: Vec<String>,
+}
+
+/// A search was given up, so it is unknown whether the pattern matches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TooManySteps;
+
+impl JavaPattern {
+    /// As `Pattern.compile`. Fails if Java refuses the text, or if it is too large.
+    pub fn new(text: &str) -> Result<Self, PatternError> {
+        let translated = translate(text, Dialect::Java)?;
+        let build = |text: &str| {
+            let mut builder = RegexBuilder::new(text);
+            builder.backtrack_limit(STEPS_MAX).delegate_size_limit(AUTOMATON_BYTES_MAX);
+            builder.build().map_err(|error| PatternError(error.to_string()))
+        };
+        Ok(Self {
+            whole: build(&format!(r"\A(?:{})\z", translated.text))?,
+            anywhere: build(&translated.text)?,
+            group_names: translated.group_names,
+        })
+    }
+
+    /// As `Matcher.matches`: whether the pattern matches all of `text`.
+    pub fn matches(&self, text: &str) -> Result<bool, TooManySteps> {
+        self.whole.is_match(text).map_err(|_| TooManySteps)
+    }
+
+    /// The bytes of each match, as repeated calls of `Matcher.find` come to them.
+    pub fn find_all(&self, text: &str) -> Result<Vec<Range<usize>>, TooManySteps> {
+        let mut spans = Vec::new();
+        self.each_match(text, |span, _| spans.push(span))?;
+        Ok(spans)
+    }
+
+    /// As `Matcher.replaceAll`: `$1` and `${name}` are groups, and a backslash quotes. A `$` that
+    /// names no group stays as it is, where Java throws.
+    pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, TooManySteps> {
+        let (mut replaced, mut copied) = (String::new(), 0);
+        self.each_match(text, |span, groups| {
+            replaced.push_str(text.get(copied..span.start).unwrap_or_default());
+            self.expand(replacement, groups, &mut replaced);
+            copied = span.end;
+        })?;
+        Ok(replaced + &text[copied..])
+    }
+
+    /// Unlike Rust's iterators, Java finds an empty match right behind another match.
+    fn each_match(
+        &self,
+        text: &str,
+        mut visit: impl FnMut(Range<usize>, &Captures<'_, str>),
+    ) -> Result<(), TooManySteps> {
+        let mut from = 0;
+        while from <= text.len()
+            && let Some(groups) = self.anywhere.captures_from_pos(text, from).map_err(|_| TooManySteps)?
+            && let Some(span) = groups.get(0).map(|found| found.range())
+        {
+            let next_letter = text[span.end..].chars().next().map_or(1, char::len_utf8);
+            from = if span.is_empty() { span.end + next_letter } else { span.end };
+            visit(span, &groups);
+        }
+        Ok(())
+    }
+
+    fn expand(&self, replacement: &str, groups: &Captures<'_, str>, output: &mut String) {
+        let mut letters = replacement.chars();
+        while let Some(letter) = letters.next() {
+            if letter == '$'
+                && let Some((number, rest)) = self.group_reference(letters.as_str())
+            {
+                output.push_str(groups.get(number).map_or("", |group| group.as_str()));
+                letters = rest.chars();
+            } else {
+                output.extend(if letter == '\\' { letters.next() } else { Some(letter) });
+            }
+        }
+    }
+
+    /// The group that the start of `text` names, and the rest. A number takes as many of its digits
+    /// as name a group.
+    fn group_reference<'a>(&self, text: &'a str) -> Option<(usize, &'a str)> {
+        if let Some((name, rest)) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+            let index = self.group_names.iter().position(|known| known == name && !name.is_empty())?;
+            return Some((index + 1, rest));
+        }
+        let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+        (1..=digits).rev().map(|count| text.split_at(count)).find_map(|(number, rest)| {
+            Some((number.parse().ok().filter(|number| *number <= self.group_names.len())?, rest))
+        })
+    }
+}
+
+impl fmt::Display for TooManySteps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the pattern backtracks more than {STEPS_MAX} times")
+    }
+}
+
+impl std::error::Error for TooManySteps {}

@@ -1,0 +1,46 @@
+//! Patterns that clients send.
+
+use regex_automata::meta::{Config, Regex};
+use regex_automata::nfa::thompson::WhichCaptures;
+
+use crate::translate::{Dialect, TOO_LARGE, translate};
+use crate::{AUTOMATON_BYTES_MAX, PatternError};
+
+/// The states that one search may remember, in bytes. Beyond them it goes on more slowly.
+const CACHE_BYTES_MAX: usize = 256 << 10;
+
+/// A pattern in RE2's syntax that has to match a whole name.
+///
+/// Its groups capture nothing, and its repetitions are bounded by the length of its text. So memory
+/// is linear in that length, and time in that length times the name's.
+#[derive(Clone, Debug)]
+pub struct Re2Pattern {
+    regex: Regex,
+    translated: String,
+}
+
+impl Re2Pattern {
+    /// Fails if RE2 refuses the text, or if its repetitions come to too much.
+    pub fn new(text: &str) -> Result<Self, PatternError> {
+        let translated = format!(r"\A(?:{})\z", translate(text, Dialect::Re2)?.text);
+        let config = Config::new()
+            .which_captures(WhichCaptures::Implicit)
+            .nfa_size_limit(Some(AUTOMATON_BYTES_MAX))
+            .hybrid_cache_capacity(CACHE_BYTES_MAX)
+            .onepass(false)
+            .backtrack(false);
+        let regex = Regex::builder().configure(config).build(&translated).map_err(|_| TOO_LARGE)?;
+        Ok(Self { regex, translated })
+    }
+
+    /// Whether the pattern matches all of `name`.
+    pub fn matches(&self, name: &str) -> bool {
+        self.regex.is_match(name)
+    }
+
+    /// The same pattern in the syntax of Rust's engines.
+    #[doc(hidden)]
+    pub fn translated(&self) -> &str {
+        &self.translated
+    }
+}

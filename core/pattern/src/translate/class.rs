@@ -1,0 +1,120 @@
+//! Character classes. Their *items* are the text between the brackets.
+
+use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
+
+use super::escape::Escape;
+use super::{Translator, property};
+use crate::PatternError;
+
+/// The first and the last code point. Java's may be surrogates, which no text here holds.
+pub(super) type Range = (u32, u32);
+
+/// Folding visits every letter of a range. A wider one holds both cases of nearly all its letters.
+const FOLDED_RANGE_MAX: u32 = 2_048;
+const NOTHING: &str = r"[^\x{0}-\x{10ffff}]";
+
+impl Translator<'_> {
+    /// Reads a class behind its `[`.
+    pub(super) fn class(&mut self) -> Result<String, PatternError> {
+        let negation = if self.take("^") { "^" } else { "" };
+        let (mut operands, mut items) = (Vec::new(), String::new());
+        loop {
+            let letter = self.peek().ok_or("missing closing ]")?;
+            if self.is_java() && self.take("&&") {
+                operands.push(std::mem::take(&mut items));
+            } else if letter == ']' && !(items.is_empty() && operands.is_empty()) {
+                break;
+            } else {
+                items.push_str(&self.class_member()?);
+            }
+        }
+        self.next();
+        operands.push(items);
+        operands.retain(|operand| !operand.is_empty());
+        match operands.is_empty() {
+            true => Err("invalid character class".into()),
+            false => Ok(format!("[{negation}{}]", operands.join("&&"))),
+        }
+    }
+
+    fn class_member(&mut self) -> Result<String, PatternError> {
+        if self.is_java() && self.take("[") {
+            return self.nested(Self::class);
+        }
+        if let Some(items) = self.posix_class()? {
+            return Ok(items);
+        }
+        let first = match self.class_letter()? {
+            Escape::Letter(code) => code,
+            // A hyphen behind `\w` is a hyphen.
+            Escape::Class(items) => return Ok(items),
+            Escape::Other(_) => return Err("invalid escape sequence".into()),
+        };
+        self.peek();
+        let is_hyphen = self.rest.starts_with("-]") || self.is_java() && self.rest.starts_with("-[");
+        if is_hyphen || !self.take("-") {
+            return Ok(self.items(&[(first, first)], false));
+        }
+        self.peek();
+        match self.class_letter()? {
+            Escape::Letter(last) if last >= first => Ok(self.items(&[(first, last)], false)),
+            _ => Err("invalid character class range".into()),
+        }
+    }
+
+    fn class_letter(&mut self) -> Result<Escape, PatternError> {
+        match self.next().ok_or("missing closing ]")? {
+            '\\' => self.escape(true),
+            letter => Ok(Escape::Letter(letter.into())),
+        }
+    }
+
+    /// Reads RE2's `[:alpha:]` or `[:^alpha:]`, if that is next.
+    fn posix_class(&mut self) -> Result<Option<String>, PatternError> {
+        let Some(rest) = self.rest.strip_prefix("[:") else { return Ok(None) };
+        let (is_negated, rest) = rest.strip_prefix('^').map_or((false, rest), |rest| (true, rest));
+        let (name, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_lowercase).count());
+        let Some(rest) = rest.strip_prefix(":]") else { return Ok(None) };
+        self.rest = rest;
+        Ok(Some(self.items(property::posix(name).ok_or("invalid character class range")?, is_negated)))
+    }
+
+    /// The items for these ranges, in both cases if the flags say so; or for all other letters.
+    pub(super) fn items(&self, ranges: &[Range], is_negated: bool) -> String {
+        let mut class = ClassUnicode::empty();
+        for &(first, last) in ranges {
+            let mut part = without_surrogates(first, last);
+            if self.flags.ignore_case && self.flags.unicode_case && last - first < FOLDED_RANGE_MAX {
+                part.case_fold_simple();
+            } else if self.flags.ignore_case {
+                let letters = (first..=last.min(0x7f)).filter_map(char::from_u32);
+                let others = letters.filter(char::is_ascii_alphabetic).map(|letter| letter as u8 ^ 0x20);
+                let others = others.map(|other| ClassUnicodeRange::new(other.into(), other.into()));
+                part.union(&ClassUnicode::new(others));
+            }
+            class.union(&part);
+        }
+        if is_negated {
+            class.negate();
+        }
+        let item = |range: &ClassUnicodeRange| match range.start() == range.end() {
+            true => written(range.start()),
+            false => format!("{}-{}", written(range.start()), written(range.end())),
+        };
+        if class.ranges().is_empty() { NOTHING.to_owned() } else { class.iter().map(item).collect() }
+    }
+}
+
+fn without_surrogates(first: u32, last: u32) -> ClassUnicode {
+    let (first, last) =
+        (char::from_u32(first).unwrap_or('\u{e000}'), char::from_u32(last).unwrap_or('\u{d7ff}'));
+    ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last)))
+}
+
+/// A letter as the engines take it literally, inside a class and outside.
+pub(super) fn written(letter: char) -> String {
+    match letter.is_ascii_alphanumeric() {
+        true => letter.to_string(),
+        false => format!(r"\x{{{:x}}}", u32::from(letter)),
+    }
+}

@@ -1,0 +1,133 @@
+//! The sequences that begin with a backslash.
+
+use super::class::Range;
+use super::{Dialect, OTHER_LINE_ENDS, Piece, Translator};
+use crate::PatternError;
+
+const INVALID: &str = "invalid escape sequence";
+const RE2_SPACE: &[Range] = &[(0x09, 0x0a), (0x0c, 0x0d), (0x20, 0x20)];
+const VERTICAL_SPACE: &[Range] = &[(0x0a, 0x0d), (0x85, 0x85), (0x2028, 0x2029)];
+#[rustfmt::skip]
+const HORIZONTAL_SPACE: &[Range] = &[
+    (0x09, 0x09), (0x20, 0x20), (0xa0, 0xa0), (0x1680, 0x1680), (0x180e, 0x180e),
+    (0x2000, 0x200a), (0x202f, 0x202f), (0x205f, 0x205f), (0x3000, 0x3000),
+];
+
+pub(super) enum Escape {
+    /// By its code point.
+    Letter(u32),
+    /// The items of a class.
+    Class(String),
+    /// An assertion or a back reference, which no class can hold.
+    Other(Piece),
+}
+
+impl Translator<'_> {
+    /// Reads an escape behind its backslash.
+    pub(super) fn escape(&mut self, is_in_class: bool) -> Result<Escape, PatternError> {
+        use Dialect::{Java, Re2};
+        let letter = self.next().ok_or("trailing backslash at end of expression")?;
+        let is_negated = letter.is_ascii_uppercase();
+        let assertion = |text: &str| Escape::Other(Piece::assertion(text));
+        Ok(match (letter, self.dialect) {
+            ('a', _) => Escape::Letter(0x07),
+            ('t', _) => Escape::Letter(0x09),
+            ('n', _) => Escape::Letter(0x0a),
+            ('v', Re2) => Escape::Letter(0x0b),
+            ('f', _) => Escape::Letter(0x0c),
+            ('r', _) => Escape::Letter(0x0d),
+            ('e', Java) => Escape::Letter(0x1b),
+            ('c', Java) => Escape::Letter(u32::from(self.next().ok_or(INVALID)?) ^ 0x40),
+            ('x', _) => Escape::Letter(self.hexadecimal().ok_or(INVALID)?),
+            ('u', Java) => Escape::Letter(self.utf16().ok_or(INVALID)?),
+            ('0', Java) | ('0'..='7', Re2) => Escape::Letter(self.octal(letter).ok_or(INVALID)?),
+            ('d' | 'D', _) => Escape::Class(self.named_class("digit", is_negated)?),
+            ('w' | 'W', _) => Escape::Class(self.named_class("word", is_negated)?),
+            ('s' | 'S', Java) => Escape::Class(self.named_class("space", is_negated)?),
+            ('s' | 'S', Re2) => Escape::Class(self.items(RE2_SPACE, is_negated)),
+            ('h' | 'H', Java) => Escape::Class(self.items(HORIZONTAL_SPACE, is_negated)),
+            ('v' | 'V', Java) => Escape::Class(self.items(VERTICAL_SPACE, is_negated)),
+            ('p' | 'P', _) => Escape::Class(self.property(is_negated)?),
+            _ if !letter.is_ascii_alphanumeric() => Escape::Letter(letter.into()),
+            _ if is_in_class => return Err(INVALID.into()),
+            ('b', Java) if self.rest.starts_with("{g}") => return Err(not_built(r"\b{g}")),
+            ('X' | 'N', Java) => return Err(not_built(&format!(r"\{letter}"))),
+            ('b' | 'B', Re2) => assertion(&format!(r"(?-u:\{letter})")),
+            ('A' | 'z', _) | ('b' | 'B' | 'G', Java) => assertion(&format!(r"\{letter}")),
+            ('Z', Java) => assertion(&self.line_end(false)),
+            ('R', Java) => other(format!(r"(?:\r\n|[\n-\r{OTHER_LINE_ENDS}])")),
+            ('1'..='9' | 'k', Java) => {
+                let (flag, group) = (if self.flags.ignore_case { "i" } else { "" }, self.referenced(letter)?);
+                other(format!(r"(?{flag}:\{group})"))
+            }
+            _ => return Err(INVALID.into()),
+        })
+    }
+
+    /// The number of the group that `\k<name>` or `\12` means. The latter takes as many digits as
+    /// name a group so far.
+    fn referenced(&mut self, first: char) -> Result<usize, PatternError> {
+        let Some(mut number) = first.to_digit(10).map(|digit| digit as usize) else {
+            let name = if self.take("<") { self.group_name()? } else { return Err(INVALID.into()) };
+            let index = self.group_names.iter().position(|known| *known == name);
+            return index
+                .map(|index| index + 1)
+                .ok_or_else(|| PatternError(format!("no group is named {name}")));
+        };
+        while let Some(digit) = self.rest.chars().next().and_then(|next| next.to_digit(10))
+            && number * 10 + digit as usize <= self.group_names.len()
+        {
+            number = number * 10 + digit as usize;
+            self.next();
+        }
+        Ok(number)
+    }
+
+    /// Reads `hh` or `{h…}`.
+    fn hexadecimal(&mut self) -> Option<u32> {
+        if !self.take("{") {
+            return self.digits(16, 2, 2);
+        }
+        self.digits(16, 1, 8).filter(|code| *code <= char::MAX.into() && self.take("}"))
+    }
+
+    /// Reads `hhhh`, and the second half of a surrogate pair.
+    fn utf16(&mut self) -> Option<u32> {
+        let (high, behind) = (self.digits(16, 4, 4)?, self.rest);
+        if (0xd800..0xdc00).contains(&high)
+            && self.take(r"\u")
+            && let Some(low @ 0xdc00..0xe000) = self.digits(16, 4, 4)
+        {
+            return Some(0x1_0000 + ((high - 0xd800) << 10) + (low - 0xdc00));
+        }
+        self.rest = behind;
+        Some(high)
+    }
+
+    /// Java writes `\0` and up to 377. RE2 writes up to three digits; `\1` alone would be a back
+    /// reference, which it does not have.
+    fn octal(&mut self, first: char) -> Option<u32> {
+        if self.is_java() {
+            return self.digits(8, 1, if self.rest.starts_with(['0', '1', '2', '3']) { 3 } else { 2 });
+        }
+        let before = self.rest.len();
+        let low = self.digits(8, 1, 2).or((first == '0').then_some(0))?;
+        Some((first.to_digit(8)? << (3 * (before - self.rest.len()))) + low)
+    }
+
+    fn digits(&mut self, radix: u32, count_min: usize, count_max: usize) -> Option<u32> {
+        let count = self.rest.chars().take(count_max).take_while(|letter| letter.is_digit(radix)).count();
+        let (digits, rest) = self.rest.split_at(count);
+        let number = u32::from_str_radix(digits, radix).ok().filter(|_| count >= count_min)?;
+        self.rest = rest;
+        Some(number)
+    }
+}
+
+fn other(text: String) -> Escape {
+    Escape::Other(Piece { text, size: 8, is_assertion: false })
+}
+
+fn not_built(escape: &str) -> PatternError {
+    PatternError(format!(r"Ottla does not have {escape}: name the letters by \x{{…}} or \p{{…}}"))
+}
