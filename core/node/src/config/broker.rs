@@ -245,6 +245,7 @@ impl BrokerConfig {
             Ok(config) => {
                 notices.extend(settings.unused_security(&config));
                 notices.extend(settings.alone(&config));
+                notices.extend(settings.scram_between_controllers(&config));
                 Ok(Resolved { config, notices })
             }
             Err((key, error)) => {

@@ -42,14 +42,14 @@ impl BrokerConfig {
             }
         }
         let number = |key: &str| i32::from_value(self.settings.effective(key));
-        for key in [
-            "group.consumer.session.timeout.ms",
-            "group.share.session.timeout.ms",
-            "group.streams.session.timeout.ms",
+        for (heartbeat, session) in [
+            ("group.consumer.heartbeat.interval.ms", "group.consumer.session.timeout.ms"),
+            ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
+            ("group.streams.heartbeat.interval.ms", "group.streams.session.timeout.ms"),
         ] {
-            let heartbeat = key.replace("session.timeout", "heartbeat.interval");
-            if number(&heartbeat) >= number(key) {
-                return Err((key, ConfigError::Rule(format!("{heartbeat} must be less than {key}"))));
+            if number(heartbeat) >= number(session) {
+                let written = if self.settings.is_default(session) { heartbeat } else { session };
+                return Err((written, ConfigError::Rule(format!("{heartbeat} must be less than {session}"))));
             }
         }
         Ok(())

@@ -12,6 +12,7 @@ pub(super) fn check(config: &BrokerConfig, settings: &Settings) -> Result<(), (&
     check_roles(config, settings)?;
     check_listeners(config)?;
     check_advertised(config)?;
+    config.check_groups()?;
     check_numbers(config, settings)
 }
 
@@ -198,6 +199,23 @@ mod tests {
     }
 
     #[test]
+    fn scram_between_several_controllers_is_warned_of() {
+        let warnings = |voters: &str, mechanism: &str| {
+            let properties = format!(
+                "sasl.mechanism.controller.protocol={mechanism}\ncontroller.quorum.voters={voters}\n\
+                 listeners=PLAINTEXT://:1,CONTROLLER://:2\n\
+                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"
+            );
+            let resolved = BrokerConfig::resolve(file_settings("f", &properties).unwrap(), false).unwrap();
+            resolved.notices.iter().map(ToString::to_string).collect::<String>()
+        };
+        assert!(
+            warnings("1@a:2,2@b:2", "SCRAM-SHA-512").starts_with("f:1: several controllers cannot elect")
+        );
+        assert_eq!(warnings("1@a:2", "SCRAM-SHA-512") + &warnings("1@a:2,2@b:2", "PLAIN"), "");
+    }
+
+    #[test]
     fn a_value_that_is_not_text_is_named_and_a_comment_is_not() {
         let korean = |prefix: &[u8]| {
             let file = [b"# \xc7\xd1\xb1\xdb\n", prefix, b"=\xc7\xd1"].concat();
@@ -230,6 +248,16 @@ mod tests {
             ),
             ("queued.max.request.bytes=5", "server.properties:1: queued.max.request.bytes must be at least"),
             ("max.connections.per.ip=0", "server.properties:1: max.connections.per.ip=0 needs"),
+            ("group.consumer.assignors=com.acme.Mine", "server.properties:1: group.consumer.assignors names"),
+            ("group.share.assignors=range", "server.properties:1: group.share.assignors names range"),
+            (
+                "group.streams.heartbeat.interval.ms=50000",
+                "server.properties:1: group.streams.heartbeat.interval.ms must be less",
+            ),
+            (
+                "\ngroup.consumer.session.timeout.ms=5000",
+                "server.properties:2: group.consumer.heartbeat.interval.ms must be less",
+            ),
             ("authorizer.class.name=a.B", "server.properties:1: authorizer.class.name=a.B asks for"),
             ("zookeeper.set.acl=true", "server.properties:1: zookeeper.set.acl=true asks for"),
         ] {

@@ -191,6 +191,24 @@ impl Settings {
         is_alone.then_some(Notice::Alone { origin })
     }
 
+    /// Speaks of several controllers that are to log in with each other by SCRAM.
+    pub(super) fn scram_between_controllers(&self, config: &super::BrokerConfig) -> Option<Notice> {
+        let listener = config.controller_listener_names.first()?;
+        let of_listener = |key: &str| {
+            let own = format!("listener.name.{}.{key}", listener.to_ascii_lowercase());
+            self.fixed.get(&own).or_else(|| self.fixed.get(key))
+        };
+        let mechanism = of_listener("sasl.mechanism.controller.protocol")
+            .or_else(|| of_listener("sasl.enabled.mechanisms"))?;
+        let names_several = |key: &str| matches!(self.effective(key), Value::List(nodes) if nodes.len() > 1);
+        let is_stuck = config.process_roles.controller
+            && config.security_protocol(listener).has_sasl()
+            && mechanism.value.trim_start().to_ascii_uppercase().starts_with("SCRAM")
+            && (names_several("controller.quorum.voters")
+                || names_several("controller.quorum.bootstrap.servers"));
+        is_stuck.then(|| Notice::ScramBetweenControllers { origin: mechanism.origin.clone() })
+    }
+
     /// Settings that look like protection and give none, since nothing uses them.
     pub(super) fn unused_security(&self, config: &super::BrokerConfig) -> Vec<Notice> {
         let listeners = config.listeners.iter().map(|listener| &listener.name);
@@ -324,6 +342,10 @@ pub enum Notice {
     Alone {
         origin: Origin,
     },
+    /// One of several controllers, which log in with each other by the SCRAM named at this place.
+    ScramBetweenControllers {
+        origin: Origin,
+    },
 }
 
 impl fmt::Display for Notice {
@@ -347,6 +369,11 @@ impl fmt::Display for Notice {
             Notice::WithoutEffect { name, origin, reason } => {
                 write!(f, "{origin}: {name} is accepted without effect: {reason}")
             }
+            Notice::ScramBetweenControllers { origin } => write!(
+                f,
+                "{origin}: several controllers cannot elect a leader over SCRAM, whose users are in the log that \
+                 they have yet to agree on: set sasl.mechanism.controller.protocol=PLAIN, or use certificates"
+            ),
             Notice::Alone { origin } => write!(
                 f,
                 "{origin}: this controller has no port, so no other node can join: add CONTROLLER://:9093 to \
