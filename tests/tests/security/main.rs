@@ -7,6 +7,7 @@ mod acls;
 mod clients;
 mod cluster;
 mod logins;
+mod settings;
 mod side_doors;
 mod stores;
 mod support;

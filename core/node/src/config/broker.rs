@@ -10,7 +10,7 @@ use super::error::ConfigError;
 use super::fields::{Password, config_struct};
 use super::listener::{Listener, parse_listeners, parse_protocol_map};
 use super::rules;
-use super::settings::{Origin, Resolved, Setting, Settings, StartError};
+use super::settings::{Origin, Resolved, Setting, Settings, StartError, is_of_security};
 use super::topic::TopicConfig;
 use super::value::Value;
 use super::zookeeper::ZOOKEEPER_LISTENER;
@@ -261,8 +261,13 @@ impl BrokerConfig {
     /// leaves this broker as it is, values that no setting gave it included.
     #[must_use]
     pub fn with_dynamic(&self, cluster: BTreeMap<String, String>, broker: BTreeMap<String, String>) -> Self {
-        let settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
-        let Ok(mut config) = Self::build(&settings) else { return self.clone() };
+        let mut settings = Settings { fixed: self.settings.fixed.clone(), cluster, broker };
+        let Ok(mut config) = Self::build(&settings) else {
+            // A conflict between other keys must not bring back the file's passwords.
+            settings.cluster.retain(|name, _| is_of_security(name));
+            settings.broker.retain(|name, _| is_of_security(name));
+            return Self { settings, ..self.clone() };
+        };
         // Simulations give topics defaults that no setting allows: they stay where the cluster has
         // set nothing else.
         if config.topic_defaults == TopicConfig::defaults(&self.settings) {

@@ -37,6 +37,7 @@ pub use key::{Bounds, ConfigKey, ConfigType, Importance, Preset, Scope, Status, 
 pub use listener::{Listener, is_loopback, is_wildcard};
 pub use ottla_auth::properties::{PropertiesError, Property, parse_properties};
 pub use ottla_auth::{SecurityProtocol, text};
+pub(crate) use settings::is_of_security;
 pub use settings::{Notice, Origin, Resolved, Setting, Settings, StartError, complaints};
 pub use sources::{file_settings, override_setting};
 pub use synonym::{Conversion, Synonym, broker_synonyms, group_synonym, topic_synonyms};

@@ -216,6 +216,18 @@ mod tests {
     }
 
     #[test]
+    fn settings_in_conflict_leave_the_logins_of_run_time() {
+        let layer = |pairs: &[(&str, &str)]| {
+            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let (client_auth, lag_max) = ("listener.name.a.ssl.client.auth", "log.cleaner.max.compaction.lag.ms");
+        let cluster = layer(&[("log.cleaner.min.compaction.lag.ms", "9")]);
+        let config = BrokerConfig::default()
+            .with_dynamic(cluster, layer(&[(lag_max, "1"), (client_auth, "required")]));
+        assert_eq!([lag_max, client_auth].map(|key| config.settings.text(key)), [None, Some("required")]);
+    }
+
+    #[test]
     fn a_value_that_is_not_text_is_named_and_a_comment_is_not() {
         let korean = |prefix: &[u8]| {
             let file = [b"# \xc7\xd1\xb1\xdb\n", prefix, b"=\xc7\xd1"].concat();

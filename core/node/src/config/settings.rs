@@ -262,6 +262,13 @@ fn check_one(key: &ConfigKey, name: &str, text: &str) -> Result<(), ConfigError>
     Ok(())
 }
 
+/// Whether a name, which may have a listener in front, is a key of TLS or SASL.
+pub(crate) fn is_of_security(name: &str) -> bool {
+    // A listener may be called SSL.
+    let key = find(name).map_or(name, |(key, _)| key.name);
+    ["ssl.", "sasl.", "reauth."].iter().any(|part| key.contains(part))
+}
+
 /// Whether a key says how TLS or SASL is spoken: on listeners without them it says nothing.
 pub(super) fn is_of_secure_listeners(key: &ConfigKey) -> bool {
     key.name.starts_with("ssl.") || key.name.starts_with("sasl.") || key.name == "connections.max.reauth.ms"

@@ -2,7 +2,7 @@
 
 use ottla_auth::{Keys, NodeSettings};
 
-use crate::config::Settings;
+use crate::config::{Settings, is_of_security};
 
 impl NodeSettings for Settings {
     /// Those set at run time count over those of the file.
@@ -18,6 +18,16 @@ impl NodeSettings for Settings {
     }
 }
 
-fn is_of_security(key: &str) -> bool {
-    ["ssl.", "sasl.", "reauth."].iter().any(|part| key.contains(part))
+/// Whether a broker's key decides which user a client is, or whom a node shows its password. A
+/// node's own key store does neither.
+pub(crate) fn decides_logins(key: &str) -> bool {
+    const OF_KEY_STORE: [&str; 6] = [
+        "ssl.keystore.location",
+        "ssl.keystore.password",
+        "ssl.keystore.type",
+        "ssl.keystore.key",
+        "ssl.keystore.certificate.chain",
+        "ssl.key.password",
+    ];
+    is_of_security(key) && !OF_KEY_STORE.iter().any(|name| key.ends_with(name))
 }

@@ -1,14 +1,15 @@
 //! The rules of requests about the cluster, and about configurations.
 
 use ottla_base::tree::BTreeSet;
-use ottla_protocol::Request;
 use ottla_protocol::messages::*;
+use ottla_protocol::{Request, Str};
 
 use super::{Check, Denied, Ruling};
 use crate::authorizer::Access;
 use crate::authorizer::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
 use crate::authorizer::Resource::{self, Cluster, Group, Topic};
-use crate::metadata::ConfigResourceType;
+use crate::metadata::{ConfigResource, ConfigResourceType};
+use crate::security::decides_logins;
 
 /// The rule of an API that needs one permission on the cluster.
 pub fn needs<M: Request>(operation: Operation) -> impl FnOnce(&mut Check<'_, M::Response>, &mut M) -> Ruling {
@@ -67,12 +68,40 @@ pub fn describe_configs(
     Ok(())
 }
 
+/// A user who chooses a listener's users or authorities can log in as anybody. So those keys also
+/// need Alter on the cluster, which changes users and ACLs anyway.
+fn may_alter<'a>(
+    access: Access<'_>,
+    resource_type: i8,
+    name: &str,
+    mut keys: impl Iterator<Item = &'a Str>,
+) -> Ruling {
+    access.need(AlterConfigs, owner(resource_type, name)).map_err(Denied::spoken)?;
+    let is_broker = resource_type == ConfigResourceType::Broker.code();
+    let Some(key) = keys.find(|key| is_broker && decides_logins(key)) else { return Ok(()) };
+    access.need(Alter, Cluster).map_err(|denied| {
+        denied.saying(format!(
+            "{key:.249} decides who may log in: changing it also needs Alter on the cluster."
+        ))
+    })
+}
+
 pub fn alter_configs(check: &mut Check<'_, AlterConfigsResponse>, asked: &mut AlterConfigsRequest) -> Ruling {
     check.part(
         &mut asked.resources,
         |it| &mut it.responses,
         |access, it| {
-            access.need(AlterConfigs, owner(it.resource_type, &it.resource_name)).map_err(Denied::spoken)
+            // This API removes the keys that it does not name.
+            let kind = ConfigResourceType::from_code(it.resource_type)
+                .filter(|kind| *kind == ConfigResourceType::Broker);
+            let stored =
+                kind.map(|kind| access.image.configs.of(&ConfigResource::new(kind, &*it.resource_name)));
+            let keys = it
+                .configs
+                .iter()
+                .map(|config| &config.name)
+                .chain(stored.iter().flat_map(|stored| stored.keys()));
+            may_alter(access, it.resource_type, &it.resource_name, keys)
         },
     );
     Ok(())
@@ -86,7 +115,12 @@ pub fn incremental_alter_configs(
         &mut asked.resources,
         |it| &mut it.responses,
         |access, it| {
-            access.need(AlterConfigs, owner(it.resource_type, &it.resource_name)).map_err(Denied::spoken)
+            may_alter(
+                access,
+                it.resource_type,
+                &it.resource_name,
+                it.configs.iter().map(|config| &config.name),
+            )
         },
     );
     Ok(())
