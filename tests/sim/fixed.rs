@@ -2,6 +2,7 @@
 //! found something.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use ottla_core::sim::cluster::Trim;
 
@@ -29,7 +30,7 @@ fn kinds() -> [(&'static str, Kind, u64); 9] {
 /// True if every promise was kept in all of them.
 pub fn play() -> bool {
     let kinds = kinds();
-    let first = kinds.iter().map(|(_, kind, count)| seeds(kind, 0, *count, Trim::default()));
+    let first = kinds.iter().map(|(_, kind, count)| seeds(kind, 0, *count, Duration::MAX, Trim::default()));
     let failed = AtomicU64::new(first.filter(|passed| !passed).count() as u64);
     let found: Vec<&str> = FOUND.lines().collect();
     each(0..found.len() as u64, |at| {

@@ -12,6 +12,7 @@ mod planted;
 mod runner;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use ottla_core::sim::cluster::Trim;
 use ottla_core::sim::scenario::run;
@@ -19,7 +20,7 @@ use runner::Kind;
 
 const USAGE: &str =
     "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
-    [--lessons] [--fixed]
+    [--lessons] [--fixed] [--seconds N]
     [--steps N] [--without BITS]";
 
 struct Options {
@@ -27,6 +28,8 @@ struct Options {
     seeds: u64,
     /// The first.
     from: u64,
+    /// No further seed is begun after this time.
+    time: Duration,
     /// The kind of world to run.
     kind: Kind,
     /// Look for planted bugs instead, in all kinds of worlds.
@@ -45,6 +48,7 @@ fn options() -> Result<Options, String> {
     let mut options = Options {
         seeds: 40,
         from: 0,
+        time: Duration::MAX,
         kind: kinds::broker(),
         mutations: false,
         fixed: false,
@@ -62,6 +66,7 @@ fn options() -> Result<Options, String> {
             "--seeds" => options.seeds = number()?,
             "--from" => options.from = number()?,
             "--seed" => (options.from, options.seeds) = (number()?, 1),
+            "--seconds" => options.time = Duration::from_secs(number()?),
             "--mutations" => options.mutations = true,
             "--fixed" => options.fixed = true,
             "--log" => options.kind = kinds::log(),
@@ -103,7 +108,7 @@ fn main() -> ExitCode {
         Ok(options) if options.fixed => fixed::play() & planted::check(&with_bugs),
         Ok(options) if options.hashes => hashes(&options),
         Ok(options) if options.lessons => lessons::print_all(),
-        Ok(options) => runner::seeds(&options.kind, options.from, options.seeds, options.trim),
+        Ok(options) => runner::seeds(&options.kind, options.from, options.seeds, options.time, options.trim),
         Err(reason) => {
             eprintln!("sim: {reason}\n{USAGE}");
             false

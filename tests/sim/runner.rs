@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ottla_core::sim::cluster::{Trim, shrink};
 use ottla_core::sim::mutation::Mutation;
@@ -137,13 +137,16 @@ impl Sum {
     }
 }
 
-/// Runs seeds. True if every promise was kept, every kind of fault was injected and every checker
-/// had something to check.
-pub fn seeds(kind: &Kind, from: u64, seeds: u64, trim: Trim) -> bool {
+/// Runs seeds until they or the time are used up. True if every promise was kept, every kind of
+/// fault was injected and every checker had something to check.
+pub fn seeds(kind: &Kind, from: u64, seeds: u64, time: Duration, trim: Trim) -> bool {
     let started = Instant::now();
     let sum = Mutex::new(Sum::default());
     let told = AtomicU64::new(0);
     each(from..from + seeds, |seed| {
+        if started.elapsed() > time {
+            return;
+        }
         let began = Instant::now();
         let shown = run_guarded(kind, seed, None, trim);
         let mut sum = sum.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
@@ -165,12 +168,12 @@ pub fn seeds(kind: &Kind, from: u64, seeds: u64, trim: Trim) -> bool {
         all.iter().filter(|what| !counts.contains_key(*what)).cloned().collect()
     };
     let missing = is_never(&sum.all.faults, &kind.faults);
-    if seeds >= SEEDS_FOR_EVERYTHING && !missing.is_empty() {
+    if sum.done >= SEEDS_FOR_EVERYTHING && !missing.is_empty() {
         println!("never injected: {missing:?}");
         return false;
     }
     let idle = is_never(&sum.all.exercised, &kind.checkers);
-    if seeds >= SEEDS_FOR_EVERYTHING && !idle.is_empty() {
+    if sum.done >= SEEDS_FOR_EVERYTHING && !idle.is_empty() {
         println!("never had anything to check: {idle:?}");
         return false;
     }

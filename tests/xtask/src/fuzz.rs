@@ -2,9 +2,10 @@
 //! option of LLVM's.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::phase::Given;
+use crate::phase::{Depth, Given};
 use crate::phases::WHOLE;
 use crate::repository::{root, target};
 use crate::shell::{Failure, Outcome, command, run};
@@ -14,22 +15,8 @@ use crate::tools;
 const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=3 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares --cfg fuzzing";
-const ENTRIES: &[&str] = &[
-    "messages",
-    "batches",
-    "recovery",
-    "requests",
-    "controller",
-    "sessions",
-    "groups",
-    "transactions",
-    "shares",
-    "properties",
-    "arguments",
-    "websocket",
-    "zookeeper",
-];
-const SECONDS: u64 = 600;
+const SECONDS: u64 = 30;
+const SECONDS_LONG: u64 = 600;
 const BUILD_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// `cargo xtask fuzz [ENTRY]… [--seconds N]`
@@ -42,18 +29,38 @@ pub fn fuzz(arguments: &[&str]) -> Outcome {
                 let number = rest.next().and_then(|number| number.parse().ok());
                 seconds = number.ok_or_else(|| Failure::usage("fuzz: --seconds wants a number"))?;
             }
-            entry if ENTRIES.contains(&entry) => entries.push(entry),
-            other => {
-                return Err(Failure::usage(format!(
-                    "fuzz: no entry `{other}`; there are {}",
-                    ENTRIES.join(", ")
-                )));
-            }
+            entry => entries.push(entry),
         }
     }
-    if entries.is_empty() {
-        entries = ENTRIES.to_vec();
+    let known = known_entries()?;
+    if let Some(other) = entries.iter().find(|entry| !known.iter().any(|name| name == *entry)) {
+        return Err(Failure::usage(format!("fuzz: no entry `{other}`; there are {}", known.join(", "))));
     }
+    let program = build()?;
+    let mut chosen = known.iter().filter(|name| entries.is_empty() || entries.contains(&name.as_str()));
+    chosen.try_for_each(|entry| play(&program, entry, seconds))
+}
+
+/// Random bytes, then libFuzzer at every entry.
+pub fn phase(given: &Given) -> Outcome {
+    let mut test = command(format!("cargo test {WHOLE} --test fuzz").split(' '));
+    test.env("OTTLA_FUZZ_SEED", given.seed.to_string());
+    run(test, given.limit)?;
+    let (program, entries) = (build()?, known_entries()?);
+    entries.iter().enumerate().try_for_each(|(done, entry)| {
+        let share = given.share(entries.len() - done).as_secs();
+        play(&program, entry, if given.depth == Depth::Long { SECONDS_LONG } else { share })
+    })
+}
+
+/// The names in `ottla_tests::fuzz::ENTRIES`, read from its source: xtask has no dependencies.
+fn known_entries() -> Outcome<Vec<String>> {
+    let source = fs::read_to_string(root().join("tests/src/fuzz/mod.rs"))?;
+    let name = |line: &str| Some(line.strip_prefix("    (\"")?.split_once('"')?.0.to_owned());
+    Ok(source.lines().filter_map(name).collect())
+}
+
+fn build() -> Outcome<PathBuf> {
     // Named, so that build scripts are not instrumented as well.
     let host = tools::host()?;
     let folder = target().join("fuzz");
@@ -61,27 +68,29 @@ pub fn fuzz(arguments: &[&str]) -> Outcome {
         command(["cargo", "build", "--target", &host, "--manifest-path", "tests/fuzz/Cargo.toml"]);
     build.env("CARGO_TARGET_DIR", &folder).env("RUSTFLAGS", INSTRUMENTED);
     run(build, BUILD_MAX)?;
-    let program = folder.join(&host).join("debug/ottla-fuzz");
-    for entry in entries {
-        let (corpus, crashes) = (folder.join("corpus").join(entry), folder.join("crashes"));
-        fs::create_dir_all(&corpus)?;
-        fs::create_dir_all(&crashes)?;
-        let mut one = command([program.as_os_str(), corpus.as_os_str()]);
-        one.env("OTTLA_FUZZ_ENTRY", entry).current_dir(root());
-        one.arg(format!("-artifact_prefix={}/{entry}-", crashes.display()));
-        one.args(["-max_len=2000", "-timeout=60", "-rss_limit_mb=2048", "-print_final_stats=1"]);
-        // A run of requests is long and slow. Inputs that grow from four bytes, or are weighed by
-        // their rare features, would use up the ten minutes.
-        one.args(["-len_control=0", "-entropic=0"]).arg(format!("-max_total_time={seconds}"));
-        run(one, Duration::from_secs(seconds) + BUILD_MAX)?;
-    }
-    Ok(())
+    Ok(folder.join(&host).join("debug/ottla-fuzz"))
 }
 
-/// Random bytes, then every entry for ten minutes.
-pub fn phase(given: &Given) -> Outcome {
-    let mut test = command(format!("cargo test {WHOLE} --test fuzz").split(' '));
-    test.env("OTTLA_FUZZ_SEED", given.seed.to_string());
-    run(test, given.limit)?;
-    fuzz(&[])
+/// libFuzzer ends with the number of inputs that it has tried.
+fn play(program: &Path, entry: &str, seconds: u64) -> Outcome {
+    let (corpus, crashes) = (target().join("fuzz/corpus").join(entry), target().join("fuzz/crashes"));
+    fs::create_dir_all(&corpus)?;
+    fs::create_dir_all(&crashes)?;
+    println!("fuzzing {entry} for {seconds} s");
+    let mut one = command([program.as_os_str(), corpus.as_os_str()]);
+    one.env("OTTLA_FUZZ_ENTRY", entry).arg(format!("-artifact_prefix={}/{entry}-", crashes.display()));
+    one.args(["-max_len=2000", "-timeout=60", "-rss_limit_mb=2048", "-print_final_stats=1", "-verbosity=0"]);
+    // A run of requests is long and slow. Inputs that grow from four bytes, or are weighed by
+    // their rare features, would use up the time.
+    one.args(["-len_control=0", "-entropic=0"]).arg(format!("-max_total_time={seconds}"));
+    run(one, Duration::from_secs(seconds) + BUILD_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_entries_are_found_in_their_source() {
+        let entries = super::known_entries().unwrap();
+        assert!(entries.len() > 13 && entries[0] == "messages", "{entries:?}");
+    }
 }

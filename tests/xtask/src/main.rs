@@ -3,6 +3,7 @@
 mod cluster;
 mod dist;
 mod fuzz;
+mod lint;
 mod page;
 mod phase;
 mod phases;
@@ -27,8 +28,10 @@ cargo xtask <command>
   test [--only PHASE]… [--from PHASE] [--list]
                         what every change must pass: installs what is missing, runs each phase and prints a
                         table; the same tests for every state of the sources
-  test --full [--seed N]
-                        all phases, live peers and random seeds among them: hours
+  test --full [--only PHASE] [--seed N]
+                        the deep run, with live peers and random seeds: up to 15 minutes for each phase
+  test --long [--only PHASE] [--seed N]
+                        the same by counts instead of the clock: a day
   test --record         asks Apache Kafka again what the tests have recorded of it
   cluster N             runs N nodes on this machine, each a broker and a controller, until Ctrl-C; data in ./data-cluster
   bench [--rounds N] [--records N]
@@ -47,11 +50,11 @@ cargo xtask <command>
                         what the metadata of a million partitions on a hundred brokers costs, in time, memory and,
                         with Valgrind, instructions
   sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares] [--seeds N] [--from S] [--seed S]
-      [--mutations] [--fixed] [--hashes] [--steps N] [--without BITS]
+      [--seconds N] [--mutations] [--fixed] [--hashes] [--steps N] [--without BITS]
                         worlds of a broker and its clients under faults, each from one seed; --mutations
                         plants bugs, each of which must be caught; --fixed plays what every test run plays; --hashes prints what each seed did
   fuzz [ENTRY]… [--seconds N]
-                        libFuzzer at every entry for bytes of others, 600 s each
+                        libFuzzer at every entry for bytes of others, 30 s each
   dist                  one archive in target/dist: a static binary with the page inside, Kafka's scripts and files
   page                  builds the page into dist and prints what each part weighs
   page-numbers          measures the page in Chromium: its first load, first command, frames, records, seeks and memory

@@ -131,6 +131,12 @@ pub fn build(quality: Quality) -> Outcome {
     Ok(fs::rename(staged, dist)?)
 }
 
+/// Compiles the engine as the tests have it, and gives its path.
+pub fn tested_engine() -> Outcome<PathBuf> {
+    run(Quality::Tested.cargo("build --bin engine"), BUILD_MAX)?;
+    Ok(Quality::Tested.programs().join("engine.wasm"))
+}
+
 /// A program of the page, as Trunk is told of it.
 struct Program {
     name: String,

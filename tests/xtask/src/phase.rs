@@ -23,21 +23,60 @@ pub struct Phase {
 #[derive(Clone, Copy)]
 pub struct Given {
     pub limit: Duration,
-    /// Go deeper, whatever it takes.
-    pub full: bool,
+    pub started: Instant,
+    pub depth: Depth,
     /// Keep what Apache Kafka answers.
     pub record: bool,
     /// The first seed for randomised tests.
     pub seed: u64,
 }
 
+/// How much a phase tries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Depth {
+    /// The same cases in every run.
+    Default,
+    /// `--full`: as many as fit into [`FULL_MAX`].
+    Full,
+    /// `--long`: fixed, large counts.
+    Long,
+}
+
+/// The time of a phase in a deep run, compiling included.
+const FULL_MAX: Duration = Duration::from_secs(15 * 60);
+/// Kept back from it for work that is under way when its share ends.
+const FULL_RESERVE: Duration = Duration::from_secs(90);
+/// Even after a first build on a slow machine, everything is tried.
+const SHARE_MIN: Duration = Duration::from_secs(5);
+
+impl Given {
+    /// The value for this depth: that of the default run, of `--full`, or of `--long`.
+    pub fn by_depth<T>(&self, [default, full, long]: [T; 3]) -> T {
+        match self.depth {
+            Depth::Default => default,
+            Depth::Full => full,
+            Depth::Long => long,
+        }
+    }
+
+    /// The time for the next of `parts` that share the rest of the phase.
+    pub fn share(&self, parts: usize) -> Duration {
+        let left = (FULL_MAX - FULL_RESERVE).saturating_sub(self.started.elapsed());
+        left.div_f64(parts as f64).max(SHARE_MIN)
+    }
+}
+
 /// A cold run compiles everything and installs tools: the hard limit leaves room for that.
 const LIMIT_FACTOR: u32 = 6;
 const LIMIT_MIN: Duration = Duration::from_secs(15 * 60);
+const LIMIT_LONG: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Phase {
-    fn limit(&self) -> Duration {
-        (Duration::from_secs(self.budget_s) * LIMIT_FACTOR).max(LIMIT_MIN)
+    fn limit(&self, depth: Depth) -> Duration {
+        match depth {
+            Depth::Long => LIMIT_LONG,
+            _ => (Duration::from_secs(self.budget_s) * LIMIT_FACTOR).max(LIMIT_MIN),
+        }
     }
 }
 
@@ -70,10 +109,10 @@ impl Run {
         for phase in phases {
             println!("\n=== {}: {} ===", phase.name, phase.about);
             let started = Instant::now();
-            let limit = phase.limit().min(self.all.saturating_sub(self.begun.elapsed()));
+            let limit = phase.limit(self.given.depth).min(self.all.saturating_sub(self.begun.elapsed()));
             let ended = match limit.is_zero() {
                 true => Err(Failure::new("no time was left for it")),
-                false => (phase.run)(&Given { limit, ..self.given }),
+                false => (phase.run)(&Given { limit, started, ..self.given }),
             };
             let failure = ended.err().map(|failure| failure.advise(phase.advice).to_string());
             if let Some(failure) = &failure {
@@ -129,5 +168,20 @@ fn print_table(rows: &[Row], took: Duration) {
         if let Some(failure) = &row.failure {
             println!("\n{}: {failure}", row.name);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_share_the_time_that_compiling_has_left() {
+        let after = |minutes: u64| {
+            let started = Instant::now().checked_sub(Duration::from_secs(60 * minutes))?;
+            Some(Given { limit: LIMIT_MIN, started, depth: Depth::Full, record: false, seed: 0 })
+        };
+        assert!(after(0).is_some_and(|given| given.share(10) * 10 <= FULL_MAX - FULL_RESERVE));
+        assert!(after(20).is_none_or(|given| given.share(10) == SHARE_MIN));
     }
 }

@@ -2,13 +2,13 @@
 //! `--full` runs besides.
 
 use std::process::Command;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::page::Quality;
-use crate::phase::{Given, Phase, Run};
+use crate::phase::{Depth, Given, Phase, Run};
 use crate::repository::{target, target_aside};
 use crate::shell::{Failure, Outcome, command, run};
-use crate::{fuzz, page, pure, sim, tools};
+use crate::{fuzz, lint, page, pure, sim, tools};
 
 /// Suites that need no Java: what Apache Kafka answers them is recorded.
 const RECORDED: &[&str] = &[
@@ -25,7 +25,7 @@ const RECORDED: &[&str] = &[
 
 /// The phases of [`GATE`] that run beside the others, so that no core idles while one waits for a
 /// crate, a server or a browser.
-const ASIDE: [&str; 4] = ["clippy", "visit", "recorded", "server"];
+const ASIDE: [&str; 5] = ["clippy", "visit", "pure", "recorded", "server"];
 
 /// The same tests, seeds and cases for every state of the sources. `recorded` and `server` come
 /// last because they need what `unit` has compiled.
@@ -36,6 +36,13 @@ const GATE: &[Phase] = &[
         about: "rustfmt on everything",
         advice: "run `cargo fmt --all`",
         run: |given| cargo("fmt --all --check", given),
+    },
+    Phase {
+        name: "lint",
+        budget_s: 30,
+        about: "ruff and mypy, eslint and tsc, shellcheck, javac's lints: on the files that tests/lint/unlinted.txt lacks",
+        advice: "mend what the linter says above",
+        run: lint::phase,
     },
     Phase {
         name: "unit",
@@ -71,6 +78,13 @@ const GATE: &[Phase] = &[
             run(command(["node", "tests/browser/visit.mjs", &page]), given.limit)?;
             run(command(["node", "tests/browser/lessons.mjs", &page, "1"]), given.limit)
         },
+    },
+    Phase {
+        name: "pure",
+        budget_s: 60,
+        about: "clippy for WebAssembly; core imports nothing there, and its dependencies reach for nothing",
+        advice: "take what reads a clock, randomness or IO out of core: they are arguments there",
+        run: pure::phase,
     },
     Phase {
         name: "recorded",
@@ -123,19 +137,6 @@ const GATE: &[Phase] = &[
 /// Live Apache Kafka and ZooKeeper, every client, random seeds, long faults, all browsers.
 const DEEP: &[Phase] = &[
     Phase {
-        name: "pure",
-        budget_s: 60,
-        about: "clippy for WebAssembly; core's imports nothing, its dependencies reach for nothing",
-        advice: "take what reads a clock, randomness or IO out of core: they are arguments there",
-        run: |given| {
-            tools::wasm_target()?;
-            let clippy = "clippy --target wasm32-unknown-unknown --package ottla-core --package ottla-web";
-            cargo(&format!("{clippy} -- --deny warnings"), given)?;
-            pure::dependencies()?;
-            pure::wasm_imports_nothing(given.limit)
-        },
-    },
-    Phase {
         name: "codec",
         budget_s: 180,
         about: "every message at every version against Apache Kafka's codecs (Maven, JDK 17)",
@@ -180,33 +181,67 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "clients",
-        budget_s: 1_500,
-        about: "kcat, kafka-python, confluent-kafka, kafkajs, the Java client, Streams, Connect and Kafka's tools against a server; what clients with quotas get",
+        budget_s: 600,
+        about: "kcat, kafka-python, confluent-kafka, kafkajs, the Java client, Streams and Connect against a server; what clients with quotas get",
         advice: "run `cargo test -p ottla-tests --test clients NAME`; with OTTLA_TEST_PEERS=kafka it asks Apache Kafka",
         run: |given| {
             tools::debian(&[("kcat", "kcat")])?;
             tools::kafka()?;
             tools::python()?;
             tools::npm()?;
-            tools::old_clients()?;
             tools::streams()?;
-            live(&["peers", "clients"], given)
+            let others = ["--skip", "old::", "--skip", "tools::", "--skip", "system::"];
+            live_tests(&["peers", "clients"], &others, given)
+        },
+    },
+    Phase {
+        name: "old-clients",
+        budget_s: 300,
+        about: "clients that Apache Kafka 4 has left behind",
+        advice: "run `cargo test -p ottla-tests --test clients old::`",
+        run: |given| {
+            tools::kafka()?;
+            tools::old_clients()?;
+            live_tests(&["clients"], &["old::"], given)
+        },
+    },
+    Phase {
+        name: "system",
+        budget_s: 400,
+        about: "programs of Apache Kafka's own system tests",
+        advice: "run `cargo test -p ottla-tests --test clients system::`",
+        run: |given| {
+            tools::kafka()?;
+            tools::streams()?;
+            live_tests(&["clients"], &["system::"], given)
+        },
+    },
+    Phase {
+        name: "tools",
+        budget_s: 800,
+        about: "every option of Kafka's tools, theirs and ours against both brokers",
+        advice: "run `OTTLA_TEST_FAMILY=kafka-configs cargo test -p ottla-tests --test clients tools::` for the tool that failed",
+        run: |given| {
+            tools::kafka()?;
+            tools::streams()?;
+            live_tests(&["clients"], &["tools::"], given)
         },
     },
     Phase {
         name: "streams",
-        budget_s: 1_800,
+        budget_s: 800,
         about: "Streams: random topologies beside Java's, applications on both brokers, kills",
         advice: "run `cargo test -p ottla-streams --test SUITE`; the head of its main.rs says how to play one seed",
         run: |given| {
             tools::kafka()?;
             tools::streams()?;
             let from = given.seed % 1_000_000_000;
-            let cases = format!("{from}..{}", from + if given.full { 2_000 } else { 200 });
+            let cases = format!("{from}..{}", from + given.by_depth([200, 400, 2_000]));
             suites(&["topologies", "applications"], given, |test| {
                 test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_STREAMS_CASES", cases);
-                if given.full {
-                    test.env("OTTLA_TEST_PEERS", "kafka,ottla").env("OTTLA_JEPSEN_SECONDS", "600");
+                if given.depth != Depth::Default {
+                    test.env("OTTLA_TEST_PEERS", "kafka,ottla");
+                    test.env("OTTLA_JEPSEN_SECONDS", given.by_depth(["30", "90", "600"]));
                 }
             })
         },
@@ -298,8 +333,8 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "jepsen",
-        budget_s: 1_400,
-        about: "three nodes killed, hung, restarted and cut off under load, and the whole history checked; with --full ten minutes of it, and ten of transactions",
+        budget_s: 600,
+        about: "three nodes killed, hung, restarted and cut off under load, and the whole history checked; the same with transactions",
         advice: "run `OTTLA_JEPSEN_SEED=N cargo test -p ottla-tests --test jepsen -- --nocapture` with the seed that it printed; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {
             tools::debian(&[("ip", "iproute2")])?;
@@ -316,8 +351,8 @@ const DEEP: &[Phase] = &[
     },
     Phase {
         name: "browser",
-        budget_s: 1_800,
-        about: "core and the page's components in Chromium, then the page as a student meets it",
+        budget_s: 800,
+        about: "core and the page's components in Chromium, then the published page as a student meets it",
         advice: "run `node tests/browser/first_page.mjs`; its pictures are in .tools/screenshots",
         run: |given| {
             tools::browser()?;
@@ -325,44 +360,54 @@ const DEEP: &[Phase] = &[
             page::build_if_stale()?;
             tools::python()?;
             build(&[], given)?;
-            for test in [
-                "first_page",
-                "tools",
-                "accessible",
-                "boxes",
-                "keyboard",
-                "teacher",
-                "offline",
-                "attached",
-                "notes",
-                "lessons",
-            ] {
-                run(command(["node", &format!("tests/browser/{test}.mjs")]), given.limit)?;
-            }
+            let tests = "first_page tools accessible boxes keyboard teacher offline attached notes";
+            let visit = |test| run(command(["node", &format!("tests/browser/{test}.mjs")]), given.limit);
+            tests.split(' ').try_for_each(visit)
+        },
+    },
+    Phase {
+        name: "lessons",
+        budget_s: 800,
+        about: "every lesson of the published page in Chromium, by keyboard and by touch",
+        advice: "run `node tests/browser/lessons.mjs dist NUMBER` for the lesson that failed",
+        run: |given| {
+            tools::browser()?;
+            page::build_if_stale()?;
+            run(command(["node", "tests/browser/lessons.mjs"]), given.limit)?;
             let mut by_touch = command(["node", "tests/browser/lessons.mjs"]);
             by_touch.env("TOUCH", "1");
             run(by_touch, given.limit)?;
-            run(command(["node", "tests/browser/answers.mjs", "dist", &sim::lessons()?]), given.limit)?;
+            run(command(["node", "tests/browser/answers.mjs", "dist", &sim::lessons()?]), given.limit)
+        },
+    },
+    Phase {
+        name: "firefox",
+        budget_s: 600,
+        about: "the lessons in Firefox, and a failing seed's link in both browsers",
+        advice: "run `node tests/browser/firefox_lessons.mjs`",
+        run: |given| {
+            tools::browser()?;
+            page::build_if_stale()?;
             tools::debian(&[("firefox-esr", "firefox-esr")])?;
             run(command(["node", "tests/browser/firefox_lessons.mjs"]), given.limit)?;
             let link = sim::failing_link()?;
-            for test in ["seed", "firefox"] {
-                run(command(["node", &format!("tests/browser/{test}.mjs"), "dist", &link]), given.limit)?;
-            }
-            Ok(())
+            let visit = |test| {
+                run(command(["node", &format!("tests/browser/{test}.mjs"), "dist", &link]), given.limit)
+            };
+            ["seed", "firefox"].into_iter().try_for_each(visit)
         },
     },
     Phase {
         name: "fuzz",
-        budget_s: 8_400,
-        about: "random bytes, then libFuzzer for ten minutes at every entry for bytes of others",
+        budget_s: 900,
+        about: "random bytes, then libFuzzer at every entry for bytes of others, each for its share of the time",
         advice: "run `cargo xtask fuzz ENTRY`; the input that failed is in target/fuzz/crashes",
         run: fuzz::phase,
     },
     Phase {
         name: "seeds",
-        budget_s: 11_000,
-        about: "thousands of drawn worlds of every kind under faults",
+        budget_s: 900,
+        about: "drawn worlds of every kind under faults, each kind for its share of the time",
         advice: "run the command that the failing seed has printed; `cargo xtask sim --seeds N --from S` runs a part",
         run: sim::drawn,
     },
@@ -411,19 +456,28 @@ fn suites(names: &[&str], given: &Given, more: impl FnOnce(&mut Command)) -> Out
 
 /// The same with Apache Kafka itself, and deeply if that is asked for.
 fn live(names: &[&str], given: &Given) -> Outcome {
+    live_tests(names, &[], given)
+}
+
+/// The tests of those suites that a filter selects.
+fn live_tests(names: &[&str], filter: &[&str], given: &Given) -> Outcome {
+    /// The sizes of `--full` and of `--long`.
+    const SIZES: [(&str, &str, &str); 7] = [
+        ("OTTLA_TEST_PEERS", "kafka,ottla", "kafka,ottla"),
+        ("OTTLA_CODEC_COUNT", "20", "60"),
+        ("OTTLA_KILL9_ROUNDS", "30", "100"),
+        ("OTTLA_TEST_ACL_SETS", "400", "2000"),
+        ("OTTLA_TEST_STRANGERS", "5000", "5000"),
+        ("OTTLA_TEST_WRONG_LOGINS", "10000", "60000"),
+        ("OTTLA_JEPSEN_SECONDS", "150", "600"),
+    ];
     suites(names, given, |test| {
         test.env("OTTLA_TEST_KAFKA", "live").env("OTTLA_JEPSEN_SEED", given.seed.to_string());
-        if given.full {
-            test.env("OTTLA_TEST_PEERS", "kafka,ottla")
-                .env("OTTLA_CODEC_COUNT", "60")
-                .env("OTTLA_KILL9_ROUNDS", "100")
-                .env("OTTLA_TEST_ACL_SETS", "2000")
-                .env("OTTLA_TEST_STRANGERS", "5000")
-                .env("OTTLA_TEST_WRONG_LOGINS", "60000")
-                .env("OTTLA_JEPSEN_SECONDS", "600");
+        for (name, full, long) in SIZES {
+            test.envs(given.by_depth([None, Some(full), Some(long)]).map(|size| (name, size)));
         }
         // What passes prints figures that no test asserts.
-        test.args(["--", "--show-output"]);
+        test.args(["--", "--show-output"]).args(filter);
     })
 }
 
@@ -432,15 +486,17 @@ fn cargo(words: &str, given: &Given) -> Outcome {
     run(command(["cargo"].into_iter().chain(words.split(' '))), given.limit)
 }
 
-/// `cargo xtask test [--full] [--seed N] [--record] [--only PHASE]… [--from PHASE] [--list]`
+/// `cargo xtask test [--full | --long] [--seed N] [--record] [--only PHASE]… [--from PHASE] [--list]`
 pub fn test(arguments: &[&str]) -> Outcome {
     let (mut only, mut from) = (Vec::new(), None);
     let since = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let (mut full, mut record, mut seed) = (false, false, since);
+    let (mut depth, mut record, mut seed) = (Depth::Default, false, since);
     let mut rest = arguments.iter();
     while let Some(&argument) = rest.next() {
         match argument {
-            "--full" => full = true,
+            "--full" if depth == Depth::Long => {}
+            "--full" => depth = Depth::Full,
+            "--long" => depth = Depth::Long,
             "--record" => record = true,
             "--only" => only.push(named(rest.next().copied())?),
             "--from" => from = Some(named(rest.next().copied())?),
@@ -458,10 +514,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
             other => return Err(Failure::usage(format!("test: no option `{other}`"))),
         }
     }
-    // `--only sim --full` has always meant the fuzzers and the drawn seeds too.
-    if full && only.iter().any(|phase| phase.name == "sim") {
-        only.extend([named(Some("fuzz"))?, named(Some("seeds"))?]);
-    }
+    let full = depth != Depth::Default;
     if record {
         only.push(named(Some("recorded"))?);
     }
@@ -478,7 +531,7 @@ pub fn test(arguments: &[&str]) -> Outcome {
     if full {
         println!("what is drawn is drawn from seed {seed}: `--seed {seed}` draws it again");
     }
-    let mut run = Run::new(Given { limit: Duration::ZERO, full, record, seed });
+    let mut run = Run::new(Given { limit: Duration::ZERO, started: Instant::now(), depth, record, seed });
     let is_among = |phase: &Phase, phases: &[&Phase]| phases.iter().any(|it| it.name == phase.name);
     let gate: Vec<&Phase> = GATE.iter().collect();
     if gate.iter().all(|phase| is_among(phase, &chosen)) {

@@ -4,8 +4,11 @@
 use std::fs;
 use std::time::Duration;
 
+use crate::page::{self, Quality};
+use crate::phase::{Depth, Given};
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, quiet, run};
+use crate::tools;
 
 /// What reads a clock, the system's randomness, or an unseeded hash order.
 const BANNED: [&str; 8] =
@@ -15,8 +18,22 @@ const BANNED: [&str; 8] =
 /// crate.
 const FUNCTIONS_MIN: u32 = 2000;
 
+/// The default run looks at the page's engine, which `visit` compiles anyway. A deep run also links
+/// the code that the engine does not call.
+pub fn phase(given: &Given) -> Outcome {
+    tools::wasm_target()?;
+    let mut clippy = Quality::Tested.cargo("clippy");
+    clippy.args(["--", "--deny", "warnings"]);
+    run(clippy, given.limit)?;
+    dependencies()?;
+    engine_imports_only_the_page()?;
+    let crates = ["base", "log", "client", "node", "tools", "sim", "playground"];
+    let mut probed = crates.into_iter().filter(|_| given.depth != Depth::Default);
+    probed.try_for_each(|name| probe(name, given.limit))
+}
+
 /// No dependency of `core`, on any target, is among the banned.
-pub fn dependencies() -> Outcome {
+fn dependencies() -> Outcome {
     let tree = quiet(command(
         "cargo tree --package ottla-core --edges normal --target all --prefix none --format {p}".split(' '),
     ))?;
@@ -32,12 +49,19 @@ pub fn dependencies() -> Outcome {
     }
 }
 
-/// Links each crate of `core` into a module, with its dead code, and looks at the import section.
-pub fn wasm_imports_nothing(limit: Duration) -> Outcome {
-    let crates = ["base", "log", "client", "node", "tools", "sim", "playground"];
-    crates.into_iter().try_for_each(|name| probe(name, limit))
+/// wasm-bindgen is banned from `core`, so its imports are the page's own. Any other is `core`'s.
+fn engine_imports_only_the_page() -> Outcome {
+    let module = fs::read(page::tested_engine()?)?;
+    let imports = imports(&module).ok_or_else(|| Failure::new("the engine is no WebAssembly module"))?;
+    let foreign: Vec<&String> = imports.iter().filter(|name| !name.starts_with("__wbindgen")).collect();
+    println!("the engine has {} imports, {} of them not wasm-bindgen's", imports.len(), foreign.len());
+    match foreign.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(format!("the engine imports {foreign:?}"))),
+    }
 }
 
+/// Links a crate of `core` into a module, with its dead code, and looks at the import section.
 fn probe(name: &str, limit: Duration) -> Outcome {
     let probe = format!(
         "cargo rustc --package ottla-{name} --lib --crate-type cdylib --target wasm32-unknown-unknown \
@@ -63,16 +87,38 @@ const IMPORTS: u8 = 2;
 const FUNCTIONS: u8 = 3;
 
 /// How many entries a section has: 0 when it is not there, `None` when the module is malformed.
-fn count(module: &[u8], section: u8) -> Option<u32> {
+fn count(module: &[u8], id: u8) -> Option<u32> {
+    Some(unsigned(section(module, id)?)?.0)
+}
+
+/// Each import as `module.name`. Rust imports only functions.
+fn imports(module: &[u8]) -> Option<Vec<String>> {
+    fn name(bytes: &[u8]) -> Option<(&str, &[u8])> {
+        let (length, rest) = unsigned(bytes)?;
+        let (name, rest) = rest.split_at_checked(length as usize)?;
+        Some((str::from_utf8(name).ok()?, rest))
+    }
+    let (count, mut rest) = unsigned(section(module, IMPORTS)?)?;
+    let next = |_| {
+        let (module, after) = name(rest)?;
+        let (function, after) = name(after)?;
+        (_, rest) = unsigned(after.strip_prefix(&[0])?)?;
+        Some(format!("{module}.{function}"))
+    };
+    (0..count).map(next).collect()
+}
+
+/// A section from its number of entries on; one without entries if the module has none.
+fn section(module: &[u8], wanted: u8) -> Option<&[u8]> {
     let mut rest = module.strip_prefix(b"\0asm\x01\0\0\0")?;
     while let Some((&id, after)) = rest.split_first() {
         let (size, body) = unsigned(after)?;
-        if id == section {
-            return Some(unsigned(body)?.0);
+        if id == wanted {
+            return Some(body);
         }
         rest = body.get(size as usize..)?;
     }
-    Some(0)
+    Some(&[0])
 }
 
 /// An unsigned LEB128 number and what follows it.
@@ -89,13 +135,14 @@ fn unsigned(bytes: &[u8]) -> Option<(u32, &[u8])> {
 
 #[cfg(test)]
 mod tests {
-    use super::{FUNCTIONS, IMPORTS, count};
+    use super::{FUNCTIONS, IMPORTS, count, imports};
 
     #[test]
     fn sections_are_counted() {
         // A type section, then an import section of one entry.
         let module = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x02\x07\x01\x01m\x01f\0\0";
         assert_eq!(count(module, IMPORTS), Some(1));
+        assert_eq!(imports(module), Some(vec!["m.f".to_owned()]));
         assert_eq!(count(module, FUNCTIONS), Some(0));
         assert_eq!(count(b"no module", IMPORTS), None);
         assert_eq!(count(&module[..12], IMPORTS), None);

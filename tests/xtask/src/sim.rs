@@ -2,9 +2,9 @@
 //! it.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::phase::Given;
+use crate::phase::{Depth, Given};
 use crate::phases::WHOLE;
 use crate::repository::target;
 use crate::shell::{Failure, Outcome, command, quiet, run};
@@ -16,7 +16,7 @@ const SHARED: &str = "dev";
 const FAST: &str = "sim";
 const SIM_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Seeds of a deep run: of a broker with its clients, of a cluster, of a log alone, of a quorum, of
+/// Seeds of `--long`: of a broker with its clients, of a cluster, of a log alone, of a quorum, of
 /// a ZooKeeper ensemble, and of a playground.
 const SEEDS: [(Option<&str>, u64); 9] = [
     (None, 5_000),
@@ -30,6 +30,8 @@ const SEEDS: [(Option<&str>, u64); 9] = [
     (Some("--playground"), 1_000),
 ];
 const STREAMS_SEEDS: u64 = 10_000;
+/// Streams' seeds between two looks at the clock.
+const STREAMS_SEEDS_AT_ONCE: u64 = 4;
 /// Seeds whose hashes are compared with those of WebAssembly.
 const SEEDS_COMPARED: &str = "4";
 
@@ -43,24 +45,44 @@ pub fn fixed(given: &Given) -> Outcome {
     start(SHARED, &["--fixed"], given.limit)
 }
 
-/// Hunts the planted bugs, and draws seeds of every kind, whatever the kinds before have shown.
+/// Draws seeds of every kind, whatever the kinds before have shown. `--long` first hunts the
+/// planted bugs anew.
 pub fn drawn(given: &Given) -> Outcome {
-    let from = given.seed.to_string();
-    let mut outcome = start(FAST, &["--mutations"], SIM_MAX);
-    for (world, seeds) in SEEDS {
-        let seeds = seeds.to_string();
-        let arguments: Vec<&str> = world.into_iter().chain(["--from", &from, "--seeds", &seeds]).collect();
-        outcome = outcome.and(start(FAST, &arguments, SIM_MAX));
+    let is_long = given.depth == Depth::Long;
+    let mut outcome = if is_long { start(FAST, &["--mutations"], SIM_MAX) } else { Ok(()) };
+    // Compiling comes first, so that the shares are of the time that it leaves.
+    runner(FAST)?;
+    outcome = outcome.and(of_streams(given));
+    for (done, (world, seeds)) in SEEDS.into_iter().enumerate() {
+        let mut sim = runner(FAST)?;
+        sim.args(world).args(["--from", &given.seed.to_string(), "--seeds", &seeds.to_string()]);
+        if !is_long {
+            sim.args(["--seconds", &given.share(SEEDS.len() - done).as_secs().to_string()]);
+        }
+        outcome = outcome.and(run(sim, given.limit));
     }
-    outcome.and(of_streams(given.seed))
+    outcome
 }
 
-/// The worlds of Streams are a test of that crate, which the simulator does not know.
-fn of_streams(from: u64) -> Outcome {
-    let mut test =
-        command(format!("cargo test --profile {FAST} --package ottla-streams --test faults").split(' '));
-    test.env("OTTLA_STREAMS_SEEDS", format!("{from}..{}", from.saturating_add(STREAMS_SEEDS)));
-    run(test, SIM_MAX)
+/// The worlds of Streams are a test of that crate, which the simulator does not know. Optimising it
+/// takes longer than its share of `--full`.
+fn of_streams(given: &Given) -> Outcome {
+    let test = |words: &str, from: u64, seeds: u64| {
+        let mut test = command(format!("cargo test --quiet --test faults {words}").split(' '));
+        test.env("OTTLA_STREAMS_SEEDS", format!("{from}..{}", from.saturating_add(seeds)));
+        run(test, given.limit)
+    };
+    if given.depth == Depth::Long {
+        return test(&format!("--profile {FAST} --package ottla-streams"), given.seed, STREAMS_SEEDS);
+    }
+    test(&format!("{WHOLE} --no-run"), 0, 0)?;
+    let (until, mut done) = (Instant::now() + given.share(SEEDS.len() + 1), 0);
+    while Instant::now() < until {
+        test(&format!("{WHOLE} undisturbed"), given.seed.saturating_add(done), STREAMS_SEEDS_AT_ONCE)?;
+        done += STREAMS_SEEDS_AT_ONCE;
+    }
+    println!("{done} worlds of Streams from seed {} on, 0 failed", given.seed);
+    Ok(())
 }
 
 fn start(profile: &str, arguments: &[&str], limit: Duration) -> Outcome {

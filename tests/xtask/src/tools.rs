@@ -307,6 +307,25 @@ pub fn npm() -> Outcome {
     npm_packages("node", &NPM_PACKAGES)
 }
 
+/// The folder with ruff and mypy.
+pub fn python_linters() -> Outcome<PathBuf> {
+    python_packages("lint-python", &["ruff==0.17.8", "mypy==2.5.0"])?;
+    Ok(folder().join("lint-python/bin"))
+}
+
+/// The folder with eslint and TypeScript's checker.
+pub fn javascript_linters() -> Outcome<PathBuf> {
+    let packages = [
+        "eslint@10.17.0",
+        "@eslint/js@10.0.1",
+        "globals@17.15.1",
+        "typescript@7.1.2",
+        "@types/node@20.19.43",
+    ];
+    npm_packages("lint-node", &packages)?;
+    Ok(folder().join("lint-node/node_modules/.bin"))
+}
+
 /// What measures how fast a page is there.
 pub fn lighthouse() -> Outcome {
     npm_packages("lighthouse", &[LIGHTHOUSE])
@@ -325,6 +344,10 @@ fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
 /// partial installation counts as none.
 fn installed(name: &str, wanted: &str, install: impl FnOnce(&Path) -> Outcome) -> Outcome {
     let place = folder().join(name);
+    // Phases run side by side, and may want the same tool.
+    fs::create_dir_all(folder())?;
+    let turn = fs::File::create(folder().join(format!("{name}.lock")))?;
+    turn.lock()?;
     let done = place.join(".installed");
     if fs::read_to_string(&done).is_ok_and(|there| there == wanted) {
         return Ok(());

@@ -1,0 +1,77 @@
+//! Linters and type checkers for Python, JavaScript, shell and Java.
+
+use std::fs;
+use std::path::PathBuf;
+
+use crate::phase::Given;
+use crate::repository::{root, target};
+use crate::shell::{Failure, Outcome, command, quiet, run};
+use crate::tools;
+
+const UNLINTED: &str = "tests/lint/unlinted.txt";
+
+/// Checks every file of these languages that [`UNLINTED`] does not list. A linter is installed when
+/// there is a file for it.
+pub fn phase(given: &Given) -> Outcome {
+    let listing = quiet(command("git ls-files -z --cached --others --exclude-standard".split(' ')))?;
+    let unlinted = fs::read_to_string(root().join(UNLINTED))?;
+    let is_new = |file: &&str| root().join(file).is_file() && !unlinted.lines().any(|old| old == *file);
+    let languages: [(&[&str], fn(&[&str], &Given) -> Outcome); 4] = [
+        (&[".py"], python),
+        (&[".js", ".mjs", ".cjs"], javascript),
+        (&[".sh", ".ci/run"], shell),
+        (&[".java"], java),
+    ];
+    let mut outcome = Ok(());
+    for (endings, check) in languages {
+        let files = listing.split('\0').filter(|file| endings.iter().any(|ending| file.ends_with(ending)));
+        let files: Vec<&str> = files.filter(is_new).collect();
+        println!("{} new files of {}", files.len(), endings[0]);
+        if !files.is_empty() {
+            outcome = outcome.and(check(&files, given));
+        }
+    }
+    outcome
+}
+
+fn python(files: &[&str], given: &Given) -> Outcome {
+    let programs = tools::python_linters()?;
+    let ruff = check(programs.join("ruff"), "check --no-cache --config tests/lint/ruff.toml", files, given);
+    // One at a time: scripts in different folders may have the same name.
+    let options = "--strict --ignore-missing-imports --follow-imports=skip --cache-dir=.tools/mypy-cache";
+    ruff.and(files.iter().try_for_each(|file| check(programs.join("mypy"), options, &[file], given)))
+}
+
+fn javascript(files: &[&str], given: &Given) -> Outcome {
+    for file in files {
+        // Only files with this line are checked, so new ones may import old ones.
+        if !fs::read_to_string(root().join(file))?.lines().any(|line| line == "// @ts-check") {
+            return Err(Failure::new(format!("{file} has no types")).advise("begin it with `// @ts-check`"));
+        }
+    }
+    let programs = tools::javascript_linters()?;
+    let lint = "--max-warnings 0 --config tests/lint/eslint.config.mjs";
+    let types = "--allowJs --noEmit --strict --skipLibCheck --module nodenext --target esnext --types node \
+        --typeRoots .tools/lint-node/node_modules/@types";
+    check(programs.join("eslint"), lint, files, given).and(check(programs.join("tsc"), types, files, given))
+}
+
+fn shell(files: &[&str], given: &Given) -> Outcome {
+    tools::debian(&[("shellcheck", "shellcheck")])?;
+    check("shellcheck".into(), "--external-sources", files, given)
+}
+
+fn java(files: &[&str], given: &Given) -> Outcome {
+    tools::kafka()?;
+    tools::streams()?;
+    // The manifests of Kafka's jars name jars that are not there, which `path` would warn of.
+    let options = "-Xlint:all,-path -Werror -proc:none -cp .tools/kafka-4.3.1/*:.tools/streams-4.3.1/* -d";
+    let classes = target().join("lint-classes").display().to_string();
+    files.iter().try_for_each(|file| check("javac".into(), options, &[&classes, file], given))
+}
+
+fn check(program: PathBuf, options: &str, files: &[&str], given: &Given) -> Outcome {
+    let mut linter = command([program]);
+    linter.args(options.split_whitespace()).args(files);
+    run(linter, given.limit)
+}
