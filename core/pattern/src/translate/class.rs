@@ -97,7 +97,8 @@ impl Translator<'_> {
         if is_negated {
             class.negate();
         }
-        let item = |range: &ClassUnicodeRange| match range.start() == range.end() {
+        // The engine reads a nested `[:alpha:]` as POSIX's class, even with escaped colons.
+        let item = |range: &ClassUnicodeRange| match range.start() == range.end() && range.start() != ':' {
             true => written(range.start()),
             false => format!("{}-{}", written(range.start()), written(range.end())),
         };
