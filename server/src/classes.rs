@@ -4,11 +4,12 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
+use ottla_broker::system::called;
 use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 use crate::output::refuse;
-use crate::scripts::{KAFKA_START, ZOOKEEPER_START, called};
+use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 /// Classes without their packages, which were others in older releases, and the scripts that run

@@ -1,12 +1,14 @@
 //! Kafka's scripts that start, stop and list nodes, under their names.
 
 use std::fs::{self, OpenOptions};
-use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
+use ottla_broker::system;
+#[doc(hidden)]
+pub use ottla_broker::system::called;
 use ottla_tools::ZOOKEEPER_SHELL;
 
 use crate::output::{refuse, say};
@@ -88,11 +90,6 @@ fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The path by which this program was called.
-pub fn called() -> &'static Path {
-    Path::new(std::ffi::OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
-}
-
 /// The directory in whose `bin` the script is; here if it is none.
 fn installation(name: &str) -> PathBuf {
     let called = called();
@@ -148,18 +145,10 @@ struct Node {
 }
 
 fn nodes() -> Vec<Node> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut nodes: Vec<Node> = processes
-        .filter_map(|process| {
-            let pid = process.file_name().to_str()?.parse().ok()?;
-            let text = fs::read(process.path().join("cmdline")).ok()?;
-            let words = text.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned());
-            let mut words: Vec<String> = words.collect();
-            words.pop();
-            let (kind, arguments) = Kind::of(&words)?;
-            Some(Node { pid, kind, arguments: arguments.to_vec() })
-        })
-        .collect();
+    let node = |(pid, words): (i32, Vec<String>)| {
+        Kind::of(&words).map(|(kind, arguments)| Node { pid, kind, arguments: arguments.to_vec() })
+    };
+    let mut nodes: Vec<Node> = system::processes().into_iter().filter_map(node).collect();
     nodes.sort_unstable_by_key(|node| node.pid);
     nodes
 }
@@ -208,7 +197,7 @@ fn stop(kind: Kind, arguments: &[String]) -> ExitCode {
 /// What its files and overrides say.
 fn node_id(node: &Node) -> Option<String> {
     let arguments = serve::parse_server(&node.arguments).ok()?;
-    let directory = PathBuf::from(format!("/proc/{}/cwd", node.pid));
+    let directory = system::working_directory(node.pid)?;
     let file = arguments.file.map(|file| directory.join(file));
     let resolved = serve::configuration(file.as_deref(), &arguments.overrides).ok()?;
     Some(resolved.config.node_id.to_string())

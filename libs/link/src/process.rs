@@ -31,9 +31,19 @@ pub fn rng() -> Rng {
 
 /// 144 bits from the system, as letters, digits, `-` and `_`.
 pub fn nonce() -> io::Result<String> {
-    let mut bytes = [0; 18];
+    random::<18>().map(|bytes| BASE64_URL_SAFE_NO_PAD.encode(bytes))
+}
+
+/// 64 bits from the system.
+#[doc(hidden)]
+pub fn seed() -> io::Result<u64> {
+    random().map(u64::from_ne_bytes)
+}
+
+fn random<const BYTES: usize>() -> io::Result<[u8; BYTES]> {
+    let mut bytes = [0; BYTES];
     SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("the system has no random bytes"))?;
-    Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
+    Ok(bytes)
 }
 
 /// Calls `goes_on` at each Ctrl-C or SIGTERM, until it returns false.

@@ -1,9 +1,9 @@
 //! A node natively: sockets, files, threads and the real clock around the core.
 //!
-//! Nothing here decides anything about Kafka. Each module imports only those before it: `logging`
-//! and `memory`; `store` keeps bytes in files; `security` has TLS and logins; `driver` lets threads
-//! drive the core's machines; `listeners` and `http` carry frames; `node` is a node's life from its
-//! configuration to its clean stop.
+//! Nothing here decides anything about Kafka. Each module imports only those before it: `system`,
+//! `logging` and `memory`; `store` keeps bytes in files; `security` has TLS and logins; `driver`
+//! lets threads drive the core's machines; `listeners` and `http` carry frames; `node` is a node's
+//! life from its configuration to its clean stop.
 
 pub mod driver;
 pub mod http;
@@ -13,6 +13,8 @@ pub mod memory;
 pub mod node;
 pub mod security;
 pub mod store;
+#[doc(hidden)]
+pub mod system;
 
 /// The version of this binary.
 const VERSION: &str = env!("CARGO_PKG_VERSION");

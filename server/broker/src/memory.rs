@@ -5,13 +5,16 @@
 //! grant may exceed it. Meanwhile connections that hold memory and make no progress are closed.
 //! Decoding and answering has a second budget of the same size: see [`Memory::work_on`].
 
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
+
+use crate::system;
+#[doc(hidden)]
+pub use crate::system::keep_few_heaps;
 
 /// Requests and answers up to this size are not counted: a connection has few of them.
 pub const COUNTED_MIN: usize = 64 << 10;
@@ -20,26 +23,6 @@ pub const COUNTED_MIN: usize = 64 << 10;
 const WORK_FACTOR: usize = 20;
 /// How long a client may keep what others wait for.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-/// Blocks from this size go back to the system once they are free.
-#[cfg(target_env = "gnu")]
-const LARGE_BYTES: i32 = 1 << 20;
-
-/// Makes glibc return freed memory. By default it keeps a heap per thread, each retaining the
-/// memory of past large requests.
-#[cfg(target_env = "gnu")]
-#[allow(unsafe_code)]
-pub fn keep_few_heaps() {
-    for (option, value) in
-        [(libc::M_ARENA_MAX, 2), (libc::M_MMAP_THRESHOLD, LARGE_BYTES), (libc::M_TRIM_THRESHOLD, LARGE_BYTES)]
-    {
-        // SAFETY: it only sets a number, and no thread has been started yet.
-        unsafe { libc::mallopt(option, value) };
-    }
-}
-
-#[cfg(not(target_env = "gnu"))]
-pub fn keep_few_heaps() {}
 
 /// The account.
 #[derive(Debug)]
@@ -174,11 +157,7 @@ impl Drop for Charge {
 
 /// Bytes that this process may have: of the machine, or of its container.
 fn available() -> usize {
-    let system = rustix::system::sysinfo();
-    let machine = u64::from(system.mem_unit).saturating_mul(system.totalram);
-    let container =
-        fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
-    usize::try_from(container.map_or(machine, |bytes: u64| bytes.min(machine))).unwrap_or(usize::MAX)
+    usize::try_from(system::memory_bytes()).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

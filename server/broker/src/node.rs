@@ -23,10 +23,11 @@ use crate::http::{self, Web, page};
 use crate::listeners::kafka::{KafkaListener, Limits, Stops};
 use crate::listeners::zookeeper;
 use crate::logging;
-use crate::memory::{self, Memory};
+use crate::memory::Memory;
 use crate::security::warning::{self, Port};
 use crate::store::FileStore;
 use crate::store::lock::DirectoryLocks;
+use crate::system;
 use ottla_link::compressors::compressors;
 
 /// How long clients may take to see that a stopping node has closed their connections.
@@ -39,7 +40,7 @@ const SPARE_WORKERS: usize = 2;
 
 /// Runs a node until it is told to stop. The error is a sentence.
 pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
-    memory::keep_few_heaps();
+    system::keep_few_heaps();
     logging::end_on_panic();
     metrics::begin();
     raise_descriptor_limit();
@@ -61,8 +62,9 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
 fn raise_descriptor_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
+    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    // macOS has no hard limit, yet refuses more than its OPEN_MAX.
+    if let Err(error) = raise(limit.maximum).or_else(|_| raise(limit.current.max(Some(10_240)))) {
         tracing::debug!(target: "kafka.server", %error, "the limit of descriptors stays as it is");
     }
 }
@@ -230,10 +232,7 @@ fn open(
 
 /// A seed from the system.
 pub fn seed() -> Result<u64, String> {
-    let mut bytes = [0; 8];
-    let drawn = rustix::rand::getrandom(&mut bytes, rustix::rand::GetRandomFlags::empty());
-    drawn.map_err(|error| format!("no randomness: {error}"))?;
-    Ok(u64::from_ne_bytes(bytes))
+    ottla_link::process::seed().map_err(|error| format!("no randomness: {error}"))
 }
 
 /// Fills in what only the shell knows of the addresses that clients are told: ports that the system

@@ -1,12 +1,13 @@
 //! The measurements that a node and its process give to `/metrics`.
 
 use std::fmt::Debug;
-use std::fs;
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_node::metrics::Measured;
 use tokio::sync::oneshot;
+
+use crate::system;
 
 /// A node that can be measured.
 pub trait Metered: Debug + Send + Sync + 'static {
@@ -44,12 +45,10 @@ impl Process {
     /// As it is now.
     pub(crate) fn now() -> Self {
         let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-        let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();
-        let pages: Option<u64> = pages.split(' ').nth(1).and_then(|pages| pages.parse().ok());
         Self {
             cpu_seconds: cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
-            resident_bytes: pages.unwrap_or(0) * rustix::param::page_size() as u64,
-            open_files: fs::read_dir("/proc/self/fd").map_or(0, Iterator::count),
+            resident_bytes: system::resident_bytes(),
+            open_files: system::open_files(),
             started_at: *STARTED_AT,
         }
     }

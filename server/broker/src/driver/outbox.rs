@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Instant;
@@ -12,13 +13,13 @@ use bytes::{Buf as _, Bytes};
 use ottla_node::machine::{Chunk, Frame};
 use ottla_node::zookeeper::WORD_ANSWERED;
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::io::Interest;
 use tokio::sync::Notify;
 
 use crate::driver::dispatcher::Dispatcher;
 use crate::memory::{COUNTED_MIN, Memory};
 use crate::store::Slice;
+use crate::system;
 use ottla_link::transport::{SEALED_MAX, Writer};
 
 /// Slices shorter than this are copied into the response: one `write` costs less than a `sendfile`
@@ -266,14 +267,8 @@ impl TcpOutbox {
             count += 1;
         }
         let pieces = pieces.get(..count).unwrap_or_default();
-        // More follows at once: no packet for the header alone.
-        let more = if sending.len() > count { SendFlags::MORE } else { SendFlags::empty() };
         let socket = self.writer.socket();
-        let sendmsg = || {
-            let flags = more | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-            rustix::net::sendmsg(socket, pieces, &mut SendAncillaryBuffer::default(), flags)
-                .map_err(io::Error::from)
-        };
+        let sendmsg = || system::send_pieces(socket.as_fd(), pieces, sending.len() > count);
         let sent = match self.writer.is_encrypted() {
             true => self.writer.try_write(pieces)?,
             false => socket.try_io(Interest::WRITABLE, sendmsg)?,
@@ -295,11 +290,8 @@ impl TcpOutbox {
     fn send_slice(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         let Some(Chunk::Slice(slice)) = sending.front_mut() else { return Ok(()) };
         let socket = self.writer.socket();
-        let sendfile = || {
-            let mut at = slice.range().start;
-            let count = usize::try_from(slice.len().min(SENDFILE_MAX)).unwrap_or(0);
-            rustix::fs::sendfile(socket, &*slice, Some(&mut at), count).map_err(io::Error::from)
-        };
+        let count = usize::try_from(slice.len().min(SENDFILE_MAX)).unwrap_or(0);
+        let sendfile = || system::send_file(socket.as_fd(), slice.as_fd(), slice.range().start, count);
         let sent = match self.writer.is_encrypted() {
             true => self.encrypt(slice)?,
             false => socket.try_io(Interest::WRITABLE, sendfile)?,

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -177,7 +178,7 @@ async fn serve_connection(
     if never_leaves_the_machine(&stream) {
         // There is no network to be gentle with, and an algorithm that paces its packets spends a
         // quarter of the CPU on timers.
-        let _ = rustix::net::sockopt::set_tcp_congestion(&stream, "reno");
+        crate::system::stop_pacing(stream.as_fd());
     }
     let host = peer.host;
     let is_zookeeper = *peer.listener == *zookeeper::LISTENER;

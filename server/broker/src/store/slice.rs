@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::file::Open;
+use crate::system;
 
 /// (inode, range): it holds the descriptor, so the bytes stay readable whatever becomes of the
 /// file's name and length.
@@ -44,16 +45,7 @@ impl Slice {
 
     /// Whether its first byte is in the page cache; `true` when the file system cannot tell.
     pub fn is_resident(&self) -> bool {
-        if self.is_empty() {
-            return true;
-        }
-        let mut probe = [0; 1];
-        let mut into = [io::IoSliceMut::new(&mut probe)];
-        let flags = rustix::io::ReadWriteFlags::NOWAIT;
-        match rustix::io::preadv2(self.open.file(), &mut into, self.range.start, flags) {
-            Err(rustix::io::Errno::AGAIN) => false,
-            Ok(_) | Err(_) => true,
-        }
+        self.is_empty() || system::is_cached(self.as_fd(), self.range.start)
     }
 
     /// Reads its bytes into the page cache and forgets them: for a thread that may wait for a disk.

@@ -6,23 +6,20 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// The kernel from which on syncfs(2) tells of writes that failed.
-const SYNCFS_TELLS: (u32, u32) = (5, 8);
+use crate::system;
 
 /// Waits until the device has all of it: the file system is asked, and those of directories in it
 /// that are mounted from elsewhere or linked to. A file system holds more than this tree, so that
 /// one pays for many files what others have left to write.
 pub(super) fn sync(path: &Path) -> io::Result<()> {
-    if !syncfs_tells() {
-        return sync_each(path);
-    }
+    let Some(sync_file_system) = system::file_system_sync() else { return sync_each(path) };
     let mut file_systems = BTreeMap::from([(fs::metadata(path)?.dev(), path.to_owned())]);
     for (path, metadata) in entries(path)? {
         if metadata.is_dir() {
             file_systems.entry(metadata.dev()).or_insert(path);
         }
     }
-    file_systems.values().try_for_each(|path| Ok(rustix::fs::syncfs(File::open(path)?)?))
+    file_systems.values().try_for_each(|path| sync_file_system(&File::open(path)?))
 }
 
 /// File by file, and then the directories that name them.
@@ -49,13 +46,6 @@ fn entries(path: &Path) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
         }
     }
     Ok(entries)
-}
-
-fn syncfs_tells() -> bool {
-    let system = rustix::system::uname();
-    let mut numbers = system.release().to_str().unwrap_or_default().split(['.', '-']).map(str::parse::<u32>);
-    let (Some(Ok(major)), Some(Ok(minor))) = (numbers.next(), numbers.next()) else { return false };
-    (major, minor) >= SYNCFS_TELLS
 }
 
 #[cfg(test)]

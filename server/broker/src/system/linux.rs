@@ -1,0 +1,101 @@
+//! Linux's own calls.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::BorrowedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::io::{Errno, ReadWriteFlags};
+use rustix::net::{SendAncillaryBuffer, SendFlags};
+
+/// One write to a socket. If more follows at once, a header gets no packet of its own.
+pub fn send_pieces(socket: BorrowedFd<'_>, pieces: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
+    let more = if has_more { SendFlags::MORE } else { SendFlags::empty() };
+    let flags = more | SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+    Ok(rustix::net::sendmsg(socket, pieces, &mut SendAncillaryBuffer::default(), flags)?)
+}
+
+/// Sends up to `count` bytes of a file without copying them; 0 at its end.
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    mut position: u64,
+    count: usize,
+) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(socket, file, Some(&mut position), count)?)
+}
+
+/// Whether a byte is in the page cache; `true` when the file system cannot tell.
+pub fn is_cached(file: BorrowedFd<'_>, position: u64) -> bool {
+    let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], position, ReadWriteFlags::NOWAIT);
+    read != Err(Errno::AGAIN)
+}
+
+/// Chooses a congestion control that sends packets without timers between them.
+pub fn stop_pacing(socket: BorrowedFd<'_>) {
+    let _ = rustix::net::sockopt::set_tcp_congestion(socket, "reno");
+}
+
+/// The call that syncs the whole file system of a file. Before Linux 5.8 it hides failed writes.
+pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
+    let system = rustix::system::uname();
+    let mut numbers = system.release().to_str().ok()?.split(['.', '-']).map(str::parse::<u32>);
+    let release = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+    (release >= (5, 8)).then_some(|file| Ok(rustix::fs::syncfs(file)?))
+}
+
+/// Makes glibc return freed memory. By default it keeps a heap per thread, each retaining the
+/// memory of past large requests.
+#[allow(unsafe_code)]
+pub fn keep_few_heaps() {
+    #[cfg(target_env = "gnu")]
+    for (option, value) in
+        [(libc::M_ARENA_MAX, 2), (libc::M_MMAP_THRESHOLD, 1 << 20), (libc::M_TRIM_THRESHOLD, 1 << 20)]
+    {
+        // SAFETY: it only sets a number.
+        unsafe { libc::mallopt(option, value) };
+    }
+}
+
+/// The memory of the machine, or of this process's container.
+pub fn memory_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    let machine = u64::from(system.mem_unit).saturating_mul(system.totalram);
+    let container =
+        fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
+    container.map_or(machine, |bytes: u64| bytes.min(machine))
+}
+
+/// The resident memory of this process; 0 if it is unknown.
+pub fn resident_bytes() -> u64 {
+    let pages = fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let pages: Option<u64> = pages.split(' ').nth(1).and_then(|pages| pages.parse().ok());
+    pages.unwrap_or(0) * rustix::param::page_size() as u64
+}
+
+/// The number of this process's descriptors; 0 if it is unknown.
+pub fn open_files() -> usize {
+    fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
+}
+
+/// The path by which this program was called, with its links unresolved.
+pub fn called() -> &'static Path {
+    Path::new(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
+}
+
+/// The id and the command line of each process.
+pub fn processes() -> Vec<(i32, Vec<String>)> {
+    let process = |entry: fs::DirEntry| {
+        let pid = entry.file_name().to_str()?.parse().ok()?;
+        let line = fs::read(entry.path().join("cmdline")).ok()?;
+        Some((pid, String::from_utf8_lossy(&line).split_terminator('\0').map(str::to_owned).collect()))
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(process).collect()
+}
+
+/// The directory in which a process runs.
+pub fn working_directory(pid: i32) -> Option<PathBuf> {
+    Some(format!("/proc/{pid}/cwd").into())
+}

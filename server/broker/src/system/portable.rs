@@ -1,0 +1,87 @@
+//! The jobs of `linux`, whose functions say what each is, with POSIX's calls and programs.
+
+use std::env;
+use std::fs::{self, File};
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::process::{self, Command};
+use std::sync::LazyLock;
+
+/// Bytes that a socket does not take are read again, so a larger copy would often be wasted.
+const COPY_BYTES_MAX: usize = 64 << 10;
+
+pub fn send_pieces(socket: BorrowedFd<'_>, pieces: &[IoSlice<'_>], _has_more: bool) -> io::Result<usize> {
+    Ok(rustix::io::writev(socket, pieces)?)
+}
+
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    position: u64,
+    count: usize,
+) -> io::Result<usize> {
+    let mut bytes = [0; COPY_BYTES_MAX];
+    let read = rustix::io::pread(file, &mut bytes[..count.min(COPY_BYTES_MAX)], position)?;
+    Ok(rustix::io::write(socket, &bytes[..read])?)
+}
+
+pub fn is_cached(_file: BorrowedFd<'_>, _position: u64) -> bool {
+    true
+}
+
+pub fn stop_pacing(_socket: BorrowedFd<'_>) {}
+
+pub fn file_system_sync() -> Option<fn(&File) -> io::Result<()>> {
+    None
+}
+
+pub fn keep_few_heaps() {}
+
+#[allow(unsafe_code)]
+pub fn memory_bytes() -> u64 {
+    // SAFETY: it only reads a number.
+    let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
+    u64::try_from(pages).map_or(u64::MAX, |pages| pages * rustix::param::page_size() as u64)
+}
+
+pub fn resident_bytes() -> u64 {
+    let kibibytes = output_of("ps", &format!("-o rss= -p {}", process::id()));
+    kibibytes.trim().parse::<u64>().unwrap_or(0) << 10
+}
+
+pub fn open_files() -> usize {
+    fs::read_dir("/dev/fd").map_or(0, Iterator::count)
+}
+
+pub fn called() -> &'static Path {
+    static CALLED: LazyLock<PathBuf> = LazyLock::new(|| {
+        let name = PathBuf::from(env::args_os().next().unwrap_or_default());
+        let folders = env::var_os("PATH").filter(|_| name.components().count() == 1).unwrap_or_default();
+        env::split_paths(&folders)
+            .map(|folder| folder.join(&name))
+            .find(|path| path.is_file())
+            .unwrap_or(name)
+    });
+    &CALLED
+}
+
+/// An argument with a blank in it counts as two.
+pub fn processes() -> Vec<(i32, Vec<String>)> {
+    let process = |line: &str| {
+        let mut words = line.split_whitespace();
+        Some((words.next()?.parse().ok()?, words.map(str::to_owned).collect()))
+    };
+    output_of("ps", "-A -ww -o pid= -o args=").lines().filter_map(process).collect()
+}
+
+pub fn working_directory(pid: i32) -> Option<PathBuf> {
+    let fields = output_of("lsof", &format!("-a -p {pid} -d cwd -Fn"));
+    fields.lines().find_map(|line| line.strip_prefix('n')).map(PathBuf::from)
+}
+
+/// Empty if the program is not there.
+fn output_of(program: &str, arguments: &str) -> String {
+    let output = Command::new(program).args(arguments.split(' ')).output();
+    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+}
