@@ -5,7 +5,6 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
 use ottla_broker::system::called;
-use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 use crate::output::refuse;
@@ -54,11 +53,9 @@ const CLASSES: &[(&str, &str)] = &[
 
 /// Becomes the script that runs a class, so that `jps` and the scripts that stop nodes know it.
 pub fn run(arguments: &[String]) -> ExitCode {
-    if let [class, files @ ..] = arguments
-        && let Some((topology, config)) = quickstart::program(class)
-    {
-        return run_streams(topology, config, files)
-            .map_or_else(|error| refuse(&error.to_string()), |()| ExitCode::SUCCESS);
+    #[cfg(feature = "streams")]
+    if let Some(ended) = crate::streams_demos::run(arguments) {
+        return ended;
     }
     let command = script(arguments).and_then(|(name, arguments)| {
         let own = std::env::current_exe().map_err(|error| error.to_string())?;
@@ -70,19 +67,6 @@ pub fn run(arguments: &[String]) -> ExitCode {
         Ok(Command::new(program).arg0(name).args(arguments).exec().to_string())
     });
     refuse(&command.unwrap_or_else(|sentence| sentence))
-}
-
-/// Runs a program of the quickstart, with the properties of the files that follow its class.
-fn run_streams(
-    topology: Topology,
-    mut config: StreamsConfig,
-    files: &[String],
-) -> Result<(), Box<dyn std::error::Error>> {
-    for path in files {
-        let text = ottla_link::text::read(path).map_err(|error| format!("{path}: {error}"))?;
-        config = config.with_properties(path, &ottla_link::providers::expanded(path, text)?)?;
-    }
-    Ok(KafkaStreams::run(topology, &config)?)
 }
 
 /// The script that corresponds to the named class, and its arguments.
@@ -99,6 +83,9 @@ fn script(mut arguments: &[String]) -> Result<(&'static str, Vec<&str>), String>
             [class, rest @ ..] => {
                 let name = class.rsplit('.').next().unwrap_or(class);
                 let known = CLASSES.iter().find(|(class, _)| *class == name);
+                if cfg!(not(feature = "streams")) && class.contains(".streams.") && known.is_none() {
+                    return Err(format!("{class}: this binary was built without the feature streams"));
+                }
                 let (_, script) = known.ok_or_else(|| {
                     format!(
                         "Error: Could not find or load main class {class}: the tools that there are stand in ottla --help"

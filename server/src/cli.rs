@@ -10,7 +10,7 @@ use ottla_tools::CHECK;
 use crate::help::HELP;
 use crate::output::{refuse, say};
 use crate::serve::serve;
-use crate::{certs, container, format, install, keys, scripts, tools};
+use crate::{certs, container, format, install, keys, scripts, tools, up};
 
 /// Does what the arguments (the program's name first) ask for.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -27,6 +27,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         return ended;
     }
     match arguments.split_first() {
+        Some((command, rest)) if command == "up" => up::run(rest),
         Some((command, rest)) if command == "server" => serve(rest, false, Instant::now()),
         Some((command, rest)) if command == "format" => format::run(rest),
         Some((command, rest)) if command == "certs" => certs::run(rest),
@@ -49,6 +50,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             scripts::run(name, rest)
                 .unwrap_or_else(|| refuse(&format!("{command} is no command of ottla: see ottla --help")))
         }
-        None => refuse("a command is needed: ottla server, or see ottla --help"),
+        None => refuse("a command is needed: ottla up, ottla server, or see ottla --help"),
     }
 }

@@ -3,6 +3,9 @@
 pub(crate) const HELP: &str = "\
 Ottla: Apache Kafka's protocol and log format, in one binary.
 
+  ottla up [--override [broker.]KEY=VALUE]... [--log LEVELS]
+      Runs all that this binary has on 127.0.0.1, with its data in ./data, until Ctrl-C: Kafka on 9092, ZooKeeper's protocol
+      on 2181, the playground on http://127.0.0.1:8080.
   ottla server [FILE] [--override KEY=VALUE]... [--log LEVELS]
       Runs a node as FILE says, a server.properties of Kafka's. Without FILE: a node of its own on 127.0.0.1:9092 with
       its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.

@@ -7,13 +7,14 @@ use ottla_node::config::{ConfigKey, Preset, Scope, Status, UpdateMode, keys};
 use crate::output::{refuse, say};
 
 const HELP: &str = "\
-ottla config [--scope SCOPE] [--status STATUS] [TEXT]...
+ottla config [--scope SCOPE] [--status STATUS] [--markdown] [TEXT]...
     Lists the configuration keys whose names contain each TEXT: what they take, their defaults, who may change them while
     the server runs, and what Ottla does with them.
 
   --scope SCOPE    broker, topic, group, client-metrics, user or ip
   --status STATUS  honoured, ignored (accepted without effect; the reason is given) or not-built (any other value than
                    the default refuses the start)
+  --markdown       as tables, as in docs/configuration.md
 ";
 
 const SCOPES: [(&str, Scope); 6] = [
@@ -29,13 +30,17 @@ const STATUSES: [&str; 3] = ["honoured", "ignored", "not-built"];
 /// Runs it.
 pub fn run(arguments: &[String]) -> ExitCode {
     let mut texts = Vec::new();
-    let (mut scope, mut status) = (None, None);
+    let (mut scope, mut status, mut is_markdown) = (None, None, false);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let place = match argument.as_str() {
             "--help" | "-h" => return say(HELP),
             "--scope" => &mut scope,
             "--status" => &mut status,
+            "--markdown" => {
+                is_markdown = true;
+                continue;
+            }
             option if option.starts_with('-') => {
                 return refuse(&format!("{option} is no option of ottla config: see ottla config --help"));
             }
@@ -62,7 +67,10 @@ pub fn run(arguments: &[String]) -> ExitCode {
             let is_wanted = status.is_none_or(|name| status_of(key.status) == name);
             !key.internal && is_wanted && texts.iter().all(|text| key.name.contains(text))
         });
-    let text: String = found.map(|(scope, key)| describe(scope, key)).collect();
+    let text: String = match is_markdown {
+        true => found.collect::<Vec<_>>().chunk_by(|one, next| one.0 == next.0).map(table).collect(),
+        false => found.map(|(scope, key)| describe(scope, key)).collect(),
+    };
     if text.is_empty() {
         return refuse("no key is like that: ottla config lists all");
     }
@@ -70,29 +78,54 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn describe(scope: &str, key: &ConfigKey) -> String {
-    let default = match key.preset {
-        Preset::Required => "none: it has to be set".to_owned(),
-        Preset::Null => "none".to_owned(),
-        Preset::Is("") => "empty".to_owned(),
-        Preset::Is(text) => text.to_owned(),
+    let limit = limit_of(key).map(|limit| format!("    {limit}\n")).unwrap_or_default();
+    format!(
+        "{} ({scope})\n    {}\n    takes {}; default {}; changes {}\n{limit}\n",
+        key.name,
+        key.documentation.trim(),
+        key.allowed(),
+        default_of(key),
+        change_of(key),
+    )
+}
+
+/// The keys of one scope.
+fn table(keys: &[(&str, &ConfigKey)]) -> String {
+    let cell = |text: &str| text.trim().replace('|', "\\|").replace('<', "&lt;");
+    let row = |(_, key): &(&str, &ConfigKey)| {
+        let limit = limit_of(key).map(|limit| format!(" **{}.**", cell(&limit))).unwrap_or_default();
+        let [meaning, allowed, default] = [key.documentation, &key.allowed(), default_of(key)].map(cell);
+        format!("| `{}` | {meaning}{limit} | {allowed} | {default} | {} |\n", key.name, change_of(key))
     };
-    let change = match key.update_mode {
+    let scope = keys.first().map_or("", |(scope, _)| scope);
+    let rows: String = keys.iter().map(row).collect();
+    format!("\n## {scope}\n\n| key | meaning | takes | default | changes |\n|---|---|---|---|---|\n{rows}")
+}
+
+fn default_of(key: &ConfigKey) -> &'static str {
+    match key.preset {
+        Preset::Required => "none: it has to be set",
+        Preset::Null => "none",
+        Preset::Is("") => "empty",
+        Preset::Is(text) => text,
+    }
+}
+
+fn change_of(key: &ConfigKey) -> &'static str {
+    match key.update_mode {
         UpdateMode::ReadOnly => "at a start only",
         UpdateMode::PerBroker => "while it runs, for one broker",
         UpdateMode::ClusterWide => "while it runs, for one broker or all",
         UpdateMode::Entity => "at any time",
-    };
-    let status = match key.status {
-        Status::Honoured => String::new(),
-        Status::Ignored(reason) => format!("    without effect: {reason}\n"),
-        Status::NotBuilt => "    not built yet: another value than the default is refused\n".to_owned(),
-    };
-    format!(
-        "{} ({scope})\n    {}\n    takes {}; default {default}; changes {change}\n{status}\n",
-        key.name,
-        key.documentation.trim(),
-        key.allowed(),
-    )
+    }
+}
+
+fn limit_of(key: &ConfigKey) -> Option<String> {
+    match key.status {
+        Status::Honoured => None,
+        Status::Ignored(reason) => Some(format!("without effect: {reason}")),
+        Status::NotBuilt => Some("not built yet: another value than the default is refused".to_owned()),
+    }
 }
 
 fn status_of(status: Status) -> &'static str {

@@ -16,7 +16,10 @@ mod output;
 mod released;
 pub mod scripts;
 mod serve;
+#[cfg(feature = "streams")]
+mod streams_demos;
 pub mod tools;
+mod up;
 
 #[doc(hidden)]
 pub use self::released::*;

@@ -129,7 +129,7 @@ impl Kind {
             _ => (name, arguments),
         };
         match name.strip_suffix(".sh").unwrap_or(name) {
-            KAFKA_START | "server" => Some((Self::Kafka, arguments)),
+            KAFKA_START | "server" | "up" => Some((Self::Kafka, arguments)),
             ZOOKEEPER_START => Some((Self::ZooKeeper, arguments)),
             _ => None,
         }

@@ -48,6 +48,30 @@ fn end(mut child: Child) -> (Option<i32>, String) {
 }
 
 #[test]
+fn the_manual_has_the_keys_of_this_binary() {
+    let tables = String::from_utf8(run(&["config", "--markdown"]).stdout).expect("text");
+    assert!(tables.contains("\n| `ottla.shards` | "), "{tables}");
+    assert!(
+        include_str!("../../docs/configuration.md").ends_with(&tables),
+        "put the output of `ottla config --markdown` below the first paragraph of docs/configuration.md"
+    );
+}
+
+#[test]
+fn up_runs_a_node_until_it_is_interrupted() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut up = Command::new(OTTLA);
+    up.args(["up", "--override", "broker.listeners=PLAINTEXT://127.0.0.1:0"]);
+    up.args(["--override", "ottla.http.listeners=127.0.0.1:0"]).current_dir(&directory);
+    let mut child = up.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    let mut lines = BufReader::new(child.stdout.as_mut().expect("piped")).lines();
+    assert!(lines.any(|line| line.expect("text").contains("Kafka Server started")));
+    signal(&child, "-INT");
+    assert_eq!(end(child).0, Some(0));
+    assert!(directory.path().join("data/meta.properties").is_file());
+}
+
+#[test]
 fn keys_can_be_looked_up() {
     let say = |arguments: &[&str]| String::from_utf8(run(arguments).stdout).expect("text");
     let said = say(&["config", "log.segment", "bytes"]);

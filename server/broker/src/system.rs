@@ -48,7 +48,8 @@ mod tests {
                 #[test]
                 fn a_process_is_found_with_its_command_line() {
                     let mut cat = Command::new("cat");
-                    let mut child = cat.arg("-u").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+                    let mut child =
+                        cat.arg("-u").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
                     // A process has its command line once it runs.
                     child.stdin.as_mut().unwrap().write_all(b"a").unwrap();
                     child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use crate::repository::{root, target};
@@ -12,14 +13,25 @@ use crate::{page, tools};
 const BUILD_MAX: Duration = Duration::from_secs(60 * 60);
 const PACK_MAX: Duration = Duration::from_secs(5 * 60);
 const BINARY: &str = "ottla";
+const ARM_LINUX: &str = "aarch64-unknown-linux-gnu";
+const ARM_MAC: &str = "aarch64-apple-darwin";
 
-/// Builds the page and a static binary that has it, and packs that with Kafka's scripts and files.
-pub fn dist() -> Outcome {
+/// Builds the page and a binary that has it, and packs that with Kafka's scripts and files. On
+/// Linux the binary is static.
+pub fn dist(arguments: &[&str]) -> Outcome {
+    let host = tools::host()?;
+    let triple = match arguments {
+        [] => &*host,
+        ["--target", triple] if [&*host, ARM_LINUX, ARM_MAC].contains(triple) => triple,
+        _ => return Err(Failure::usage(format!("dist: --target is {host}, {ARM_LINUX} or {ARM_MAC}"))),
+    };
+    let mut build = cargo_for(triple, &host)?;
     page::build_if_stale()?;
-    let triple = tools::host()?;
     // Named, so that build scripts are not linked statically as well.
-    let mut build = command("cargo build --release --package ottla-server --target".split(' '));
-    build.arg(&triple).env("RUSTFLAGS", "-C target-feature=+crt-static");
+    build.args(["--release", "--package", "ottla-server", "--target", triple]);
+    if triple.contains("linux") {
+        build.env("RUSTFLAGS", "-C target-feature=+crt-static");
+    }
     run(build, BUILD_MAX)?;
     let name = format!("ottla-{}-{triple}", env!("CARGO_PKG_VERSION"));
     let place = target().join("dist");
@@ -28,24 +40,53 @@ pub fn dist() -> Outcome {
         fs::remove_dir_all(&place)?;
     }
     fs::create_dir_all(&folder)?;
-    fs::copy(target().join(&triple).join("release").join(BINARY), folder.join(BINARY))?;
+    fs::copy(target().join(triple).join("release").join(BINARY), folder.join(BINARY))?;
     for file in ["LICENSE", "README.md"] {
         fs::copy(root().join(file), folder.join(file))?;
     }
-    let mut install = command([folder.join(BINARY)]);
+    let mut install = match triple {
+        _ if triple == host => command([folder.join(BINARY)]),
+        ARM_LINUX => command(["qemu-aarch64".into(), folder.join(BINARY)]),
+        // Nothing here runs a Mac's program, and the files are the same on every system.
+        _ => command("cargo run --profile quick --package ottla-server --".split(' ')),
+    };
     install.arg("install-tools").arg(&folder);
-    run(install, PACK_MAX)?;
+    run(install, BUILD_MAX)?;
     link_below(&folder.join("bin"))?;
     let archive = format!("{name}.tar.gz");
-    let mut pack =
-        command("tar --sort=name --owner=0 --group=0 --numeric-owner --create --gzip --file".split(' '));
+    // These options are GNU's.
+    let (pack, sum) = match host.contains("linux") {
+        true => ("tar --sort=name --owner=0 --group=0 --numeric-owner -czf", "sha256sum"),
+        false => ("tar -czf", "shasum -a 256"),
+    };
+    let (mut pack, mut sum) = (command(pack.split(' ')), command(sum.split(' ')));
     pack.args([&archive, &name]).current_dir(&place);
     run(pack, PACK_MAX)?;
-    let mut sum = command(["sha256sum", &archive]);
-    sum.current_dir(&place);
+    sum.arg(&archive).current_dir(&place);
     fs::write(place.join("SHA256SUMS"), quiet(sum)?)?;
     println!("{}\n{}", place.join(&archive).display(), place.join("SHA256SUMS").display());
     Ok(())
+}
+
+/// Cargo's build for a target, with the C compiler and the linker that it needs.
+fn cargo_for(triple: &str, host: &str) -> Outcome<Command> {
+    if triple == host {
+        return Ok(command(["cargo", "build"]));
+    }
+    tools::rust_target(triple)?;
+    if triple == ARM_MAC {
+        let programs = tools::zig()?;
+        let mut build = command([programs.join("cargo-zigbuild")]);
+        build.arg("build").env("CARGO_ZIGBUILD_PYTHON_PATH", programs.join("python"));
+        return Ok(build);
+    }
+    tools::debian(&[
+        ("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu libc6-dev-arm64-cross"),
+        ("qemu-aarch64", "qemu-user"),
+    ])?;
+    let mut build = command(["cargo", "build"]);
+    build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
+    Ok(build)
 }
 
 /// Scripts lead to the binary beside their folder, wherever that is unpacked.

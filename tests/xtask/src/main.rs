@@ -22,9 +22,9 @@ use shell::{Failure, Outcome, command, run};
 const HELP: &str = "\
 cargo xtask <command>
 
-  up [--override KEY=VALUE]…
-                        builds what is missing, runs the server with its page, and says what to open
-                        and what to try
+  up [--release] [--override KEY=VALUE]…
+                        builds the broker and runs it, builds the playground and the rest meanwhile, and says
+                        what to open and to try; --release takes longer to build and is for loads
   test [--only PHASE]… [--from PHASE] [--list]
                         what every change must pass: installs what is missing, runs each phase and prints a
                         table; the same tests for every state of the sources
@@ -55,7 +55,9 @@ cargo xtask <command>
                         plants bugs, each of which must be caught; --fixed plays what every test run plays; --hashes prints what each seed did
   fuzz [ENTRY]… [--seconds N]
                         libFuzzer at every entry for bytes of others, 30 s each
-  dist                  one archive in target/dist: a static binary with the page inside, Kafka's scripts and files
+  dist [--target TRIPLE]
+                        one archive in target/dist: a binary with the page inside, Kafka's scripts and files;
+                        from Linux also for aarch64-unknown-linux-gnu and aarch64-apple-darwin
   page                  builds the page into dist and prints what each part weighs
   page-numbers          measures the page in Chromium: its first load, first command, frames, records, seeks and memory
   clean-tools           removes what was installed for this checkout (.tools) and the built page (dist)
@@ -78,7 +80,7 @@ fn main() -> ExitCode {
         "scale" => scale(rest),
         "sim" => sim::sim(rest),
         "fuzz" => fuzz::fuzz(rest),
-        "dist" => dist::dist(),
+        "dist" => dist::dist(rest),
         "page" => page::build(page::Quality::Published).and_then(|()| page::ledger()).map(drop),
         "page-numbers" => page::numbers(),
         "clean-tools" => tools::clean(),

@@ -79,12 +79,23 @@ pub fn host() -> Outcome<String> {
 
 /// The compiler's WebAssembly target.
 pub fn wasm_target() -> Outcome {
+    rust_target("wasm32-unknown-unknown")
+}
+
+/// The standard library for a target.
+pub fn rust_target(triple: &str) -> Outcome {
     let installed = quiet(command("rustup target list --installed".split(' '))).unwrap_or_default();
-    if installed.lines().any(|target| target == "wasm32-unknown-unknown") {
+    if installed.lines().any(|target| target == triple) {
         return Ok(());
     }
-    run(command("rustup target add wasm32-unknown-unknown".split(' ')), INSTALL_MAX)
-        .map_err(|failure| failure.advise("install the target wasm32-unknown-unknown of your compiler"))
+    run(command(["rustup", "target", "add", triple]), INSTALL_MAX)
+        .map_err(|failure| failure.advise(format!("install the target {triple} of your compiler")))
+}
+
+/// The folder with Zig, which compiles C and links for a Mac, and with Cargo's wrapper for it.
+pub fn zig() -> Outcome<PathBuf> {
+    python_packages("zig", &["ziglang==0.15.2", "cargo-zigbuild==0.24.1"])?;
+    Ok(folder().join("zig/bin"))
 }
 
 /// The wasm-bindgen that the lock file names, and wasm-opt: what builds the page.

@@ -1,7 +1,7 @@
-//! `cargo xtask up`: from a fresh checkout to a running server, and then to its page.
+//! `cargo xtask up`: from a fresh checkout to a running node, then its playground, then the rest.
 
 use std::fs::{self, File};
-use std::process::{Child, Command};
+use std::process::Child;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -12,32 +12,46 @@ use crate::{page, tools};
 /// A cold release build on two cores.
 const BUILD_MAX: Duration = Duration::from_secs(40 * 60);
 
-const READY: &str = "
+/// Builds the node and runs it until it is stopped. All else is built while it serves.
+pub fn up(arguments: &[&str]) -> Outcome {
+    let (release, arguments): (Vec<&str>, Vec<&str>) =
+        arguments.iter().partition(|word| **word == "--release");
+    let profile = if release.is_empty() { "quick" } else { "release" };
+    let binary = target().join(profile).join("ottla");
+    println!("[1/3] the broker (a first build takes some minutes)");
+    let mut broker = command(build(profile));
+    // The playground is served from its folder: a new one needs no new server.
+    broker.arg("--no-default-features").env("OTTLA_PAGE", "");
+    run(broker, BUILD_MAX).map_err(|failure| failure.advise("read the compiler's first error above"))?;
+    println!(
+        "
 Ottla listens on localhost:9092. Ctrl-C stops it; its data stays in ./data. Try, in another terminal:
 
-  echo 'hello, seat' | kcat -b localhost:9092 -P -t greetings
+  echo 'hello' | kcat -b localhost:9092 -P -t greetings
   kcat -b localhost:9092 -C -t greetings -o beginning -e
-  target/release/ottla kafka-topics --bootstrap-server localhost:9092 --describe
-";
-const PAGE: &str =
-    "its page is http://localhost:8080, and shows this very server at http://localhost:8080/?attach";
-
-/// Builds the server and runs it until it is stopped. The page is built behind it, and served once
-/// it is there.
-pub fn up(arguments: &[&str]) -> Outcome {
-    println!("[1/2] the server (a first build takes some minutes)");
-    let mut build = command("cargo build --release --package ottla-server".split(' '));
-    // The page is served from its folder: a new one needs no new server.
-    build.env("OTTLA_PAGE", "");
-    run(build, BUILD_MAX).map_err(|failure| failure.advise("read the compiler's first error above"))?;
-    println!("[2/2] starting{READY}");
-    let mut server = command([target().join("release/ottla")]);
-    server.arg("server").args(arguments).env("OTTLA_PAGE", root().join("dist"));
-    let mut server = server.spawn()?;
-    if page::is_stale() {
-        build_page(&mut server)?;
+  {} kafka-topics --bootstrap-server localhost:9092 --describe
+",
+        binary.strip_prefix(root()).unwrap_or(&binary).display()
+    );
+    if release.is_empty() {
+        println!("This build is quick to make and slow to run. For loads: cargo xtask up --release\n");
     }
-    println!("{PAGE}");
+    let mut server = command([binary]);
+    let mut server = server.arg("up").args(arguments).env("OTTLA_PAGE", root().join("dist")).spawn()?;
+    let xtask = std::env::current_exe()?.display().to_string();
+    let mut has_page = !page::is_stale();
+    if !has_page {
+        println!("[2/3] the playground: http://localhost:8080 shows how far it is");
+        has_page = build_beside(&mut server, "page", &[&xtask, "page"])?;
+    }
+    if has_page {
+        println!(
+            "The playground is http://localhost:8080, and http://localhost:8080/?attach shows this very server."
+        );
+    }
+    if build_beside(&mut server, "parts", &build(profile))? {
+        println!("[3/3] the binary has all its parts now, Streams' demos among them");
+    }
     let status = server.wait()?;
     match status.success() {
         true => Ok(()),
@@ -46,34 +60,31 @@ pub fn up(arguments: &[&str]) -> Outcome {
     }
 }
 
-/// Builds the page while the server runs: the server's address says how far that is.
-fn build_page(server: &mut Child) -> Outcome {
+fn build(profile: &str) -> [&str; 6] {
+    ["cargo", "build", "--profile", profile, "--package", "ottla-server"]
+}
+
+/// Runs a build at low priority, so that the server stays responsive. False if the build fails, or
+/// if the server ends first.
+fn build_beside(server: &mut Child, name: &str, words: &[&str]) -> Outcome<bool> {
     fs::create_dir_all(tools::folder())?;
-    let log = tools::folder().join("page.log");
-    println!(
-        "the page is being built, which takes some minutes the first time: http://localhost:8080 shows how far it is"
-    );
-    // Build at low priority, so that the server stays responsive.
-    let mut build = Command::new("nice");
-    build.arg(std::env::current_exe()?).arg("page").current_dir(root());
-    let mut build =
-        build.stdout(File::create(&log)?).stderr(File::options().append(true).open(&log)?).spawn()?;
-    loop {
+    let log = tools::folder().join(format!("{name}.log"));
+    let mut build = command(["nice"].iter().chain(words));
+    build.env("OTTLA_PAGE", "").stdout(File::create(&log)?).stderr(File::options().append(true).open(&log)?);
+    let mut build = build.spawn()?;
+    while server.try_wait()?.is_none() {
         if let Some(status) = build.try_wait()? {
             if !status.success() {
                 println!(
-                    "the page was not built: {} says why, `cargo xtask page` tries again",
+                    "The build of the {name} has failed, and the broker goes on: {} says why.",
                     log.display()
                 );
             }
-            return Ok(());
-        }
-        if server.try_wait()?.is_some() {
-            // Its end is told by the caller.
-            build.kill()?;
-            build.wait()?;
-            return Ok(());
+            return Ok(status.success());
         }
         sleep(Duration::from_millis(200));
     }
+    build.kill()?;
+    build.wait()?;
+    Ok(false)
 }

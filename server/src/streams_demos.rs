@@ -1,0 +1,28 @@
+//! The programs of Kafka Streams' quickstart, by their Java classes.
+
+use std::process::ExitCode;
+
+use ottla_link::{providers, text};
+use ottla_streams::{KafkaStreams, StreamsConfig, Topology, quickstart};
+
+use crate::output::refuse;
+
+/// Runs the class that the arguments begin with, if it is one of them.
+pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
+    let (class, files) = arguments.split_first()?;
+    let (topology, config) = quickstart::program(class)?;
+    let ended = run_with_files(topology, config, files);
+    Some(ended.map_or_else(|error| refuse(&error.to_string()), |()| ExitCode::SUCCESS))
+}
+
+fn run_with_files(
+    topology: Topology,
+    mut config: StreamsConfig,
+    files: &[String],
+) -> Result<(), Box<dyn std::error::Error>> {
+    for path in files {
+        let text = text::read(path).map_err(|error| format!("{path}: {error}"))?;
+        config = config.with_properties(path, &providers::expanded(path, text)?)?;
+    }
+    Ok(KafkaStreams::run(topology, &config)?)
+}
