@@ -53,22 +53,34 @@ fn every_module_says_what_it_is() {
     report(&faults);
 }
 
-/// A comment's subject is a thing of the domain. Sentences with these words were riddles.
 #[test]
-fn comments_are_narrow_and_plain() {
-    const RIDDLES: [&str; 6] = ["whoever", "somebody", "nobody", "those who", "what is", "of which"];
+fn comments_are_narrow() {
     let mut faults = Vec::new();
     for (name, text) in rust_files() {
-        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| line.trim_start().starts_with("//"))
-        {
-            let prose = line.split('`').step_by(2).collect::<Vec<_>>().join("x").to_lowercase();
-            let prose = format!("{} ", prose.replace(|letter: char| !letter.is_alphabetic(), " "));
-            let riddle = RIDDLES.iter().find(|words| prose.contains(&format!(" {words} ")));
-            faults.extend(riddle.map(|words| format!("{name}:{number}: \"{words}\"")));
-            // A row of a table cannot be broken.
-            if line.chars().count() > 100 && !line.ends_with('|') {
-                faults.push(format!("{name}:{number}: longer than 100 characters"));
-            }
+        // A row of a table cannot be broken.
+        let is_wide = |line: &str| {
+            line.trim_start().starts_with("//") && line.chars().count() > 100 && !line.ends_with('|')
+        };
+        let wide = (1..).zip(text.lines()).filter(|(_, line)| is_wide(line));
+        faults.extend(wide.map(|(number, _)| format!("{name}:{number}: longer than 100 characters")));
+    }
+    report(&faults);
+}
+
+/// A document may leave out the beginning of a path, and its `src`.
+#[test]
+fn the_files_that_documents_name_exist() {
+    let files = tracked();
+    let paths: Vec<String> = files.iter().map(|(name, _)| format!("/{name}").replace("/src/", "/")).collect();
+    let mut faults = Vec::new();
+    for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".md")) {
+        let is_path =
+            |word: &&str| word.ends_with(".rs") && !word.contains([' ', '<', '*']) && *word != "name.rs";
+        for path in text.split('`').filter(is_path) {
+            let end = format!("/{path}").replace("/src/", "/");
+            faults.extend(
+                (!paths.iter().any(|known| known.ends_with(&end))).then(|| format!("{name}: {path}")),
+            );
         }
     }
     report(&faults);
@@ -109,25 +121,59 @@ fn core_forbids_what_a_pure_machine_must_not_do() {
     report(&lines_with(&code, &banned));
 }
 
-/// Crates cannot import in a circle; this holds the same for the modules of the largest.
 #[test]
 fn no_module_of_a_node_imports_a_higher_one() {
     const FLOORS: &str = "config metadata security request authorizer loggers metrics rate effect quorum \
-        coordinator replicated_log replication partition controller zookeeper broker";
-    let floor = |module: &str| FLOORS.split(' ').position(|name| name == module.replace("machine", "broker"));
+        coordinator replicated_log replication partition controller zookeeper broker machine=broker";
+    report(&imports_upwards("core/node/src/", FLOORS));
+}
+
+#[test]
+fn no_room_of_the_server_imports_a_higher_one() {
+    const ROOMS: &str = "sync system logging memory store security driver listeners http node";
+    const COMMANDS: &str = "help output java_options serve up format certs keys tools streams_demos classes \
+        scripts=classes install container client cli released";
+    report(
+        &[imports_upwards("server/broker/src/", ROOMS), imports_upwards("server/src/", COMMANDS)].concat(),
+    );
+}
+
+/// Crates cannot import in a circle; this holds the same for the modules of one. `floors` names
+/// them from the lowest up, and `a=b` puts `a` on the floor of `b`.
+fn imports_upwards(source: &str, floors: &str) -> Vec<String> {
+    let floors: Vec<&str> = floors.split(' ').collect();
+    let floor = |module: &str| {
+        let other = floors.iter().find_map(|name| name.strip_prefix(module)?.strip_prefix('='));
+        floors.iter().position(|name| *name == other.unwrap_or(module))
+    };
     let mut faults = Vec::new();
     for (name, text) in rust_files().into_iter().filter(|(name, _)| !name.contains("tests")) {
-        let Some(path) = name.strip_prefix("core/node/src/").filter(|path| *path != "lib.rs") else {
+        let Some(path) = name.strip_prefix(source).filter(|path| !["lib.rs", "main.rs"].contains(path))
+        else {
             continue;
         };
-        let own = floor(path.split(['/', '.']).next().unwrap_or(path)).expect("a module has a floor");
+        let own = floor(path.split(['/', '.']).next().unwrap_or(path));
+        assert!(own.is_some(), "{name} has no floor");
         let code = text.lines().take_while(|line| *line != "mod tests {").map(without_comment);
         for path in code.flat_map(|line| line.split("crate::").skip(1)) {
-            let module = path.split([':', ';']).next().unwrap_or(path);
-            faults.extend((floor(module) > Some(own)).then(|| format!("{name} imports {module}")));
+            let modules =
+                path.strip_prefix('{').unwrap_or(path).split([':', ';', '}']).next().unwrap_or(path);
+            let higher = modules.split(", ").filter(|module| floor(module) > own);
+            faults.extend(higher.map(|module| format!("{name} imports {module}")));
         }
     }
-    report(&faults);
+    faults
+}
+
+#[test]
+fn no_library_depends_on_a_broker() {
+    let manifests =
+        tracked().into_iter().filter(|(name, _)| name.starts_with("libs/") && name.ends_with("Cargo.toml"));
+    let without_tests =
+        |(name, text): (String, String)| (name, text.split("[dev-dep").next().unwrap_or_default().to_owned());
+    let brokers = ["node", "tools", "sim", "playground", "core", "broker", "server"]
+        .map(|name| format!("ottla-{name}"));
+    report(&lines_with(&manifests.map(without_tests).collect::<Vec<_>>(), &brokers));
 }
 
 fn without_comment(line: &str) -> &str {

@@ -486,7 +486,7 @@ fn cargo(words: &str, given: &Given) -> Outcome {
     run(command(["cargo"].into_iter().chain(words.split(' '))), given.limit)
 }
 
-/// `cargo xtask test [--full | --long] [--seed N] [--record] [--only PHASE]… [--from PHASE] [--list]`
+/// `cargo xtask test [--full | --long] [--seed N] …`, as `cargo xtask --help` has it.
 pub fn test(arguments: &[&str]) -> Outcome {
     let (mut only, mut from) = (Vec::new(), None);
     let since = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
