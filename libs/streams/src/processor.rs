@@ -19,6 +19,8 @@ pub trait Processor<K, V, KOut = K, VOut = V>: Send + 'static {
         Ok(())
     }
 
+    /// Takes one record. An [`Error::processing`](crate::Error::processing) goes to
+    /// `processing.exception.handler`.
     fn process(&mut self, cx: &mut Context<'_, KOut, VOut>, record: Record<K, V>) -> Result;
 
     /// Runs when a punctuation of [`Context::schedule`] is due.
@@ -53,7 +55,8 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         Self { task, node, output: PhantomData }
     }
 
-    /// Hands a record to all children, and returns when they have processed it.
+    /// Hands a record to all children, and returns when they have processed it, or with the first
+    /// of their errors.
     pub fn forward(&mut self, record: Record<K, V>) -> Result {
         let Some(last) = self.children().len().checked_sub(1) else { return Ok(()) };
         for index in 0..last {
@@ -62,7 +65,8 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         self.forward_to_nth(last, record)
     }
 
-    /// Hands a record to the child of this name.
+    /// Hands a record to the child of this name. Fails if there is none, or with that child's
+    /// error.
     pub fn forward_to(&mut self, child: &str, record: Record<K, V>) -> Result {
         let nodes = &self.task.plan.topology.nodes;
         match self.children().iter().position(|id| nodes[*id].name == child) {
@@ -81,6 +85,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         &self.task.plan.topology.nodes[self.node].children
     }
 
+    /// A store that was connected to this processor. Fails if there is none of this name and kind.
     pub fn key_value_store<SK: Serde, SV: Serde>(
         &mut self,
         name: &str,
@@ -88,6 +93,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         KeyValueStore::new(Writable::named(self.task, self.node, name)?)
     }
 
+    /// As [`Self::key_value_store`], for a store of windows.
     pub fn window_store<SK: Serde, SV: Serde>(
         &mut self,
         name: &str,
@@ -95,6 +101,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         WindowStore::new(Writable::named(self.task, self.node, name)?)
     }
 
+    /// As [`Self::key_value_store`], for a store of sessions.
     pub fn session_store<SK: Serde, SV: Serde>(
         &mut self,
         name: &str,
@@ -107,6 +114,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         self.task.schedule.add(self.node, millis(interval), clock, self.task.wall_clock)
     }
 
+    /// Ends a punctuation of [`Self::schedule`].
     pub fn cancel(&mut self, punctuation: Punctuation) {
         self.task.schedule.cancel(punctuation);
     }
@@ -121,6 +129,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         self.task.metadata.as_ref()
     }
 
+    /// The task that runs this instance of the processor.
     pub fn task_id(&self) -> TaskId {
         self.task.id
     }

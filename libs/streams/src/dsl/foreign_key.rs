@@ -22,7 +22,8 @@ use crate::topology::{NodeKind, StoreId};
 use crate::{Produced, Record, Result, Serde, Shared, StoreBuilder};
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// A row for each row of this table whose foreign key the other table has.
+    /// A row for each row of this table whose foreign key the other table has. It takes two
+    /// internal topics, and the tables' numbers of partitions may differ.
     pub fn join_by_foreign_key<F: Serde, V2: Serde, R: Serde>(
         &self,
         other: &KTable<F, V2>,
@@ -36,7 +37,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         )
     }
 
-    /// A row for each row of this table.
+    /// As [`Self::join_by_foreign_key`], with a row for each row of this table.
     pub fn left_join_by_foreign_key<F: Serde, V2: Serde, R: Serde>(
         &self,
         other: &KTable<F, V2>,

@@ -52,6 +52,7 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
         Self { place: self.place.materialized(store.into()), ..self.clone() }
     }
 
+    /// The number of records of each key and window.
     pub fn count(&self) -> KTable<W::Key<K>, i64> {
         self.table(
             AGGREGATE,
@@ -61,7 +62,7 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
         )
     }
 
-    /// Combines the value so far with each next one.
+    /// Combines the value so far with each next one. The first value of a key stands as it is.
     pub fn reduce(&self, reducer: impl Fn(V, V) -> V + Shared) -> KTable<W::Key<K>, V> {
         let merge = Arc::new(move |_: &K, so_far, next| reducer(so_far, next));
         let reducer = merge.clone();
@@ -105,6 +106,7 @@ impl<K: Serde, V: Serde, W: Windows> KGroupedStream<K, V, W> {
 }
 
 impl<K: Serde, V: Serde, W: Fixed> KGroupedStream<K, V, W> {
+    /// Folds the records of each key and window with `add`, beginning with `initial()`.
     pub fn aggregate<A: Serde>(
         &self,
         initial: impl Fn() -> A + Shared,
@@ -115,7 +117,8 @@ impl<K: Serde, V: Serde, W: Fixed> KGroupedStream<K, V, W> {
 }
 
 impl<K: Serde, V: Serde> KGroupedStream<K, V, SessionWindows> {
-    /// `merge` combines the aggregates of sessions that a record connects.
+    /// Folds the records of each session with `add`, beginning with `initial()`. `merge` combines
+    /// the aggregates of sessions that a record connects.
     pub fn aggregate<A: Serde>(
         &self,
         initial: impl Fn() -> A + Shared,
@@ -138,6 +141,8 @@ pub struct CogroupedKStream<K, A, W = Unwindowed> {
 }
 
 impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
+    /// Adds another stream to the aggregate. Both sides need topics with equally many partitions;
+    /// the group refuses the topology otherwise.
     #[must_use]
     pub fn cogroup<V: Serde>(
         mut self,
@@ -177,13 +182,15 @@ impl<K: Serde, A: Serde, W: Windows> CogroupedKStream<K, A, W> {
 }
 
 impl<K: Serde, A: Serde, W: Fixed> CogroupedKStream<K, A, W> {
+    /// The aggregate of each key and window, which begins with `initial()`.
     pub fn aggregate(&self, initial: impl Fn() -> A + Shared) -> KTable<W::Key<K>, A> {
         self.table(Arc::new(move || Some(initial())), None)
     }
 }
 
 impl<K: Serde, A: Serde> CogroupedKStream<K, A, SessionWindows> {
-    /// `merge` combines the aggregates of sessions that a record connects.
+    /// The aggregate of each session, which begins with `initial()`. `merge` combines the
+    /// aggregates of sessions that a record connects.
     pub fn aggregate(
         &self,
         initial: impl Fn() -> A + Shared,

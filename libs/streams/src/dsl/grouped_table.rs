@@ -19,6 +19,8 @@ pub struct KGroupedTable<K, V> {
 }
 
 impl<K: Serde, V: Serde> KTable<K, V> {
+    /// Puts each row under a new key, for an aggregation, through a repartition topic. A row whose
+    /// new key or value is null is left out.
     pub fn group_by<K2: Serde, V2: Serde>(
         &self,
         selector: impl Fn(&K, &V) -> (K2, V2) + Shared,
@@ -62,11 +64,13 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         Self { place: self.place.materialized(store.into()), ..self.clone() }
     }
 
+    /// The number of rows under each key. It falls when a row leaves, and stays at 0.
     pub fn count(&self) -> KTable<K, i64> {
         self.aggregate(|| 0, |_, _, count| count + 1, |_, _, count| count - 1)
     }
 
-    /// Both functions take the value so far first.
+    /// Combines the rows under each key. A changed row is subtracted with its old value, then added
+    /// with its new one; both functions take the value so far first.
     pub fn reduce(
         &self,
         add: impl Fn(V, V) -> V + Shared,
@@ -78,6 +82,8 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         self.table("KTABLE-REDUCE", add, move |_, old, so_far| subtract(so_far, old.clone()))
     }
 
+    /// Folds the rows under each key, beginning with `initial()`. A changed row is subtracted with
+    /// its old value, then added with its new one.
     pub fn aggregate<A: Serde>(
         &self,
         initial: impl Fn() -> A + Shared,

@@ -7,7 +7,12 @@ use crate::topology::NodeKind;
 use crate::{Data, Record, Result, Serde, Shared};
 
 impl<K: Serde, V: Serde> KStream<K, V> {
-    /// Drops the records whose key the table does not have.
+    /// Joins each record with the table's present row of its key, and drops those without one. A
+    /// change of the table gives no result. The stream is repartitioned if its key may have
+    /// changed.
+    ///
+    /// Both sides need topics with equally many partitions; the group refuses the topology
+    /// otherwise.
     pub fn join_table<T: Serde, R: Data>(
         &self,
         table: &KTable<K, T>,
@@ -16,6 +21,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.with_table(table, JoinKind::Inner, move |value, row| Some(joiner(value, row?)))
     }
 
+    /// As [`Self::join_table`], with a result for records without a row too.
     pub fn left_join_table<T: Serde, R: Data>(
         &self,
         table: &KTable<K, T>,
@@ -24,7 +30,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.with_table(table, JoinKind::Left, move |value, row| Some(joiner(value, row)))
     }
 
-    /// Looks up any key of the table; drops the records that find no row.
+    /// Looks up any key of the table, and drops the records that find no row. Nothing is
+    /// repartitioned, and the numbers of partitions may differ.
     pub fn join_global<G: Serde, T: Serde, R: Data>(
         &self,
         table: &GlobalKTable<G, T>,
@@ -34,6 +41,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.with_global(table, JoinKind::Inner, key, move |value, row| Some(joiner(value, row?)))
     }
 
+    /// As [`Self::join_global`], with a result for records without a row too.
     pub fn left_join_global<G: Serde, T: Serde, R: Data>(
         &self,
         table: &GlobalKTable<G, T>,

@@ -33,6 +33,13 @@ use crate::topology::{NodeKind, Source, StoreId};
 use crate::{Consumed, Serde, StoreBuilder, Topology, millis};
 
 /// Begins streams and tables, and collects their operations into a [`Topology`].
+///
+/// # Errors
+///
+/// No operation of the DSL fails where it is called. A *mistake of the topology*, such as an
+/// illegal or repeated name, is an [`ErrorKind::Topology`](crate::ErrorKind::Topology) when the
+/// topology is run. An error about a record goes to the handler that the operation names; a store
+/// that fails and a function that panics end the instance.
 #[derive(Clone, Default)]
 pub struct StreamsBuilder(Place);
 
@@ -40,6 +47,7 @@ pub struct StreamsBuilder(Place);
 pub struct GlobalKTable<K, V>(StoreId, PhantomData<fn(K) -> V>);
 
 impl StreamsBuilder {
+    /// A builder of an empty topology.
     pub fn new() -> Self {
         Self::default()
     }
@@ -56,6 +64,11 @@ impl StreamsBuilder {
         Self(self.0.materialized(store.into()))
     }
 
+    /// The records of one or more topics.
+    ///
+    /// A key or value that `K` or `V` cannot read is an error for
+    /// `deserialization.exception.handler`. A topic can be read by one source only, unless the
+    /// calls agree in their types.
     pub fn stream<K: Serde, V: Serde>(&self, from: impl Into<Consumed<K, V>>) -> KStream<K, V> {
         let (from, name) = (from.into(), self.0.name("KSTREAM-SOURCE"));
         let (window_size_ms, source) = (from.window_size_ms, from.into_source());
@@ -68,12 +81,15 @@ impl StreamsBuilder {
         KStream::at(Place { window_size_ms, ..self.0.at_source(node) })
     }
 
-    /// The latest value of each key; a null value deletes its key.
+    /// The latest value of each key; a null value deletes its key, and a null key is skipped. Fails
+    /// on a record as [`Self::stream`] does.
     pub fn table<K: Serde, V: Serde>(&self, from: impl Into<Consumed<K, Option<V>>>) -> KTable<K, V> {
         let (source, name, store) = self.table_source(from.into());
         KTable::of_updates(&source, &name, store, self.0.materialized.is_some(), |value: Option<V>| value)
     }
 
+    /// A table that every instance reads whole, before it processes anything else. The topic serves
+    /// as its changelog.
     pub fn global_table<K: Serde, V: Serde>(&self, topic: &str) -> GlobalKTable<K, V> {
         let (source, name, store) = self.table_source(Consumed::<K, Option<V>>::from(topic));
         let store = self.0.topology().declare(StoreBuilder { is_global: true, ..store.without_logging() });
@@ -94,6 +110,7 @@ impl StreamsBuilder {
         self.0.topology().add_store(store);
     }
 
+    /// The topology so far. Its mistakes are reported when it is run.
     pub fn build(&self) -> Topology {
         self.0.topology().clone()
     }
@@ -113,6 +130,7 @@ impl From<&str> for Materialized {
 }
 
 impl Materialized {
+    /// Keeps the store in memory, not in `state.dir`. Each start restores all of its changelog.
     #[must_use]
     pub fn in_memory(self) -> Self {
         Self { store: self.store.in_memory(), ..self }
@@ -125,6 +143,7 @@ impl Materialized {
         self
     }
 
+    /// Writes no changelog. The contents are lost when the task moves to another instance.
     #[must_use]
     pub fn without_logging(self) -> Self {
         Self { store: self.store.without_logging(), ..self }

@@ -33,6 +33,7 @@ impl<K: Data, V: Data> KStream<K, V> {
         Self::at(self.place.materialized(store.into()))
     }
 
+    /// The records for which `keeps` is true.
     pub fn filter(&self, keeps: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.step(
             "KSTREAM-FILTER",
@@ -40,19 +41,27 @@ impl<K: Data, V: Data> KStream<K, V> {
         )
     }
 
+    /// The records for which `drops` is false.
     pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.filter(move |key, value| !drops(key, value))
     }
 
+    /// A new key and value for each record.
+    ///
+    /// The key may have changed, so the next join or aggregation repartitions. [`Self::map_values`]
+    /// avoids that.
     pub fn map<K2: Data, V2: Data>(&self, mapper: impl Fn(K, V) -> (K2, V2) + Shared) -> KStream<K2, V2> {
         self.step("KSTREAM-MAP", move |cx, record| cx.forward(record.map(&mapper))).with_new_keys()
     }
 
+    /// A new value for each record; nothing is repartitioned. For a mapper that can fail there is
+    /// [`Self::try_map_values`].
     pub fn map_values<V2: Data>(&self, mapper: impl Fn(&K, V) -> V2 + Shared) -> KStream<K, V2> {
         self.try_map_values(move |key, value| Ok::<_, Error>(mapper(key, value)))
     }
 
-    /// An error goes to `processing.exception.handler`.
+    /// A new value for each record. An error goes to `processing.exception.handler`, which ends the
+    /// instance or skips the record.
     pub fn try_map_values<V2: Data, E: std::fmt::Display>(
         &self,
         mapper: impl Fn(&K, V) -> Result<V2, E> + Shared,
@@ -63,11 +72,15 @@ impl<K: Data, V: Data> KStream<K, V> {
         })
     }
 
+    /// A new key for each record. The next join or aggregation repartitions.
     pub fn select_key<K2: Data>(&self, selector: impl Fn(&K, &V) -> K2 + Shared) -> KStream<K2, V> {
         let selected = move |key, value| (selector(&key, &value), value);
         self.step("KSTREAM-KEY-SELECT", move |cx, record| cx.forward(record.map(&selected))).with_new_keys()
     }
 
+    /// Any number of records for each record, with its timestamp and headers.
+    ///
+    /// The key may have changed, so the next join or aggregation repartitions.
     pub fn flat_map<K2: Data, V2: Data, I: IntoIterator<Item = (K2, V2)>>(
         &self,
         mapper: impl Fn(K, V) -> I + Shared,
@@ -80,6 +93,7 @@ impl<K: Data, V: Data> KStream<K, V> {
         mapped.with_new_keys()
     }
 
+    /// Any number of values for each record, under its key; nothing is repartitioned.
     pub fn flat_map_values<I: IntoIterator<Item: Data>>(
         &self,
         mapper: impl Fn(&K, V) -> I + Shared,
@@ -91,6 +105,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         })
     }
 
+    /// Calls `action` and passes each record on. After a failure it may see a record again, even
+    /// with exactly once.
     pub fn peek(&self, action: impl Fn(&K, &V) + Shared) -> Self {
         self.step("KSTREAM-PEEK", move |cx, record| {
             action(&record.key, &record.value);
@@ -98,6 +114,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         })
     }
 
+    /// Ends the stream in `action`. After a failure it may see a record again, even with exactly
+    /// once.
     pub fn for_each(&self, action: impl Fn(K, V) + Shared) {
         self.step::<(), ()>("KSTREAM-FOREACH", move |_, record| {
             action(record.key, record.value);
@@ -105,6 +123,7 @@ impl<K: Data, V: Data> KStream<K, V> {
         });
     }
 
+    /// The records of both streams. Each keeps its own order; there is none between them.
     pub fn merge(&self, other: &Self) -> Self {
         let (both, parents) = (self.place.beside(&other.place), [self.place.node, other.place.node]);
         both.refuse_store("merge");
@@ -117,7 +136,11 @@ impl<K: Data, V: Data> KStream<K, V> {
         BranchedKStream { place, predicates: Vec::new() }
     }
 
-    /// Runs a processor with the named stores.
+    /// Runs a processor, one for each task, with the named stores. A store that was not added
+    /// before is a mistake of the topology.
+    ///
+    /// The processor's errors go to `processing.exception.handler`. The key may have changed, so
+    /// the next join or aggregation repartitions.
     pub fn process<K2: Data, V2: Data, P: Processor<K, V, K2, V2>>(
         &self,
         supplier: impl Fn() -> P + Shared,
@@ -148,6 +171,8 @@ impl<K: Data, V: Data> KStream<K, V> {
         KStream::at(place)
     }
 
+    /// Groups by a new key, for an aggregation. That always takes a repartition topic;
+    /// [`Self::group_by_key`] takes one only if the key may have changed.
     pub fn group_by<K2: Serde>(&self, selector: impl Fn(&K, &V) -> K2 + Shared) -> KGroupedStream<K2, V>
     where
         V: Serde,
@@ -169,11 +194,16 @@ impl<K: Data, V: Data> KStream<K, V> {
 }
 
 impl<K: Serde, V: Serde> KStream<K, V> {
+    /// Writes each record to a topic, which has to exist.
+    ///
+    /// A record that cannot be serialised, is too large or is refused by the broker is an error for
+    /// `production.exception.handler`.
     pub fn to(&self, topic: impl Into<Produced<K, V>>) {
         self.place.stateless("KSTREAM-SINK", topic.into().into_sink());
     }
 
     /// Partitions by key now, through a topic of so many partitions or as many as the input has.
+    /// Fewer than one is a mistake of the topology.
     pub fn repartition(&self, partitions: Option<i32>) -> Self {
         if partitions.is_some_and(|count| count < 1) {
             self.place.topology().refuse("A repartition topic needs at least one partition.");
@@ -183,12 +213,14 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         Self::at(self.place.repartition::<K, V>(&name, partitions))
     }
 
+    /// Groups by the present key, for an aggregation. It repartitions if the key may have changed.
     pub fn group_by_key(&self) -> KGroupedStream<K, V> {
         self.place.refuse_store("group_by_key");
         KGroupedStream::new(self.place.at(self.place.node), self.place.name.clone())
     }
 
-    /// Takes each record as the new value of its key; a null value deletes the key.
+    /// Takes each record as the new value of its key; a null value deletes the key. It repartitions
+    /// if the key may have changed.
     pub fn to_table(&self) -> KTable<K, V> {
         let (name, store) = (self.place.name("KSTREAM-TOTABLE"), self.place.store("KSTREAM-TOTABLE"));
         let parent = self.place.by_key::<K, V>(&name);

@@ -12,7 +12,11 @@ use crate::topology::{NodeId, NodeKind, StoreId};
 use crate::{Context, Data, Record, Result, Serde, Shared, StoreBuilder, Windowed};
 
 impl<K: Serde, V: Serde> KStream<K, V> {
-    /// A result for each pair of records within the window.
+    /// A result for each pair of records with one key within the window. A side whose key may have
+    /// changed is repartitioned.
+    ///
+    /// Both sides need topics with equally many partitions; the group refuses the topology
+    /// otherwise.
     pub fn join<V2: Serde, R: Data>(
         &self,
         other: &KStream<K, V2>,
@@ -22,7 +26,8 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.joined(other, windows, JoinKind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
     }
 
-    /// Also a result for each record of this stream whose window closes without a partner.
+    /// As [`Self::join`], and a result for each record of this stream whose window closes without a
+    /// partner. Windows close by stream time, so that takes a later record.
     pub fn left_join<V2: Serde, R: Data>(
         &self,
         other: &KStream<K, V2>,
@@ -32,7 +37,7 @@ impl<K: Serde, V: Serde> KStream<K, V> {
         self.joined(other, windows, JoinKind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
     }
 
-    /// The same for the records of both streams.
+    /// As [`Self::left_join`], for the records of both streams.
     pub fn outer_join<V2: Serde, R: Data>(
         &self,
         other: &KStream<K, V2>,

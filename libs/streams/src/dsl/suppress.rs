@@ -67,6 +67,10 @@ impl<K> Suppressed<K> {
 }
 
 impl<K: Serde, V: Serde> KTable<K, V> {
+    /// Holds changes back as `rule` says, and forwards the last one of each key.
+    ///
+    /// [`Suppressed::until_window_closes`] without a windowed aggregation upstream is a mistake of
+    /// the topology.
     pub fn suppress(&self, mut rule: Suppressed<K>) -> Self {
         let place = &self.place;
         match (rule.window_end, place.grace_ms) {

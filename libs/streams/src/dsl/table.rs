@@ -90,7 +90,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         KStream::at(self.place.stateless("KTABLE-TOSTREAM", step))
     }
 
-    /// A row that no longer matches is deleted.
+    /// The rows for which `keeps` is true. A row that no longer matches is deleted.
     pub fn filter(&self, keeps: impl Fn(&K, &V) -> bool + Shared) -> Self {
         let table = self.derive(
             "KTABLE-FILTER",
@@ -103,10 +103,13 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         table
     }
 
+    /// The rows for which `drops` is false. A row that comes to match is deleted.
     pub fn filter_not(&self, drops: impl Fn(&K, &V) -> bool + Shared) -> Self {
         self.filter(move |key, value| !drops(key, value))
     }
 
+    /// A new value for each row. Without a store of its own the mapper runs again at each look-up,
+    /// so it should have no side effects.
     pub fn map_values<V2: Serde>(&self, mapper: impl Fn(&K, V) -> V2 + Shared) -> KTable<K, V2> {
         self.derive("KTABLE-MAPVALUES", false, Arc::new(move |key, value| Some(mapper(key, value))))
     }

@@ -10,7 +10,10 @@ use crate::topology::{NodeId, NodeKind};
 use crate::{Context, Record, Serde, Shared};
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// A row for each key that both tables have.
+    /// A row for each key that both tables have. A change on either side updates it.
+    ///
+    /// Both sides need topics with equally many partitions; the group refuses the topology
+    /// otherwise.
     pub fn join<V2: Serde, R: Serde>(
         &self,
         other: &KTable<K, V2>,
@@ -19,7 +22,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.joined(other, JoinKind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
     }
 
-    /// A row for each key of this table.
+    /// As [`Self::join`], with a row for each key of this table.
     pub fn left_join<V2: Serde, R: Serde>(
         &self,
         other: &KTable<K, V2>,
@@ -28,7 +31,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.joined(other, JoinKind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
     }
 
-    /// A row for each key of either table.
+    /// As [`Self::join`], with a row for each key of either table.
     pub fn outer_join<V2: Serde, R: Serde>(
         &self,
         other: &KTable<K, V2>,

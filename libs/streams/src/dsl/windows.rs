@@ -13,16 +13,17 @@ pub struct TimeWindows {
 }
 
 impl TimeWindows {
-    /// Each record is in one window.
+    /// Each record is in one window. A size below 1 ms is a mistake of the topology.
     pub fn tumbling(size: Duration) -> Self {
         Self::hopping(size, size)
     }
 
-    /// Windows overlap.
+    /// Windows that overlap. An advance below 1 ms or above the size is a mistake of the topology.
     pub fn hopping(size: Duration, advance: Duration) -> Self {
         Self { size_ms: millis(size), advance_ms: millis(advance), grace_ms: 0 }
     }
 
+    /// Takes late records for this much stream time after a window's end; later ones are skipped.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace_ms: millis(grace), ..self }
@@ -37,10 +38,12 @@ pub struct SlidingWindows {
 }
 
 impl SlidingWindows {
+    /// Windows whose records are at most this far apart, both ends included.
     pub fn of_time_difference(difference: Duration) -> Self {
         Self { size_ms: millis(difference), grace_ms: 0 }
     }
 
+    /// Takes late records for this much stream time after a window's end; later ones are skipped.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace_ms: millis(grace), ..self }
@@ -55,10 +58,12 @@ pub struct SessionWindows {
 }
 
 impl SessionWindows {
+    /// Sessions that end after this long without a record of their key.
     pub fn of_inactivity_gap(gap: Duration) -> Self {
         Self { gap_ms: millis(gap), grace_ms: 0 }
     }
 
+    /// Takes late records for this much stream time after a window's end; later ones are skipped.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace_ms: millis(grace), ..self }
@@ -74,20 +79,24 @@ pub struct JoinWindows {
 }
 
 impl JoinWindows {
+    /// Partners are at most this much earlier or later.
     pub fn of_time_difference(difference: Duration) -> Self {
         Self { before_ms: millis(difference), after_ms: millis(difference), grace_ms: 0 }
     }
 
+    /// Partners are at most this much earlier than the left record.
     #[must_use]
     pub fn before(self, before: Duration) -> Self {
         Self { before_ms: millis(before), ..self }
     }
 
+    /// Partners are at most this much later than the left record.
     #[must_use]
     pub fn after(self, after: Duration) -> Self {
         Self { after_ms: millis(after), ..self }
     }
 
+    /// Waits this much stream time longer for late partners.
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace_ms: millis(grace), ..self }

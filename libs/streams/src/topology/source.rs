@@ -18,6 +18,7 @@ pub struct Consumed<K, V> {
 }
 
 impl<K: Serde, V: Serde> Consumed<K, V> {
+    /// Several topics as one source. An empty list is a mistake of the topology.
     pub fn topics(topics: &[&str]) -> Self {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
         Self { topics, timestamps: None, window_size_ms: 0 }
