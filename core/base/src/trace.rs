@@ -71,6 +71,8 @@ pub enum TraceEvent {
     AccessDenied { principal: Str, host: Str, api: ApiKey, lacks: String },
     /// A controller did not take this node into its cluster.
     NodeRefused { reason: String },
+    /// A znode of Kafka's that an earlier release had stored without effect was moved.
+    ZnodeSetAside { from: String, to: String },
 }
 
 /// The sink that a driver lends. It always keeps faults, other events only while it has a listener.

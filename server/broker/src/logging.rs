@@ -107,6 +107,11 @@ pub fn happened(event: &TraceEvent) {
             warn_once(&format!("Auto topic creation failed for {topic} with error '{error}': {reason}"));
         }
         TraceEvent::NodeRefused { reason } => warn_once(reason),
+        TraceEvent::ZnodeSetAside { from, to } => tracing::warn!(
+            target: "kafka.server",
+            "the znode {from} was stored by an earlier release and never had an effect. It is {to} now: to \
+             apply it, write it again with kafka-acls or kafka-configs"
+        ),
         TraceEvent::AccessDenied { principal, host, api, lacks } => {
             refused(&format!(
                 "Principal = {principal} is Denied {lacks} from host = {host} for request = {api}"

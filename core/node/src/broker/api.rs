@@ -4,7 +4,7 @@
 use ottla_protocol::ApiKey;
 
 use crate::config::BrokerConfig;
-use crate::config::zookeeper::ZOOKEEPER_LISTENER;
+use crate::config::zookeeper::{TOOLS_LISTENER, ZOOKEEPER_LISTENER};
 
 /// An API and the versions at which every branch works or refuses as Apache Kafka does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +155,29 @@ pub static ZOOKEEPER: &[Supported] = &{
     all
 };
 
+/// The APIs of [`TOOLS_LISTENER`]: they show and change what Kafka's znodes do.
+static ZOOKEEPER_TOOLS: &[Supported] = &[
+    api(ApiKey::Metadata, 1, 13),
+    api(ApiKey::ApiVersions, 0, 4),
+    api(ApiKey::CreateTopics, 2, 7),
+    api(ApiKey::DeleteTopics, 1, 6),
+    api(ApiKey::DescribeAcls, 1, 3),
+    api(ApiKey::CreateAcls, 1, 3),
+    api(ApiKey::DeleteAcls, 1, 3),
+    api(ApiKey::DescribeConfigs, 1, 4),
+    api(ApiKey::CreatePartitions, 0, 3),
+    api(ApiKey::ElectLeaders, 0, 2),
+    api(ApiKey::IncrementalAlterConfigs, 0, 1),
+    api(ApiKey::AlterPartitionReassignments, 0, 1),
+    api(ApiKey::ListPartitionReassignments, 0, 0),
+    api(ApiKey::DescribeClientQuotas, 0, 1),
+    api(ApiKey::AlterClientQuotas, 0, 1),
+    api(ApiKey::DescribeUserScramCredentials, 0, 0),
+    api(ApiKey::AlterUserScramCredentials, 0, 0),
+    api(ApiKey::DescribeCluster, 0, 2),
+    api(ApiKey::DescribeTopicPartitions, 0, 0),
+];
+
 /// [`SUPPORTED`] with `unstable.api.versions.enable`: InitProducerId has two-phase commit
 /// (KIP-939).
 static UNSTABLE: &[Supported] = &{
@@ -174,6 +197,7 @@ static UNSTABLE: &[Supported] = &{
 pub fn of_listener(config: &BrokerConfig, listener: &str) -> &'static [Supported] {
     match config.is_controller_listener(listener) {
         true if listener == ZOOKEEPER_LISTENER => ZOOKEEPER,
+        true if listener == TOOLS_LISTENER => ZOOKEEPER_TOOLS,
         true => CONTROLLER,
         false if config.unstable_api_versions_enable => UNSTABLE,
         false => SUPPORTED,

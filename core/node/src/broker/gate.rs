@@ -40,7 +40,7 @@ pub fn handle<S: LogStore>(
     body: Bytes,
 ) -> Handled<S> {
     // The node in ZooKeeper's place keeps the ACLs of brokers that have an authorizer.
-    let keeps_acls = sender.is_some() && env.config.zookeepers_place().is_some();
+    let keeps_acls = env.config.zookeepers_place().is_some();
     if env.config.authorizer.is_none() && !keeps_acls {
         return handlers::handle(env, request, body);
     }

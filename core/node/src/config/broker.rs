@@ -344,7 +344,8 @@ impl BrokerConfig {
 
     /// Whether controllers are spoken to by this listener.
     pub fn is_controller_listener(&self, name: &str) -> bool {
-        name == ZOOKEEPER_LISTENER || self.controller_listener_names.iter().any(|listener| listener == name)
+        super::zookeeper::is_at_port(name)
+            || self.controller_listener_names.iter().any(|listener| listener == name)
     }
 
     fn derive_listeners(&mut self, settings: &Settings) -> Result<(), (&'static str, ConfigError)> {

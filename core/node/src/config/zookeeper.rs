@@ -12,6 +12,13 @@ use super::settings::{Origin, Setting};
 
 /// The listener that takes ZooKeeper's place: who comes to it finds controllers and brokers.
 pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
+/// The listener of Ottla's tools at ZooKeeper's port, which no file can name. It does what
+/// Kafka 2's tools did with znodes, and takes only clients that may write those.
+#[doc(hidden)]
+pub const TOOLS_LISTENER: &str = "zookeeper-tools";
+/// The `client.id` by which a tool asks for that listener.
+#[doc(hidden)]
+pub const TOOLS_CLIENT_ID: &str = "zookeeper-tool";
 /// ZooKeeper's port, where none is named.
 pub const ZOOKEEPER_PORT: u16 = 2181;
 /// `node.id` of the node that takes ZooKeeper's place, and those of several come after it: no
@@ -65,6 +72,11 @@ const TLS_KEYS: [&str; 7] = [
 const RENAMED_TLS_KEYS: [(&str, &str); 2] =
     [("ssl.ciphersuites", "ssl.cipher.suites"), ("ssl.enabledProtocols", "ssl.enabled.protocols")];
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+
+/// Whether clients of this listener came by ZooKeeper's port.
+pub(crate) fn is_at_port(listener: &str) -> bool {
+    listener == ZOOKEEPER_LISTENER || listener == TOOLS_LISTENER
+}
 
 /// Where a broker of old finds its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

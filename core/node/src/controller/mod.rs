@@ -252,8 +252,10 @@ impl<S: LogStore> MetadataReplica<S> {
     fn try_handle(&mut self, cx: &mut Cx<'_, S, impl Told>, event: ControllerEvent) -> Result<(), OpenError> {
         match event {
             ControllerEvent::Request { token, context, request, version } => {
-                // A client of a controller listener must find the active controller itself.
-                let is_of_controller = self.config.is_controller_listener(&context.listener);
+                // A client of a controller listener must find the active controller itself, but a
+                // tool may be given any server of ZooKeeper's ensemble.
+                let is_of_controller = self.config.is_controller_listener(&context.listener)
+                    && *context.listener != *crate::config::zookeeper::TOOLS_LISTENER;
                 if let ControllerRequest::BrokerRegistration(registration) = &request
                     && token.connection == ConnectionId::BROKER
                 {

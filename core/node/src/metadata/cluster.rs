@@ -5,7 +5,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::features::OTTLA_VERSION;
 use super::topics::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
-use crate::config::zookeeper::ZOOKEEPER_LISTENER;
+use crate::config::zookeeper;
 
 /// Where a node listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub struct BrokerRegistration {
 impl BrokerRegistration {
     /// The endpoint of a listener; where ZooKeeper used to listen one is told of the first.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        let is_meant = |endpoint: &&Endpoint| endpoint.name == *listener || listener == ZOOKEEPER_LISTENER;
+        let is_meant = |endpoint: &&Endpoint| endpoint.name == *listener || zookeeper::is_at_port(listener);
         self.endpoints.iter().find(is_meant)
     }
 

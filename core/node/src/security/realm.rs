@@ -137,7 +137,8 @@ impl Realm {
     }
 
     /// How long a login holds, in ms; `None` for ever (KIP-368).
-    pub(crate) fn lifetime_ms(&self, mechanism: Mechanism, user: &User, now: Timestamp) -> Option<i64> {
+    #[doc(hidden)]
+    pub fn lifetime_ms(&self, mechanism: Mechanism, user: &User, now: Timestamp) -> Option<i64> {
         let most = self.mechanisms.iter().find(|(other, ms)| *other == mechanism && *ms > 0);
         let left = user.expires.map(|expires| expires.saturating_sub(now).max(0));
         most.map(|(_, ms)| *ms).into_iter().chain(left).min()

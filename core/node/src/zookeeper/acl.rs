@@ -113,6 +113,11 @@ pub fn open() -> Acls {
     Arc::new([Acl { perms: ALL, id: Id::new("world", "anyone") }])
 }
 
+/// Whether a list leaves every permission to everybody.
+pub fn is_open(acls: &[Acl]) -> bool {
+    acls.iter().any(|acl| acl.perms & ALL == ALL && acl.id.is_anyone())
+}
+
 /// Everybody may read.
 pub fn read_only() -> Acls {
     Arc::new([Acl { perms: READ, id: Id::new("world", "anyone") }])

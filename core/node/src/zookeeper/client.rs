@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use ottla_base::time::{Instant, Now};
 
 use super::acl::Id;
-use super::decisions::Outcome;
+use super::decisions::{Ask, Outcome};
 use super::request::{Connect, Request};
 
 /// A connection to this server.
@@ -17,6 +17,8 @@ pub struct Client {
     /// As whom it is known.
     pub ids: Vec<Id>,
     pub phase: Phase,
+    /// Until its login it gets no session, and cannot touch one.
+    pub needs_login: bool,
     /// Below which it knows Kafka's znodes.
     pub chroot: Option<String>,
     /// 0 before it has one.
@@ -41,6 +43,10 @@ pub enum Phase {
     Connecting {
         knows_read_only: bool,
     },
+    /// It has its ConnectResponse. The leader is asked this for it once it has logged in.
+    AwaitingLogin(Ask),
+    /// The leader was asked for the session that the client already believes to have.
+    Confirming,
     Open,
 }
 
@@ -58,9 +64,20 @@ pub struct Written {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
     Session,
-    Close { xid: i32 },
-    Sync { xid: i32, path: Option<String> },
-    Write { xid: i32, is_multi: bool, is_kafkas: bool },
+    /// A sync, after which the tree tells whether the session of a client without a login exists.
+    Lookup(Connect),
+    Close {
+        xid: i32,
+    },
+    Sync {
+        xid: i32,
+        path: Option<String>,
+    },
+    Write {
+        xid: i32,
+        is_multi: bool,
+        is_kafkas: bool,
+    },
 }
 
 /// What `cons` and `stat` tell of a connection, and `srvr` and `mntr` of all.
@@ -92,6 +109,7 @@ impl Client {
             host: host.to_owned(),
             ids: vec![Id::new("ip", host)],
             phase: Phase::Stranger,
+            needs_login: false,
             chroot: None,
             session: 0,
             timeout_ms: 0,

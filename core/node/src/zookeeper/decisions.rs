@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_protocol::ErrorCode;
 
-use super::acl::Id;
+use super::acl::{self, Id};
 use super::error::Code;
 use super::kafka_tree::{self, Verdict};
 use super::operations::{Asker, Done, Draft};
@@ -30,10 +31,19 @@ const MIRRORED_MAX: usize = 10_000;
 /// are the same.
 const SESSION_MARK: i64 = 1 << 56;
 
+/// The same for a session that was named before its client's login: the rest is random.
+pub const PROMISED_SESSION_MARK: i64 = 2 << 56;
+
 /// What the leader is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     OpenSession {
+        timeout_ms: i32,
+    },
+    /// A client has logged in, and was told this id and password before.
+    OpenPromisedSession {
+        id: i64,
+        password: [u8; PASSWORD_BYTES],
         timeout_ms: i32,
     },
     /// A client comes back to its session.
@@ -166,10 +176,14 @@ impl Decisions {
     fn judge(&self, tree: &Tree, operation: &Operation) -> Result<Option<Vec<ControllerRequest>>, Code> {
         let Some(write) = operation.as_kafkas() else { return Ok(None) };
         let znode = |path: &str| tree.get(path).and_then(|znode| znode.data.clone());
-        match kafka_tree::verdict(&self.metadata.image, &write, &znode) {
-            Verdict::Plain | Verdict::Leave(_) => Ok(None),
-            Verdict::Ask(requests) => Ok(Some(requests)),
-            Verdict::Refuse(code) => Err(code),
+        match (kafka_tree::verdict(&self.metadata.image, &write, &znode), operation) {
+            (Verdict::Refuse(code), _) => Err(code),
+            (Verdict::Leave(_), _) => Ok(None),
+            // The metadata keeps no session, no sequence number and no znode's ACL.
+            (_, Operation::Create { mode, .. }) if *mode != 0 => Err(Code::BadArguments),
+            (Verdict::Ask(_), Operation::Create { acl, .. }) if !acl::is_open(acl) => Err(Code::InvalidAcl),
+            (Verdict::Ask(requests), _) => Ok(Some(requests)),
+            (Verdict::Plain, _) => Ok(None),
         }
     }
 
@@ -246,6 +260,10 @@ impl Decisions {
     }
 }
 
+pub fn session_password(rng: &mut Rng) -> [u8; PASSWORD_BYTES] {
+    (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes()
+}
+
 impl Coordinator for Decisions {
     type State = Tree;
     type Record = Transaction;
@@ -256,11 +274,20 @@ impl Coordinator for Decisions {
         let now = cx.now.monotonic;
         let (transaction, answer) = match request {
             Ask::OpenSession { timeout_ms } => {
-                let mut password = [0; PASSWORD_BYTES];
-                let bits = u128::from(cx.rng.next_u64()) << 64 | u128::from(cx.rng.next_u64());
-                password.copy_from_slice(&bits.to_be_bytes());
+                let password = session_password(cx.rng);
                 let mut draft = self.draft(cx);
                 let id = draft.open_session(SESSION_MARK, Session { timeout_ms, password });
+                self.expect(now, id, timeout_ms);
+                (draft.finish(), Answer::Session { id, timeout_ms, password })
+            }
+            Ask::OpenPromisedSession { id, .. }
+                if id >> 56 << 56 != PROMISED_SESSION_MARK || cx.tip.session(id).is_some() =>
+            {
+                (None, Answer::Refused(Code::SessionExpired))
+            }
+            Ask::OpenPromisedSession { id, password, timeout_ms } => {
+                let mut draft = self.draft(cx);
+                draft.change(Change::OpenSession { id, session: Session { timeout_ms, password } });
                 self.expect(now, id, timeout_ms);
                 (draft.finish(), Answer::Session { id, timeout_ms, password })
             }

@@ -216,6 +216,12 @@ fn refusal(response: &ControllerResponse) -> Option<Code> {
             let partitions = partitions.map(|partition| partition.error_code);
             std::iter::once(response.error_code).chain(partitions).collect()
         }
+        ControllerResponse::CreateAcls(response) => {
+            response.results.iter().map(|result| result.error_code).collect()
+        }
+        ControllerResponse::DeleteAcls(response) => {
+            response.filter_results.iter().map(|result| result.error_code).collect()
+        }
         ControllerResponse::ElectLeaders(response) => vec![response.error_code],
         ControllerResponse::Failed(error) => vec![error.code()],
         _ => Vec::new(),

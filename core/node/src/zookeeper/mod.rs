@@ -30,6 +30,7 @@ pub mod jute;
 mod kafka_tree;
 mod links;
 mod log_format;
+mod login;
 mod operations;
 mod passing_on;
 mod path;
@@ -53,6 +54,7 @@ use ottla_base::ids::ConnectionId;
 use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
 use ottla_client::network::LinkEvent;
 use ottla_log::LogStore;
 
@@ -81,6 +83,11 @@ const VERSION: &str = concat!("3.9.4-ottla-", env!("CARGO_PKG_VERSION"));
 pub enum ZooKeeperEvent {
     /// A client came, from this address, and said its first word.
     Connected { connection: ConnectionId, host: String },
+    /// The same, but the client has to log in before it gets a session. Until then only its
+    /// ConnectRequest, pings and a close may be passed on.
+    ConnectedWithoutLogin { connection: ConnectionId, host: String },
+    /// Such a client has logged in.
+    LoggedIn(ConnectionId),
     /// A whole frame arrived, without its length prefix; of four letters, one of the words.
     Received { connection: ConnectionId, frame: Bytes },
     /// A client went. Its session goes on.
@@ -132,6 +139,7 @@ pub struct ZooKeeper<S: LogStore> {
     behind: BTreeSet<ConnectionId>,
     inquiries: Inquiries,
     counters: Counters,
+    rng: Rng,
 }
 
 impl<S: LogStore> ZooKeeper<S> {
@@ -155,6 +163,7 @@ impl<S: LogStore> ZooKeeper<S> {
             behind: BTreeSet::new(),
             inquiries: Inquiries::default(),
             counters: Counters { since: cx.now.wall, ..Counters::default() },
+            rng,
         })
     }
 
@@ -175,6 +184,11 @@ impl<S: LogStore> ZooKeeper<S> {
             ZooKeeperEvent::Connected { connection, host } => {
                 self.clients.insert(connection, Client::new(cx.now, &host));
             }
+            ZooKeeperEvent::ConnectedWithoutLogin { connection, host } => {
+                self.clients.entry(connection).or_insert_with(|| Client::new(cx.now, &host)).needs_login =
+                    true;
+            }
+            ZooKeeperEvent::LoggedIn(connection) => self.logged_in(connection),
             ZooKeeperEvent::Received { connection, frame } => self.received(cx, connection, &frame),
             ZooKeeperEvent::Closed(connection) => self.forget(connection),
             ZooKeeperEvent::Metadata(published) => {
@@ -295,6 +309,13 @@ impl<S: LogStore> ZooKeeper<S> {
                 }
                 Change::OpenSession { .. } | Change::SetAcl { .. } | Change::Mirrored { .. } => Vec::new(),
             };
+            // A replay at the next start says nothing.
+            if let Change::Create { path, data: Some(_), .. } = change
+                && *time >= self.counters.since
+                && let Some(from) = path.strip_prefix(kafka_tree::UNAPPLIED)
+            {
+                cx.traces.fault(TraceEvent::ZnodeSetAside { from: from.to_owned(), to: path.clone() });
+            }
             let acl_before =
                 events.first().and_then(|(path, _)| self.tree.get(path)).map(|znode| znode.acl.clone());
             self.tree.replay(*zxid, *time, change);

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::acl::{self, Id};
+use super::acl::{self, Acls, Id};
 use super::error::Code;
 use super::request::Operation;
 use super::transaction::{Change, Transaction};
@@ -77,7 +77,7 @@ impl Draft {
             kafka_tree::Change::Put { path, data } => {
                 let data = Some(data).filter(|data| !data.is_empty());
                 match self.tree.get(&path) {
-                    None => self.create(&path, data),
+                    None => self.create(&path, data, acl::open()),
                     Some(znode) if data.is_some() && znode.data != data => {
                         self.change(Change::SetData { path, data });
                     }
@@ -85,17 +85,29 @@ impl Draft {
                 }
             }
             kafka_tree::Change::Remove { path } => self.remove(&path),
+            kafka_tree::Change::Move { path, to } => self.rename(&path, &to),
         }
     }
 
-    /// Creates a znode for everybody, and those above that are missing.
-    fn create(&mut self, path: &str, data: Option<Bytes>) {
+    /// Creates a znode, and for everybody those above that are missing.
+    fn create(&mut self, path: &str, data: Option<Bytes>, acl: Acls) {
         let parent = path::parent(path);
         if self.tree.get(parent).is_none() {
-            self.create(parent, None);
+            self.create(parent, None, acl::open());
         }
-        let (acl, lifetime) = (acl::open(), Lifetime::Persistent);
-        self.change(Change::Create { path: path.to_owned(), data, acl, lifetime });
+        self.change(Change::Create { path: path.to_owned(), data, acl, lifetime: Lifetime::Persistent });
+    }
+
+    /// Moves a znode with all that is below, if it is there. Data and ACLs stay as they are.
+    fn rename(&mut self, from: &str, to: &str) {
+        let moved: Vec<String> = self.tree.below(from).collect();
+        for path in moved {
+            let Some(Znode { data, acl, .. }) = self.tree.get(&path).cloned() else { continue };
+            let path = path.replacen(from, to, 1);
+            self.remove(&path);
+            self.create(&path, data, acl);
+        }
+        self.remove(from);
     }
 
     /// Removes a znode with all that is below, if it is there.
@@ -128,8 +140,8 @@ impl Draft {
                     return Err(Code::BadArguments);
                 }
                 let acl = acl::resolve(acl, asker.ids)?;
-                if is_sequential && path::parent(path) == kafka_tree::CONFIG_CHANGES {
-                    lifetime = Lifetime::Ttl(kafka_tree::CONFIG_CHANGES_MS);
+                if is_sequential && kafka_tree::NOTIFICATIONS.contains(&path::parent(path)) {
+                    lifetime = Lifetime::Ttl(kafka_tree::NOTIFICATION_MS);
                 }
                 let parent = self.find(path::parent(path))?;
                 acl::check(&parent.acl, acl::CREATE, asker.ids)?;

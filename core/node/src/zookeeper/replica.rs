@@ -250,7 +250,10 @@ impl<S: LogStore> Replica<S> {
             self.pass_on(cx);
             return Ok(());
         }
-        if matches!(ask, Ask::OpenSession { .. } | Ask::ResumeSession { .. }) {
+        if matches!(
+            ask,
+            Ask::OpenSession { .. } | Ask::OpenPromisedSession { .. } | Ask::ResumeSession { .. }
+        ) {
             self.open_mirror(cx)?;
         }
         self.decide(cx, |runtime, now, log| {

@@ -89,6 +89,15 @@ impl<S: LogStore> ZooKeeper<S> {
                 }
                 let asked = asked.clone();
                 self.connect(cx, connection, asked)?;
+            } else if let Phase::AwaitingLogin(ask) = &client.phase
+                && !client.needs_login
+            {
+                if !self.replica.has_leader() {
+                    self.replica.heard(cx.now.monotonic, 0);
+                    return Ok(());
+                }
+                let ask = ask.clone();
+                self.ask_for_session(cx, connection, Phase::Confirming, ask)?;
             } else if let Some((since, request)) = next(client, self.replica.has_leader()) {
                 self.perform(cx, connection, since, request)?;
             } else {
@@ -114,23 +123,38 @@ impl<S: LogStore> ZooKeeper<S> {
             self.close(cx, connection, &reason);
             return Ok(());
         }
-        // What it has asked by another connection is asked before.
-        if let Some(before) = self.sessions.get(&session).copied()
-            && self.tree.session(session).is_some_and(|known| known.password == password)
-        {
-            self.close(cx, before, "its client has another connection");
+        let Some(client) = self.clients.get(&connection) else { return Ok(()) };
+        if client.needs_login {
+            return self.connect_without_login(cx, connection, asked);
         }
-        let Some(client) = self.clients.get_mut(&connection) else { return Ok(()) };
-        client.phase = Phase::Connecting { knows_read_only };
         let timeout_ms = client.timeout_ms;
         let ask = match session {
             0 => Ask::OpenSession { timeout_ms },
             id => Ask::ResumeSession { id, password, timeout_ms },
         };
+        self.ask_for_session(cx, connection, Phase::Connecting { knows_read_only }, ask)
+    }
+
+    fn ask_for_session(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        connection: ConnectionId,
+        phase: Phase,
+        ask: Ask,
+    ) -> Result<(), OpenError> {
+        // What it has asked by another connection is asked before.
+        if let Ask::ResumeSession { id, password, .. } = &ask
+            && let Some(before) = self.sessions.get(id).copied()
+            && self.tree.session(*id).is_some_and(|known| known.password == *password)
+        {
+            self.close(cx, before, "its client has another connection");
+        }
+        let Some(client) = self.clients.get_mut(&connection) else { return Ok(()) };
+        client.phase = phase;
         self.ask(cx, connection, (cx.now.monotonic, Asked::Session), ask)
     }
 
-    fn ask(
+    pub(super) fn ask(
         &mut self,
         cx: &mut Cx<'_, S, impl Told>,
         connection: ConnectionId,
@@ -160,6 +184,11 @@ impl<S: LogStore> ZooKeeper<S> {
             }
             Body::Sync { path } => {
                 return self.ask(cx, connection, (since, Asked::Sync { xid, path }), Ask::Sync);
+            }
+            Body::CloseSession if client.needs_login => {
+                self.reply(cx, connection, (since, xid), Ok(Writer::default()));
+                self.close(cx, connection, "it has left before its login");
+                return Ok(());
             }
             Body::CloseSession => {
                 return self.ask(
@@ -217,6 +246,8 @@ impl<S: LogStore> ZooKeeper<S> {
         let Some(outcome) = outcome else { return };
         let (xid, body) = match (request, outcome.answer) {
             (Asked::Session, answer) => return self.connected(cx, connection, answer),
+            (Asked::Lookup(asked), Answer::Done(_)) => return self.looked_up(cx, connection, &asked),
+            (Asked::Lookup(_), _) => return self.close(cx, connection, "nobody leads"),
             (_, Answer::Refused(code)) if code.ends_connection() => {
                 return self.close(cx, connection, "what became of its request another server knows");
             }
@@ -248,7 +279,9 @@ impl<S: LogStore> ZooKeeper<S> {
 
     fn connected(&mut self, cx: &mut Cx<'_, S, impl Told>, connection: ConnectionId, answer: Answer) {
         let Some(client) = self.clients.get_mut(&connection) else { return };
-        let Phase::Connecting { knows_read_only } = client.phase else { return };
+        let Phase::Connecting { knows_read_only } = client.phase else {
+            return self.confirmed(cx, connection, &answer);
+        };
         match answer {
             Answer::Session { id, timeout_ms, password } => {
                 (client.phase, client.session) = (Phase::Open, id);
@@ -275,10 +308,9 @@ fn is_kafkas(operations: &[Operation]) -> bool {
 /// The next request, if it may start. A write needs a leader; any other request waits until earlier
 /// writes are answered.
 fn next(client: &mut Client, has_leader: bool) -> Option<(Instant, Request)> {
-    if client.phase != Phase::Open {
-        return None;
-    }
     let may_go = match &client.waiting.front()?.1.body {
+        Body::Ping | Body::CloseSession if matches!(client.phase, Phase::AwaitingLogin(_)) => true,
+        _ if client.phase != Phase::Open => false,
         Body::Write { operations, .. } if is_kafkas(operations) => has_leader && client.writes.is_empty(),
         Body::Write { .. } | Body::Sync { .. } | Body::CloseSession => {
             has_leader && !client.waits_for_controller()

@@ -86,6 +86,9 @@ fn write_ask(writer: &mut Writer, ask: &Ask) {
             writer.int(3).long(*session).vector(ids.iter(), |writer, id| id.write(writer));
             writer.vector(operations.iter(), |writer, operation| operation.write(writer)).boolean(*is_multi);
         }
+        Ask::OpenPromisedSession { id, password, timeout_ms } => {
+            writer.int(5).long(*id).buffer(Some(password)).int(*timeout_ms);
+        }
         // The others are the leader's own.
         Ask::Sync | Ask::Mirror | Ask::Remove { .. } => _ = writer.int(4),
     }
@@ -107,6 +110,11 @@ fn read_ask(reader: &mut Reader<'_>) -> Result<Ask, Malformed> {
             is_multi: reader.boolean()?,
         },
         4 => Ask::Sync,
+        5 => Ask::OpenPromisedSession {
+            id: reader.long()?,
+            password: read_password(reader)?,
+            timeout_ms: reader.int()?,
+        },
         _ => return Err(Malformed),
     })
 }
@@ -206,6 +214,7 @@ mod tests {
         let asks = vec![
             Ask::OpenSession { timeout_ms: 6_000 },
             Ask::ResumeSession { id: 1, password: [2; PASSWORD_BYTES], timeout_ms: 3 },
+            Ask::OpenPromisedSession { id: 6, password: [7; PASSWORD_BYTES], timeout_ms: 8 },
             Ask::CloseSession { id: 4 },
             Ask::Write { session: 5, ids: vec![Id::new("ip", "::1")], operations, is_multi: true },
             Ask::Sync,

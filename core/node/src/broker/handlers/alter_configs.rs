@@ -36,6 +36,9 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     let validate_only = asked.validate_only;
     let name = |it: &AlterConfigsResource| (it.resource_type, it.resource_name.clone());
     let own = part(&mut asked.resources, name, |resource, is_twice| {
+        if let Some(error) = without_znode(request, resource.resource_type) {
+            return Some(Err(error));
+        }
         if resource.resource_type != ConfigResourceType::BrokerLogger.code() {
             let foreign = foreign(env, request, resource.resource_type, &resource.resource_name);
             return foreign.filter(|_| alter_configs::parse(&resource.configs).is_ok()).map(Err);
@@ -122,6 +125,15 @@ fn foreign<S: LogStore>(
         Err(_) => format!("Node id must be an integer, but it is: {name}"),
     };
     Some(ApiError::new(ErrorCode::InvalidRequest, sentence))
+}
+
+/// The error for a tool at ZooKeeper's port that would change more than znodes can.
+fn without_znode(request: &Request, resource_type: i8) -> Option<ApiError> {
+    let has_znode =
+        [ConfigResourceType::Topic.code(), ConfigResourceType::Broker.code()].contains(&resource_type);
+    let is_tool = *request.context.listener == *crate::config::zookeeper::TOOLS_LISTENER;
+    let sentence = "Only topics and brokers have settings at ZooKeeper's port: ask a broker.";
+    (is_tool && !has_znode).then(|| ApiError::new(ErrorCode::InvalidRequest, sentence))
 }
 
 fn changes<S: LogStore>(

@@ -37,7 +37,8 @@ pub fn answer<S: LogStore>(
     levels: &Levels,
 ) -> Outcome<S> {
     let results = asked.resources.iter().map(|resource| {
-        let described = describe(env, resource, levels);
+        let described =
+            as_in_znode(env, request, resource).map_or_else(|| describe(env, resource, levels), Ok);
         let (error, message, configs) = match described {
             Ok(configs) => (ErrorCode::None, Some(String::new()), configs),
             Err((error, message)) => (error, message, Vec::new()),
@@ -122,6 +123,26 @@ fn describe<S: LogStore>(
         },
         None => Err(invalid(ErrorCode::InvalidRequest.message())),
     }
+}
+
+/// A tool at ZooKeeper's port reads what znodes show: what was set for any broker, running or not,
+/// and nothing of groups, loggers and client metrics.
+fn as_in_znode<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    request: &Request,
+    asked: &DescribeConfigsResource,
+) -> Option<Vec<DescribedConfig>> {
+    let is_tool = *request.context.listener == *config::zookeeper::TOOLS_LISTENER;
+    match ConfigResourceType::from_code(asked.resource_type).filter(|_| is_tool)? {
+        ConfigResourceType::Topic => return None,
+        ConfigResourceType::Broker => {}
+        _ => return Some(Vec::new()),
+    }
+    let mut broker = config::BrokerConfig::clone(env.config);
+    broker.node_id = asked.resource_name.parse().ok()?;
+    let mut described = config::describe_broker(&env.image().in_force(&broker));
+    described.retain(|setting| setting.source == ConfigSource::DynamicBrokerConfig);
+    Some(described)
 }
 
 fn logger((name, level): (&'static str, Level)) -> DescribedConfig {

@@ -14,6 +14,8 @@ use crate::zookeeper::acl::{base64, from_base64};
 pub const USER: &str = "user";
 /// Clients, as quotas name them.
 pub const CLIENT_ID: &str = "client-id";
+/// Addresses, as quotas name them (KIP-612).
+pub const IP: &str = "ip";
 /// What stands for everybody else.
 pub const DEFAULT: &str = "<default>";
 /// SCRAM's mechanisms by their numbers.
@@ -35,14 +37,14 @@ pub fn of_clients(image: &MetadataImage) -> BTreeMap<String, BTreeMap<String, St
     all
 }
 
-/// Where the limits of an entity are; addresses had none.
+/// Where the limits of an entity are.
 fn path(entity: &QuotaEntity) -> Option<String> {
     let part = |kind: &str| entity.get(kind).map(|name| escaped(name.as_ref()));
     match (part(USER), part(CLIENT_ID)) {
         (Some(user), Some(client)) => Some(format!("/config/users/{user}/clients/{client}")),
         (Some(user), None) => Some(format!("/config/users/{user}")),
         (None, Some(client)) => Some(format!("/config/clients/{client}")),
-        (None, None) => None,
+        (None, None) => part(IP).map(|address| format!("/config/ips/{address}")),
     }
 }
 

@@ -4,13 +4,16 @@
 //! Nothing here is kept: [`changes`] follows from the metadata, [`verdict`] from the metadata and
 //! the write.
 
+mod acls;
 mod configs;
+mod unapplied;
 mod verdicts;
 mod znodes;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+pub use unapplied::UNAPPLIED;
 pub use verdicts::verdict;
 pub use znodes::changes;
 
@@ -27,6 +30,8 @@ pub enum Change {
     Put { path: String, data: Bytes },
     /// It is gone, with all that is below.
     Remove { path: String },
+    /// It goes to another path, with all that is below.
+    Move { path: String, to: String },
 }
 
 /// What a client does to a znode.
@@ -69,13 +74,35 @@ const ASKING: &[&str] = &[DELETE_TOPICS, PREFERRED_REPLICA_ELECTION];
 const DELETE_TOPICS: &str = "/admin/delete_topics";
 const PREFERRED_REPLICA_ELECTION: &str = "/admin/preferred_replica_election";
 
-/// Where clients say what else they have changed; Kafka 2.0 removed it after a quarter of an hour.
-pub const CONFIG_CHANGES: &str = "/config/changes";
-pub const CONFIG_CHANGES_MS: i64 = 15 * 60_000;
+const IPS: &str = "/config/ips";
+
+/// Only brokers wrote to these subtrees, and the metadata is not shown there.
+const OF_BROKERS: [&str; 3] = [TOKENS, "/isr_change_notification", "/log_dir_event_notification"];
+const TOKENS: &str = "/delegation_token";
+/// The same of two single znodes.
+const FEATURE: &str = "/feature";
+const PRODUCER_ID_BLOCK: &str = "/latest_producer_id_block";
+
+/// Where clients announce what they have written. The write itself has taken effect by then, and
+/// the announcement is removed after a quarter of an hour, as Kafka 2.0 did.
+pub const NOTIFICATIONS: [&str; 3] = ["/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes"];
+pub const NOTIFICATION_MS: i64 = 15 * 60_000;
 
 /// Whether a write to this path is for [`verdict`] to judge.
 pub fn is_kafkas(path: &str) -> bool {
-    MIRRORED.iter().chain(ASKING).any(|root| is_below(path, root))
+    let mut roots = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).chain(ASKING);
+    roots.any(|root| is_below(path, root)) || is_of_brokers(path) || path == unapplied::MARK
+}
+
+fn is_of_brokers(path: &str) -> bool {
+    OF_BROKERS.iter().any(|root| is_below(path, root)) || [FEATURE, PRODUCER_ID_BLOCK].contains(&path)
+}
+
+/// Whether Kafka's tools create this znode without data, to write below it or to set its ACL.
+fn is_parent(path: &str) -> bool {
+    let others =
+        [IPS, FEATURE, PRODUCER_ID_BLOCK, "/delegation_token/tokens", "/delegation_token/token_changes"];
+    acls::is_parent(path) || OF_BROKERS.contains(&path) || others.contains(&path)
 }
 
 fn is_below(path: &str, root: &str) -> bool {
@@ -93,10 +120,10 @@ pub fn everything(tree: &Tree, after: &Published) -> Vec<Change> {
             path = path::parent(path);
         }
     }
-    let known = MIRRORED.iter().flat_map(|root| tree.below(root));
-    let stale = known.filter(|path| !wanted.contains(path.as_str())).map(|path| Change::Remove { path });
-    let stale: Vec<_> = stale.collect();
-    stale.into_iter().chain(changes).collect()
+    let known = MIRRORED.iter().chain(&unapplied::MIRRORED_LATER).flat_map(|root| tree.below(root));
+    let stale = known.filter(|path| !wanted.contains(path.as_str()) && !is_parent(path));
+    let stale: Vec<_> = stale.map(|path| Change::Remove { path }).collect();
+    unapplied::set_aside(tree).into_iter().chain(stale).chain(changes).collect()
 }
 
 /// Whether this leaves something for the controller to do.

@@ -46,6 +46,7 @@ impl Tree {
                 Change::Put { path, data } => {
                     self.znodes.insert(path, String::from_utf8(data.to_vec()).expect("text"));
                 }
+                Change::Move { .. } => panic!("the metadata moves no znode"),
                 Change::Remove { path } => {
                     let below = format!("{path}/");
                     self.znodes.retain(|other, _| *other != path && !other.starts_with(&below));

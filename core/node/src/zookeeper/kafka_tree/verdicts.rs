@@ -27,8 +27,8 @@ use ottla_protocol::messages::create_topics_request::{
 use ottla_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 
-use super::configs::{CLIENT_ID, DEFAULT, MECHANISMS, USER, credential_text, unescaped, upsertion};
-use super::{Verdict, Write};
+use super::configs::{CLIENT_ID, DEFAULT, IP, MECHANISMS, USER, credential_text, unescaped, upsertion};
+use super::{Verdict, Write, acls, is_of_brokers, is_parent};
 use crate::controller::ControllerRequest;
 use crate::metadata::quotas::QuotaEntity;
 use crate::metadata::{ConfigResourceType, MetadataImage, TopicImage};
@@ -40,10 +40,16 @@ const TIMEOUT_MS: i32 = 30_000;
 /// What a write to one of Kafka's znodes asks for. `znode` reads the tree as it is: a topic's
 /// settings are written before the topic.
 pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) -> Option<Bytes>) -> Verdict {
-    let (Write::Create { path, data } | Write::SetData { path, data }) = write else {
-        // A client that gives up what it asked for finds it gone already.
-        return Verdict::Refuse(Code::NoAuth);
+    let (path, data) = match *write {
+        Write::Create { path, data } | Write::SetData { path, data } => (path, data),
+        Write::Delete { path } => return deleted(image, path),
     };
+    if is_parent(path) && data.is_empty() {
+        return Verdict::Plain;
+    }
+    if let Some(resource) = acls::Resource::at(path) {
+        return acls_written(image, &resource, data);
+    }
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let asked = match parts.as_slice() {
         ["brokers", "topics", topic] => topic_written(image, topic, data, znode),
@@ -59,6 +65,7 @@ pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) ->
             client_settings(image, [(USER, *user), (CLIENT_ID, *client)].into_iter(), data)
         }
         ["config", "clients", client] => client_settings(image, [(CLIENT_ID, *client)].into_iter(), data),
+        ["config", "ips", address] => client_settings(image, [(IP, *address)].into_iter(), data),
         ["admin", "delete_topics", topic] => {
             let topics = vec![DeleteTopicState { name: Some((*topic).into()), ..Default::default() }];
             let request = DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
@@ -69,6 +76,23 @@ pub fn verdict(image: &MetadataImage, write: &Write<'_>, znode: &dyn Fn(&str) ->
         _ => Some(Verdict::Refuse(Code::NoAuth)),
     };
     asked.unwrap_or(Verdict::Refuse(Code::BadArguments))
+}
+
+fn deleted(image: &MetadataImage, path: &str) -> Verdict {
+    match acls::Resource::at(path) {
+        Some(resource) => acls_written(image, &resource, &[]),
+        None if is_parent(path) || is_of_brokers(path) => Verdict::Plain,
+        // A client that gives up what it asked for finds it gone already.
+        None => Verdict::Refuse(Code::NoAuth),
+    }
+}
+
+fn acls_written(image: &MetadataImage, resource: &acls::Resource, data: &[u8]) -> Verdict {
+    match resource.replace(image, data) {
+        Some(requests) if requests.is_empty() && data.is_empty() => Verdict::Plain,
+        Some(requests) => Verdict::Ask(requests),
+        None => Verdict::Refuse(Code::BadArguments),
+    }
 }
 
 fn ask(request: ControllerRequest) -> Verdict {
@@ -107,6 +131,11 @@ fn topic_written(
 ) -> Option<Verdict> {
     let data = json(data)?;
     let Json::Object(members) = data.get("partitions")? else { return None };
+    // Kafka's controller kept running reassignments there (KIP-455).
+    let is_filled = |name| matches!(data.get(name), Some(Json::Object(moves)) if !moves.is_empty());
+    if is_filled("adding_replicas") || is_filled("removing_replicas") {
+        return None;
+    }
     let partition = |(index, replicas): &(String, Json)| Some((index.parse().ok()?, ids(replicas)?));
     let placed: BTreeMap<i32, Vec<i32>> = members.iter().map(partition).collect::<Option<_>>()?;
     match image.topic(name) {
@@ -164,7 +193,12 @@ fn config(data: &[u8]) -> Option<Vec<(Str, Str)>> {
 
 /// Replaces all settings of a topic or broker: omitted keys are unset.
 fn configs(kind: ConfigResourceType, name: &str, data: &[u8]) -> Option<Verdict> {
-    let configs = config(data)?.into_iter();
+    let configs = config(data)?;
+    // Kafka's tool encodes a broker's passwords with `password.encoder.secret`, which is not here.
+    if configs.iter().any(|(_, value)| value.contains("encryptedPassword:")) {
+        return None;
+    }
+    let configs = configs.into_iter();
     let resource = AlterConfigsResource {
         resource_type: kind.code(),
         resource_name: name.into(),

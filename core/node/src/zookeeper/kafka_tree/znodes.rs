@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_base::json::quoted;
 
-use super::Change;
 use super::configs::{DEFAULT, of_clients};
+use super::{Change, acls, unapplied};
 use crate::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage,
     PartitionRegistration, Published, TopicImage,
@@ -73,6 +73,10 @@ pub fn changes(before: Option<&MetadataImage>, after: &Published) -> Vec<Change>
     if has_moved(before, image, delta) {
         changes.push(reassignments(image));
     }
+    if delta.acls_changed {
+        changes.extend(acls::changes(before, image));
+    }
+    unapplied::mark(&mut changes);
     changes
 }
 

@@ -181,9 +181,13 @@ impl Server {
 
     /// Asks the broker, on a connection of its own; nothing, if that is closed.
     pub fn ask_broker<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
+        self.ask_at("PLAINTEXT", version, request)
+    }
+
+    pub fn ask_at<R: Request>(&mut self, listener: &str, version: i16, request: &R) -> Option<R::Response> {
         self.next_connection += 1;
         let id = ConnectionId(self.next_connection);
-        self.node.connect(Peer { id, listener: "PLAINTEXT".into(), host: "/127.0.0.1".into() });
+        self.node.connect(Peer { id, listener: listener.into(), host: "/127.0.0.1".into() });
         let mut frame = Encoder::new();
         encode_request(&mut frame, version, 5, Some("test".into()), request).unwrap();
         let received = ConnectionEvent::Received(frame.into_bytes().unwrap().slice(4..));
@@ -196,6 +200,24 @@ impl Server {
     /// Asks for a session: a new one, or this.
     pub fn open(&mut self, last_zxid_seen: i64, timeout_ms: i32, old: Option<Session>) -> Option<Session> {
         let connection = self.connect();
+        self.greet(connection, last_zxid_seen, timeout_ms, old)
+    }
+
+    /// The same as a client that has yet to log in.
+    pub fn open_without_login(&mut self, old: Option<Session>) -> Option<Session> {
+        self.next_connection += 1;
+        let connection = ConnectionId(self.next_connection);
+        self.handle(ZooKeeperEvent::ConnectedWithoutLogin { connection, host: "127.0.0.1".to_owned() });
+        self.greet(connection, 0, 10_000, old)
+    }
+
+    fn greet(
+        &mut self,
+        connection: ConnectionId,
+        last_zxid_seen: i64,
+        timeout_ms: i32,
+        old: Option<Session>,
+    ) -> Option<Session> {
         let mut frame = Writer::default();
         frame.int(0).long(last_zxid_seen).int(timeout_ms).long(old.map_or(0, |old| old.id));
         frame.buffer(Some(&old.map_or([0; 16], |old| old.password))).boolean(false);

@@ -1,6 +1,10 @@
 //! Kafka's znodes: their contents, and the effects of writing to them.
 
+use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use ottla_protocol::messages::{EnvelopeRequest, FetchRequest, IncrementalAlterConfigsRequest};
+
 use super::harness::{Server, Session};
+use crate::config::zookeeper::TOOLS_LISTENER;
 use crate::zookeeper::request::op;
 
 const PLACED: &str = r#"{"version":1,"partitions":{"0":[1],"1":[1]}}"#;
@@ -67,6 +71,23 @@ fn what_only_kafka_says_nobody_writes() {
     });
     assert_eq!(both, Err(-6));
     assert_eq!(server.children(session, "/brokers/topics"), [""; 0]);
+}
+
+#[test]
+fn a_tool_at_the_port_may_do_no_more_than_znodes_can() {
+    let mut server = Server::start();
+    let resource = |resource_type| AlterConfigsResource {
+        resource_type,
+        resource_name: "1".into(),
+        configs: Vec::new(),
+    };
+    let (broker, logger, metrics, group) = (4, 8, 16, 32);
+    let resources = [broker, logger, metrics, group].map(resource).into();
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let answer = server.ask_at(TOOLS_LISTENER, 1, &request).unwrap();
+    assert_eq!(Vec::from_iter(answer.responses.iter().map(|one| one.error_code)), [0, 42, 42, 42]);
+    assert!(server.ask_at(TOOLS_LISTENER, 12, &FetchRequest::default()).is_none());
+    assert!(server.ask_at(TOOLS_LISTENER, 0, &EnvelopeRequest::default()).is_none());
 }
 
 #[test]

@@ -1,0 +1,193 @@
+//! Kafka's ACLs as znodes: one for each resource, with all its entries (KIP-11, KIP-290).
+
+use std::collections::BTreeSet;
+
+use ottla_base::json::{Json, quoted};
+use ottla_protocol::Str;
+use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
+use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
+
+use super::Change;
+use crate::controller::ControllerRequest;
+use crate::metadata::MetadataImage;
+use crate::metadata::acls::{Acl, LITERAL, OPERATIONS, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, named};
+use crate::zookeeper::path;
+
+pub const LITERAL_ROOT: &str = "/kafka-acl";
+pub const EXTENDED_ROOT: &str = "/kafka-acl-extended";
+const STORES: [(i8, &str); 2] = [(LITERAL, LITERAL_ROOT), (PREFIXED, "/kafka-acl-extended/prefixed")];
+/// Kafka's tables begin with UNKNOWN and ANY, which no entry may have.
+const FIRST_CONCRETE: i8 = 2;
+
+/// The resource of one znode.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Resource {
+    resource_type: i8,
+    pattern_type: i8,
+    name: Str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    principal: Str,
+    permission_type: i8,
+    operation: i8,
+    host: Str,
+}
+
+/// Updates the znodes of all resources whose entries differ between two images.
+pub fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Change> {
+    let changed = [(before, after), (after, before)].into_iter().flat_map(|(one, other)| {
+        one.acls
+            .iter()
+            .filter(|(id, acl)| other.acls.get(*id) != Some(*acl))
+            .map(|(_, acl)| Resource::of(acl))
+    });
+    let changed: BTreeSet<Resource> = changed.collect();
+    changed.iter().filter_map(|resource| resource.change(after)).collect()
+}
+
+/// Whether a path is one of the empty znodes above those of resources.
+pub fn is_parent(path: &str) -> bool {
+    path == EXTENDED_ROOT || STORES.iter().any(|(_, root)| path == *root) || types_of(path).is_some()
+}
+
+/// The resource type and the pattern type of a path such as `/kafka-acl/Topic`.
+fn types_of(path: &str) -> Option<(i8, i8)> {
+    let (root, name) = path.rsplit_once('/')?;
+    let (pattern_type, _) = STORES.iter().find(|(_, known)| *known == root)?;
+    let resource_type = number(&RESOURCE_TYPES, name)?;
+    (pascal_case(&RESOURCE_TYPES, resource_type) == name).then_some((resource_type, *pattern_type))
+}
+
+impl Resource {
+    pub fn at(path: &str) -> Option<Self> {
+        let (parent, name) = path.rsplit_once('/')?;
+        let (resource_type, pattern_type) = types_of(parent)?;
+        Some(Self { resource_type, pattern_type, name: name.into() })
+    }
+
+    /// The requests that leave this resource with the entries of `data`; `None` if it is malformed.
+    /// New entries come first, so that the resource is never without its ACLs in between.
+    pub fn replace(&self, image: &MetadataImage, data: &[u8]) -> Option<Vec<ControllerRequest>> {
+        let (current, wanted) = (self.entries(image), parse(data)?);
+        let creations: Vec<_> = wanted.difference(&current).map(|entry| self.creation(entry)).collect();
+        let filters: Vec<_> = current.difference(&wanted).map(|entry| self.filter(entry)).collect();
+        let mut requests = Vec::new();
+        if !creations.is_empty() {
+            requests.push(ControllerRequest::CreateAcls(CreateAclsRequest { creations }));
+        }
+        if !filters.is_empty() {
+            requests.push(ControllerRequest::DeleteAcls(DeleteAclsRequest { filters }));
+        }
+        Some(requests)
+    }
+
+    fn of(acl: &Acl) -> Self {
+        Self {
+            resource_type: acl.resource_type,
+            pattern_type: acl.pattern_type,
+            name: acl.resource_name.clone(),
+        }
+    }
+
+    /// `None` for a name that no znode can have.
+    fn path(&self) -> Option<String> {
+        let (_, root) = STORES.iter().find(|(pattern_type, _)| *pattern_type == self.pattern_type)?;
+        let path = format!("{root}/{}/{}", pascal_case(&RESOURCE_TYPES, self.resource_type), self.name);
+        (!self.name.contains('/') && path::validate(&path).is_ok()).then_some(path)
+    }
+
+    fn entries(&self, image: &MetadataImage) -> BTreeSet<Entry> {
+        let matching = image.acl_index.of(self.resource_type, &self.name);
+        let own = matching.filter(|acl| Self::of(acl) == *self);
+        own.map(|acl| Entry {
+            principal: acl.principal.clone(),
+            permission_type: acl.permission_type,
+            operation: acl.operation,
+            host: acl.host.clone(),
+        })
+        .collect()
+    }
+
+    fn change(&self, image: &MetadataImage) -> Option<Change> {
+        let path = self.path()?;
+        let entries: Vec<String> = self.entries(image).iter().map(Entry::json).collect();
+        if entries.is_empty() {
+            return Some(Change::Remove { path });
+        }
+        Some(Change::Put { path, data: format!(r#"{{"version":1,"acls":[{}]}}"#, entries.join(",")).into() })
+    }
+
+    fn creation(&self, entry: &Entry) -> AclCreation {
+        AclCreation {
+            resource_type: self.resource_type,
+            resource_name: self.name.clone(),
+            resource_pattern_type: self.pattern_type,
+            principal: entry.principal.clone(),
+            host: entry.host.clone(),
+            operation: entry.operation,
+            permission_type: entry.permission_type,
+        }
+    }
+
+    fn filter(&self, entry: &Entry) -> DeleteAclsFilter {
+        DeleteAclsFilter {
+            resource_type_filter: self.resource_type,
+            resource_name_filter: Some(self.name.clone()),
+            pattern_type_filter: self.pattern_type,
+            principal_filter: Some(entry.principal.clone()),
+            host_filter: Some(entry.host.clone()),
+            operation: entry.operation,
+            permission_type: entry.permission_type,
+        }
+    }
+}
+
+impl Entry {
+    /// Checks all that the controller would, since it would still create the valid entries.
+    fn parse(json: &Json) -> Option<Self> {
+        Some(Self {
+            principal: json.text("principal").filter(|principal| principal.contains(':'))?.into(),
+            permission_type: number(&PERMISSION_TYPES, json.text("permissionType")?)?,
+            operation: number(&OPERATIONS, json.text("operation")?)?,
+            host: json.text("host")?.into(),
+        })
+    }
+
+    fn json(&self) -> String {
+        format!(
+            r#"{{"principal":{},"permissionType":"{}","operation":"{}","host":{}}}"#,
+            quoted(&self.principal),
+            pascal_case(&PERMISSION_TYPES, self.permission_type),
+            pascal_case(&OPERATIONS, self.operation),
+            quoted(&self.host)
+        )
+    }
+}
+
+/// A znode without data has no entries.
+fn parse(data: &[u8]) -> Option<BTreeSet<Entry>> {
+    if data.is_empty() {
+        return Some(BTreeSet::new());
+    }
+    let json = Json::parse(std::str::from_utf8(data).ok()?)?;
+    match (json.get("version")?, json.get("acls")?) {
+        (Json::Word(version), Json::List(entries)) if version == "1" => {
+            entries.iter().map(Entry::parse).collect()
+        }
+        _ => None,
+    }
+}
+
+/// `ClusterAction` for `CLUSTER_ACTION`.
+fn pascal_case(names: &[&'static str], number: i8) -> String {
+    let words = named(names, number).split('_').filter_map(|word| word.split_at_checked(1));
+    words.flat_map(|(first, rest)| [first.to_owned(), rest.to_ascii_lowercase()]).collect()
+}
+
+/// The number of such a name, in any case.
+fn number(names: &[&'static str], name: &str) -> Option<i8> {
+    let end = i8::try_from(names.len()).ok()?;
+    (FIRST_CONCRETE..end).find(|number| pascal_case(names, *number).eq_ignore_ascii_case(name))
+}

@@ -1,0 +1,34 @@
+//! Earlier releases stored ACLs, limits of addresses and tokens as ordinary znodes, without effect.
+//!
+//! Applying them at an upgrade could grant rights or lock clients out, and left in place they would
+//! look as if they held. So they are moved below [`UNAPPLIED`].
+
+use super::{Change, FEATURE, IPS, PRODUCER_ID_BLOCK, TOKENS, acls, is_below};
+use crate::zookeeper::tree::Tree;
+
+pub const UNAPPLIED: &str = "/zookeeper/unapplied";
+/// Exists once the metadata has been shown below [`MIRRORED_LATER`]. Its data is a version.
+pub const MARK: &str = "/zookeeper/kafka_mirror";
+/// The subtrees that earlier releases did not mirror.
+pub const MIRRORED_LATER: [&str; 3] = [acls::LITERAL_ROOT, acls::EXTENDED_ROOT, IPS];
+
+/// Moves the znodes that an earlier release has stored.
+pub fn set_aside(tree: &Tree) -> Vec<Change> {
+    if tree.get(MARK).is_some() {
+        return Vec::new();
+    }
+    let subtrees = MIRRORED_LATER.into_iter().chain([TOKENS]).flat_map(|root| tree.below(root));
+    // With children these are some application's.
+    let single = [FEATURE, PRODUCER_ID_BLOCK].into_iter().filter(|path| tree.children(path).next().is_none());
+    let has_data = |path: &String| tree.get(path).is_some_and(|znode| znode.stat().data_length > 0);
+    let stored = subtrees.chain(single.map(str::to_owned)).filter(has_data);
+    stored.map(|path| Change::Move { to: format!("{UNAPPLIED}{path}"), path }).collect()
+}
+
+/// Puts the mark before changes whose znodes would otherwise pass for an earlier release's.
+pub fn mark(changes: &mut Vec<Change>) {
+    let is_later = |path: &str| MIRRORED_LATER.iter().any(|root| is_below(path, root));
+    if changes.iter().any(|change| matches!(change, Change::Put { path, .. } if is_later(path))) {
+        changes.insert(0, Change::Put { path: MARK.to_owned(), data: "1".into() });
+    }
+}

@@ -1,0 +1,80 @@
+//! Clients that have to log in. They wait for their ConnectResponse before they send `addauth`, so
+//! it names a session that is opened or resumed only after the login. Until then nothing is written
+//! to the log for them, and no session is kept alive or taken over.
+
+use ottla_base::ids::ConnectionId;
+use ottla_log::LogStore;
+
+use super::client::{Asked, Phase};
+use super::decisions::{Answer, Ask, PROMISED_SESSION_MARK, session_password};
+use super::request::Connect;
+use super::{Told, ZooKeeper, answer};
+use crate::effect::{Cx, Effect};
+use crate::quorum::OpenError;
+
+impl<S: LogStore> ZooKeeper<S> {
+    pub(super) fn connect_without_login(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        connection: ConnectionId,
+        asked: Connect,
+    ) -> Result<(), OpenError> {
+        let Some(client) = self.clients.get_mut(&connection) else { return Ok(()) };
+        let (timeout_ms, knows_read_only) = (client.timeout_ms, asked.knows_read_only);
+        if asked.session != 0 {
+            // A server that is behind must not call a session expired.
+            client.phase = Phase::Connecting { knows_read_only };
+            return self.ask(cx, connection, (cx.now.monotonic, Asked::Lookup(asked)), Ask::Sync);
+        }
+        let id = PROMISED_SESSION_MARK | (self.rng.next_u64() >> 8).cast_signed();
+        let password = session_password(&mut self.rng);
+        client.phase = Phase::AwaitingLogin(Ask::OpenPromisedSession { id, password, timeout_ms });
+        self.send(cx, connection, answer::connected(Some((id, timeout_ms, password)), knows_read_only));
+        cx.effects.push(Effect::Served(connection));
+        Ok(())
+    }
+
+    /// Answers a client that comes back to its session, now that the tree is up to date.
+    pub(super) fn looked_up(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        connection: ConnectionId,
+        asked: &Connect,
+    ) {
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        let (id, password, timeout_ms) = (asked.session, asked.password, client.timeout_ms);
+        let exists = self.tree.session(id).is_some_and(|known| known.password == password);
+        client.phase = Phase::AwaitingLogin(Ask::ResumeSession { id, password, timeout_ms });
+        let session = exists.then_some((id, timeout_ms, password));
+        self.send(cx, connection, answer::connected(session, asked.knows_read_only));
+        if !exists {
+            self.close(cx, connection, "its session has expired");
+        }
+        cx.effects.push(Effect::Served(connection));
+    }
+
+    pub(super) fn logged_in(&mut self, connection: ConnectionId) {
+        if let Some(client) = self.clients.get_mut(&connection) {
+            client.needs_login = false;
+            self.runnable.insert(connection);
+        }
+    }
+
+    /// The leader has decided on the session that the client was told of.
+    pub(super) fn confirmed(
+        &mut self,
+        cx: &mut Cx<'_, S, impl Told>,
+        connection: ConnectionId,
+        answer: &Answer,
+    ) {
+        let Some(client) = self.clients.get_mut(&connection) else { return };
+        match *answer {
+            Answer::Session { id, .. } => {
+                (client.phase, client.session) = (Phase::Open, id);
+                self.sessions.insert(id, connection);
+            }
+            // Its next ConnectResponse tells it whether the session has expired.
+            _ => self.close(cx, connection, "its session was not confirmed"),
+        }
+    }
+}
