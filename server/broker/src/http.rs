@@ -90,6 +90,7 @@ fn router(web: Web) -> Router {
         .layer(middleware::from_fn_with_state(web.clone(), check_host))
         // Probes come by whatever name.
         .route("/health", get(async || "ok\n"))
+        .layer(middleware::map_response(protect))
         .with_state(web)
 }
 
@@ -170,8 +171,15 @@ async fn check_host(State(web): State<Web>, request: Request, next: Next) -> Res
     if !host.is_some_and(|host| web.is_own(host)) {
         return plain(StatusCode::MISDIRECTED_REQUEST, "not a name of this server\n");
     }
-    let mut response = next.run(request).await;
+    next.run(request).await
+}
+
+/// Headers of every response. A frame has this server's origin, so another site that frames the
+/// page could lure clicks and keys into the cluster.
+async fn protect(mut response: Response<Body>) -> Response<Body> {
     let headers = response.headers_mut();
+    headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("frame-ancestors 'none'"));
+    headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     response

@@ -1,9 +1,13 @@
 //! The page, WebSockets, ZooKeeper's port and envelopes are no way around a login or the ACLs.
 
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_core::broker::{RequestContext, envelope};
+use ottla_core::zookeeper::jute::{Reader, Writer};
+use ottla_core::zookeeper::op;
 use ottla_protocol::messages::{DeleteTopicsRequest, FetchRequest, MetadataRequest, VoteRequest};
 use ottla_tests::peer::configured::{Node, own};
 use ottla_tests::peer::{Kind, free_ports};
@@ -35,6 +39,144 @@ fn znodes(port: u16, words: &[&str]) -> String {
     let mut kazoo = command(&[&python().display().to_string(), "tests/tests/security/programs/znodes.py"]);
     kazoo.arg(port.to_string()).args(words);
     run(kazoo).ok().trim().to_owned()
+}
+
+/// A connection to ZooKeeper's port that has its ConnectResponse.
+struct ZooKeeperClient {
+    stream: TcpStream,
+    /// Id and password; the id is 0 if the session has expired.
+    session: (i64, Vec<u8>),
+}
+
+impl ZooKeeperClient {
+    fn connect(port: u16, (id, password): (i64, Vec<u8>)) -> Self {
+        let stream = TcpStream::connect(address(port)).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(90))).unwrap();
+        let (mut client, mut hello) = (Self { stream, session: (0, Vec::new()) }, Writer::default());
+        hello.int(0).long(0).int(60_000).long(id).buffer(Some(&password));
+        let answer = client.call(hello).unwrap();
+        let mut reader = Reader::new(&answer[8..]);
+        client.session = (reader.long().unwrap(), reader.buffer().unwrap().unwrap().to_vec());
+        client
+    }
+
+    fn new(port: u16) -> Self {
+        Self::connect(port, (0, vec![0; 16]))
+    }
+
+    fn call(&mut self, frame: Writer) -> Option<Vec<u8>> {
+        let (frame, mut length) = (frame.into_bytes(), [0; 4]);
+        self.stream
+            .write_all(&[&u32::try_from(frame.len()).unwrap().to_be_bytes()[..], &frame].concat())
+            .ok()?;
+        self.stream.read_exact(&mut length).ok()?;
+        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut answer).ok().map(|()| answer)
+    }
+
+    /// The zxid of the reply; `None` after an error, or once the connection is closed.
+    fn ask(&mut self, operation: i32, body: impl FnOnce(&mut Writer)) -> Option<i64> {
+        let mut frame = Writer::default();
+        body(frame.int(1).int(operation));
+        let answer = self.call(frame)?;
+        let mut reader = Reader::new(&answer[4..]);
+        reader.long().ok().filter(|_| reader.int() == Ok(0))
+    }
+
+    fn log_in(&mut self, login: &str) -> Option<i64> {
+        self.ask(op::AUTH, |frame| _ = frame.int(0).string("digest").string(login))
+    }
+
+    fn list(&mut self) -> Option<i64> {
+        self.ask(op::GET_CHILDREN, |frame| _ = frame.string("/").boolean(false))
+    }
+}
+
+/// A node whose users log in by SCRAM, again after 200 ms. `node` and `root` are super users.
+fn with_short_logins() -> (Node, [u16; 3]) {
+    let [port, controller, zookeeper, http] = free_ports();
+    let lines = format!(
+        "listeners=SASL_PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller}
+        listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+        inter.broker.listener.name=SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256
+        sasl.jaas.config={PLAIN} user_node=secret;\n{AUTHORIZER}\nsuper.users=User:node;User:root
+        listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config={SCRAM};
+        listener.name.sasl_plaintext.scram-sha-256.connections.max.reauth.ms=200
+        ottla.zookeeper.listeners=127.0.0.1:{zookeeper}\nottla.http.listeners=127.0.0.1:{http}"
+    );
+    let users =
+        ["root", "kim"].map(|name| format!("--add-scram=SCRAM-SHA-256=[name={name},password=secret]"));
+    let mut node = Node::format(Kind::Ottla, &lines, &["--standalone", &users[0], &users[1]]);
+    node.start().until_said("Kafka Server started", 1);
+    (node, [port, zookeeper, http])
+}
+
+#[test]
+fn logins_at_websockets_and_zookeepers_port_end_with_their_password() {
+    let (node, [port, zookeeper, http]) = with_short_logins();
+    let is_answered = |socket: &mut WebSocket<TcpStream>| {
+        let request = frame(&MetadataRequest::default(), 9).unwrap();
+        socket.send(Message::Binary(request)).is_ok() && socket.read().is_ok_and(|answer| answer.is_binary())
+    };
+    let [mut root, mut kim] =
+        ["root:secret", "kim:secret"].map(|login| websocket(http, "/kafka/1", login).unwrap());
+    let mut events = websocket(http, "/events", "root:secret").unwrap();
+    let mut znodes = ZooKeeperClient::new(zookeeper);
+    znodes.log_in("root:secret").unwrap();
+    assert!(is_answered(&mut root) && znodes.list().is_some());
+
+    let admin = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={PLAIN} username=node password=secret;"
+    );
+    tool(port, &admin, "kafka-configs --alter --user root --delete-config SCRAM-SHA-256", "").ok();
+    node.until("root's WebSocket is closed", || !is_answered(&mut root));
+    node.until("root's connection to ZooKeeper is closed", || znodes.list().is_none());
+    while events.read().is_ok() {}
+    assert_eq!(ZooKeeperClient::connect(zookeeper, znodes.session).log_in("root:secret"), None);
+
+    assert!(is_answered(&mut kim), "a valid password passes the check");
+    tool(port, &admin, "kafka-configs --alter --user kim --add-config SCRAM-SHA-256=[password=new]", "").ok();
+    node.until("kim's WebSocket is closed", || !is_answered(&mut kim));
+}
+
+#[test]
+fn a_client_of_zookeeper_gets_its_session_only_with_its_login() {
+    let (_node, [_, port, _]) = with_short_logins();
+    let mut known = ZooKeeperClient::new(port);
+    let before = known.log_in("node:secret").unwrap();
+    let mut waiting = ZooKeeperClient::new(port);
+    waiting.ask(op::PING, |_| ()).unwrap();
+    assert_eq!(ZooKeeperClient::new(port).log_in("node:wrong"), None);
+    assert_eq!(ZooKeeperClient::connect(port, waiting.session.clone()).session.0, 0);
+    let mut again = ZooKeeperClient::connect(port, known.session.clone());
+    assert_eq!(known.ask(op::SYNC, |frame| _ = frame.string("/")), Some(before));
+
+    assert_eq!(waiting.log_in("node:secret"), Some(before + 1));
+    assert_eq!(again.session, known.session);
+    again.log_in("node:secret").unwrap();
+    assert!(again.list().is_some() && known.list().is_none(), "the session has moved");
+}
+
+#[test]
+fn no_answer_may_be_framed() {
+    let (_node, [_, _, http]) = with_short_logins();
+    let login = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode("node:secret"));
+    for (path, host, login) in [
+        ("/?attach", "localhost", &*login),
+        ("/missing", "localhost", &login),
+        ("/metrics", "localhost", &login),
+        ("/", "localhost", ""),
+        ("/", "other.invalid", ""),
+        ("/health", "localhost", ""),
+    ] {
+        let (mut stream, mut answer) = (TcpStream::connect(address(http)).unwrap(), Vec::new());
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\n{login}Connection: close\r\n\r\n").unwrap();
+        stream.read_to_end(&mut answer).unwrap();
+        let answer = String::from_utf8_lossy(&answer);
+        for header in ["content-security-policy: frame-ancestors 'none'", "x-frame-options: DENY"] {
+            assert!(answer.contains(header), "{path}: {answer}");
+        }
+    }
 }
 
 #[test]

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use bytes::Bytes;
 use ottla_base::ids::ConnectionId;
 use ottla_node::broker::Message;
+use ottla_node::config::zookeeper::{TOOLS_CLIENT_ID, TOOLS_LISTENER};
 use ottla_node::machine::Frame;
 use ottla_node::zookeeper::ZooKeeperEvent;
+use ottla_protocol::{Decoder, decode_request_header};
 use tokio::sync::Notify;
 
 use super::Driver;
@@ -145,7 +147,14 @@ impl<S: Durable> AnySession<S> {
     /// A ConnectRequest begins with the protocol's version, 0; Kafka's requests with an API key,
     /// which is not that of Produce at first.
     fn meet(&self, frame: &Bytes) -> Box<dyn Session> {
-        if frame.len() == 4 || frame.starts_with(&[0; 4]) { self.of_zookeeper() } else { self.of_kafka() }
+        if frame.len() == 4 || frame.starts_with(&[0; 4]) {
+            self.of_zookeeper()
+        } else if self.is_trusted && is_of_tool(frame) {
+            let peer = Peer { listener: TOOLS_LISTENER.into(), host: self.host };
+            Arc::clone(&self.driver).admit(peer, self.proof.clone(), Arc::clone(&self.outbox))
+        } else {
+            self.of_kafka()
+        }
     }
 
     fn of_zookeeper(&self) -> Box<dyn Session> {
@@ -157,12 +166,16 @@ impl<S: Durable> AnySession<S> {
             resumed: Arc::default(),
         });
         lock(&self.driver.guests.here).insert(guest.id, Arc::clone(&guest));
-        let host = self.host.to_string();
-        self.driver.tell(Message::ZooKeeper(ZooKeeperEvent::Connected { connection: guest.id, host }));
+        let (connection, host) = (guest.id, self.host.to_string());
+        self.driver.tell(Message::ZooKeeper(match self.is_trusted {
+            true => ZooKeeperEvent::Connected { connection, host },
+            false => ZooKeeperEvent::ConnectedWithoutLogin { connection, host },
+        }));
         let session = Box::new(GuestSession { driver: Arc::clone(&self.driver), guest });
         if self.is_trusted {
             return session;
         }
+        let driver = Arc::clone(&self.driver);
         Box::new(Arc::new(ZooKeeperLogin {
             session,
             outbox: Arc::clone(&self.outbox),
@@ -170,6 +183,10 @@ impl<S: Durable> AnySession<S> {
             host: self.host,
             has_certificate: matches!(self.proof, Proof::Tls(Some(_))),
             stage: Mutex::default(),
+            logged_in: Box::new(move || {
+                driver.tell(Message::ZooKeeper(ZooKeeperEvent::LoggedIn(connection)))
+            }),
+            expiry: Mutex::default(),
         }))
     }
 
@@ -190,6 +207,12 @@ impl<S: Durable> AnySession<S> {
         let peer = Peer { listener: listener.into(), host: self.host };
         Arc::clone(&self.driver).admit(peer, self.proof.clone(), Arc::clone(&self.outbox))
     }
+}
+
+/// Whether a request of Kafka's comes from one of Ottla's tools with `--zookeeper`.
+fn is_of_tool(frame: &Bytes) -> bool {
+    let header = decode_request_header(&mut Decoder::new(frame.clone()));
+    header.is_ok_and(|(_, header)| header.client_id.as_deref() == Some(TOOLS_CLIENT_ID))
 }
 
 impl<S: Durable> Session for AnySession<S> {

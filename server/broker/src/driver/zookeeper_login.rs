@@ -9,11 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::{Buf as _, Bytes};
 use ottla_node::machine::{Chunk, Frame};
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 use crate::driver::outbox::Outbox;
 use crate::driver::service::Session;
 use crate::security::Security;
-use crate::security::visitors::Claim;
+use crate::security::visitors::{Claim, Pass};
 
 const PING: i32 = 11;
 const CLOSE_SESSION: i32 = -11;
@@ -31,6 +32,10 @@ pub(super) struct ZooKeeperLogin {
     pub host: IpAddr,
     pub has_certificate: bool,
     pub stage: Mutex<Stage>,
+    /// Tells the node that the client may have its session.
+    pub logged_in: Box<dyn Fn() + Send + Sync>,
+    /// The task that waits for the end of the login. It ends with the connection.
+    pub expiry: Mutex<JoinSet<()>>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -51,12 +56,19 @@ impl ZooKeeperLogin {
     async fn log_in(self: Arc<Self>, frame: Bytes) {
         let claim = Claim::Password(digest(&frame).unwrap_or_default());
         let pass = self.security.log_in(self.host, self.has_certificate, claim).await;
-        if !pass.is_some_and(|pass| pass.is_unlimited()) {
-            return self.refuse(&frame, AUTH_FAILED);
-        }
+        let Some(pass) = pass.filter(Pass::is_unlimited) else { return self.refuse(&frame, AUTH_FAILED) };
+        (self.logged_in)();
         self.session.received(frame);
         *self.stage() = Stage::LoggedIn;
         self.session.resumed().notify_one();
+        let this = Arc::downgrade(&self);
+        self.expiry.lock().unwrap_or_else(PoisonError::into_inner).spawn(async move {
+            pass.lapsed(Pass::is_unlimited).await;
+            if let Some(this) = this.upgrade() {
+                *this.stage() = Stage::Held;
+                this.outbox.close("its login has ended");
+            }
+        });
     }
 
     fn refuse(&self, frame: &[u8], error: i32) {

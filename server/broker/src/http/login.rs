@@ -52,7 +52,7 @@ fn claim(headers: &HeaderMap) -> Option<Claim> {
     }
 }
 
-/// Serves a WebSocket until the visitor's token ends, or `holds` no longer does.
+/// Serves a WebSocket until the visitor's login ends, or `holds` no longer does.
 pub(super) async fn as_long_as(
     pass: Option<Pass>,
     holds: fn(&Pass) -> bool,

@@ -38,6 +38,16 @@ const RESERVED_MAX: i32 = 1_000;
 /// Kafka's counter of the numbers that were given.
 const SEQUENCE: &str = "/brokers/seqid";
 
+/// What Kafka 2's tools could write before the first broker ran.
+const WRITTEN_EARLY: [&str; 6] = [
+    "/config/users",
+    "/config/clients",
+    "/config/ips",
+    "/config/brokers",
+    "/kafka-acl",
+    "/kafka-acl-extended",
+];
+
 /// Before a broker starts, ensures that it has the cluster's chroot and a unique id. Returns the
 /// assigned id if its file names none; the error is a message for the user.
 pub fn admit(config: &BrokerConfig, connection: &Connection) -> Result<Option<i32>, String> {
@@ -124,6 +134,18 @@ fn settle(
         )));
     }
     let own = &connection.chroot;
+    if own != "/" && znodes.data(CHROOT_MARK)?.is_none() {
+        // Until the first broker names its chroot, the znodes below it are ordinary ones.
+        match WRITTEN_EARLY.iter().try_for_each(|path| znodes.copy(&format!("{own}{path}"), path)) {
+            Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
+                return Ok(Settled::Refused(format!(
+                    "zookeeper.connect: a znode that was written below {own} cannot be applied ({own}{error}). \
+                     Delete it with zookeeper-shell, and set it again once this broker runs"
+                )));
+            }
+            copied => copied?,
+        }
+    }
     if !znodes.create(CHROOT_MARK, own.as_bytes())? {
         let marked = znodes.data(CHROOT_MARK)?.unwrap_or_default();
         let marked = String::from_utf8_lossy(&marked);

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use ottla_client::network::Target;
+use ottla_node::zookeeper::jute::Reader;
 
 use crate::security::credentials::Source;
 use ottla_link::link::{self, Dialer, Receiver, Sender};
@@ -16,9 +17,12 @@ const SESSION_TIMEOUT_MS: i32 = 6_000;
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
+const GET_CHILDREN: i32 = 8;
 const AUTH: i32 = 100;
 const CLOSE_SESSION: i32 = -11;
+const BAD_ARGUMENTS: i32 = -8;
 const NO_NODE: i32 = -101;
+const NO_AUTH: i32 = -102;
 const NODE_EXISTS: i32 = -110;
 /// Where a znode's version stands in its `Stat`.
 const VERSION_AT: usize = 32;
@@ -107,9 +111,37 @@ impl Session {
 
     /// Writes a znode that is there, and says how often it has been written.
     pub fn touch(&mut self, path: &str) -> io::Result<i32> {
+        self.set(path, b"")
+    }
+
+    /// Copies a znode and all that is below it, if it is there. A refusal is `InvalidInput`.
+    pub(crate) fn copy(&mut self, from: &str, to: &str) -> io::Result<()> {
+        let Some(data) = self.data(from)? else { return Ok(()) };
+        if !self.create(to, &data)? && !data.is_empty() {
+            self.set(to, &data)?;
+        }
+        for name in self.children(from)? {
+            self.copy(&format!("{from}/{name}"), &format!("{to}/{name}"))?;
+        }
+        Ok(())
+    }
+
+    fn children(&mut self, path: &str) -> io::Result<Vec<String>> {
+        let (error, body) = self.ask(GET_CHILDREN, |frame| {
+            put(frame, path.as_bytes());
+            frame.push(0);
+        })?;
+        if error != 0 {
+            return Err(refused(path, error));
+        }
+        let names = Reader::new(&body).vector(|reader| reader.string().map(str::to_owned));
+        names.map_err(|_| io::ErrorKind::InvalidData.into())
+    }
+
+    fn set(&mut self, path: &str, data: &[u8]) -> io::Result<i32> {
         let (error, body) = self.ask(SET_DATA, |frame| {
             put(frame, path.as_bytes());
-            put(frame, b"");
+            put(frame, data);
             frame.extend_from_slice(&(-1_i32).to_be_bytes());
         })?;
         if error == 0 { int(&body, VERSION_AT) } else { Err(refused(path, error)) }
@@ -158,5 +190,9 @@ fn int(bytes: &[u8], at: usize) -> io::Result<i32> {
 }
 
 fn refused(path: &str, error: i32) -> io::Error {
-    io::Error::other(format!("{path}: ZooKeeper's error {error}"))
+    let kind = match error {
+        BAD_ARGUMENTS | NO_AUTH => io::ErrorKind::InvalidInput,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, format!("{path}: ZooKeeper's error {error}"))
 }

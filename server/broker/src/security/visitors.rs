@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_base::time::Timestamp;
 use ottla_client::network::Target;
 use ottla_node::broker::authorizer::{Access, Operation, Resource};
 use ottla_node::broker::cluster_view;
@@ -18,7 +19,11 @@ use super::{LOOK_AGAIN, Security, now_ms};
 use crate::logging;
 use ottla_link::link::Dialer;
 
+/// A login is checked no more often, whatever `connections.max.reauth.ms` says: hashing is costly.
+const RECHECK_MS_MIN: i64 = 100;
+
 /// What a visitor says of itself.
+#[derive(Clone)]
 pub(crate) enum Claim {
     /// `name:password`
     Password(String),
@@ -33,6 +38,17 @@ pub(crate) struct Pass {
     pub user: User,
     /// For tunnels, which log in at other brokers as the visitor.
     credentials: Option<Credentials>,
+    /// `None` for a visitor that has shown no password and no token.
+    login: Option<Login>,
+}
+
+/// HTTP and ZooKeeper's protocol cannot ask for a new login (KIP-368), so the old one is kept and
+/// checked again.
+#[derive(Clone)]
+struct Login {
+    claim: Claim,
+    has_certificate: bool,
+    checked_at: Timestamp,
 }
 
 impl Security {
@@ -47,7 +63,7 @@ impl Security {
 
     /// For a visitor whose name is proved.
     pub(crate) fn pass(self: &Arc<Self>, host: IpAddr, user: User) -> Pass {
-        Pass { security: Arc::clone(self), host, user, credentials: None }
+        Pass { security: Arc::clone(self), host, user, credentials: None, login: None }
     }
 
     /// The listener whose addresses visitors are told; none at a controller.
@@ -62,13 +78,7 @@ impl Security {
         has_certificate: bool,
         claim: Claim,
     ) -> Option<Pass> {
-        let (security, turn) = (Arc::clone(self), Arc::clone(&self.hashing).acquire_owned().await);
-        let checked = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
-            let (user, credentials) = security.check(has_certificate, claim)?;
-            Some(Pass { security, host, user, credentials: Some(credentials) })
-        });
-        let pass = checked.await.ok().flatten();
+        let pass = self.verify(host, has_certificate, claim).await;
         if pass.is_none() {
             logging::refused(&format!(
                 "Failed authentication with /{host} (at the page or ZooKeeper's port)"
@@ -77,6 +87,17 @@ impl Security {
             tokio::time::sleep(Duration::from_millis(delay_ms.unsigned_abs().into())).await;
         }
         pass
+    }
+
+    async fn verify(self: &Arc<Self>, host: IpAddr, has_certificate: bool, claim: Claim) -> Option<Pass> {
+        let (security, turn) = (Arc::clone(self), Arc::clone(&self.hashing).acquire_owned().await);
+        let checked = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let (user, credentials) = security.check(has_certificate, claim.clone())?;
+            let login = Login { claim, has_certificate, checked_at: now_ms() };
+            Some(Pass { security, host, user, credentials: Some(credentials), login: Some(login) })
+        });
+        checked.await.ok().flatten()
     }
 
     fn check(&self, has_certificate: bool, claim: Claim) -> Option<(User, Credentials)> {
@@ -124,11 +145,34 @@ impl Pass {
         self.ask(|access| access.allows(Operation::Describe, Resource::Cluster))
     }
 
-    /// Returns once the visitor's token has ended, or `holds` no longer does.
-    pub async fn lapsed(&self, holds: fn(&Self) -> bool) {
-        while holds(self) && self.user.expires.is_none_or(|end| now_ms() < end) {
-            tokio::time::sleep(LOOK_AGAIN).await;
+    /// Returns once `holds` no longer does, or the login has ended: its token has expired, or it
+    /// has failed the check that is due after `connections.max.reauth.ms`.
+    pub async fn lapsed(mut self, holds: fn(&Self) -> bool) {
+        while holds(&self) {
+            let due = self.checked_again_at().or(self.user.expires);
+            let left_ms = due.map_or(i64::MAX, |due| due.saturating_sub(now_ms()));
+            if left_ms > 0 {
+                tokio::time::sleep(LOOK_AGAIN.min(Duration::from_millis(left_ms.unsigned_abs()))).await;
+                continue;
+            }
+            let Some(Login { claim, has_certificate, .. }) = self.login.take() else { return };
+            let renewed = self.security.verify(self.host, has_certificate, claim).await;
+            let has_expired = |pass: &Self| pass.user.expires.is_some_and(|end| end <= now_ms());
+            match renewed.filter(|pass| pass.user == self.user && !has_expired(pass)) {
+                Some(renewed) => self = renewed,
+                None => {
+                    let (user, host) = (&self.user.principal, self.host);
+                    return logging::refused(&format!("The login of {user} from /{host} has ended"));
+                }
+            }
         }
+    }
+
+    fn checked_again_at(&self) -> Option<Timestamp> {
+        let (doors, checked_at) = (self.security.doors(), self.login.as_ref()?.checked_at);
+        let realm = doors.of(&doors.front).realm.as_ref()?;
+        let lifetime_ms = realm.lifetime_ms(self.credentials.as_ref()?.mechanism, &self.user, checked_at)?;
+        Some(checked_at.saturating_add(lifetime_ms.max(RECHECK_MS_MIN)))
     }
 
     /// Whether other brokers would judge the visitor as this one does, though they see this node's
@@ -147,5 +191,12 @@ impl Pass {
         let dialer =
             Dialer { tls: settings.tunnel.clone(), login: self.credentials.clone().map(Source::Fixed) };
         Some((Target { host, port: port.try_into().ok()? }, dialer))
+    }
+}
+
+/// The claim is a secret.
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Login").field("checked_at", &self.checked_at).finish_non_exhaustive()
     }
 }
