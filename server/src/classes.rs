@@ -8,7 +8,7 @@ use ottla_broker::system::called;
 use ottla_tools::{DUMP_LOG, STORAGE, ZOOKEEPER_SHELL};
 
 use crate::output::refuse;
-use crate::scripts::{KAFKA_START, ZOOKEEPER_START};
+use crate::scripts::{KAFKA_START, SECURITY_MIGRATION, ZOOKEEPER_START};
 
 const USAGE: &str = "USAGE: kafka-run-class.sh [-daemon] [-name servicename] [-loggc] classname [opts]";
 /// Classes without their packages, which were others in older releases, and the scripts that run
@@ -47,6 +47,7 @@ const CLASSES: &[(&str, &str)] = &[
     ("TopicCommand", "kafka-topics"),
     ("VerifiableConsumer", "kafka-verifiable-consumer"),
     ("VerifiableProducer", "kafka-verifiable-producer"),
+    ("ZkSecurityMigrator", SECURITY_MIGRATION),
     ("ZooKeeperMain", ZOOKEEPER_SHELL),
     ("ZooKeeperMainWithTlsSupportForKafka", ZOOKEEPER_SHELL),
 ];
@@ -131,7 +132,8 @@ mod tests {
             assert!(CLASSES.iter().any(|(_, script)| *script == tool), "{tool}");
         }
         for &(class, script) in CLASSES {
-            assert!(tools::is_tool(script) || scripts::SCRIPTS.contains(&script), "{class}");
+            let is_script = scripts::SCRIPTS.contains(&script) || script == SECURITY_MIGRATION;
+            assert!(tools::is_tool(script) || is_script, "{class}");
         }
     }
 }

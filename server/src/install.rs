@@ -43,7 +43,8 @@ fn this_binary() -> io::Result<PathBuf> {
 /// without, and Java's `jps`. Links that are there already are replaced, other files are not.
 fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
-    let scripts: Vec<&str> = tools::names().chain(scripts::SCRIPTS).collect();
+    let scripts: Vec<&str> =
+        tools::names().chain(scripts::SCRIPTS).chain([scripts::SECURITY_MIGRATION]).collect();
     let names = scripts.iter().flat_map(|name| [format!("{name}.sh"), (*name).to_owned()]);
     for name in names.chain([scripts::JPS.to_owned()]) {
         let link = bin.join(name);

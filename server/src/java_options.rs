@@ -15,17 +15,25 @@ pub fn lay_beneath(settings: &mut Vec<(String, Setting)>) {
     // Without that port the stores are meant for tools that share the variable.
     let has_tls = settings.iter().any(|(key, _)| key == "secureClientPort");
     let mut heeded = Vec::new();
+    for (name, key, value) in of_zookeeper() {
+        if HEEDED.contains(&key.as_str()) || has_tls && key.starts_with("ssl.") {
+            heeded.push((key, Setting { value, origin: Origin::Variable(name.to_owned()) }));
+        } else if LOGINS.iter().any(|login| key.starts_with(login)) {
+            tracing::warn!(target: "kafka.server", "{name}: {key} has no effect: it does not close ZooKeeper's port");
+        }
+    }
+    settings.splice(..0, heeded);
+}
+
+/// Each such option: its variable, its key without `zookeeper.`, and its value.
+pub fn of_zookeeper() -> Vec<(&'static str, String, String)> {
+    let mut options = Vec::new();
     for name in VARIABLES {
         for option in std::env::var(name).unwrap_or_default().split_whitespace() {
             let option = option.trim_matches(['"', '\'']).strip_prefix("-Dzookeeper.");
             let Some((key, value)) = option.and_then(|it| it.split_once('=')) else { continue };
-            if HEEDED.contains(&key) || has_tls && key.starts_with("ssl.") {
-                let value = value.trim_matches(['"', '\'']).to_owned();
-                heeded.push((key.to_owned(), Setting { value, origin: Origin::Variable(name.to_owned()) }));
-            } else if LOGINS.iter().any(|login| key.starts_with(login)) {
-                tracing::warn!(target: "kafka.server", "{name}: {key} has no effect: it does not close ZooKeeper's port");
-            }
+            options.push((name, key.to_owned(), value.trim_matches(['"', '\'']).to_owned()));
         }
     }
-    settings.splice(..0, heeded);
+    options
 }

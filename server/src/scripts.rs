@@ -40,6 +40,9 @@ pub const SCRIPTS: [&str; 9] = [
     "kafka-mirror-maker",
 ];
 
+/// A script that is there only to say what to do instead.
+pub(crate) const SECURITY_MIGRATION: &str = "zookeeper-security-migration";
+
 /// Runs a script, if there is one of this name.
 pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
     Some(match name {
@@ -49,6 +52,10 @@ pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
         ZOOKEEPER_SHELL => tools::run(name, arguments),
         RUN_CLASS => classes::run(arguments),
         JPS => jps(arguments),
+        SECURITY_MIGRATION => refuse(&format!(
+            "{name} has changed nothing: ACLs of znodes do not protect Ottla's metadata. Close ZooKeeper's port \
+             instead, with clientPortAddress=127.0.0.1 or with secureClientPort in the place of clientPort"
+        )),
         _ if SCRIPTS.contains(&name) => {
             refuse(&format!("{name} is not built yet: Apache Kafka's own {name}.sh works with this cluster"))
         }

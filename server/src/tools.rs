@@ -3,6 +3,7 @@
 //! One thread drives the tool; others read its links, standard input, and wait for Ctrl-C.
 
 mod security;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, IsTerminal as _};
@@ -16,6 +17,7 @@ use ottla_link::process::{now, wait_for_interrupts};
 use ottla_node::config::text as encoding;
 use ottla_tools::{
     Check, DUMP_LOG, DumpLent, DumpLog, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolCx, ToolEvent,
+    ZOOKEEPER_SHELL,
 };
 
 use ottla_broker::store::FileStore;
@@ -79,22 +81,34 @@ pub fn run(name: &str, arguments: &[String]) -> ExitCode {
 
 /// Runs a tool that talks to a cluster: by this dialer, or as its arguments say.
 pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -> ExitCode {
-    let mut environment = match environment(arguments) {
-        Ok(environment) => environment,
-        Err(sentence) => return crate::output::refuse(&sentence),
-    };
-    let dialer = match dialer.map_or_else(|| security::dialer(arguments, &environment), Ok) {
-        Ok(dialer) => dialer,
-        Err(sentence) => return crate::output::refuse(&sentence),
-    };
+    try_run(name, arguments, dialer).unwrap_or_else(|sentence| crate::output::refuse(&sentence))
+}
+
+fn try_run(name: &str, arguments: &[String], dialer: Option<Dialer>) -> Result<ExitCode, String> {
+    let (arguments, tls_file) = zookeeper::take_tls_file(arguments)?;
+    let mut environment = environment(&arguments)?;
+    let dialer = dialer.map_or_else(|| security::dialer(&arguments, &environment), Ok)?;
     if !dialer.is_plain() {
         environment.secure_links();
     }
-    match ottla_tools::start(name, arguments, &environment, &mut ottla_link::process::rng()) {
-        Some(Ok(tool)) => exit_code(drive(tool, dialer)),
-        Some(Err(exit)) => end(exit),
-        None => end(Exit::not_found(name)),
-    }
+    let tool = match ottla_tools::start(name, &arguments, &environment, &mut ottla_link::process::rng()) {
+        Some(Ok(tool)) => tool,
+        Some(Err(exit)) => return Ok(end(exit)),
+        None => return Ok(end(Exit::not_found(name))),
+    };
+    let dialer = match (tool.zookeeper(), tls_file.as_deref()) {
+        (Some(connect), file) => zookeeper::choose(connect, zookeeper::dialer(file)?, dialer),
+        (None, file) if name == ZOOKEEPER_SHELL => zookeeper::dialer(file)?,
+        (None, Some(_)) => {
+            let option = zookeeper::TLS_OPTION;
+            return Err(format!(
+                "--{option} is for ZooKeeper, and this command asks the brokers: use --command-config"
+            ));
+        }
+        (None, None) => dialer,
+    };
+    let asks_zookeeper = tool.zookeeper().is_some() || name == ZOOKEEPER_SHELL;
+    Ok(exit_code(drive(tool, dialer, asks_zookeeper)))
 }
 
 /// The tool that reads files and needs no cluster.
@@ -197,7 +211,7 @@ impl From<LinkEvent> for Event {
     }
 }
 
-fn drive(mut tool: Tool, dialer: Dialer) -> i32 {
+fn drive(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
     let (events, inbox) = channel();
     let mut links = Links::secured(events.clone(), dialer);
     let (tokens, taken) = sync_channel(LINES_AHEAD);
@@ -235,6 +249,9 @@ fn drive(mut tool: Tool, dialer: Dialer) -> i32 {
         }
         if let Some(refusal) = links.refusal() {
             eprintln!("ERROR {refusal}");
+            if asks_zookeeper {
+                eprintln!("The TLS of ZooKeeper's port is set by --{}.", zookeeper::TLS_OPTION);
+            }
             return 1;
         }
         while undelivered > tool.undelivered() && taken.try_recv().is_ok() {

@@ -15,8 +15,8 @@ use ottla_protocol::messages::{
 };
 
 use self::wanted::{ANY, Entry, Pattern, Wanted};
-use super::admin::Admin;
-use super::client_config::admin_session;
+use super::admin::{Admin, Needs};
+use super::client_config::admin;
 use super::failure::{Refusal, refusal};
 use super::options::{Manual, OptionSpec, Options, flag, value};
 use super::runner::{Next, Runner, Steps};
@@ -25,12 +25,17 @@ use super::{Environment, Exit, Output, ToolCx};
 /// The versions of all three requests.
 const VERSIONS: (i16, i16) = (1, 3);
 
+/// Kafka 2's, which kept their ACLs in znodes.
+const AUTHORIZERS: [&str; 2] =
+    ["kafka.security.auth.SimpleAclAuthorizer", "kafka.security.authorizer.AclAuthorizer"];
+
 const MANUAL: Manual = Manual { about: "This tool helps to manage acls on kafka.", specs: &SPECS };
 
-static SPECS: [OptionSpec; 24] = [
+static SPECS: [OptionSpec; 25] = [
     flag("add", "Adds entries."),
     value("allow-host", "address", "From where --allow-principal may do it (default *); may be repeated."),
     value("allow-principal", "User:name", "Who may do it; User:* is everybody; may be repeated."),
+    value("authorizer", "class", "With --authorizer-properties: one of Kafka's own authorizers."),
     value("authorizer-properties", "zookeeper.connect=host:port", "In the place of --bootstrap-server."),
     value("bootstrap-controller", "host:port", "Controllers of the cluster, separated by commas."),
     value("bootstrap-server", "host:port", "Servers of the cluster, separated by commas."),
@@ -88,13 +93,10 @@ struct List {
 pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, Exit> {
     let wrong = |message: String| MANUAL.usage(&message);
     let mut options = MANUAL.read(arguments, wrong)?;
-    if let Some(connect) = options.pairs("authorizer-properties").ok().and_then(|mut properties| {
-        properties.remove("zookeeper.connect").filter(|_| !options.has("bootstrap-server"))
-    }) {
-        options.give("bootstrap-server", super::options::servers_behind(&connect));
-    }
+    options
+        .give_zookeeper(options.pairs("authorizer-properties").map_err(wrong)?.remove("zookeeper.connect"));
     check(&options).map_err(wrong)?;
-    let session = admin_session(&options, environment)?;
+    let admin = admin(&options, environment, Needs::Metadata)?;
     let refused = |fault: wanted::Fault| match fault {
         wanted::Fault::Usage(message) => wrong(message),
         wanted::Fault::Refused(refusal) => {
@@ -104,14 +106,14 @@ pub fn start(arguments: &[String], environment: &Environment) -> Result<Runner, 
     if options.has("list") {
         let patterns = wanted::patterns(&options).map_err(refused)?;
         let principals = wanted::principals(&options, "principal").map_err(refused)?;
-        return Ok(Runner::new(session, List { patterns, principals }));
+        return Ok(Runner::of(admin, List { patterns, principals }));
     }
     let action = match options.has("add") {
         true => Action::Add,
         false => Action::Remove { asks: !options.has("force") },
     };
     let left = Wanted::read(&options).map_err(refused)?.into_iter().collect();
-    Ok(Runner::new(session, Change { action, left, is_cleared: false }))
+    Ok(Runner::of(admin, Change { action, left, is_cleared: false }))
 }
 
 fn check(options: &Options) -> Result<(), String> {
@@ -124,6 +126,9 @@ fn check(options: &Options) -> Result<(), String> {
             return Err("One of --bootstrap-server or --bootstrap-controller must be specified".into());
         }
         _ => {}
+    }
+    if let Some(class) = options.value("authorizer").filter(|class| !AUTHORIZERS.contains(class)) {
+        return Err(format!("Ottla cannot load the Java class {class}: leave --authorizer out"));
     }
     if options.only(&["add", "remove", "list"]).is_none() {
         return Err("Command must include exactly one action: --list, --add, --remove. ".into());

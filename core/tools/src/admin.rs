@@ -1,12 +1,21 @@
 //! The base of all administrative tools: a session, request steps retried until answered, and the
 //! exit.
 
+mod patience;
+mod zookeeper_port;
+
 use ottla_base::time::Instant;
 use ottla_client::cluster::Cluster;
+use ottla_client::network::Reach;
 use ottla_client::{
-    Destination, Failure, LinkEffect, LinkEvent, Reply, RequestId, Session, SessionConfig, Target,
+    Destination, Failure, LinkEffect, LinkEvent, Network, Reply, RequestId, Session, SessionConfig, Target,
 };
 use ottla_protocol::Request;
+
+use self::patience::{Patience, Trouble};
+pub(crate) use self::zookeeper_port::addresses as zookeeper_addresses;
+use self::zookeeper_port::{Missed, ZooKeeperPort};
+use crate::failure::Refusal;
 
 /// How long a step may take, in ms (`default.api.timeout.ms`).
 const PATIENCE_MS: i64 = 60_000;
@@ -18,12 +27,28 @@ pub const CLIENT_ID: &str = "adminclient-1";
 #[derive(Clone, Debug)]
 pub struct Admin {
     session: Session,
+    /// Takes the session's place while the tool uses ZooKeeper's port.
+    port: Option<Box<ZooKeeperPort>>,
+    /// Of a tool that was given ZooKeeper's address.
+    patience: Option<Patience>,
     state: State,
+    /// When the tool began to wait for the present step.
+    step_began: Option<Instant>,
     asked: Vec<(RequestId, Option<Reply>)>,
     /// A request of the step had no broker to go to.
     unaddressed: bool,
     give_up: Option<Instant>,
     exit_code: Option<i32>,
+}
+
+/// What a command that names ZooKeeper needs of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Needs {
+    Metadata,
+    /// A running broker, to place replicas on.
+    SomeBroker,
+    /// Answers that only brokers have.
+    Brokers,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +81,10 @@ impl Admin {
     pub fn with(config: SessionConfig) -> Self {
         Self {
             session: Session::new(config),
+            port: None,
+            patience: None,
             state: State::Due(Instant(0)),
+            step_began: None,
             asked: Vec::new(),
             unaddressed: false,
             give_up: None,
@@ -64,21 +92,87 @@ impl Admin {
         }
     }
 
+    /// The same for a command line that may name ZooKeeper in the place of brokers.
+    pub(crate) fn by_zookeeper(config: SessionConfig, connect: Option<&str>, needs: Needs) -> Self {
+        let port = connect.filter(|_| needs != Needs::Brokers);
+        let port = port.map(|connect| Box::new(ZooKeeperPort::new(connect, needs == Needs::SomeBroker)));
+        Self { port, patience: connect.map(Patience::new), ..Self::with(config) }
+    }
+
+    /// The `zookeeper.connect` whose port gets all requests, if any does.
+    pub(crate) fn zookeeper(&self) -> Option<&str> {
+        self.port.as_deref().map(ZooKeeperPort::connect)
+    }
+
     /// Takes what a link says.
     pub fn take(&mut self, now: Instant, event: Option<LinkEvent>) {
         self.give_up.get_or_insert(now.plus_ms(PATIENCE_MS));
-        match event {
-            Some(event) => self.session.handle(now, event),
-            None => self.session.tick(now),
+        self.step_began.get_or_insert(now);
+        match (&mut self.port, event) {
+            (Some(port), event) => {
+                event.into_iter().for_each(|event| port.network.handle(event));
+                port.tick(now);
+            }
+            (None, Some(event)) => self.session.handle(now, event),
+            (None, None) => self.session.tick(now),
         }
         self.collect(now);
     }
 
     fn collect(&mut self, now: Instant) {
-        for reply in self.session.take_replies(now) {
-            if let Some(place) = self.asked.iter_mut().find(|(id, _)| *id == reply.id) {
-                place.1 = Some(reply);
+        let replies = match &mut self.port {
+            Some(port) => port.network.take_replies(),
+            None => self.session.take_replies(now),
+        };
+        for reply in replies {
+            match self.asked.iter_mut().find(|(id, _)| *id == reply.id) {
+                Some(place) => place.1 = Some(reply),
+                None => self.searched(now, &reply),
             }
+        }
+        let trouble = match self.session.trouble().filter(|_| !self.session.is_ready()) {
+            None => return,
+            Some(Failure::Malformed(_)) => Trouble::NoBroker,
+            Some(failure) => Trouble::of(failure, Reach::Nowhere),
+        };
+        self.failed(now, &trouble);
+    }
+
+    /// Takes a reply that the search for ZooKeeper's port may wait for.
+    fn searched(&mut self, now: Instant, reply: &Reply) {
+        let Some(port) = &mut self.port else { return };
+        match port.answered(now, reply) {
+            Ok(()) => {}
+            Err(Missed::Trouble(trouble)) => self.failed(now, &trouble),
+            Err(Missed::Broker) => {
+                // The session goes on with the open links, whose numbers the shell knows.
+                std::mem::swap(self.session.network(), &mut port.network);
+                self.port = None;
+                self.session.tick(now);
+            }
+        }
+    }
+
+    fn failed(&mut self, now: Instant, trouble: &Trouble) {
+        if let Some(patience) = &mut self.patience {
+            patience.failed(self.step_began.unwrap_or(now), now, trouble);
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.port.as_ref().map_or_else(|| self.session.is_ready(), |port| port.server().is_some())
+    }
+
+    /// What the tool says on standard error while it waits.
+    pub(crate) fn take_warning(&mut self) -> String {
+        self.patience.as_mut().and_then(Patience::take_warning).unwrap_or_default()
+    }
+
+    /// The reason of [`Turn::GaveUp`] as Kafka's tools name it.
+    pub(crate) fn gave_up(&self, reason: String) -> Refusal {
+        match self.patience {
+            Some(_) => Refusal { class: "kafka.zookeeper.ZooKeeperClientException".into(), message: reason },
+            None => Refusal::new("TimeoutException", reason),
         }
     }
 
@@ -89,9 +183,12 @@ impl Admin {
         }
         // What no broker is asked, because it does not know the API, is answered at once.
         self.collect(now);
+        if let Some(reason) = self.patience.as_mut().and_then(|patience| patience.exhausted.take()) {
+            return Turn::GaveUp(reason);
+        }
         match self.state {
             State::Asked if self.is_answered() => return self.answers(now),
-            State::Due(at) if at <= now && self.session.is_ready() => {
+            State::Due(at) if at <= now && self.is_ready() => {
                 self.asked.clear();
                 self.unaddressed = false;
                 self.state = State::Asked;
@@ -116,10 +213,14 @@ impl Admin {
     fn answers(&mut self, now: Instant) -> Turn {
         let replies: Vec<Reply> =
             std::mem::take(&mut self.asked).into_iter().filter_map(|(_, reply)| reply).collect();
-        let passing = |reply: &Reply| {
-            matches!(reply.body, Err(Failure::Disconnected(_) | Failure::TimedOut | Failure::Malformed(_)))
-        };
-        if self.unaddressed || replies.iter().any(passing) {
+        let passing = replies.iter().find_map(|reply| match &reply.body {
+            Ok(_) | Err(Failure::UnsupportedVersion { .. }) => None,
+            // The port has let the tool in before.
+            Err(_) if self.port.is_some() => Some(Trouble::NoLeader),
+            Err(failure) => Some(Trouble::of(failure, reply.reach)),
+        });
+        if self.unaddressed || passing.is_some() {
+            self.failed(now, &passing.unwrap_or(Trouble::NoBroker));
             self.again(now);
             return self.turn(now);
         }
@@ -134,7 +235,15 @@ impl Admin {
         versions: (i16, i16),
         request: R,
     ) {
-        match self.session.send(now, to, versions, request) {
+        let timeout_ms = self.session.config().request_timeout_ms;
+        let sent = match &mut self.port {
+            Some(port) => {
+                let server = port.server().cloned();
+                server.map(|server| port.network.send(now, &server, versions, request, timeout_ms))
+            }
+            None => self.session.send(now, to, versions, request),
+        };
+        match sent {
             Some(id) => self.asked.push((id, None)),
             None => self.unaddressed = true,
         }
@@ -142,7 +251,7 @@ impl Admin {
 
     /// The cached metadata of the cluster.
     pub fn cluster(&self) -> &Cluster {
-        self.session.cluster()
+        self.port.as_ref().map_or_else(|| self.session.cluster(), |port| &port.cluster)
     }
 
     /// Whom to ask what any broker may answer: of controllers only the active one does.
@@ -155,19 +264,24 @@ impl Admin {
 
     /// The brokers that are known.
     pub fn brokers(&self) -> Vec<i32> {
-        self.session.cluster().brokers.keys().copied().collect()
+        self.cluster().brokers.keys().copied().collect()
     }
 
     /// The next step begins at once.
     pub fn proceed(&mut self, now: Instant) {
         self.state = State::Due(now);
         self.give_up = Some(now.plus_ms(PATIENCE_MS));
+        self.step_began = Some(now);
+        self.patience.iter_mut().for_each(Patience::succeeded);
     }
 
     /// The step is repeated after a while.
     pub fn again(&mut self, now: Instant) {
         self.state = State::Due(now.plus_ms(self.session.config().retry_backoff_ms));
-        self.session.refresh_after_backoff(now);
+        match &mut self.port {
+            Some(port) => port.search_again(now),
+            None => self.session.refresh_after_backoff(now),
+        }
     }
 
     /// A step that waits begins at this time at the latest.
@@ -180,21 +294,29 @@ impl Admin {
     /// When it wants to be woken.
     pub fn deadline(&self) -> Option<Instant> {
         let due = match self.state {
-            State::Due(at) if self.session.is_ready() => Some(at),
+            State::Due(at) if self.is_ready() => Some(at),
             State::Due(_) | State::Asked => None,
         };
-        [self.session.deadline(), due, self.give_up].into_iter().flatten().min()
+        let links = self.port.as_ref().map_or_else(|| self.session.deadline(), |port| port.deadline());
+        [links, due, self.give_up].into_iter().flatten().min()
     }
 
     /// What to do with its links.
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
-        self.session.take_effects()
+        self.network().take_effects()
     }
 
     /// Ends.
     pub fn exit(&mut self, code: i32) {
         self.exit_code.get_or_insert(code);
-        self.session.network().close();
+        self.network().close();
+    }
+
+    fn network(&mut self) -> &mut Network {
+        match &mut self.port {
+            Some(port) => &mut port.network,
+            None => self.session.network(),
+        }
     }
 
     /// The exit code, once it has ended.

@@ -6,7 +6,7 @@ use ottla_client::{AutoOffsetReset, ConsumerConfig, MembershipConfig, ProducerCo
 use ottla_log::record::{Compression, CompressionType};
 use ottla_node::config::{parse_properties, text};
 
-use super::admin::CLIENT_ID;
+use super::admin::{Admin, CLIENT_ID, Needs};
 use super::options::Options;
 use super::{Environment, Exit, addresses};
 
@@ -29,6 +29,11 @@ pub fn admin_session(options: &Options, environment: &Environment) -> Result<Ses
     let controllers = options.value("bootstrap-controller");
     let servers = options.value("bootstrap-server").or(controllers).unwrap_or_default();
     Ok(SessionConfig { bootstrap: addresses(servers)?, controllers: controllers.is_some(), ..session })
+}
+
+/// The same as the base of a tool that takes `--zookeeper`.
+pub(crate) fn admin(options: &Options, environment: &Environment, needs: Needs) -> Result<Admin, Exit> {
+    Ok(Admin::by_zookeeper(admin_session(options, environment)?, options.zookeeper.as_deref(), needs))
 }
 
 /// Properties by their names.

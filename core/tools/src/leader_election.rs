@@ -8,8 +8,8 @@ use ottla_protocol::messages::ElectLeadersResponse;
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::{ErrorCode, Str};
 
-use super::admin::Admin;
-use super::client_config::admin_session;
+use super::admin::{Admin, Needs};
+use super::client_config::{admin, admin_session};
 use super::decode_json::{self, array, field, number, object, text};
 use super::failure::{Refusal, refusal};
 use super::options::{BOOTSTRAP, Manual, OptionSpec, Options, ZOOKEEPER, flag, value};
@@ -65,7 +65,7 @@ pub fn start_preferred(arguments: &[String], environment: &Environment) -> Resul
     let partitions = options.value("path-to-json-file").map(|path| plan(path, environment));
     let partitions = partitions.transpose().map_err(failed)?;
     let steps = LeaderElection { election_type: 0, partitions, is_old: true };
-    Ok(Runner::new(admin_session(&options, environment)?, steps))
+    Ok(Runner::of(admin(&options, environment, Needs::Metadata)?, steps))
 }
 
 /// Reads the arguments.

@@ -57,7 +57,6 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, Target};
 use ottla_log::record::Compressors;
-use ottla_node::config::zookeeper::{ZOOKEEPER_PORT, servers};
 pub use storage::STORAGE;
 
 use self::options::OptionSpec;
@@ -304,6 +303,17 @@ impl Tool {
         each!(self, tool => tool.exit_code())
     }
 
+    /// The `zookeeper.connect` of a tool that has not begun and will send its requests there. Its
+    /// links need that port's TLS, not the brokers'.
+    #[doc(hidden)]
+    pub fn zookeeper(&self) -> Option<&str> {
+        match self {
+            Self::Topics(tool) => tool.admin().zookeeper(),
+            Self::Other(tool) => tool.admin().zookeeper(),
+            Self::ConsoleProducer(_) | Self::ConsoleConsumer(_) | Self::Machine(_) => None,
+        }
+    }
+
     /// Whether it wants lines.
     pub fn reads_input(&self) -> bool {
         self.prompt().is_some()
@@ -335,15 +345,6 @@ impl Tool {
             Self::Topics(_) | Self::ConsoleConsumer(_) | Self::Other(_) | Self::Machine(_) => None,
         }
     }
-}
-
-/// The addresses of a cluster whose ZooKeeper is named (`--zookeeper`). Who listens there tells of
-/// the brokers; beside ZooKeeper's usual port a broker may also be found at Kafka's.
-fn behind_zookeeper(connect: &str) -> Vec<Target> {
-    let servers = servers(connect);
-    let beside = servers.iter().filter(|(_, port)| *port == ZOOKEEPER_PORT).map(|(host, _)| (*host, 9092));
-    let target = |(host, port): (&str, u16)| Target { host: host.into(), port };
-    servers.iter().copied().chain(beside).map(target).collect()
 }
 
 /// `host:port,host:port` as addresses.

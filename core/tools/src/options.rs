@@ -5,7 +5,8 @@ use ottla_base::small_map::SmallMap;
 use ottla_client::Target;
 use ottla_protocol::Uuid;
 
-use super::{Exit, behind_zookeeper};
+use super::Exit;
+use super::admin::zookeeper_addresses;
 
 /// Whether an option takes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub struct Options {
     pub order: Vec<&'static str>,
     /// What was no option, in order.
     pub rest: Vec<String>,
+    /// The `zookeeper.connect` that stands in for `--bootstrap-server`.
+    pub(crate) zookeeper: Option<String>,
 }
 
 impl Options {
@@ -91,6 +94,14 @@ impl Options {
     pub fn give(&mut self, name: &'static str, value: String) {
         self.given.or_default(name).push(value);
         self.order.push(name);
+    }
+
+    /// Takes ZooKeeper's address for that of the cluster, unless brokers are named.
+    pub(crate) fn give_zookeeper(&mut self, connect: Option<String>) {
+        if let Some(connect) = connect.filter(|_| !self.has(BOOTSTRAP.name)) {
+            self.give(BOOTSTRAP.name, servers_behind(&connect));
+            self.zookeeper = Some(connect);
+        }
     }
 
     /// Whether an option was given.
@@ -166,9 +177,7 @@ impl Manual {
     /// a parse error into an exit.
     pub fn read(&self, arguments: &[String], unread: impl Fn(String) -> Exit) -> Result<Options, Exit> {
         let mut options = Options::parse(&[self.specs, &COMMON], arguments).map_err(unread)?;
-        if let Some(connect) = options.value(ZOOKEEPER.name).filter(|_| !options.has(BOOTSTRAP.name)) {
-            options.give(BOOTSTRAP.name, servers_behind(connect));
-        }
+        options.give_zookeeper(options.value(ZOOKEEPER.name).map(str::to_owned));
         if arguments.is_empty() || options.has("help") {
             return Err(self.usage(self.about));
         }
@@ -186,7 +195,8 @@ impl Manual {
 
 /// What --bootstrap-server would say for a `zookeeper.connect`.
 pub fn servers_behind(connect: &str) -> String {
-    let servers = behind_zookeeper(connect).into_iter();
+    let (servers, fallback) = zookeeper_addresses(connect);
+    let servers = servers.into_iter().chain(fallback);
     servers.map(|Target { host, port }| format!("{host}:{port}")).collect::<Vec<_>>().join(",")
 }
 
@@ -226,7 +236,9 @@ fn find(lists: &[&'static [OptionSpec]], name: &str) -> Result<&'static OptionSp
             (None, _) => {}
         }
     }
-    Err(format!("{name} is not a recognized option"))
+    let advice =
+        if name == ZOOKEEPER.name { ": this tool asks the brokers, use --bootstrap-server" } else { "" };
+    Err(format!("{name} is not a recognized option{advice}"))
 }
 
 /// The help text of a tool.

@@ -90,8 +90,12 @@ impl Clone for Runner {
 impl Runner {
     /// Of a tool whose arguments were understood.
     pub fn new(session: SessionConfig, steps: impl Steps + 'static) -> Self {
+        Self::of(Admin::with(session), steps)
+    }
+
+    pub(crate) fn of(admin: Admin, steps: impl Steps + 'static) -> Self {
         Self {
-            admin: Admin::with(session),
+            admin,
             steps: Box::new(steps),
             greeting: Output::default(),
             is_listening: false,
@@ -128,13 +132,13 @@ impl Runner {
                 self.steps.hear(&line)
             } else {
                 let outcome = match self.admin.turn(now) {
-                    Turn::Wait => return,
+                    Turn::Wait => return cx.output.stderr.push_str(&self.admin.take_warning()),
                     Turn::Ask => {
                         self.steps.ask(now, &mut self.admin);
                         continue;
                     }
                     Turn::Answers(replies) => self.steps.answered(cx, &self.admin, &replies),
-                    Turn::GaveUp(reason) => Err(Refusal::new("TimeoutException", reason)),
+                    Turn::GaveUp(reason) => Err(self.admin.gave_up(reason)),
                 };
                 outcome.unwrap_or_else(|refusal| Next::Exit(self.steps.refused(cx.output, refusal)))
             };
@@ -145,6 +149,10 @@ impl Runner {
                 Next::Exit(code) => self.admin.exit(code),
             }
         }
+    }
+
+    pub(crate) fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     /// Whether it wants lines.

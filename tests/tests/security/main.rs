@@ -11,3 +11,4 @@ mod settings;
 mod side_doors;
 mod stores;
 mod support;
+mod zookeeper_tools;

@@ -20,8 +20,8 @@ use self::options::{
 };
 use self::quotas::{Credentials, Subject};
 use self::resources::{altered, ask_alter, ask_describe, ask_resources, described, resources};
-use super::admin::Admin;
-use super::client_config::admin_session;
+use super::admin::{Admin, Needs};
+use super::client_config::admin;
 use super::failure::Refusal;
 use super::groups::{ask_groups, listed};
 use super::partitions::ask_metadata;
@@ -32,6 +32,8 @@ use super::{Environment, Exit, Output, ToolCx};
 struct Configs {
     command: Command,
     step: Step,
+    /// The changes that follow this step.
+    later: VecDeque<Step>,
 }
 
 #[derive(Clone, Debug)]
@@ -54,11 +56,28 @@ enum Step {
 /// Reads the arguments.
 pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> Result<Runner, Exit> {
     let (command, options) = Command::parse(arguments, environment)?;
-    let step = Step::first(&command, rng).map_err(|refusal| complaint(&command.line, refusal))?;
-    Ok(Runner::new(admin_session(&options, environment)?, Configs { command, step }))
+    let mut later = Step::all(&command, rng).map_err(|refusal| complaint(&command.line, refusal))?;
+    let step = later.pop_front().unwrap_or(Step::Entities);
+    let is_in_znodes = command.types.iter().all(|kind| [TOPICS, CLIENTS, USERS, BROKERS, IPS].contains(kind));
+    let needs = if is_in_znodes && !command.all { Needs::Metadata } else { Needs::Brokers };
+    Ok(Runner::of(admin(&options, environment, needs)?, Configs { command, step, later }))
 }
 
 impl Step {
+    /// The first step of each change. With `--zookeeper` one command may change a user's limits and
+    /// several credentials, which the controller takes only one by one.
+    fn all(command: &Command, rng: &mut Rng) -> Result<VecDeque<Self>, Refusal> {
+        let parts = match &command.alter {
+            Some(changes) if command.is_old && command.types == [USERS] => quotas::one_by_one(changes),
+            _ => Vec::new(),
+        };
+        if parts.is_empty() {
+            return Ok([Self::first(command, rng)?].into());
+        }
+        let commands = parts.into_iter().map(|changes| Command { alter: Some(changes), ..command.clone() });
+        commands.map(|command| Self::first(&command, rng)).collect()
+    }
+
     fn first(command: &Command, rng: &mut Rng) -> Result<Self, Refusal> {
         let kind = command.types.first().copied().unwrap_or_default();
         let name = command.names.first();
@@ -73,7 +92,8 @@ impl Step {
             if let Some(name) = name.filter(|_| kind == TOPICS) {
                 names::validate(name).map_err(|error| Refusal::terse(error.message.unwrap_or_default()))?;
             }
-            let is_known = command.all || name.is_some_and(|name| name.is_empty());
+            let is_known =
+                command.all || command.is_old && kind == BROKERS || name.is_some_and(|name| name.is_empty());
             return Ok(match name {
                 Some(name) if is_known => Self::Describe([name.clone()].into()),
                 _ => Self::Entities,
@@ -220,6 +240,14 @@ impl Configs {
     }
 }
 
+/// Kafka 2 kept settings for a broker that had never run, and the controller does not.
+fn advised(command: &Command, mut refusal: Refusal) -> Refusal {
+    if command.is_old && refusal.message.starts_with("No node with id") {
+        refusal.message.push_str(" Start that broker once, or write the setting into its server.properties.");
+    }
+    refusal
+}
+
 /// An entity, as the tool of old named it.
 fn named(kind: &str, name: &str) -> String {
     let kind = match kind {
@@ -307,11 +335,16 @@ impl Steps for Configs {
                 self.step = Step::AlterLimits(std::mem::take(limits));
                 return Ok(Next::Proceed);
             }
-            Step::Alter(_) => altered(reply)?,
+            Step::Alter(_) => altered(reply).map_err(|refusal| advised(&self.command, refusal))?,
             Step::AlterLimits(_) => quotas::limits_altered(reply)?,
             Step::AlterCredentials(_) => quotas::credentials_altered(reply)?,
         };
-        Ok(if done { self.completed(out) } else { Next::Again })
+        if !done {
+            return Ok(Next::Again);
+        }
+        let Some(next) = self.later.pop_front() else { return Ok(self.completed(out)) };
+        self.step = next;
+        Ok(Next::Proceed)
     }
 
     fn refused(&self, output: &mut Output, refusal: Refusal) -> i32 {

@@ -103,6 +103,19 @@ pub fn subject(command: &Command, changes: &Changes) -> Result<Subject, Refusal>
     Ok(if has_limits { Subject::Limits } else { Subject::Credentials })
 }
 
+/// Splits a user's changes: first all limits, then each credential alone.
+pub fn one_by_one(changes: &Changes) -> Vec<Changes> {
+    let part = |wanted: Option<&str>| {
+        let is_wanted = |key: &Str| mechanism(key).map(|(name, ..)| name) == wanted;
+        Changes {
+            set: changes.set.iter().filter(|(key, _)| is_wanted(key)).cloned().collect(),
+            unset: changes.unset.iter().filter(|key| is_wanted(key)).cloned().collect(),
+        }
+    };
+    let parts = [None].into_iter().chain(MECHANISMS.map(|(name, ..)| Some(name))).map(part);
+    parts.filter(|part| !(part.set.is_empty() && part.unset.is_empty())).collect()
+}
+
 fn unexpected(what: &str, whose: &str, names: &str) -> Refusal {
     Refusal::terse(format!(
         "Only {what} for '{whose}' using --bootstrap-server. Unexpected config names: {names}"

@@ -19,7 +19,7 @@ use self::options::{Action, Execution};
 use self::plan::{Assignment, Plan, Replica, ids};
 use self::reassignments::{Directories, Ongoing, directories, ongoing};
 use self::throttles::{DIRECTORIES, Moves, OF_BROKERS, OF_TOPICS, Settings, settings};
-use super::admin::Admin;
+use super::admin::{Admin, Needs};
 use super::client_config::admin_session;
 use super::configs::resources::{BROKER, TOPIC, altered, ask_alter};
 use super::failure::{Refusal, refusal};
@@ -86,7 +86,12 @@ pub fn start(arguments: &[String], environment: &Environment, rng: &mut Rng) -> 
         moving: BTreeMap::new(),
         give_up: None,
     };
-    Ok(Runner::new(SessionConfig { client_id: "reassign-partitions-tool".into(), ..session }, steps))
+    let needs = match steps.plan().is_some_and(|plan| !plan.directories.is_empty()) {
+        true => Needs::Brokers,
+        false => Needs::Metadata,
+    };
+    let session = SessionConfig { client_id: "reassign-partitions-tool".into(), ..session };
+    Ok(Runner::of(Admin::by_zookeeper(session, options.zookeeper.as_deref(), needs), steps))
 }
 
 /// Formats a failure for standard output.

@@ -48,8 +48,11 @@ impl ReassignPartitions {
         admin.ask(now, &admin.anyone(), (0, 0), request);
     }
 
-    /// The brokers to ask for their replicas' directories.
+    /// The brokers to ask for their replicas' directories. ZooKeeper's port knows none of those.
     pub(super) fn holders(&self, admin: &Admin) -> Vec<i32> {
+        if admin.zookeeper().is_some() {
+            return Vec::new();
+        }
         let holders: BTreeSet<i32> = self.replicas().iter().map(|(broker, ..)| *broker).collect();
         admin.brokers().into_iter().filter(|broker| holders.contains(broker)).collect()
     }

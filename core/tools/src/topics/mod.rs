@@ -20,7 +20,8 @@ use ottla_protocol::{ErrorCode, Str};
 
 use self::describe::Description;
 use self::options::{Action, Command};
-use super::admin::{Admin, Turn};
+use super::admin::{Admin, Needs, Turn};
+use super::configs::resources::{TOPIC, altered, ask_alter};
 use super::failure::{Refusal, refusal};
 use super::{Environment, Exit, ToolCx, ToolEvent};
 
@@ -41,6 +42,8 @@ enum Step {
     Create,
     /// Which topics there are, by name; `--create` does not ask.
     Names,
+    /// Settings, which only `--zookeeper` alters; partitions may follow.
+    Configure(BTreeMap<Str, i32>),
     Alter(BTreeMap<Str, i32>),
     Delete(Vec<Str>),
     Describe(Description),
@@ -54,7 +57,14 @@ impl TopicsTool {
             Action::Create => Step::Create,
             Action::Describe | Action::List | Action::Alter | Action::Delete => Step::Names,
         };
-        Ok(Self { admin: Admin::with(command.session.clone()), command, step })
+        let places_replicas = command.action == Action::Create || command.partitions.is_some();
+        let needs = if places_replicas { Needs::SomeBroker } else { Needs::Metadata };
+        let admin = Admin::by_zookeeper(command.session.clone(), command.zookeeper.as_deref(), needs);
+        Ok(Self { admin, command, step })
+    }
+
+    pub(crate) fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     /// Handles one event.
@@ -74,7 +84,7 @@ impl TopicsTool {
         }
         loop {
             match self.admin.turn(now) {
-                Turn::Wait => return,
+                Turn::Wait => return cx.output.stderr.push_str(&self.admin.take_warning()),
                 Turn::Ask => self.ask(now),
                 Turn::Answers(replies) => match self.answered(cx, &replies) {
                     Ok(Next::Exit) => self.admin.exit(0),
@@ -82,7 +92,7 @@ impl TopicsTool {
                     Ok(Next::Again) => self.admin.again(now),
                     Err(refusal) => self.fail(cx, &refusal),
                 },
-                Turn::GaveUp(reason) => self.fail(cx, &Refusal::new("TimeoutException", reason)),
+                Turn::GaveUp(reason) => self.fail(cx, &self.admin.gave_up(reason)),
             }
         }
     }
@@ -116,6 +126,9 @@ impl TopicsTool {
                 let request =
                     MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
                 admin.ask(now, &Destination::Any, (1, 13), request);
+            }
+            Step::Configure(topics) => {
+                topics.keys().for_each(|name| ask_alter(now, admin, TOPIC, name, &command.settings()));
             }
             Step::Alter(topics) => {
                 let request = CreatePartitionsRequest {
@@ -154,6 +167,18 @@ impl TopicsTool {
                 Ok(Next::Exit)
             }
             Step::Names => self.names_known(cx, reply),
+            Step::Configure(topics) => {
+                for reply in replies {
+                    if !altered(reply)? {
+                        return Ok(Next::Again);
+                    }
+                }
+                let topics = std::mem::take(topics);
+                let updated =
+                    |name| format!("{}Updated config for topic \"{name}\".\n", options::CONFIG_WARNING);
+                topics.keys().for_each(|name| cx.output.stdout.push_str(&updated(name)));
+                Ok(self.add_partitions(cx, topics))
+            }
             Step::Alter(_) => {
                 let answer: CreatePartitionsResponse = reply.decode()?;
                 let results = answer.results.iter().map(|t| (t.error_code, t.error_message.clone()));
@@ -206,12 +231,8 @@ impl TopicsTool {
                 known.keys().for_each(|name| cx.output.stdout.push_str(&format!("{name}\n")));
                 return Ok(Next::Exit);
             }
-            Action::Alter => {
-                if self.command.zookeeper.is_some() {
-                    cx.output.stdout.push_str(options::KEY_WARNING);
-                }
-                self.step = Step::Alter(known);
-            }
+            Action::Alter if self.command.settings().is_empty() => return Ok(self.add_partitions(cx, known)),
+            Action::Alter => self.step = Step::Configure(known),
             Action::Delete => {
                 if self.command.zookeeper.is_some() {
                     let marked = |name| format!("Topic {name} is marked for deletion.\n");
@@ -227,6 +248,17 @@ impl TopicsTool {
             Action::Create => return Ok(Next::Exit),
         }
         Ok(Next::Proceed)
+    }
+
+    fn add_partitions(&mut self, cx: &mut ToolCx<'_>, topics: BTreeMap<Str, i32>) -> Next {
+        if self.command.partitions.is_none() {
+            return Next::Exit;
+        }
+        if self.command.zookeeper.is_some() {
+            cx.output.stdout.push_str(options::KEY_WARNING);
+        }
+        self.step = Step::Alter(topics);
+        Next::Proceed
     }
 }
 

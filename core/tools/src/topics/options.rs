@@ -3,14 +3,14 @@
 use ottla_base::small_map::SmallMap;
 use ottla_client::SessionConfig;
 use ottla_node::config::{ConfigError, validate_topic_config};
-use ottla_protocol::Uuid;
+use ottla_protocol::{Str, Uuid};
 
 use crate::admin::CLIENT_ID;
 use crate::client_config::Properties;
 use crate::failure::Refusal;
 use crate::options::{OptionSpec, Options, flag, parsed_id, value};
 use crate::pattern::Pattern;
-use crate::{Environment, Exit, addresses, behind_zookeeper};
+use crate::{Environment, Exit, addresses};
 
 /// The action that the command line selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +47,8 @@ pub struct Command {
     /// For each partition its replicas.
     pub replica_assignment: Option<Vec<Vec<i32>>>,
     pub configs: SmallMap<String, String>,
+    /// Keys that `--alter` unsets, with `--zookeeper`.
+    pub deleted_configs: Vec<String>,
     pub if_exists: bool,
     pub if_not_exists: bool,
     pub exclude_internal: bool,
@@ -62,6 +64,9 @@ underscore ('_') could collide. To avoid issues it is best to use either, but no
 /// As Kafka 2.0's tool said it.
 pub const KEY_WARNING: &str = "WARNING: If partitions are increased for a topic that has a key, the partition logic \
 or ordering of the messages will be affected\n";
+/// As Kafka 2.0's tool said it.
+pub const CONFIG_WARNING: &str = "WARNING: Altering topic configuration from this script has been deprecated and may \
+be removed in future releases.\n         Going forward, please use kafka-configs.sh for this functionality\n";
 /// As Kafka 2.0's tool said it.
 pub const DELETE_NOTE: &str = "Note: This will have no impact if delete.topic.enable is not set to true.\n";
 
@@ -80,7 +85,7 @@ static SPECS: [OptionSpec; 23] = [
     value("config", "name=value", "A setting of the topic that is created; may be repeated."),
     flag("create", "Creates a topic."),
     flag("delete", "Deletes topics."),
-    value("delete-config", "name", "No longer supported: see kafka-configs."),
+    value("delete-config", "name", "With --alter and --zookeeper: a setting to unset. See kafka-configs."),
     flag("describe", "Shows topics, their partitions and their settings."),
     flag("exclude-internal", "Leaves internal topics out."),
     flag("help", "Prints this."),
@@ -129,8 +134,9 @@ impl Command {
     /// Understands the arguments.
     pub fn parse(arguments: &[String], environment: &Environment) -> Result<Self, Exit> {
         let usage = |message: String| Exit::usage(&[&SPECS], &message);
-        let options =
+        let mut options =
             Options::parse(&[&SPECS, &OTHER_SPECS], arguments).map_err(|error| Exit::error(&error))?;
+        options.give_zookeeper(options.value("zookeeper").map(str::to_owned));
         if options.has("help") {
             return Err(usage(ABOUT.into()));
         }
@@ -144,11 +150,9 @@ impl Command {
                     .into(),
             ));
         };
-        let bootstrap = match (options.value("bootstrap-server"), options.value("zookeeper")) {
-            (Some(servers), _) => addresses(servers)?,
-            (None, Some(connect)) => behind_zookeeper(connect),
-            (None, None) => return Err(Exit::error("--bootstrap-server must be specified")),
-        };
+        let servers = options.value("bootstrap-server");
+        let bootstrap =
+            addresses(servers.ok_or_else(|| Exit::error("--bootstrap-server must be specified"))?)?;
         check(*action, &options).map_err(usage)?;
         session(&options, environment)
             .and_then(|session| Self::understand(*action, SessionConfig { bootstrap, ..session }, &options))
@@ -180,15 +184,16 @@ impl Command {
         Ok(Self {
             action,
             session,
-            zookeeper: options
-                .value("zookeeper")
-                .filter(|_| !options.has("bootstrap-server"))
-                .map(str::to_owned),
+            zookeeper: options.zookeeper.clone(),
             topic_id,
             partitions,
             replication_factor,
             replica_assignment: options.value("replica-assignment").map(replica_assignment).transpose()?,
             configs,
+            deleted_configs: match options.zookeeper {
+                Some(_) => options.values("delete-config").map(|key| key.trim().to_owned()).collect(),
+                None => Vec::new(),
+            },
             if_exists: options.has("if-exists"),
             if_not_exists: options.has("if-not-exists"),
             exclude_internal: options.has("exclude-internal"),
@@ -197,6 +202,13 @@ impl Command {
             warns_of_collisions: topic.is_some_and(|name| name.contains(['.', '_'])),
             topics,
         })
+    }
+
+    /// What `--alter` sets, and unsets where there is no value.
+    pub fn settings(&self) -> Vec<(Str, Option<Str>)> {
+        let unset = self.deleted_configs.iter().map(|key| (key.as_str().into(), None));
+        let set = self.configs.iter().map(|(key, value)| (key.as_str().into(), Some(value.as_str().into())));
+        unset.chain(set).collect()
     }
 
     /// The message that confirms a topic's creation.
@@ -222,7 +234,11 @@ fn session(options: &Options, environment: &Environment) -> Result<SessionConfig
 
 /// Which options go together.
 fn check(action: Action, options: &Options) -> Result<(), String> {
+    let alters_configs = action == Action::Alter
+        && options.zookeeper.is_some()
+        && (options.has("config") || options.has("delete-config"));
     let needed: &[&str] = match action {
+        Action::Alter if alters_configs => &["topic"],
         Action::Create => &["topic"],
         Action::Delete => &["topic"],
         Action::Alter => &["topic", "partitions"],
@@ -235,7 +251,7 @@ fn check(action: Action, options: &Options) -> Result<(), String> {
         true => Ok(()),
         false => Err(format!("Option \"[{name}]\" can't be used with option \"[{}]\"", action_name(action))),
     };
-    only_with("config", &[Action::Create])?;
+    only_with("config", &[if alters_configs { Action::Alter } else { Action::Create }])?;
     only_with("partitions", &[Action::Create, Action::Alter])?;
     only_with("replication-factor", &[Action::Create])?;
     only_with("replica-assignment", &[Action::Create, Action::Alter])?;

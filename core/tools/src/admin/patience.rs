@@ -1,0 +1,126 @@
+//! How long a tool that is given ZooKeeper's address keeps trying, and what it tells its user.
+//!
+//! Scripts run such a tool right after `-daemon`, so it waits for servers that are starting.
+
+use ottla_base::time::Instant;
+use ottla_client::Failure;
+use ottla_client::network::Reach;
+
+/// After so many ms of failures the user is told; a refusal ends the tool then.
+const QUIET_MS: i64 = 1_000;
+const RETRIES_MS: i64 = 8_000;
+
+/// Why the tool cannot go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    Unreachable(String),
+    /// A server took the connection and ended it without an answer.
+    Refused,
+    NoLeader,
+    NoBroker,
+}
+
+#[derive(Clone, Debug)]
+pub struct Patience {
+    connect: String,
+    failing_since: Option<Instant>,
+    has_warned: bool,
+    warning: Option<String>,
+    /// The reason to give up, once there is one.
+    pub exhausted: Option<String>,
+}
+
+impl Trouble {
+    pub fn of(failure: &Failure, reach: Reach) -> Self {
+        match failure {
+            Failure::TimedOut => Self::Unreachable("no answer".to_owned()),
+            Failure::Disconnected(reason) if reach != Reach::Accepted => Self::Unreachable(reason.clone()),
+            _ => Self::Refused,
+        }
+    }
+
+    /// Of two servers' troubles, the one that tells more.
+    pub fn or(self, other: &Self) -> Self {
+        match (&self, other) {
+            (_, Self::NoLeader) | (Self::Unreachable(_), Self::Refused) => other.clone(),
+            _ => self,
+        }
+    }
+
+    fn sentence(&self, connect: &str) -> String {
+        match self {
+            Self::Unreachable(reason) => format!(
+                "The cluster at {connect} cannot be reached ({reason}). Start it with zookeeper-server-start, or \
+                 name a broker with --bootstrap-server."
+            ),
+            Self::Refused => format!(
+                "The cluster at {connect} closes the connection: it asks for a login or for TLS. Use \
+                 --bootstrap-server with --command-config, or for a secureClientPort --zk-tls-config-file."
+            ),
+            Self::NoLeader => {
+                format!("The cluster at {connect} has no leader. More than half of its ensemble has to run.")
+            }
+            Self::NoBroker => {
+                format!("The cluster at {connect} has no running broker. Start one with kafka-server-start.")
+            }
+        }
+    }
+}
+
+impl Patience {
+    pub fn new(connect: &str) -> Self {
+        Self {
+            connect: connect.to_owned(),
+            failing_since: None,
+            has_warned: false,
+            warning: None,
+            exhausted: None,
+        }
+    }
+
+    /// An attempt has failed. `since` is when the tool began to wait for it.
+    pub fn failed(&mut self, since: Instant, now: Instant, trouble: &Trouble) {
+        let failing_ms = now.ms_since(*self.failing_since.get_or_insert(since));
+        if failing_ms < QUIET_MS {
+            return;
+        }
+        let sentence = trouble.sentence(&self.connect);
+        if failing_ms >= RETRIES_MS || *trouble == Trouble::Refused {
+            self.exhausted = Some(sentence);
+        } else if !std::mem::replace(&mut self.has_warned, true) {
+            self.warning = Some(format!("WARN {sentence} Trying again for a few seconds.\n"));
+        }
+    }
+
+    pub fn succeeded(&mut self) {
+        self.failing_since = None;
+    }
+
+    /// A line for standard error, once.
+    pub fn take_warning(&mut self) -> Option<String> {
+        self.warning.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_starting_cluster_is_waited_for_and_a_refusal_is_not() {
+        let at = |ms| Instant(0).plus_ms(ms);
+        let mut patience = Patience::new("z:1");
+        patience.failed(at(0), at(100), &Trouble::NoBroker);
+        assert_eq!((patience.take_warning(), &patience.exhausted), (None, &None));
+        let mut refused = patience.clone();
+        refused.failed(at(900), at(1_000), &Trouble::Refused);
+        assert!(refused.exhausted.unwrap().contains("--command-config"));
+
+        patience.failed(at(900), at(1_000), &Trouble::NoBroker);
+        assert!(patience.take_warning().unwrap().contains("z:1 has no running broker"));
+        patience.failed(at(1_900), at(2_000), &Trouble::NoBroker);
+        assert_eq!((patience.take_warning(), &patience.exhausted), (None, &None));
+        patience.failed(at(7_900), at(8_000), &Trouble::NoBroker);
+        assert!(patience.exhausted.unwrap().contains("kafka-server-start"));
+    }
+}

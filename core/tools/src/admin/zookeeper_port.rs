@@ -1,0 +1,163 @@
+//! A tool that is given ZooKeeper's address sends all its requests there, as Kafka 2's tools did.
+//! So it needs no running broker, and none of the brokers' logins or certificates.
+
+use ottla_base::time::Instant;
+use ottla_client::{Cluster, Failure, Network, Reply, RequestId, Target};
+use ottla_node::config::zookeeper::{TOOLS_CLIENT_ID, ZOOKEEPER_PORT, servers};
+use ottla_protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, ListPartitionReassignmentsRequest, MetadataRequest,
+    MetadataResponse,
+};
+
+use super::patience::Trouble;
+
+/// DescribeCluster's number for controllers.
+const CONTROLLERS: i8 = 2;
+/// How long a server may take to say what it is, ms.
+const TIMEOUT_MS: i64 = 4_000;
+const BACKOFF_MS: i64 = 100;
+const KAFKA_PORT: u16 = 9092;
+
+/// The search for a server that takes the tool's requests, and then the link to it.
+#[derive(Clone, Debug)]
+pub struct ZooKeeperPort {
+    pub network: Network,
+    /// The brokers that the server has named.
+    pub cluster: Cluster,
+    connect: String,
+    waits_for_broker: bool,
+    stage: Stage,
+}
+
+#[derive(Clone, Debug)]
+enum Stage {
+    Due(Instant),
+    /// All servers are asked at once, and after them the `fallback`.
+    Probing {
+        probes: Vec<(RequestId, Target)>,
+        fallback: Vec<Target>,
+        trouble: Option<Trouble>,
+    },
+    Listing(RequestId, Target),
+    Found(Target),
+}
+
+/// The end of a search that has not found the port.
+#[derive(Clone, Debug)]
+pub enum Missed {
+    /// A broker has answered: the tool goes on as with `--bootstrap-server`.
+    Broker,
+    /// The search begins again.
+    Trouble(Trouble),
+}
+
+impl ZooKeeperPort {
+    pub fn new(connect: &str, waits_for_broker: bool) -> Self {
+        Self {
+            network: Network::new(TOOLS_CLIENT_ID),
+            cluster: Cluster::default(),
+            connect: connect.to_owned(),
+            waits_for_broker,
+            stage: Stage::Due(Instant(0)),
+        }
+    }
+
+    /// The `zookeeper.connect` that it was given.
+    pub fn connect(&self) -> &str {
+        &self.connect
+    }
+
+    pub fn server(&self) -> Option<&Target> {
+        if let Stage::Found(target) = &self.stage { Some(target) } else { None }
+    }
+
+    pub fn tick(&mut self, now: Instant) {
+        self.network.tick(now);
+        if matches!(self.stage, Stage::Due(at) if at <= now) {
+            let (servers, fallback) = addresses(&self.connect);
+            self.probe(now, servers, fallback, None);
+        }
+    }
+
+    pub fn search_again(&mut self, now: Instant) {
+        self.stage = Stage::Due(now.plus_ms(BACKOFF_MS));
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let due = if let Stage::Due(at) = self.stage { Some(at) } else { None };
+        due.into_iter().chain(self.network.deadline()).min()
+    }
+
+    /// Takes a reply, and ignores it unless the search has asked for it.
+    pub fn answered(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
+        let outcome = match &self.stage {
+            Stage::Probing { .. } => self.probed(now, reply),
+            Stage::Listing(id, target) if *id == reply.id => self.listed(target.clone(), reply),
+            _ => Ok(()),
+        };
+        outcome.inspect_err(|_| self.search_again(now))
+    }
+
+    fn probe(&mut self, now: Instant, targets: Vec<Target>, fallback: Vec<Target>, trouble: Option<Trouble>) {
+        let probes = targets.into_iter().map(|target| {
+            let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+            (self.network.send(now, &target, (1, 2), request, TIMEOUT_MS), target)
+        });
+        let probes = probes.collect();
+        self.stage = Stage::Probing { probes, fallback, trouble };
+    }
+
+    fn probed(&mut self, now: Instant, reply: &Reply) -> Result<(), Missed> {
+        let Stage::Probing { probes, fallback, trouble } = &mut self.stage else { return Ok(()) };
+        let Some((_, target)) = probes.extract_if(.., |(id, _)| *id == reply.id).next() else {
+            return Ok(());
+        };
+        let latest = match reply.decode::<DescribeClusterResponse>() {
+            Ok(answer) if answer.error_code != 0 => return Err(Missed::Broker),
+            Err(Failure::UnsupportedVersion { .. }) => return Err(Missed::Broker),
+            Ok(answer) if answer.controller_id < 0 => Trouble::NoLeader,
+            Ok(_) => {
+                // Only the leader answers this, and Metadata after it: the one named may be gone.
+                let request =
+                    ListPartitionReassignmentsRequest { topics: Some(Vec::new()), ..Default::default() };
+                self.network.send(now, &target, (0, 0), request, TIMEOUT_MS);
+                let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+                let id = self.network.send(now, &target, (1, 13), request, TIMEOUT_MS);
+                self.stage = Stage::Listing(id, target);
+                return Ok(());
+            }
+            Err(failure) => Trouble::of(&failure, reply.reach),
+        };
+        let worst = trouble.take().map_or_else(|| latest.clone(), |known| known.or(&latest));
+        let trouble = trouble.insert(worst);
+        if !probes.is_empty() {
+            return Ok(());
+        }
+        if fallback.is_empty() {
+            return Err(Missed::Trouble(trouble.clone()));
+        }
+        let (targets, trouble) = (std::mem::take(fallback), trouble.clone());
+        self.probe(now, targets, Vec::new(), Some(trouble));
+        Ok(())
+    }
+
+    fn listed(&mut self, target: Target, reply: &Reply) -> Result<(), Missed> {
+        let answer: MetadataResponse = reply.decode().map_err(|_| Missed::Trouble(Trouble::NoLeader))?;
+        if self.waits_for_broker && answer.brokers.is_empty() {
+            return Err(Missed::Trouble(Trouble::NoBroker));
+        }
+        self.cluster.update(&answer, false);
+        self.stage = Stage::Found(target);
+        Ok(())
+    }
+}
+
+/// The servers of a `zookeeper.connect`; and Kafka's usual port beside ZooKeeper's usual one, for a
+/// broker that has no ZooKeeper.
+pub fn addresses(connect: &str) -> (Vec<Target>, Vec<Target>) {
+    let target = |(host, port): (&str, u16)| Target { host: host.into(), port };
+    let servers: Vec<Target> = servers(connect).into_iter().map(target).collect();
+    let usual = servers.iter().filter(|server| server.port == ZOOKEEPER_PORT);
+    let fallback = usual.map(|server| Target { host: server.host.clone(), port: KAFKA_PORT }).collect();
+    (servers, fallback)
+}
