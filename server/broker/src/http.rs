@@ -1,10 +1,5 @@
 //! HTTP: the page, `/health`, `/ready`, `/metrics`, and the WebSockets `/kafka/{node}` (this one or
 //! another) and `/events`.
-//!
-//! A browser lets any page on the internet talk to a port of this machine. So a request is answered
-//! when its `Host` is an address, a loopback name or the listener's own name, which no page
-//! elsewhere can make it (DNS rebinding), and a WebSocket is opened when its `Origin` is such a
-//! host too.
 
 pub mod events;
 mod login;
@@ -19,12 +14,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, Request, State, WebSocketUpgrade};
-use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::http::{HeaderMap, Response, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::IntoResponse as _;
 use axum::routing::{any, get};
 use axum::{Extension, Router};
 use ottla_base::ids::NodeId;
+use ottla_http::hosts;
 
 use self::page::plain;
 use self::visitors::{Caller, Visit, Visitors};
@@ -90,7 +86,7 @@ fn router(web: Web) -> Router {
         .layer(middleware::from_fn_with_state(web.clone(), check_host))
         // Probes come by whatever name.
         .route("/health", get(async || "ok\n"))
-        .layer(middleware::map_response(protect))
+        .layer(middleware::map_response(hosts::protect))
         .with_state(web)
 }
 
@@ -113,7 +109,7 @@ async fn kafka(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
-    if !web.allows_origin(&headers) {
+    if !hosts::allows_origin(&headers, &web.own_names) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
     let upgrade = bounded(upgrade, web.request_bytes_max);
@@ -156,7 +152,7 @@ async fn events(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response<Body> {
-    if !web.allows_origin(&headers) {
+    if !hosts::allows_origin(&headers, &web.own_names) {
         return plain(StatusCode::FORBIDDEN, "a page of another origin\n");
     }
     bounded(upgrade, WATCHER_BYTES_MAX)
@@ -167,69 +163,16 @@ async fn events(
 }
 
 async fn check_host(State(web): State<Web>, request: Request, next: Next) -> Response<Body> {
-    let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-    if !host.is_some_and(|host| web.is_own(host)) {
+    if !hosts::is_own(request.headers(), &web.own_names) {
         return plain(StatusCode::MISDIRECTED_REQUEST, "not a name of this server\n");
     }
     next.run(request).await
 }
 
-/// Headers of every response. A frame has this server's origin, so another site that frames the
-/// page could lure clicks and keys into the cluster.
-async fn protect(mut response: Response<Body>) -> Response<Body> {
-    let headers = response.headers_mut();
-    headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("frame-ancestors 'none'"));
-    headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-    response
-}
-
-impl Web {
-    /// Whether an authority (`host` or `host:port`) names this server and cannot be made to by
-    /// others.
-    fn is_own(&self, authority: &str) -> bool {
-        let host = host_of(authority);
-        let name = host.trim_end_matches('.').to_ascii_lowercase();
-        host.parse::<IpAddr>().is_ok() || is_loopback_name(&name) || self.own_names.contains(&name)
-    }
-
-    /// Whether the page that opens a WebSocket, if any, is ours or on this machine.
-    fn allows_origin(&self, headers: &HeaderMap) -> bool {
-        let mut origins = headers.get_all(header::ORIGIN).iter();
-        let Some(origin) = origins.next() else { return true };
-        let authority =
-            origin.to_str().ok().and_then(|origin| origin.split_once("://")).map(|(_, rest)| rest);
-        let (Some(origin), None) = (authority, origins.next()) else { return false };
-        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-        let on_this_machine = is_loopback(host_of(origin)) && is_loopback(host_of(host));
-        self.is_own(host) && (on_this_machine || origin.eq_ignore_ascii_case(host))
-    }
-}
-
-/// Whether a client at `host` could connect to one of the `bound` addresses. A proxied client
-/// counts as remote; a forwarding header or a non-loopback `Host` reveals it.
+/// Whether a client at `host` could connect to one of the `bound` addresses.
 fn reaches(host: IpAddr, headers: &HeaderMap, bound: &[IpAddr]) -> bool {
-    let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
-    let name = headers.get(header::HOST).and_then(|name| name.to_str().ok()).unwrap_or_default();
-    let is_here = host.is_loopback() && is_loopback(host_of(name)) && !is_passed_on;
+    let is_here = hosts::is_on_this_machine(host, headers);
     bound.iter().any(|address| is_here || !address.is_loopback())
-}
-
-/// An authority without its port and without the brackets of IPv6.
-fn host_of(authority: &str) -> &str {
-    if let Some((host, _)) = authority.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        return host;
-    }
-    authority.rsplit_once(':').map_or(authority, |(host, _)| host)
-}
-
-fn is_loopback(host: &str) -> bool {
-    host.parse::<IpAddr>().map_or_else(|_| is_loopback_name(host), |address| address.is_loopback())
-}
-
-fn is_loopback_name(name: &str) -> bool {
-    name.eq_ignore_ascii_case("localhost") || name.to_ascii_lowercase().ends_with(".localhost")
 }
 
 impl std::fmt::Debug for Web {
@@ -240,6 +183,8 @@ impl std::fmt::Debug for Web {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::{HeaderValue, header};
+
     use super::*;
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
+pub use ottla_http::plain;
 
 /// By their paths below the page. Empty unless the page was built before a release build of this
 /// binary. A file is read when it is first asked for, and takes no memory until then.
@@ -164,16 +165,6 @@ fn html(status: StatusCode, text: String) -> Response<Body> {
 /// Whether there is a page to be served, now or soon.
 pub fn is_there() -> bool {
     !EMBEDDED.is_empty() || FOLDER.is_some()
-}
-
-/// A line of text.
-pub fn plain(status: StatusCode, text: impl Into<Body>) -> Response<Body> {
-    let mut response = Response::new(text.into());
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
 }
 
 #[cfg(test)]

@@ -1,0 +1,63 @@
+//! The checks against pages of other sites.
+//!
+//! A browser lets any page on the internet talk to a port of this machine. So a request is answered
+//! only if its `Host` is a name that no other site can point here (DNS rebinding), and it may change
+//! something only if its `Origin` is such a host too.
+
+use std::net::IpAddr;
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, Response, header};
+
+/// Whether the `Host` is an address, a loopback name, or one of `own_names` in lower case.
+pub fn is_own(headers: &HeaderMap, own_names: &[String]) -> bool {
+    let name = host_of(authority(headers)).trim_end_matches('.').to_ascii_lowercase();
+    name.parse::<IpAddr>().is_ok() || is_loopback(&name) || own_names.contains(&name)
+}
+
+/// Whether the page that sends a request, if one does, is this server's own or on its machine.
+pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
+    let mut origins = headers.get_all(header::ORIGIN).iter();
+    let Some(origin) = origins.next() else { return true };
+    let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    let (Some((_, origin)), None) = (origin, origins.next()) else { return false };
+    let host = authority(headers);
+    let is_on_this_machine = is_loopback(host_of(origin)) && is_loopback(host_of(host));
+    is_own(headers, own_names) && (is_on_this_machine || origin.eq_ignore_ascii_case(host))
+}
+
+/// Whether a client is on this machine. One behind a proxy is not; a forwarding header or a `Host`
+/// that is not loopback reveals it.
+pub fn is_on_this_machine(client: IpAddr, headers: &HeaderMap) -> bool {
+    let is_passed_on = headers.contains_key(header::FORWARDED) || headers.contains_key("x-forwarded-for");
+    client.is_loopback() && is_loopback(host_of(authority(headers))) && !is_passed_on
+}
+
+/// Adds the headers of every response. A frame has this server's origin, so another site that
+/// frames a page could lure clicks and keys into the cluster.
+pub async fn protect(mut response: Response<Body>) -> Response<Body> {
+    let headers = response.headers_mut();
+    headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("frame-ancestors 'none'"));
+    headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    response
+}
+
+fn authority(headers: &HeaderMap) -> &str {
+    headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
+}
+
+/// An authority without its port and without the brackets of IPv6.
+fn host_of(authority: &str) -> &str {
+    if let Some((host, _)) = authority.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        return host;
+    }
+    authority.rsplit_once(':').map_or(authority, |(host, _)| host)
+}
+
+fn is_loopback(host: &str) -> bool {
+    let is_name = |name: String| name == "localhost" || name.ends_with(".localhost");
+    host.parse::<IpAddr>()
+        .map_or_else(|_| is_name(host.to_ascii_lowercase()), |address| address.is_loopback())
+}

@@ -1,0 +1,103 @@
+//! One address of the key `listeners`: its connections, their TLS and their bounds.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::{Extension, Router};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use ottla_auth::Keys;
+use ottla_link::process::warn_once;
+use ottla_link::tls::Acceptor;
+use ottla_link::transport::Transport;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+pub(crate) const LISTENERS: &str = "listeners";
+/// For a handshake, for the head of a request, which ends an idle connection too, and for its body.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Of one listener; further clients wait in the system's queue.
+const CONNECTIONS_MAX: usize = 1_024;
+const HEAD_BYTES_MAX: usize = 64 << 10;
+/// The pause after a failed `accept`, which mostly lacks a descriptor.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The address of a connection's client.
+#[derive(Clone, Copy)]
+pub(crate) struct Client(pub(crate) IpAddr);
+
+#[derive(Debug)]
+pub(crate) struct Listener {
+    socket: TcpListener,
+    tls: Option<Arc<Acceptor>>,
+    /// As it was written; empty for every interface.
+    pub(crate) host: String,
+    address: SocketAddr,
+}
+
+impl Listener {
+    /// Binds `http://host:port` or `https://host:port`. The error is a sentence.
+    pub(crate) async fn bind(url: &str, keys: &Keys) -> Result<Self, String> {
+        let malformed =
+            || keys.blame(LISTENERS, format!("{url} is not http://host:port or https://host:port"));
+        let (scheme, authority) = url.trim_end_matches('/').split_once("://").ok_or_else(malformed)?;
+        let (host, port) = authority.rsplit_once(':').ok_or_else(malformed)?;
+        let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|_| malformed())?);
+        let tls = match scheme.to_ascii_lowercase().as_str() {
+            "http" => None,
+            "https" => Some(Arc::new(Acceptor::new(&keys.within("listeners.https"))?)),
+            _ => return Err(malformed()),
+        };
+        let failed = |error| keys.blame(LISTENERS, format!("{url}: {error}"));
+        let socket = TcpListener::bind((if host.is_empty() { "0.0.0.0" } else { host }, port)).await;
+        let socket = socket.map_err(failed)?;
+        Ok(Self {
+            address: socket.local_addr().map_err(failed)?,
+            socket,
+            tls,
+            host: host.to_ascii_lowercase(),
+        })
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("http{}://{}", if self.tls.is_some() { "s" } else { "" }, self.address)
+    }
+
+    /// Serves until it is dropped, which closes its connections.
+    pub(crate) async fn serve(self, routes: Router) {
+        let (places, mut connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
+        while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+            match self.socket.accept().await {
+                Ok((stream, client)) => {
+                    let routes = routes.clone().layer(Extension(Client(client.ip().to_canonical())));
+                    let served = serve_connection(stream, self.tls.clone(), routes);
+                    connections.spawn(async move { (served.await, drop(place)) });
+                }
+                Err(error) => {
+                    warn_once(&format!("{}: {error}", self.url()));
+                    sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+            while connections.try_join_next().is_some() {}
+        }
+    }
+}
+
+async fn serve_connection(stream: TcpStream, tls: Option<Arc<Acceptor>>, routes: Router) -> Option<()> {
+    stream.set_nodelay(true).ok()?;
+    let Transport { reader, writer } = match tls {
+        None => Transport::plain(stream),
+        Some(tls) => {
+            let accepted = timeout(READ_TIMEOUT, tls.accept(stream)).await.ok()?;
+            accepted.inspect_err(|error| tracing::debug!(%error, "a TLS handshake has failed")).ok()?.0
+        }
+    };
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    let socket = TokioIo::new(tokio::io::join(reader, writer));
+    http.serve_connection(socket, TowerToHyperService::new(routes)).with_upgrades().await.ok()
+}

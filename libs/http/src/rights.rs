@@ -1,0 +1,325 @@
+//! Logins and rights, which the Kafka cluster judges.
+//!
+//! A part keeps no users. It connects with the caller's password or token, and asks a broker for
+//! the operations that this user may do (KIP-430).
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::response::IntoResponse;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_auth::login::Credentials;
+use ottla_auth::scram::Scram;
+use ottla_auth::{Keys, Mechanism};
+use ottla_client::Target;
+use ottla_link::credentials::{Source, bearer};
+use ottla_link::link::{Dialer, refusal};
+use ottla_link::process::warn_once;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{DescribeClusterRequest, MetadataRequest};
+use ottla_protocol::{Decoder, Encoder, Request, ResponseHeader, Struct as _, encode_request};
+use ring::digest::{SHA256, digest};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::{hosts, plain};
+
+/// How long a right that was taken away may still be used here.
+const VERDICT_LIFETIME: Duration = Duration::from_secs(60);
+const VERDICTS_MAX: usize = 10_000;
+/// Connections that ask the cluster at one time.
+const QUESTIONS_MAX: usize = 16;
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// A longer name is no topic's.
+const TOPIC_NAME_MAX: usize = 249;
+
+/// An operation of Kafka's ACLs, by its code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Operation {
+    Read = 3,
+    Write = 4,
+    Create = 5,
+    Delete = 6,
+    Alter = 7,
+    Describe = 8,
+}
+
+/// The reason why a caller is not served. As a response it is 401, 403 or 503.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The caller has given no login, or one that the cluster refuses.
+    NoLogin,
+    /// The caller lacks this permission.
+    Lacks(String),
+    /// No broker could be asked.
+    Unreachable,
+}
+
+/// The Kafka cluster whose users are the part's.
+#[derive(Debug)]
+pub struct Cluster {
+    bootstrap: Vec<Target>,
+    /// The part's own TLS and login.
+    dialer: Dialer,
+    /// The part logs in, by SASL or by a certificate; so its callers have to.
+    has_logins: bool,
+    /// By the hash of a login, and by topic; `None` is the cluster.
+    verdicts: Mutex<HashMap<(Vec<u8>, Option<String>), Verdict>>,
+    questions: Semaphore,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Verdict {
+    /// A bit for each [`Operation`].
+    operations: i32,
+    /// The one by which the cluster knows the password.
+    mechanism: Mechanism,
+    given: Instant,
+}
+
+/// The client of a request, which has passed the login.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    cluster: Arc<Cluster>,
+    /// `None` where the cluster has no logins.
+    credentials: Option<Credentials>,
+    is_on_this_machine: bool,
+}
+
+impl Cluster {
+    /// By the keys of the part's own client. The error names the file, line and key at fault.
+    pub fn new(keys: &Keys) -> Result<Self, String> {
+        const KEY: &str = "bootstrap.servers";
+        let target =
+            |address: &str| Target::parse(address.rsplit_once("://").map_or(address, |(_, rest)| rest));
+        let bootstrap: Option<Vec<Target>> = keys.list(KEY).into_iter().map(target).collect();
+        let bootstrap = bootstrap.filter(|targets| !targets.is_empty());
+        let bootstrap =
+            bootstrap.ok_or_else(|| keys.blame(KEY, "it is host:port, with commas between several"))?;
+        let dialer = Dialer::of_program(keys)?;
+        let has_key = ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|key| keys.get(key).is_some());
+        let has_logins = dialer.login.is_some() || dialer.tls.is_some() && has_key;
+        Ok(Self {
+            bootstrap,
+            dialer,
+            has_logins,
+            verdicts: Mutex::default(),
+            questions: Semaphore::new(QUESTIONS_MAX),
+        })
+    }
+
+    pub(crate) async fn log_in(
+        self: &Arc<Self>,
+        client: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<Caller, Refusal> {
+        let is_on_this_machine = hosts::is_on_this_machine(client, headers);
+        let mut caller = Caller { cluster: Arc::clone(self), credentials: None, is_on_this_machine };
+        if self.has_logins {
+            // A listener that knows users only by their certificates cannot judge a password.
+            let given =
+                credentials(headers).filter(|_| self.dialer.login.is_some()).ok_or(Refusal::NoLogin)?;
+            let mechanism = self.verdict(&given, None).await?.mechanism;
+            caller.credentials = Some(Credentials { mechanism, ..given });
+        }
+        Ok(caller)
+    }
+
+    async fn verdict(&self, credentials: &Credentials, topic: Option<&str>) -> Result<Verdict, Refusal> {
+        let is_token = credentials.mechanism == Mechanism::OAuthBearer;
+        let login = format!("{is_token}:{}:{}", credentials.name, credentials.secret);
+        let key = (digest(&SHA256, login.as_bytes()).as_ref().to_vec(), topic.map(str::to_owned));
+        let is_fresh = |verdict: &Verdict| verdict.given.elapsed() < VERDICT_LIFETIME;
+        if let Some(known) = self.verdicts().get(&key).copied().filter(is_fresh) {
+            return Ok(known);
+        }
+        let asked = timeout(QUESTION_TIMEOUT, self.ask_by_any_mechanism(credentials, topic));
+        let verdict = asked.await.map_err(|_| Refusal::Unreachable)??;
+        let mut verdicts = self.verdicts();
+        if verdicts.len() >= VERDICTS_MAX {
+            verdicts.clear();
+        }
+        verdicts.insert(key, verdict);
+        Ok(verdict)
+    }
+
+    /// HTTP does not say whether a password is one of PLAIN or of SCRAM.
+    async fn ask_by_any_mechanism(
+        &self,
+        given: &Credentials,
+        topic: Option<&str>,
+    ) -> Result<Verdict, Refusal> {
+        let _turn = self.questions.acquire().await;
+        let of_passwords =
+            [Mechanism::Plain, Mechanism::Scram(Scram::Sha512), Mechanism::Scram(Scram::Sha256)];
+        let others = of_passwords
+            .into_iter()
+            .filter(|other| given.mechanism != Mechanism::OAuthBearer && *other != given.mechanism);
+        let mechanisms: Vec<Mechanism> = [given.mechanism].into_iter().chain(others).collect();
+        for mechanism in mechanisms {
+            match self
+                .ask_any_broker(&self.dialer_of(Credentials { mechanism, ..given.clone() }), topic)
+                .await
+            {
+                Ok(operations) => return Ok(Verdict { operations, mechanism, given: Instant::now() }),
+                Err(Refusal::NoLogin) => {}
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        Err(Refusal::NoLogin)
+    }
+
+    async fn ask_any_broker(&self, dialer: &Dialer, topic: Option<&str>) -> Result<i32, Refusal> {
+        for target in &self.bootstrap {
+            match operations(dialer, target, topic).await {
+                // The least number says that the broker has not looked.
+                Ok(operations) => return Ok(operations.max(0)),
+                Err(error) if refusal(&error).is_some_and(|said| said.contains("SaslAuthentication")) => {
+                    return Err(Refusal::NoLogin);
+                }
+                Err(error) => {
+                    warn_once(&format!("{}:{} cannot check a login: {error}", target.host, target.port))
+                }
+            }
+        }
+        Err(Refusal::Unreachable)
+    }
+
+    fn dialer_of(&self, credentials: Credentials) -> Dialer {
+        Dialer { tls: self.dialer.tls.clone(), login: Some(Source::Fixed(credentials)) }
+    }
+
+    fn verdicts(&self) -> MutexGuard<'_, HashMap<(Vec<u8>, Option<String>), Verdict>> {
+        self.verdicts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Caller {
+    /// Fails unless the caller's ACLs allow this on the cluster. Without logins all is allowed.
+    pub async fn need_on_cluster(&self, operation: Operation) -> Result<(), Refusal> {
+        self.need(operation, None).await
+    }
+
+    /// The same for a topic, which need not exist.
+    pub async fn need_on_topic(&self, operation: Operation, topic: &str) -> Result<(), Refusal> {
+        self.need(operation, Some(topic)).await
+    }
+
+    /// Whether the request comes from this machine, and not through a proxy.
+    pub fn is_on_this_machine(&self) -> bool {
+        self.is_on_this_machine
+    }
+
+    /// Opens links to the cluster as the caller; as the part where there are no logins.
+    pub fn dialer(&self) -> Dialer {
+        self.credentials
+            .clone()
+            .map_or_else(|| self.cluster.dialer.clone(), |given| self.cluster.dialer_of(given))
+    }
+
+    async fn need(&self, operation: Operation, topic: Option<&str>) -> Result<(), Refusal> {
+        let Some(credentials) = &self.credentials else { return Ok(()) };
+        let is_name = topic.is_none_or(|topic| topic.len() <= TOPIC_NAME_MAX);
+        if is_name
+            && self.cluster.verdict(credentials, topic).await?.operations & (1 << operation as i32) != 0
+        {
+            return Ok(());
+        }
+        let resource =
+            topic.map_or_else(|| "the cluster".to_owned(), |topic| format!("the topic {topic:.249}"));
+        Err(Refusal::Lacks(format!("{operation:?} on {resource}")))
+    }
+}
+
+/// A password counts as one of PLAIN until the cluster has been asked.
+fn credentials(headers: &HeaderMap) -> Option<Credentials> {
+    let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some(bearer(value.to_owned()));
+    }
+    let pair = BASE64_STANDARD.decode(value).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    // A zero byte would add a field to PLAIN's message.
+    let (name, secret) = str::from_utf8(&pair).ok().filter(|pair| !pair.contains('\0'))?.split_once(':')?;
+    Some(Credentials {
+        mechanism: Mechanism::Plain,
+        name: name.to_owned(),
+        secret: secret.to_owned(),
+        is_token: false,
+    })
+}
+
+/// The bits of the operations that a link's user may do on a topic, or on the cluster.
+async fn operations(dialer: &Dialer, target: &Target, topic: Option<&str>) -> io::Result<i32> {
+    let Some(topic) = topic else {
+        let request =
+            DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+        return Ok(call(dialer, target, &request, 0).await?.cluster_authorized_operations);
+    };
+    let request = MetadataRequest {
+        topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let topics = call(dialer, target, &request, 9).await?.topics;
+    Ok(topics.first().map_or(0, |topic| topic.topic_authorized_operations))
+}
+
+async fn call<R: Request>(
+    dialer: &Dialer,
+    target: &Target,
+    request: &R,
+    version: i16,
+) -> io::Result<R::Response> {
+    let mut output = Encoder::new();
+    encode_request(&mut output, version, 0, Some("ottla-http".into()), request).map_err(io::Error::other)?;
+    let frame = output.into_bytes().map_err(io::Error::other)?;
+    let (mut sender, mut receiver) = dialer.open(target).await?;
+    sender.send(frame).await?;
+    let mut input = Decoder::new(receiver.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?);
+    ResponseHeader::decode(&mut input, R::API_KEY.response_header_version(version))
+        .map_err(io::Error::other)?;
+    R::Response::decode(&mut input, version).map_err(io::Error::other)
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoLogin => f.write_str("log in with the password or token of a user of the Kafka cluster"),
+            Self::Lacks(permission) => write!(f, "this needs the permission {permission}"),
+            Self::Unreachable => f.write_str("the Kafka cluster cannot be asked about this login now"),
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+impl From<Refusal> for Response<Body> {
+    fn from(refusal: Refusal) -> Self {
+        let status = match refusal {
+            Refusal::NoLogin => StatusCode::UNAUTHORIZED,
+            Refusal::Lacks(_) => StatusCode::FORBIDDEN,
+            Refusal::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        let mut response = plain(status, format!("{refusal}\n"));
+        if refusal == Refusal::NoLogin {
+            let challenge = HeaderValue::from_static(r#"Basic realm="Ottla", charset="UTF-8""#);
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        }
+        response
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response<Body> {
+        self.into()
+    }
+}

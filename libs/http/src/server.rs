@@ -1,0 +1,75 @@
+//! A part's listeners with its routes.
+
+use std::sync::Arc;
+
+use axum::extract::DefaultBodyLimit;
+use axum::http::header;
+use axum::routing::get;
+use axum::{Extension, Router, middleware};
+use ottla_auth::Keys;
+use tokio::task::JoinSet;
+
+use crate::checks::{self, Checks};
+use crate::hosts;
+use crate::listener::{LISTENERS, Listener};
+use crate::rights::{Caller, Cluster, Operation, Refusal};
+
+/// Further names by which clients may call the server, beside those of `listeners`.
+const HOST_NAMES: &str = "ottla.http.host.names";
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Listeners that are bound.
+#[derive(Debug)]
+pub struct Server {
+    listeners: Vec<Listener>,
+    own_names: Vec<String>,
+}
+
+impl Server {
+    /// Binds the key `listeners`, or else `default_port` on loopback. An `https://` listener takes
+    /// `listeners.https.ssl.*`, or else `ssl.*`.
+    ///
+    /// The error names the file, line and key of a listener that is malformed or cannot be bound.
+    pub async fn bind(keys: &Keys, default_port: u16) -> Result<Self, String> {
+        let (mut urls, default) = (keys.list(LISTENERS), format!("http://127.0.0.1:{default_port}"));
+        urls.extend(urls.is_empty().then_some(&*default));
+        let mut listeners = Vec::new();
+        for url in urls {
+            listeners.push(Listener::bind(url, keys).await?);
+        }
+        let named = listeners.iter().map(|listener| listener.host.as_str()).chain(keys.list(HOST_NAMES));
+        let own_names = named.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase).collect();
+        Ok(Self { listeners, own_names })
+    }
+
+    /// The address of each listener, with the port that the system chose for 0.
+    pub fn urls(&self) -> Vec<String> {
+        self.listeners.iter().map(Listener::url).collect()
+    }
+
+    /// Serves until the future is dropped, which closes every connection.
+    ///
+    /// `metrics` gives the text of `/metrics`, which needs Describe on the cluster.
+    pub async fn serve(
+        self,
+        cluster: Cluster,
+        routes: Router,
+        metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
+    ) {
+        let scrape = move |Extension(caller): Extension<Caller>| async move {
+            caller.need_on_cluster(Operation::Describe).await?;
+            Ok::<_, Refusal>(([(header::CONTENT_TYPE, PROMETHEUS)], metrics()))
+        };
+        let checks = Arc::new(Checks::new(self.own_names, cluster));
+        let routes = routes
+            .route("/metrics", get(scrape))
+            // The checks have bounded the body already.
+            .layer(DefaultBodyLimit::disable())
+            .layer(middleware::from_fn_with_state(checks, checks::check))
+            // Probes come by whatever name, and without a login.
+            .route("/health", get(async || "ok\n"))
+            .layer(middleware::map_response(hosts::protect));
+        let listeners = self.listeners.into_iter().map(|listener| listener.serve(routes.clone()));
+        listeners.collect::<JoinSet<_>>().join_all().await;
+    }
+}
