@@ -7,10 +7,8 @@ use ottla_auth::login::Credentials;
 use ottla_auth::{Keys, Mechanism, oauth};
 
 use crate::identity_provider::{TOKEN_URL, Tokens};
+use crate::java_options;
 use crate::process::now_ms;
-
-/// The variables that hold Java's options.
-const OPTIONS: [&str; 3] = ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_TOOL_OPTIONS"];
 
 /// The source of a login's credentials.
 #[derive(Clone, Debug)]
@@ -76,12 +74,7 @@ pub fn jaas_file() -> Result<jaas::File, String> {
 
 /// A system property of Java: given with `-D`, or one of those that paths are written with.
 fn property(name: &str) -> Option<String> {
-    let prefix = format!("-D{name}=");
-    let given = OPTIONS.into_iter().find_map(|variable| {
-        let options = std::env::var(variable).ok()?;
-        options.split_whitespace().rev().find_map(|it| it.strip_prefix(prefix.as_str())).map(str::to_owned)
-    });
-    given.or_else(|| match name {
+    java_options::find(name).map(|(_, value)| value).or_else(|| match name {
         "/" | "file.separator" => Some("/".to_owned()),
         "user.dir" => Some(std::env::current_dir().ok()?.display().to_string()),
         "user.home" => std::env::var("HOME").ok(),
@@ -91,9 +84,6 @@ fn property(name: &str) -> Option<String> {
 }
 
 pub fn jaas_path() -> Option<String> {
-    OPTIONS.into_iter().find_map(|variable| {
-        let options = std::env::var(variable).ok()?;
-        let path = options.rsplit_once("-Djava.security.auth.login.config=")?.1.split_whitespace().next()?;
-        Some(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned())
-    })
+    let (_, path) = java_options::find("java.security.auth.login.config")?;
+    Some(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:").to_owned())
 }

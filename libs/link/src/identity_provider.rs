@@ -197,6 +197,9 @@ impl Endpoint {
         }
         let mut tls = Keys::default();
         module.prefixed("").for_each(|(name, value)| tls.set(name, value, "JAAS"));
+        if module.prefixed("ssl.").next().is_none() {
+            crate::tls::use_java_key_store(&mut tls);
+        }
         match url.parse::<Uri>() {
             Ok(uri) if uri.scheme_str() == Some("https") => Ok(Self::Http(uri, Some(Connector::new(&tls)?))),
             Ok(uri) if uri.scheme_str() == Some("http") => Ok(Self::Http(uri, None)),

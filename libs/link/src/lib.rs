@@ -7,6 +7,7 @@
 pub mod compressors;
 pub mod credentials;
 pub mod identity_provider;
+mod java_options;
 pub mod link;
 pub mod links;
 pub mod process;

@@ -197,10 +197,7 @@ pub fn refusal(error: &io::Error) -> Option<String> {
     if cause.is::<Refused>() {
         return Some(format!("{ERRORS}.SaslAuthenticationException: {cause}"));
     }
-    let sentence = match cause.downcast_ref()? {
-        rustls::Error::General(sentence) => sentence.clone(),
-        other => other.to_string(),
-    };
+    let sentence = crate::tls::in_words(cause.downcast_ref()?);
     Some(format!("{ERRORS}.SslAuthenticationException: SSL handshake failed: {sentence}"))
 }
 

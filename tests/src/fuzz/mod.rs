@@ -13,6 +13,8 @@ mod patterns;
 mod properties;
 mod recovery;
 mod requests;
+mod stores;
+mod tokens;
 mod websocket;
 mod zookeeper;
 
@@ -34,6 +36,12 @@ pub const ENTRIES: &[Entry] = &[
     ("arguments", arguments::run),
     ("websocket", websocket::run),
     ("zookeeper", zookeeper::run),
+    ("der", stores::run_der),
+    ("pkcs12", stores::run_pkcs12),
+    ("jks", stores::run_jks),
+    ("pem", stores::run_pem),
+    ("jwt", tokens::run_jwt),
+    ("json", tokens::run_json),
 ];
 
 /// Bytes as choices, as long as there are some; then all of them are zero.
@@ -67,5 +75,25 @@ impl<'a> Choices<'a> {
         let (taken, rest) = self.0.split_at(count.min(self.0.len()));
         self.0 = rest;
         taken
+    }
+
+    /// A sample with up to three changes, or now and then all the bytes that are left.
+    fn changed(&mut self, sample: &[u8]) -> Vec<u8> {
+        if self.one_in(8) {
+            return self.bytes(usize::MAX).to_vec();
+        }
+        let mut bytes = sample.to_vec();
+        for _ in 0..self.below(4) {
+            let start = self.below(bytes.len());
+            let end = bytes.len().min(start + 1 + self.below(16));
+            match self.below(8) {
+                0 => bytes.truncate(start),
+                1 => _ = bytes.drain(start..end),
+                2 => _ = bytes.splice(start..start, bytes[start..end].repeat(self.below(200))),
+                3 => _ = bytes.splice(start..end, self.bytes(end - start).iter().copied()),
+                _ => bytes.iter_mut().skip(start).take(1).for_each(|byte| *byte = self.byte()),
+            }
+        }
+        bytes
     }
 }

@@ -4,9 +4,12 @@
 //! `cluster` has an Apache Kafka among its nodes with `OTTLA_TEST_KAFKA=live`.
 
 mod acls;
+mod certificates;
 mod clients;
 mod cluster;
+mod entries;
 mod logins;
+mod pki;
 mod settings;
 mod side_doors;
 mod stores;

@@ -92,7 +92,7 @@ fn certificates_are_checked_and_replaced_without_a_restart() {
     refused(list(it.mutual, "foreign/alice.client.pem", ""), "SSL handshake failed");
     list(it.elsewhere, "alice.client.pem", "ssl.endpoint.identification.algorithm=").ok();
 
-    refused(alice(it.expired), "Expired");
+    refused(alice(it.expired), "has expired on 2021-01-01");
     shell(&it.files, "cp server.pem expired.pem");
     it.node.until("the new file holds", || alice(it.expired).code == Some(0));
 

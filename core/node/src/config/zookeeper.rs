@@ -193,12 +193,9 @@ fn secure_port(given: &mut Given) -> Result<Given, String> {
             Some("want") => "requested",
             _ => "required",
         };
-    let stores = [("ssl.keyStore.location", true), ("ssl.trustStore.location", client_auth != "none")];
-    if let Some((store, _)) =
-        stores.iter().find(|(store, is_needed)| *is_needed && !given.contains_key(*store))
-    {
+    if !given.contains_key("ssl.keyStore.location") {
         return Err(format!(
-            "{}: secureClientPort needs {store}: ottla certs DIR makes the stores",
+            "{}: secureClientPort needs ssl.keyStore.location: ottla certs DIR makes the stores",
             port.origin
         ));
     }
@@ -508,12 +505,12 @@ mod tests {
     }
 
     #[test]
-    fn a_secure_port_without_its_stores_is_refused_at_its_line() {
+    fn a_secure_port_without_its_key_store_is_refused_at_its_line() {
         let refusal = |lines: &str| {
             controller_settings(given(&format!("dataDir=/z\nsecureClientPort=1\n{lines}")), |_| None).err()
         };
         assert!(refusal("").unwrap().starts_with("f:2: secureClientPort needs ssl.keyStore.location"));
-        assert!(refusal("ssl.keyStore.location=/k").unwrap().contains("needs ssl.trustStore.location"));
+        assert_eq!(refusal("ssl.keyStore.location=/k"), None);
         assert_eq!(refusal("ssl.keyStore.location=/k\nssl.clientAuth=none"), None);
     }
 

@@ -1,169 +1,310 @@
-//! The fields of an X.509 certificate that rustls does not give.
+//! An X.509 certificate: its fields, and what its extensions allow.
 
-use std::fmt::Write as _;
+use std::fmt;
 
-use super::der::{BOOLEAN, Der, FIRST, INTEGER, OCTET_STRING, SEQUENCE, SET};
+use super::der::{BIT_STRING, BOOLEAN, Der, FIRST, INTEGER, OCTET_STRING, SEQUENCE};
+use super::host;
+use super::name::Name;
+use super::signature::{Algorithm, PublicKey};
 
-const COMMON_NAME: &str = "2.5.4.3";
-/// The attributes that RFC 2253 has words for.
-const KEYWORDS: [(&str, &str); 9] = [
-    (COMMON_NAME, "CN"),
-    ("2.5.4.6", "C"),
-    ("2.5.4.7", "L"),
-    ("2.5.4.8", "ST"),
-    ("2.5.4.9", "STREET"),
-    ("2.5.4.10", "O"),
-    ("2.5.4.11", "OU"),
-    ("0.9.2342.19200300.100.1.1", "UID"),
-    ("0.9.2342.19200300.100.1.25", "DC"),
-];
+const KEY_USAGE: &str = "2.5.29.15";
 const ALTERNATIVE_NAMES: &str = "2.5.29.17";
 const BASIC_CONSTRAINTS: &str = "2.5.29.19";
-const NAME_CONSTRAINTS: &str = "2.5.29.30";
+pub const NAME_CONSTRAINTS: &str = "2.5.29.30";
+pub const POLICIES: &str = "2.5.29.32";
+pub const POLICY_MAPPINGS: &str = "2.5.29.33";
+pub const POLICY_CONSTRAINTS: &str = "2.5.29.36";
+const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
+pub const INHIBIT_ANY_POLICY: &str = "2.5.29.54";
+const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
+/// The extensions that may be critical.
+const HEEDED: [&str; 10] = [
+    KEY_USAGE,
+    ALTERNATIVE_NAMES,
+    BASIC_CONSTRAINTS,
+    NAME_CONSTRAINTS,
+    POLICIES,
+    POLICY_MAPPINGS,
+    POLICY_CONSTRAINTS,
+    EXTENDED_KEY_USAGE,
+    INHIBIT_ANY_POLICY,
+    NETSCAPE_TYPE,
+];
 const EXTENSIONS: u8 = 0xa3;
-const DNS_NAME: u8 = 0x82;
+const EXTENSIONS_MAX: usize = 100;
 
 /// A certificate, read and not checked.
-#[derive(Clone, Copy, Debug)]
-pub struct Certificate<'a> {
+#[derive(Clone, Debug)]
+pub struct Certificate {
+    pub der: Vec<u8>,
+    pub subject: Name,
+    pub issuer: Name,
+    /// The error says why the key cannot be used.
+    pub key: Result<PublicKey, String>,
     /// The part that the issuer has signed.
-    pub signed: &'a [u8],
-    pub signature_algorithm: &'a [u8],
-    pub signature: &'a [u8],
-    pub is_version_1: bool,
-    pub issuer: &'a [u8],
-    pub subject: &'a [u8],
-    /// Seconds since the epoch.
-    pub not_before: i64,
-    pub not_after: i64,
-    /// `SubjectPublicKeyInfo`
-    pub public_key: &'a [u8],
-    extensions: Der<'a>,
+    signed: Vec<u8>,
+    algorithm: Result<Algorithm, String>,
+    signature: Vec<u8>,
+    is_version_1: bool,
+    not_before: Time,
+    not_after: Time,
+    extensions: Vec<Extension>,
 }
 
-impl<'a> Certificate<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let mut outer = Der(bytes).take(SEQUENCE)?;
+/// The side of a connection that a certificate stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Client,
+    Server,
+}
+
+#[derive(Clone, Debug)]
+struct Extension {
+    oid: String,
+    is_critical: bool,
+    value: Vec<u8>,
+}
+
+/// From the year to the second, in UTC.
+#[derive(Clone, Copy, Debug)]
+struct Time([i64; 6]);
+
+impl Certificate {
+    /// Bytes behind the certificate are left out: OpenSSL's `TRUSTED CERTIFICATE` has some.
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let der = Der(bytes).whole()?;
+        let mut outer = Der(der).take(SEQUENCE)?;
         let signed = outer.whole()?;
         let mut fields = Der(signed).take(SEQUENCE)?;
-        let is_version_1 = fields.take(FIRST).is_none();
+        let is_version_1 = fields.take(FIRST).is_none_or(|mut version| version.number() == Some(0));
         fields.take(INTEGER)?;
-        let signature_algorithm = fields.take(SEQUENCE)?.0;
-        outer.take(SEQUENCE).filter(|algorithm| algorithm.0 == signature_algorithm)?;
-        let issuer = fields.take(SEQUENCE)?.0;
+        let (algorithm, parameters) = fields.identified()?;
+        outer.identified().filter(|(repeated, _)| *repeated == algorithm)?;
+        let issuer = Name::parse(fields.take(SEQUENCE)?)?;
         let mut validity = fields.take(SEQUENCE)?;
-        let (subject, public_key) = (fields.take(SEQUENCE)?.0, fields.whole()?);
-        let extensions = fields.all().find(|(tag, _)| *tag == EXTENSIONS);
+        let (subject, mut key) = (Name::parse(fields.take(SEQUENCE)?)?, fields.take(SEQUENCE)?);
+        let (key_type, key_parameters) = key.identified()?;
+        let optional = fields.each(Der::any)?;
+        let extensions = match optional.into_iter().find(|(tag, _)| *tag == EXTENSIONS) {
+            Some((_, mut all)) => Extension::parse_all(all.take(SEQUENCE)?)?,
+            None => Vec::new(),
+        };
         Some(Self {
-            signed,
-            signature_algorithm,
-            signature: outer.bits()?,
-            is_version_1,
-            issuer,
+            der: der.to_vec(),
             subject,
-            not_before: seconds(&mut validity)?,
-            not_after: seconds(&mut validity)?,
-            public_key,
-            extensions: extensions.and_then(|(_, mut all)| all.take(SEQUENCE)).unwrap_or_default(),
+            issuer,
+            key: PublicKey::parse(&key_type, key_parameters, key.bits()?),
+            signed: signed.to_vec(),
+            algorithm: Algorithm::parse(&algorithm, parameters),
+            signature: outer.take(BIT_STRING)?.0.get(1..)?.to_vec(),
+            is_version_1,
+            not_before: Time::parse(&mut validity)?,
+            not_after: Time::parse(&mut validity)?,
+            extensions,
         })
     }
 
-    /// Whether it may sign other certificates. Version 1 cannot say: it may if it signed itself.
+    pub fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    /// Whether the signature is by the key of `issuer`; `None` if Ottla lacks the means to tell.
+    pub fn is_signed_by(&self, issuer: &Self) -> Option<bool> {
+        Some(issuer.key.as_ref().ok()?.has_signed(
+            *self.algorithm.as_ref().ok()?,
+            &self.signed,
+            &self.signature,
+        ))
+    }
+
+    /// The key, or a sentence on why it cannot be used.
+    pub fn usable_key(&self) -> Result<&PublicKey, String> {
+        self.key.as_ref().map_err(|cause| {
+            format!("{self} has a key that is {cause}: replace it with one of keytool -genkeypair -keyalg EC")
+        })
+    }
+
+    /// Refuses a signature that is weak or unknown.
+    pub fn check_algorithm(&self) -> Result<(), String> {
+        self.algorithm.clone().and_then(Algorithm::sound).map(drop).map_err(|cause| {
+            format!("{self} is signed with {cause}: have it signed again, as by openssl x509 -req -sha256")
+        })
+    }
+
+    /// `now` is in seconds since the epoch.
+    pub fn check_validity(&self, now: i64) -> Result<(), String> {
+        match now {
+            _ if now < self.not_before.seconds() => {
+                Err(format!("{self} is not valid before {}", self.not_before))
+            }
+            _ if now > self.not_after.seconds() => Err(format!("{self} has expired on {}", self.not_after)),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn check_critical_extensions(&self) -> Result<(), String> {
+        let is_unknown = |extension: &&Extension| extension.is_critical && !HEEDED.contains(&&*extension.oid);
+        match self.extensions.iter().find(is_unknown) {
+            Some(Extension { oid, .. }) => {
+                Err(format!("{self} has the unknown critical extension {oid:.100}"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether it is meant to sign others. Version 1 cannot say: it is if it has signed itself.
     pub fn is_authority(&self) -> bool {
-        let flag = self.extension(BASIC_CONSTRAINTS).and_then(|mut constraints| constraints.take(BOOLEAN));
-        flag.is_some_and(|flag| flag.0 != [0]) || (self.is_version_1 && self.issuer == self.subject)
+        let flag = self.sequence(BASIC_CONSTRAINTS).and_then(|mut constraints| constraints.take(BOOLEAN));
+        flag.is_some_and(|flag| matches!(flag.0, [1..=0xff])) || (self.is_version_1 && self.is_self_issued())
     }
 
-    /// Whether it may sign for some names only.
-    pub fn constrains_names(&self) -> bool {
-        self.extension(NAME_CONSTRAINTS).is_some()
-    }
-
-    /// The common name, where that stands for the host: without a DNS name among the alternatives.
-    pub fn host_by_common_name(&self) -> Option<String> {
-        if self.extension(ALTERNATIVE_NAMES).is_some_and(|names| names.all().any(|(tag, _)| tag == DNS_NAME))
-        {
-            return None;
+    /// Refuses it as an issuer; `is_trusted` if it is in the trust store.
+    pub fn check_authority(&self, is_trusted: bool) -> Result<(), String> {
+        const CERTIFICATE_SIGNING: u8 = 0x04;
+        if !self.is_authority() || (self.is_version_1 && !is_trusted) {
+            return Err(format!(
+                "{self} may not sign certificates: it needs basicConstraints=CA:TRUE (keytool -ext bc:c)"
+            ));
         }
-        let attributes = Der(self.subject).all().filter_map(|(_, mut set)| set.identified());
-        text(attributes.filter(|(oid, _)| oid == COMMON_NAME).last()?.1)
+        match self.allows(KEY_USAGE, CERTIFICATE_SIGNING) {
+            true => self.usable_key().map(drop),
+            false => Err(format!("{self} may not sign certificates: its keyUsage lacks keyCertSign")),
+        }
     }
 
-    /// The subject as Java writes it (RFC 2253): `CN=alice,OU=shop,C=KR`.
-    pub fn distinguished_name(&self) -> Option<String> {
-        written_name(self.subject)
+    /// How many authorities may stand below this one.
+    pub fn path_length_max(&self) -> Option<u32> {
+        let mut constraints = self.sequence(BASIC_CONSTRAINTS)?;
+        constraints.take(BOOLEAN);
+        constraints.number()
     }
 
-    fn extension(&self, oid: &str) -> Option<Der<'a>> {
-        let mut extensions = self.extensions;
-        let (_, mut found) =
-            std::iter::from_fn(|| extensions.identified()).find(|(other, _)| other == oid)?;
-        found.take(BOOLEAN);
-        found.take(OCTET_STRING)?.take(SEQUENCE)
+    /// Refuses it for a role, by the rules of Java.
+    pub fn check_role(&self, role: Role) -> Result<(), String> {
+        const DIGITAL_SIGNATURE: u8 = 0x80;
+        const ANY_USAGE: &str = "2.5.29.37.0";
+        // Netscape's and Microsoft's "server gated cryptography" count as serverAuth.
+        let (name, netscape_bit, usages): (_, _, &[&str]) = match role {
+            Role::Client => ("clientAuth", 0x80, &["1.3.6.1.5.5.7.3.2"]),
+            Role::Server => (
+                "serverAuth",
+                0x40,
+                &["1.3.6.1.5.5.7.3.1", "2.16.840.1.113730.4.1", "1.3.6.1.4.1.311.10.3.3"],
+            ),
+        };
+        let has_usage = self.extension(EXTENDED_KEY_USAGE).is_none() || {
+            let given = self.sequence(EXTENDED_KEY_USAGE).and_then(|all| all.each(Der::oid));
+            given.unwrap_or_default().iter().any(|oid| oid == ANY_USAGE || usages.contains(&oid.as_str()))
+        };
+        let lack = match () {
+            () if !has_usage => format!("extendedKeyUsage lacks {name}"),
+            () if !self.allows(KEY_USAGE, DIGITAL_SIGNATURE) => "keyUsage lacks digitalSignature".to_owned(),
+            () if !self.allows(NETSCAPE_TYPE, netscape_bit) => format!("nsCertType lacks {role}"),
+            () => return Ok(()),
+        };
+        Err(format!("{self} is not for a {role}: its {lack}"))
+    }
+
+    /// The tag and the contents of each; `None` if they are malformed.
+    pub fn alternative_names(&self) -> Option<Vec<(u8, Der<'_>)>> {
+        match self.extension(ALTERNATIVE_NAMES) {
+            Some(mut value) => value.take(SEQUENCE)?.each(Der::any),
+            None => Some(Vec::new()),
+        }
+    }
+
+    /// Its DNS names. Without any, the common name stands for the host.
+    pub fn host_names(&self) -> Vec<String> {
+        let Some(names) = self.alternative_names() else { return Vec::new() };
+        let names = names.into_iter().filter(|(tag, _)| *tag == host::DNS_NAME);
+        let mut names: Vec<String> =
+            names.map(|(_, name)| String::from_utf8_lossy(name.0).into_owned()).collect();
+        if names.is_empty() {
+            names.extend(self.subject.common_name().filter(|name| host::is_pattern(name)).map(str::to_owned));
+        }
+        names
+    }
+
+    pub fn extension(&self, oid: &str) -> Option<Der<'_>> {
+        self.extensions.iter().find(|extension| extension.oid == oid).map(|extension| Der(&extension.value))
+    }
+
+    fn sequence(&self, oid: &str) -> Option<Der<'_>> {
+        self.extension(oid)?.take(SEQUENCE)
+    }
+
+    /// Whether an extension of flags is absent, or has this bit in its first byte.
+    fn allows(&self, oid: &str, bit: u8) -> bool {
+        self.extension(oid).is_none_or(|mut value| {
+            value.take(BIT_STRING).and_then(|flags| flags.0.get(1)).is_some_and(|byte| byte & bit != 0)
+        })
     }
 }
 
-/// A subject or an issuer as Java writes it.
-pub fn written_name(name: &[u8]) -> Option<String> {
-    let (mut rest, mut parts) = (Der(name), Vec::new());
-    while !rest.0.is_empty() {
-        let (mut set, mut attributes) = (rest.take(SET)?, Vec::new());
-        while !set.0.is_empty() {
-            let (oid, value) = set.identified()?;
-            attributes.push(attribute(&oid, value));
-        }
-        parts.push(attributes.join("+"));
-    }
-    parts.reverse();
-    Some(parts.join(","))
-}
-
-fn attribute(oid: &str, value: Der<'_>) -> String {
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
-    let mut written = format!("{}=", keyword.unwrap_or(oid));
-    let Some(text) = keyword.and_then(|_| text(value)) else {
-        written.push('#');
-        value.0.iter().for_each(|byte| _ = write!(written, "{byte:02x}"));
-        return written;
-    };
-    let inner = text.len() - text.trim_start_matches(' ').len()..text.trim_end_matches(' ').len();
-    for (at, letter) in text.char_indices() {
-        match letter {
-            '\0' => written.push_str("\\00"),
-            _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => written.extend(['\\', letter]),
-            _ => written.push(letter),
-        }
-    }
-    written
-}
-
-fn text(mut value: Der<'_>) -> Option<String> {
-    match value.any()? {
-        // UTF8String, PrintableString, IA5String
-        (0x0c | 0x13 | 0x16, Der(bytes)) => String::from_utf8(bytes.to_vec()).ok(),
-        // TeletexString
-        (0x14, Der(bytes)) => Some(bytes.iter().copied().map(char::from).collect()),
-        // BMPString
-        (0x1e, Der(bytes)) => {
-            let units = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes);
-            char::decode_utf16(units).collect::<Result<_, _>>().ok()
-        }
-        _ => None,
+impl fmt::Display for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the certificate of {}", self.subject)
     }
 }
 
-/// `YYMMDDhhmmssZ` or `YYYYMMDDhhmmssZ`.
-fn seconds(validity: &mut Der<'_>) -> Option<i64> {
-    let digits = std::str::from_utf8(validity.any()?.1.0).ok()?.strip_suffix('Z')?;
-    let (year, rest) = digits.split_at_checked(digits.len().checked_sub(10)?)?;
-    let year = match (year.len(), i64::from(year.parse::<u16>().ok()?)) {
-        (2, year @ ..50) => 2000 + year,
-        (2, year) => 1900 + year,
-        (_, year) => year,
-    };
-    let pair = |at: usize| rest.get(at..at + 2)?.parse::<i64>().ok();
-    // Years that begin in March have their leap day last.
-    let (year, month) = if pair(0)? < 3 { (year - 1, pair(0)? + 9) } else { (year, pair(0)? - 3) };
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + pair(2)? - 719_469;
-    Some(((days * 24 + pair(4)?) * 60 + pair(6)?) * 60 + pair(8)?)
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::Client { "client" } else { "server" })
+    }
+}
+
+impl Extension {
+    /// An extension that is there twice could be read in two ways, so it is refused.
+    fn parse_all(all: Der<'_>) -> Option<Vec<Self>> {
+        let mut extensions = Vec::<Self>::new();
+        for (oid, mut fields) in all.each(Der::identified).filter(|all| all.len() <= EXTENSIONS_MAX)? {
+            if extensions.iter().any(|other| other.oid == oid) {
+                return None;
+            }
+            let is_critical = fields.take(BOOLEAN).is_some_and(|flag| flag.0 != [0]);
+            extensions.push(Self { oid, is_critical, value: fields.take(OCTET_STRING)?.0.to_vec() });
+        }
+        Some(extensions)
+    }
+}
+
+impl Time {
+    /// `YYMMDDhhmm[ss]Z` or `YYYYMMDDhhmm[ss[.fff]]Z`.
+    fn parse(validity: &mut Der<'_>) -> Option<Self> {
+        const UTC_TIME: u8 = 0x17;
+        let (tag, Der(text)) = validity.any()?;
+        let digits = text.strip_suffix(b"Z")?.split(|byte| *byte == b'.').next()?;
+        let digits = Some(digits).filter(|digits| digits.iter().all(u8::is_ascii_digit))?;
+        let mut pairs =
+            digits.as_chunks().0.iter().map(|[tens, ones]| i64::from((tens - b'0') * 10 + (ones - b'0')));
+        let year = match (tag, pairs.next()?) {
+            (UTC_TIME, year @ ..50) => 2000 + year,
+            (UTC_TIME, year) => 1900 + year,
+            (_, century) => century * 100 + pairs.next()?,
+        };
+        Some(Self([
+            year,
+            pairs.next()?,
+            pairs.next()?,
+            pairs.next()?,
+            pairs.next()?,
+            pairs.next().unwrap_or(0),
+        ]))
+    }
+
+    /// Since the epoch.
+    fn seconds(self) -> i64 {
+        let [year, month, day, hour, minute, second] = self.0;
+        // Years that begin in March have their leap day last.
+        let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
+        let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
+        ((days * 24 + hour) * 60 + minute) * 60 + second
+    }
+}
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [year, month, day, hour, minute, _] = self.0;
+        write!(f, "{year}-{month:02}-{day:02} {hour:02}:{minute:02} UTC")
+    }
 }

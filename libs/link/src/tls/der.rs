@@ -1,23 +1,21 @@
-//! As much of DER as certificates and key stores need.
+//! As much of DER as certificates and key stores need, and of BER what Bouncy Castle writes: open
+//! lengths, and octet strings in pieces.
 
 pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
 pub const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
-const OID: u8 = 0x06;
+pub const OID: u8 = 0x06;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 /// `[0] EXPLICIT`
 pub const FIRST: u8 = 0xa0;
 /// `[1] EXPLICIT`
 pub const SECOND: u8 = 0xa1;
-
-/// Writes a value of at most 255 bytes.
-pub fn short(tag: u8, contents: &[u8]) -> Option<Vec<u8>> {
-    let length = u8::try_from(contents.len()).ok()?;
-    let head: &[u8] = if length < 0x80 { &[tag, length] } else { &[tag, 0x81, length] };
-    Some([head, contents].concat())
-}
+/// The bit of a tag that says that its contents are values again.
+const CONSTRUCTED: u8 = 0x20;
+/// How deep an octet string may be made of others.
+const NESTING_MAX: usize = 8;
 
 /// Values that are not read yet.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,18 +24,13 @@ pub struct Der<'a>(pub &'a [u8]);
 impl<'a> Der<'a> {
     /// The next value's tag and contents.
     pub fn any(&mut self) -> Option<(u8, Self)> {
-        let ([tag, short], rest) = self.0.split_first_chunk()?;
-        let (length, rest) = match short {
-            0..=0x7f => (usize::from(*short), rest),
-            0x81..=0x84 => {
-                let (long, rest) = rest.split_at_checked(usize::from(short & 0x7f))?;
-                (long.iter().fold(0, |length, byte| length << 8 | usize::from(*byte)), rest)
-            }
-            _ => return None,
+        let (tag, length, rest) = header(self.0)?;
+        let (contents, rest) = match length {
+            Some(length) => rest.split_at_checked(length)?,
+            None => split_at_end_marker(rest)?,
         };
-        let (contents, rest) = rest.split_at_checked(length)?;
         self.0 = rest;
-        Some((*tag, Self(contents)))
+        Some((tag, Self(contents)))
     }
 
     /// The contents of the next value, if it has this tag. If not, nothing is read.
@@ -56,6 +49,29 @@ impl<'a> Der<'a> {
     /// The tag and contents of each value that is left.
     pub fn all(mut self) -> impl Iterator<Item = (u8, Self)> {
         std::iter::from_fn(move || self.any())
+    }
+
+    /// The bytes of an octet string, whatever its tag.
+    pub fn octets(&mut self) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.append_octets(&mut bytes, NESTING_MAX).map(|()| bytes)
+    }
+
+    fn append_octets(&mut self, bytes: &mut Vec<u8>, depth: usize) -> Option<()> {
+        let (tag, mut contents) = self.any()?;
+        if tag & CONSTRUCTED == 0 {
+            bytes.extend_from_slice(contents.0);
+            return Some(());
+        }
+        while !contents.0.is_empty() {
+            contents.append_octets(bytes, depth.checked_sub(1)?)?;
+        }
+        Some(())
+    }
+
+    /// An integer of any size, without leading zeros.
+    pub fn magnitude(&mut self) -> Option<&'a [u8]> {
+        self.take(INTEGER).map(|integer| without_leading_zeros(integer.0))
     }
 
     pub fn number(&mut self) -> Option<u32> {
@@ -86,8 +102,66 @@ impl<'a> Der<'a> {
         Some((sequence.oid()?, sequence))
     }
 
+    /// What `read` makes of each value that is left; `None` if it fails at one.
+    pub fn each<T>(mut self, mut read: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        std::iter::from_fn(|| (!self.0.is_empty()).then(|| read(&mut self))).collect()
+    }
+
     /// A bit string of whole bytes.
     pub fn bits(&mut self) -> Option<&'a [u8]> {
         self.take(BIT_STRING)?.0.strip_prefix(&[0])
+    }
+}
+
+pub fn without_leading_zeros(bytes: &[u8]) -> &[u8] {
+    &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..]
+}
+
+/// A tag, its length unless that is open, and the bytes behind them.
+fn header(bytes: &[u8]) -> Option<(u8, Option<usize>, &[u8])> {
+    let (&[tag, short], rest) = bytes.split_first_chunk()?;
+    match short {
+        0..=0x7f => Some((tag, Some(usize::from(short)), rest)),
+        0x80 if tag & CONSTRUCTED != 0 => Some((tag, None, rest)),
+        0x81..=0x84 => {
+            let (long, rest) = rest.split_at_checked(usize::from(short & 0x7f))?;
+            Some((tag, Some(long.iter().fold(0, |length, byte| length << 8 | usize::from(*byte))), rest))
+        }
+        _ => None,
+    }
+}
+
+/// The contents of a value with an open length, and the bytes behind its two closing zeros. Depth
+/// is counted, so that no file can overflow the stack.
+fn split_at_end_marker(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (mut rest, mut depth) = (bytes, 0_usize);
+    loop {
+        let (tag, length, after) = header(rest)?;
+        match (tag, length) {
+            (0, Some(0)) if depth == 0 => return Some((&bytes[..bytes.len() - rest.len()], after)),
+            (0, Some(0)) => depth -= 1,
+            (_, None) => depth += 1,
+            _ => {}
+        }
+        rest = after.get(length.unwrap_or(0)..)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Der, SEQUENCE};
+
+    #[test]
+    fn open_lengths_and_strings_in_pieces_are_read() {
+        let mut bytes = Der(&[0x30, 0x80, 0x24, 0x80, 4, 2, 0, 0, 4, 1, 7, 0, 0, 0, 0, 2, 1, 5]);
+        assert_eq!(bytes.take(SEQUENCE).unwrap().octets(), Some(vec![0, 0, 7]));
+        assert_eq!(bytes.number(), Some(5));
+        assert!(Der(&[0x30, 0x80, 2, 1, 5]).any().is_none());
+    }
+
+    #[test]
+    fn deep_nesting_is_refused() {
+        let bytes = [[0x24, 0x80].repeat(100_000), [0, 0].repeat(100_000)].concat();
+        assert_eq!(Der(&bytes).octets(), None);
     }
 }

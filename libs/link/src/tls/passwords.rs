@@ -1,15 +1,56 @@
-//! Decryption by a password, as key stores and private keys have it (RFC 7292, RFC 8018, JKS).
+//! Encryption and integrity by a password, as stores and private keys have them: RFC 7292,
+//! RFC 8018, RFC 9579, and the schemes of Sun's stores and of OpenSSL's old PEM.
 
-use std::num::NonZeroU32;
+use std::cell::Cell;
 
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt as _, InnerIvInit as _, KeyInit as _};
-use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY as SHA1, digest};
-use ring::{hmac, pbkdf2};
+use cbc::cipher::{
+    BlockCipherDecrypt, BlockModeDecrypt as _, InnerIvInit as _, KeyInit as _, StreamCipher as _,
+};
 
 use super::der::{Der, OCTET_STRING, SEQUENCE};
+use super::hash::Hash;
 
-/// What PKCS #12 derives from a password.
+/// Of one derivation, as in Java.
+const ROUNDS_MAX: u32 = 5_000_000;
+/// Of all derivations for one file.
+const FILE_ROUNDS_MAX: u32 = 10 * ROUNDS_MAX;
+const PBES2: &str = "1.2.840.113549.1.5.13";
+
+/// Why bytes stay closed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The password was tried.
+    Password,
+    Malformed,
+    /// It names an algorithm or a count; the password was not tried.
+    Unsupported(String),
+}
+
+/// The rounds of hashing that a file may still ask for.
+#[derive(Debug)]
+pub struct Budget(pub Cell<u32>);
+
+/// A password to try.
+#[derive(Clone, Copy)]
+pub struct Password<'a> {
+    /// PKCS #12 has two ways to write no password: `None` is the one without a closing zero.
+    text: Option<&'a str>,
+    budget: &'a Budget,
+}
+
+#[derive(Clone, Copy)]
+enum Cipher {
+    /// With the bytes of the key.
+    Aes(usize),
+    Des,
+    TripleDes(usize),
+    /// With the bytes of the key, and its effective bits.
+    Rc2(usize, usize),
+    Rc4(usize),
+}
+
+/// The uses of a derivation in PKCS #12.
 #[derive(Clone, Copy)]
 enum Purpose {
     Key = 1,
@@ -17,134 +58,269 @@ enum Purpose {
     Mac = 3,
 }
 
-/// The key in an `EncryptedPrivateKeyInfo`.
-pub fn decrypt_key(mut info: Der<'_>, password: &str) -> Option<Vec<u8>> {
-    decrypt(info.take(SEQUENCE)?, password)
-}
-
-/// Decrypts an algorithm's identifier followed by its bytes.
-pub fn decrypt(mut encrypted: Der<'_>, password: &str) -> Option<Vec<u8>> {
-    let (algorithm, mut parameters) = encrypted.identified()?;
-    let sealed = encrypted.any()?.1.0;
-    let plain = match algorithm.as_str() {
-        "1.3.6.1.4.1.42.2.17.1.1" => jks(sealed, password),
-        "1.2.840.113549.1.5.13" => pbes2(parameters.take(SEQUENCE)?, sealed, password),
-        other => pkcs12(
-            other.strip_prefix("1.2.840.113549.1.12.1.")?,
-            parameters.take(SEQUENCE)?,
-            sealed,
-            password,
-        ),
-    }?;
-    // One wrong password in 256 leaves a padding that looks right.
-    (Der(&plain).whole()?.len() == plain.len()).then_some(plain)
-}
-
-fn pbes2(mut parameters: Der<'_>, sealed: &[u8], password: &str) -> Option<Vec<u8>> {
-    let (_, mut derivation) = parameters.identified().filter(|(oid, _)| oid == "1.2.840.113549.1.5.12")?;
-    let mut derivation = derivation.take(SEQUENCE)?;
-    let (salt, rounds) = (derivation.take(OCTET_STRING)?.0, NonZeroU32::new(derivation.number()?)?);
-    let _key_length = derivation.number();
-    let function = match derivation.identified().map(|(oid, _)| oid).as_deref() {
-        None | Some("1.2.840.113549.2.7") => pbkdf2::PBKDF2_HMAC_SHA1,
-        Some("1.2.840.113549.2.9") => pbkdf2::PBKDF2_HMAC_SHA256,
-        Some("1.2.840.113549.2.10") => pbkdf2::PBKDF2_HMAC_SHA384,
-        Some("1.2.840.113549.2.11") => pbkdf2::PBKDF2_HMAC_SHA512,
-        Some(_) => return None,
-    };
-    let mut key = [0; 32];
-    pbkdf2::derive(function, rounds, salt, password.as_bytes(), &mut key);
-    let (cipher, mut iv) = parameters.identified()?;
-    let iv = iv.take(OCTET_STRING)?.0;
-    match cipher.as_str() {
-        "2.16.840.1.101.3.4.1.2" => cbc(aes::Aes128::new_from_slice(&key[..16]).ok()?, iv, sealed),
-        "2.16.840.1.101.3.4.1.42" => cbc(aes::Aes256::new_from_slice(&key).ok()?, iv, sealed),
-        "1.2.840.113549.3.7" => cbc(des::TdesEde3::new_from_slice(&key[..24]).ok()?, iv, sealed),
-        _ => None,
+impl Default for Budget {
+    fn default() -> Self {
+        Self(Cell::new(FILE_ROUNDS_MAX))
     }
 }
 
-/// The schemes of Java before 11.0.12 and of OpenSSL before 3.
-fn pkcs12(scheme: &str, mut parameters: Der<'_>, sealed: &[u8], password: &str) -> Option<Vec<u8>> {
-    let salting = (parameters.take(OCTET_STRING)?.0, parameters.number()?);
-    let derive = |purpose, length| derive(&SHA1, purpose, password, salting, length);
-    let iv = derive(Purpose::Iv, 8);
-    match scheme {
-        "3" => cbc(des::TdesEde3::new_from_slice(&derive(Purpose::Key, 24)).ok()?, &iv, sealed),
-        "5" => cbc(rc2::Rc2::new_with_eff_key_len(&derive(Purpose::Key, 16), 128), &iv, sealed),
-        "6" => cbc(rc2::Rc2::new_with_eff_key_len(&derive(Purpose::Key, 5), 40), &iv, sealed),
-        _ => None,
+impl Budget {
+    /// Calls `open` with each password until one is not wrong.
+    pub fn try_each<T>(
+        &self,
+        passwords: &[&str],
+        open: impl Fn(Password<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let texts = passwords.iter().copied().map(Some).chain(passwords.contains(&"").then_some(None));
+        let mut outcomes = texts.map(|text| open(Password { text, budget: self }));
+        outcomes.find(|outcome| !matches!(outcome, Err(Failure::Password))).unwrap_or(Err(Failure::Password))
+    }
+
+    fn spend(&self, rounds: Option<u32>) -> Result<u32, Failure> {
+        let too_many =
+            || Failure::Unsupported(format!("more than {ROUNDS_MAX} iterations, or too many in all"));
+        let rounds = rounds.filter(|rounds| *rounds <= ROUNDS_MAX).ok_or_else(too_many)?.max(1);
+        self.0.set(self.0.get().checked_sub(rounds).ok_or_else(too_many)?);
+        Ok(rounds)
     }
 }
 
-fn cbc(cipher: impl BlockCipherDecrypt, iv: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-    let decryptor = cbc::Decryptor::inner_iv_slice_init(cipher, iv).ok()?;
-    Some(decryptor.decrypt_padded::<Pkcs7>(&mut sealed.to_vec()).ok()?.to_vec())
-}
+impl Password<'_> {
+    /// Decrypts an algorithm's identifier followed by its bytes.
+    pub fn decrypt(self, mut encrypted: Der<'_>) -> Result<Vec<u8>, Failure> {
+        let (algorithm, mut parameters) = encrypted.identified().ok_or(Failure::Malformed)?;
+        let sealed = encrypted.octets().ok_or(Failure::Malformed)?;
+        let parameters = parameters.take(SEQUENCE).unwrap_or_default();
+        let (cipher, secret) = match algorithm.as_str() {
+            "1.3.6.1.4.1.42.2.17.1.1" => return self.decrypt_jks(&sealed),
+            "1.3.6.1.4.1.42.2.19.1" => (Cipher::TripleDes(24), self.jceks(parameters)?),
+            PBES2 => self.pbes2(parameters)?,
+            "1.2.840.113549.1.5.3" => (Cipher::Des, self.pbkdf1(Hash::Md5, parameters)?),
+            "1.2.840.113549.1.5.6" => (Cipher::Rc2(8, 64), self.pbkdf1(Hash::Md5, parameters)?),
+            "1.2.840.113549.1.5.10" => (Cipher::Des, self.pbkdf1(Hash::Sha1, parameters)?),
+            "1.2.840.113549.1.5.11" => (Cipher::Rc2(8, 64), self.pbkdf1(Hash::Sha1, parameters)?),
+            "1.2.840.113549.1.12.1.1" => self.pkcs12(Cipher::Rc4(16), parameters)?,
+            "1.2.840.113549.1.12.1.2" => self.pkcs12(Cipher::Rc4(5), parameters)?,
+            "1.2.840.113549.1.12.1.3" => self.pkcs12(Cipher::TripleDes(24), parameters)?,
+            "1.2.840.113549.1.12.1.4" => self.pkcs12(Cipher::TripleDes(16), parameters)?,
+            "1.2.840.113549.1.12.1.5" => self.pkcs12(Cipher::Rc2(16, 128), parameters)?,
+            "1.2.840.113549.1.12.1.6" => self.pkcs12(Cipher::Rc2(5, 40), parameters)?,
+            other => return Err(unsupported(other)),
+        };
+        cipher.decrypt(&secret, sealed)
+    }
 
-/// A salt, the key under a stream of hashes, and a hash of the key.
-fn jks(sealed: &[u8], password: &str) -> Option<Vec<u8>> {
-    let hash = |bytes: &[u8]| digest(&SHA1, &[&utf16(password), bytes].concat());
-    let (salt, rest) = sealed.split_first_chunk::<20>()?;
-    let (key, check) = rest.split_last_chunk::<20>()?;
-    let hashes = std::iter::successors(Some(hash(salt)), |last| Some(hash(last.as_ref())));
-    let stream = hashes.flat_map(|hash| hash.as_ref().to_vec());
-    let key: Vec<u8> = key.iter().zip(stream).map(|(byte, mask)| byte ^ mask).collect();
-    (hash(&key).as_ref() == check).then_some(key)
-}
+    /// Decrypts a block of PEM that has the header `DEK-Info: cipher,iv`.
+    pub fn decrypt_pem(self, cipher: &str, iv: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Failure> {
+        let cipher = match cipher {
+            "AES-128-CBC" => Cipher::Aes(16),
+            "AES-192-CBC" => Cipher::Aes(24),
+            "AES-256-CBC" => Cipher::Aes(32),
+            "DES-CBC" => Cipher::Des,
+            "DES-EDE3-CBC" => Cipher::TripleDes(24),
+            other => return Err(Failure::Unsupported(format!("{other:.40}"))),
+        };
+        let salted = [self.utf8(), iv.get(..8).ok_or(Failure::Malformed)?].concat();
+        let first = Hash::Md5.digest(&salted);
+        let key = [&first[..], &Hash::Md5.digest(&[&first[..], &salted].concat())].concat();
+        cipher.decrypt(&[&key[..cipher.key_bytes()], iv].concat(), sealed.to_vec())
+    }
 
-/// Whether a JKS file ends with the hash of this password and its contents.
-pub fn seals_jks(file: &[u8], password: &str) -> bool {
-    file.split_last_chunk::<20>().is_some_and(|(contents, check)| {
-        digest(&SHA1, &[&utf16(password), &b"Mighty Aphrodite"[..], contents].concat()).as_ref() == check
-    })
-}
+    /// Checks the hash that ends a JKS or JCEKS file.
+    pub fn check_jks(self, contents: &[u8], check: &[u8]) -> Result<(), Failure> {
+        let digest = Hash::Sha1.digest(&[&self.utf16(), &b"Mighty Aphrodite"[..], contents].concat());
+        (digest == check).then_some(()).ok_or(Failure::Password)
+    }
 
-/// Whether the `MacData` of a PKCS #12 file is of this password and these contents.
-pub fn seals_pkcs12(mut mac: Der<'_>, contents: &[u8], password: &str) -> Option<bool> {
-    let mut info = mac.take(SEQUENCE)?;
-    let algorithm = match info.identified()?.0.as_str() {
-        "1.3.14.3.2.26" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-        "2.16.840.1.101.3.4.2.1" => hmac::HMAC_SHA256,
-        "2.16.840.1.101.3.4.2.2" => hmac::HMAC_SHA384,
-        "2.16.840.1.101.3.4.2.3" => hmac::HMAC_SHA512,
-        _ => return None,
-    };
-    let (hash, salting) =
-        (algorithm.digest_algorithm(), (mac.take(OCTET_STRING)?.0, mac.number().unwrap_or(1)));
-    let key = hmac::Key::new(algorithm, &derive(hash, Purpose::Mac, password, salting, hash.output_len()));
-    Some(hmac::verify(&key, contents, info.take(OCTET_STRING)?.0).is_ok())
-}
+    /// Checks the `MacData` of a PKCS #12 file.
+    pub fn check_pkcs12(self, mut mac: Der<'_>, contents: &[u8]) -> Result<(), Failure> {
+        const PBMAC1: &str = "1.2.840.113549.1.5.14";
+        let mut info = mac.take(SEQUENCE).ok_or(Failure::Malformed)?;
+        let (algorithm, mut parameters) = info.identified().ok_or(Failure::Malformed)?;
+        let tag = info.octets().ok_or(Failure::Malformed)?;
+        let (hash, key) = if algorithm == PBMAC1 {
+            let mut parameters = parameters.take(SEQUENCE).ok_or(Failure::Malformed)?;
+            let (derivation, scheme) =
+                parameters.identified().zip(parameters.identified()).ok_or(Failure::Malformed)?;
+            (hash_of(&scheme.0)?, self.pbkdf2(derivation, None)?)
+        } else {
+            let (hash, salt) = (hash_of(&algorithm)?, mac.octets().ok_or(Failure::Malformed)?);
+            let rounds = self.budget.spend(if mac.0.is_empty() { Some(1) } else { mac.number() })?;
+            (hash, self.derive(hash, Purpose::Mac, (&salt, rounds), hash.output_bytes()))
+        };
+        hash.is_hmac(&key, contents, &tag).then_some(()).ok_or(Failure::Password)
+    }
 
-/// RFC 7292, appendix B.2.
-fn derive(
-    hash: &'static digest::Algorithm,
-    purpose: Purpose,
-    password: &str,
-    (salt, rounds): (&[u8], u32),
-    length: usize,
-) -> Vec<u8> {
-    let block = hash.block_len();
-    let filled = |bytes: &[u8]| -> Vec<u8> {
-        bytes.iter().copied().cycle().take(bytes.len().next_multiple_of(block)).collect()
-    };
-    let mut input = [filled(salt), filled(&utf16(&format!("{password}\0")))].concat();
-    let mut derived = Vec::new();
-    while derived.len() < length {
-        let first = digest(hash, &[&vec![purpose as u8; block][..], &input].concat());
-        let last = (1..rounds).fold(first, |last, _| digest(hash, last.as_ref()));
-        derived.extend_from_slice(last.as_ref());
-        for number in input.chunks_mut(block) {
-            let mut carry = 1;
-            for (byte, added) in number.iter_mut().zip(filled(last.as_ref())).rev() {
-                [carry, *byte] = (u16::from(*byte) + u16::from(added) + u16::from(carry)).to_be_bytes();
+    /// The cipher, and its key followed by its IV.
+    fn pbes2(self, mut parameters: Der<'_>) -> Result<(Cipher, Vec<u8>), Failure> {
+        // Java before 11.0.1 has written the scheme's identifier twice.
+        let mut repeated = parameters;
+        if repeated.oid().is_some_and(|oid| oid == PBES2) {
+            parameters = repeated.take(SEQUENCE).ok_or(Failure::Malformed)?;
+        }
+        let derivation = parameters.identified().ok_or(Failure::Malformed)?;
+        let (cipher, mut iv) = parameters.identified().ok_or(Failure::Malformed)?;
+        let cipher = match cipher.as_str() {
+            "2.16.840.1.101.3.4.1.2" => Cipher::Aes(16),
+            "2.16.840.1.101.3.4.1.22" => Cipher::Aes(24),
+            "2.16.840.1.101.3.4.1.42" => Cipher::Aes(32),
+            "1.3.14.3.2.7" => Cipher::Des,
+            "1.2.840.113549.3.7" => Cipher::TripleDes(24),
+            "1.2.840.113549.3.2" => {
+                iv = iv.take(SEQUENCE).ok_or(Failure::Malformed)?;
+                match iv.number() {
+                    Some(160) => Cipher::Rc2(5, 40),
+                    Some(120) => Cipher::Rc2(8, 64),
+                    Some(58) => Cipher::Rc2(16, 128),
+                    _ => return Err(Failure::Unsupported("RC2 of an unusual size".to_owned())),
+                }
             }
+            other => return Err(unsupported(other)),
+        };
+        let iv = iv.take(OCTET_STRING).ok_or(Failure::Malformed)?.0;
+        Ok((cipher, [&self.pbkdf2(derivation, Some(cipher.key_bytes()))?, iv].concat()))
+    }
+
+    /// Without a `length`, the parameters have to give one.
+    fn pbkdf2(
+        self,
+        (oid, mut parameters): (String, Der<'_>),
+        length: Option<usize>,
+    ) -> Result<Vec<u8>, Failure> {
+        if oid != "1.2.840.113549.1.5.12" {
+            return Err(unsupported(&oid));
+        }
+        let mut parameters = parameters.take(SEQUENCE).ok_or(Failure::Malformed)?;
+        let (salt, rounds) = self.salting(&mut parameters)?;
+        let given =
+            parameters.number().filter(|bytes| (16..=128).contains(bytes)).map(|bytes| bytes as usize);
+        let hash = parameters.identified().map_or(Ok(Hash::Sha1), |(oid, _)| hash_of(&oid))?;
+        length
+            .or(given)
+            .and_then(|length| hash.pbkdf2(self.utf8(), salt, rounds, length))
+            .ok_or(Failure::Malformed)
+    }
+
+    fn pbkdf1(self, hash: Hash, mut parameters: Der<'_>) -> Result<Vec<u8>, Failure> {
+        let (salt, rounds) = self.salting(&mut parameters)?;
+        Ok(hash.iterated(&[self.utf8(), salt].concat(), rounds)[..16].to_vec())
+    }
+
+    /// Sun's `PBEWithMD5AndTripleDES`: each half of the salt makes half of the key and the IV.
+    fn jceks(self, mut parameters: Der<'_>) -> Result<Vec<u8>, Failure> {
+        let (salt, rounds) = self.salting(&mut parameters)?;
+        let mut salt: [u8; 8] = salt.try_into().map_err(|_| Failure::Malformed)?;
+        if salt[..4] == salt[4..] {
+            salt[..4].reverse();
+        }
+        let round = |last: Vec<u8>, _| Hash::Md5.digest(&[&last, self.utf8()].concat());
+        Ok(salt.chunks(4).flat_map(|half| (0..rounds).fold(half.to_vec(), round)).collect())
+    }
+
+    /// The schemes of Java before 11.0.12 and of OpenSSL before 3.
+    fn pkcs12(self, cipher: Cipher, mut parameters: Der<'_>) -> Result<(Cipher, Vec<u8>), Failure> {
+        let salting = self.salting(&mut parameters)?;
+        let derive = |purpose, length| self.derive(Hash::Sha1, purpose, salting, length);
+        Ok((cipher, [derive(Purpose::Key, cipher.key_bytes()), derive(Purpose::Iv, 8)].concat()))
+    }
+
+    /// A salt, the key under a stream of hashes, and a hash of the key.
+    fn decrypt_jks(self, sealed: &[u8]) -> Result<Vec<u8>, Failure> {
+        let hash = |bytes: &[u8]| Hash::Sha1.digest(&[&self.utf16(), bytes].concat());
+        let (salt, rest) = sealed.split_first_chunk::<20>().ok_or(Failure::Malformed)?;
+        let (key, check) = rest.split_last_chunk::<20>().ok_or(Failure::Malformed)?;
+        let stream = std::iter::successors(Some(hash(salt)), |last| Some(hash(last))).flatten();
+        let key: Vec<u8> = key.iter().zip(stream).map(|(byte, mask)| byte ^ mask).collect();
+        (hash(&key) == check).then_some(key).ok_or(Failure::Password)
+    }
+
+    fn salting<'a>(self, parameters: &mut Der<'a>) -> Result<(&'a [u8], u32), Failure> {
+        let salt = parameters.take(OCTET_STRING).ok_or(Failure::Malformed)?.0;
+        Ok((salt, self.budget.spend(parameters.number())?))
+    }
+
+    /// RFC 7292, appendix B.2.
+    fn derive(self, hash: Hash, purpose: Purpose, (salt, rounds): (&[u8], u32), length: usize) -> Vec<u8> {
+        let block = hash.block_bytes();
+        let filled = |bytes: &[u8]| -> Vec<u8> {
+            bytes.iter().copied().cycle().take(bytes.len().next_multiple_of(block)).collect()
+        };
+        let password = self.text.map(|_| [self.utf16(), vec![0, 0]].concat()).unwrap_or_default();
+        let mut input = [filled(salt), filled(&password)].concat();
+        let mut derived = Vec::new();
+        while derived.len() < length {
+            let last = hash.iterated(&[&vec![purpose as u8; block][..], &input].concat(), rounds);
+            for number in input.chunks_mut(block) {
+                let mut carry = 1;
+                for (byte, added) in number.iter_mut().zip(filled(&last)).rev() {
+                    [carry, *byte] = (u16::from(*byte) + u16::from(added) + u16::from(carry)).to_be_bytes();
+                }
+            }
+            derived.extend(last);
+        }
+        derived.truncate(length);
+        derived
+    }
+
+    fn utf8(&self) -> &[u8] {
+        self.text.unwrap_or_default().as_bytes()
+    }
+
+    fn utf16(self) -> Vec<u8> {
+        self.text.unwrap_or_default().encode_utf16().flat_map(u16::to_be_bytes).collect()
+    }
+}
+
+impl Cipher {
+    fn key_bytes(self) -> usize {
+        match self {
+            Self::Aes(bytes) | Self::TripleDes(bytes) | Self::Rc2(bytes, _) | Self::Rc4(bytes) => bytes,
+            Self::Des => 8,
         }
     }
-    derived.truncate(length);
-    derived
+
+    /// `secret` is the key followed by the IV. The plain text has to be one sequence.
+    fn decrypt(self, secret: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+        let (key, iv) = secret.split_at(self.key_bytes());
+        let plain = match self {
+            Self::Aes(16) => cbc(aes::Aes128::new_from_slice(key).ok(), iv, bytes),
+            Self::Aes(24) => cbc(aes::Aes192::new_from_slice(key).ok(), iv, bytes),
+            Self::Aes(_) => cbc(aes::Aes256::new_from_slice(key).ok(), iv, bytes),
+            Self::Des => cbc(des::Des::new_from_slice(key).ok(), iv, bytes),
+            Self::TripleDes(16) => cbc(des::TdesEde2::new_from_slice(key).ok(), iv, bytes),
+            Self::TripleDes(_) => cbc(des::TdesEde3::new_from_slice(key).ok(), iv, bytes),
+            Self::Rc2(_, bits) => cbc(Some(rc2::Rc2::new_with_eff_key_len(key, bits)), iv, bytes),
+            Self::Rc4(_) => {
+                rc4::Rc4::new_from_slice(key).map_err(|_| Failure::Malformed)?.apply_keystream(&mut bytes);
+                Ok(bytes)
+            }
+        }?;
+        // One wrong password in 256 leaves a padding that looks right.
+        let mut rest = Der(&plain);
+        let is_whole = rest.take(SEQUENCE).is_some() && rest.0.is_empty();
+        is_whole.then_some(plain).ok_or(Failure::Password)
+    }
 }
 
-fn utf16(text: &str) -> Vec<u8> {
-    text.encode_utf16().flat_map(u16::to_be_bytes).collect()
+fn cbc<C: BlockCipherDecrypt>(cipher: Option<C>, iv: &[u8], mut bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    let cipher = cipher.filter(|_| bytes.len().is_multiple_of(C::block_size())).ok_or(Failure::Malformed)?;
+    let decryptor = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| Failure::Malformed)?;
+    Ok(decryptor.decrypt_padded::<Pkcs7>(&mut bytes).map_err(|_| Failure::Password)?.to_vec())
+}
+
+fn hash_of(oid: &str) -> Result<Hash, Failure> {
+    Hash::of_oid(oid).ok_or_else(|| unsupported(oid))
+}
+
+fn unsupported(oid: &str) -> Failure {
+    let name = match oid {
+        "1.2.840.113549.1.5.1" | "1.2.840.113549.1.5.4" => "MD2",
+        "1.3.6.1.4.1.11591.4.11" => "scrypt",
+        _ if oid.starts_with("1.2.392.200011.61.1.1.1.") => "Camellia",
+        _ if oid.starts_with("1.2.410.200046.1.1.") => "ARIA",
+        _ if oid.starts_with("1.2.410.200004.1.") => "SEED",
+        _ if oid.starts_with("2.16.840.1.101.3.4.1.") => "AES in another mode than CBC",
+        _ => "an unknown algorithm",
+    };
+    Failure::Unsupported(format!("{name} ({oid:.100})"))
 }

@@ -1,152 +1,138 @@
-//! Key stores and trust stores: PEM, PKCS #12 and JKS.
+//! Key stores and trust stores as entries: PEM, DER, PKCS #7, PKCS #12, JKS and JCEKS.
 //!
 //! A file's first bytes say which it is. Java does the same for two of them, so many a file that
-//! is called JKS is none.
+//! is called JKS is none. An error is a sentence about the file.
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use bytes::Buf as _;
+mod jks;
+mod pem;
+mod pkcs12;
 
-use super::der::{Der, FIRST, OCTET_STRING, SEQUENCE, SET};
-use super::passwords;
+use super::certificate::Certificate;
+use super::der::{Der, FIRST, INTEGER, OCTET_STRING, OID, SEQUENCE};
+use super::passwords::{Budget, Failure};
 
-const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-const UNREADABLE: &str = "it is no PEM, PKCS12 or JKS store that Ottla can read";
-const WRONG_PASSWORD: &str = "the store's password is wrong or missing";
-/// Attributes of a certificate in PKCS #12: Java trusts it, or it belongs to a key.
-const MARKS: [&str; 2] = ["2.16.840.1.113894.746875.1.1", "1.2.840.113549.1.9.21"];
+const WRONG_PASSWORD: &str = "the store's password is wrong, or the file was changed";
+pub const MALFORMED_CERTIFICATE: &str = "a malformed certificate";
+const CONVERSION: &str = "keytool -importkeystore -srckeystore OLD -srcstoretype TYPE -destkeystore new.p12";
 
-/// What a store holds, as DER.
 #[derive(Default)]
 pub struct Store {
-    keys: Vec<Key>,
-    /// The entries of their own, and the first of each chain.
-    pub certificates: Vec<Vec<u8>>,
-    /// The rest of the chains. As in Java, a key store does not trust these.
-    pub issuers: Vec<Vec<u8>>,
+    pub keys: Vec<KeyEntry>,
+    /// All certificates, in the file's order.
+    pub certificates: Vec<Certificate>,
+    /// As in Java: the entries of their own, and the first of each key's chain.
+    pub trusted: Vec<Certificate>,
+    /// The rest, in words.
+    pub others: Vec<String>,
+    /// Whether it has entries, as PKCS #12 and JKS have, and not bare keys and certificates.
+    pub has_aliases: bool,
 }
 
-enum Key {
+pub struct KeyEntry {
+    pub alias: String,
+    pub key: StoredKey,
+    /// As far as the store spells it out: whole in JKS, the first in PKCS #12, none in PEM.
+    pub chain: Vec<Certificate>,
+}
+
+pub enum StoredKey {
     Plain(Vec<u8>),
+    /// An `EncryptedPrivateKeyInfo`.
     Encrypted(Vec<u8>),
+    /// OpenSSL's old PEM.
+    Traditional {
+        cipher: String,
+        iv: Vec<u8>,
+        sealed: Vec<u8>,
+    },
 }
 
 impl Store {
     /// Without a password the store's integrity is not checked, as in Java.
-    pub fn parse(file: &[u8], password: Option<&str>) -> Result<Self, &'static str> {
+    pub fn parse(file: &[u8], password: Option<&str>, budget: &Budget) -> Result<Self, String> {
         let mut store = Self::default();
         match file {
-            _ if file.starts_with(&JKS) => {
-                store.read_jks(file).ok_or(UNREADABLE)?;
-                if password.is_some_and(|password| !passwords::seals_jks(file, password)) {
-                    return Err(WRONG_PASSWORD);
-                }
+            [] => return Err("it is empty".to_owned()),
+            [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
+                jks::read(&mut store, file, password, budget)?;
             }
-            [SEQUENCE, 0x80..=0x84, ..] => store.read_pkcs12(Der(file), password).ok_or(UNREADABLE)??,
-            _ => store.read_pem(&String::from_utf8_lossy(file))?,
+            [0, 0, 0, 1 | 2, ..] => return Err(bouncy_castle("BKS or UBER")),
+            // No text begins with a digit followed by one of these.
+            [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, INTEGER | SEQUENCE, ..] => {
+                store.read_der(Der(file), password, budget)?;
+            }
+            _ => pem::read(&mut store, &ottla_auth::text::of_file(file))?,
+        }
+        if !store.has_aliases {
+            store.trusted.clone_from(&store.certificates);
         }
         Ok(store)
     }
 
-    /// The first private key that one of the passwords opens.
-    pub fn key(&self, passwords: &[&str]) -> Result<Vec<u8>, &'static str> {
-        let opened = self.keys.iter().find_map(|key| match key {
-            Key::Plain(key) => Some(key.clone()),
-            Key::Encrypted(key) => passwords.iter().find_map(|it| passwords::decrypt_key(Der(key), it)),
-        });
-        opened.ok_or(match self.keys.is_empty() {
-            true => "it holds no private key",
-            false => "its private key cannot be decrypted: is ssl.key.password right?",
-        })
+    /// Says that it lacks something, and what it has instead.
+    pub fn lacks(&self, wanted: &str) -> String {
+        let mut found: Vec<&str> = self.others.iter().map(String::as_str).collect();
+        found.extend((!self.certificates.is_empty()).then_some("certificates"));
+        found.extend((!self.keys.is_empty()).then_some("a private key"));
+        found.dedup();
+        found.truncate(5);
+        match found.is_empty() {
+            true => format!("it holds no {wanted}"),
+            false => format!("it holds no {wanted}, only {}", found.join(" and ")),
+        }
     }
 
-    /// Line ends do not count, for a value in a properties file has lost them.
-    fn read_pem(&mut self, text: &str) -> Result<(), &'static str> {
-        if text.contains("Proc-Type: 4,ENCRYPTED") {
-            return Err("its key is encrypted in OpenSSL's old way: openssl pkcs8 -topk8 converts it");
-        }
-        for block in text.split_once("-----BEGIN ").ok_or(UNREADABLE)?.1.split("-----BEGIN ") {
-            let parts = block.split_once("-----END").and_then(|(block, _)| block.split_once("-----"));
-            let (label, body) = parts.ok_or("a block of PEM has no end")?;
-            let bytes = BASE64_STANDARD.decode(body.split_whitespace().collect::<String>());
-            let bytes = bytes.map_err(|_| "a block of PEM is not Base64")?;
-            match label {
-                "CERTIFICATE" => self.certificates.push(bytes),
-                "ENCRYPTED PRIVATE KEY" => self.keys.push(Key::Encrypted(bytes)),
-                _ if label.ends_with("PRIVATE KEY") => self.keys.push(Key::Plain(bytes)),
-                _ => {}
+    /// Tells the binary forms apart by the tags of their first fields.
+    fn read_der(&mut self, mut file: Der<'_>, password: Option<&str>, budget: &Budget) -> Result<(), String> {
+        const DAMAGED: &str = "it begins as PKCS12 or DER does, but is cut short or damaged";
+        let mut first = file;
+        let fields = first.take(SEQUENCE).ok_or(DAMAGED)?;
+        match fields.all().map(|(tag, _)| tag).collect::<Vec<_>>()[..] {
+            [INTEGER, SEQUENCE] | [INTEGER, SEQUENCE, SEQUENCE] => {
+                pkcs12::read(self, fields, password, budget)?
             }
+            [INTEGER, ..] => self.add_key(StoredKey::Plain(file.0.to_vec())),
+            [SEQUENCE, OCTET_STRING] => self.add_key(StoredKey::Encrypted(file.0.to_vec())),
+            [OID, ..] => self.read_pkcs7(file).ok_or("it is PKCS7, but no list of certificates")?,
+            [SEQUENCE, SEQUENCE] => return Err(bouncy_castle("BCFKS")),
+            _ => std::iter::from_fn(|| file.whole()).for_each(|bytes| _ = self.add_certificate(bytes)),
         }
         Ok(())
     }
 
-    fn read_jks(&mut self, file: &[u8]) -> Option<()> {
-        fn sized(rest: &mut &[u8], length_bytes: usize) -> Option<Vec<u8>> {
-            let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
-            rest.split_off(..length).map(<[u8]>::to_vec)
-        }
-        let certificate = |rest: &mut &[u8]| sized(rest, 2).and_then(|_type| sized(rest, 4));
-        let rest = &mut file.get(8..)?;
-        for _ in 0..rest.try_get_u32().ok()? {
-            let (kind, _alias, _date) = (rest.try_get_u32().ok()?, sized(rest, 2)?, rest.try_get_u64().ok()?);
-            let mut chain = 1;
-            if kind == 1 {
-                self.keys.push(Key::Encrypted(sized(rest, 4)?));
-                chain = rest.try_get_u32().ok()?;
-            }
-            for at in 0..chain {
-                let list = if at == 0 { &mut self.certificates } else { &mut self.issuers };
-                list.push(certificate(rest)?);
-            }
-        }
+    /// The certificates of a `SignedData`, as in a file `.p7b`.
+    fn read_pkcs7(&mut self, mut file: Der<'_>) -> Option<()> {
+        let signed = file.identified()?.1.take(FIRST)?.take(SEQUENCE)?;
+        let (_, mut certificates) = signed.all().find(|(tag, _)| *tag == FIRST)?;
+        std::iter::from_fn(|| certificates.whole()).for_each(|bytes| _ = self.add_certificate(bytes));
         Some(())
     }
 
-    /// `None` if the file is malformed.
-    fn read_pkcs12(&mut self, mut file: Der<'_>, password: Option<&str>) -> Option<Result<(), &'static str>> {
-        let mut outer = file.take(SEQUENCE)?;
-        outer.number()?;
-        let mut contents = outer.identified()?.1.take(FIRST)?.take(OCTET_STRING)?;
-        if let (Some(mac), Some(password)) = (outer.take(SEQUENCE), password)
-            && !passwords::seals_pkcs12(mac, contents.0, password)?
-        {
-            return Some(Err(WRONG_PASSWORD));
-        }
-        let mut safes = contents.take(SEQUENCE)?;
-        while let Some((_, mut safe)) = safes.identified() {
-            match safe.take(FIRST)?.any()? {
-                (OCTET_STRING, bags) => self.read_bags(bags)?,
-                (_, mut encrypted) => {
-                    encrypted.number()?;
-                    match passwords::decrypt(encrypted.identified()?.1, password.unwrap_or_default()) {
-                        Some(bags) => self.read_bags(Der(&bags))?,
-                        None => return Some(Err(WRONG_PASSWORD)),
-                    }
-                }
-            }
-        }
-        if self.keys.is_empty() {
-            self.certificates.append(&mut self.issuers);
-        }
-        Some(Ok(()))
+    fn add_key(&mut self, key: StoredKey) {
+        self.keys.push(KeyEntry { alias: String::new(), key, chain: Vec::new() });
     }
 
-    fn read_bags(&mut self, mut bags: Der<'_>) -> Option<()> {
-        let mut bags = bags.take(SEQUENCE)?;
-        while let Some((kind, mut bag)) = bags.identified() {
-            let mut value = bag.take(FIRST)?;
-            match kind.strip_prefix("1.2.840.113549.1.12.10.1.")? {
-                "1" => self.keys.push(Key::Plain(value.0.to_vec())),
-                "2" => self.keys.push(Key::Encrypted(value.0.to_vec())),
-                "3" => {
-                    let mut attributes = bag.take(SET).unwrap_or_default();
-                    let mut attributes = std::iter::from_fn(|| attributes.identified());
-                    let is_marked = attributes.any(|(oid, _)| MARKS.contains(&oid.as_str()));
-                    let list = if is_marked { &mut self.certificates } else { &mut self.issuers };
-                    list.push(value.identified()?.1.take(FIRST)?.take(OCTET_STRING)?.0.to_vec());
-                }
-                _ => {}
-            }
+    fn add_certificate(&mut self, bytes: &[u8]) -> Option<Certificate> {
+        let certificate = Certificate::parse(bytes);
+        match &certificate {
+            Some(certificate) => self.certificates.push(certificate.clone()),
+            None => self.others.push(MALFORMED_CERTIFICATE.to_owned()),
         }
-        Some(())
+        certificate
     }
+}
+
+impl StoredKey {
+    /// The key in the clear, by the first password that is right.
+    pub fn open(&self, passwords: &[&str], budget: &Budget) -> Result<Vec<u8>, Failure> {
+        budget.try_each(passwords, |password| match self {
+            Self::Plain(key) => Ok(key.clone()),
+            Self::Encrypted(info) => password.decrypt(Der(info).take(SEQUENCE).ok_or(Failure::Malformed)?),
+            Self::Traditional { cipher, iv, sealed } => password.decrypt_pem(cipher, iv, sealed),
+        })
+    }
+}
+
+fn bouncy_castle(store_type: &str) -> String {
+    format!("it is a store of Bouncy Castle ({store_type}): with that provider, {CONVERSION} converts it")
 }

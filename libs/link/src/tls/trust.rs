@@ -1,125 +1,143 @@
-//! Whether the other side's certificate is trusted.
-//!
-//! rustls decides, but for three things that Java takes and the recipes for Kafka produce: a
-//! certificate that is itself in the trust store, one of version 1 that an authority of the store
-//! has signed, and a host that is named by the common name alone.
+//! rustls's questions about the other side's certificate, and failed handshakes in words.
 
-use std::sync::Arc;
+use std::cell::Cell;
+use std::io;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
+    SignatureScheme,
 };
 
-use super::certificate::Certificate;
-use super::der::{Der, SEQUENCE};
+use super::certificate::{Certificate, Role};
+use super::host;
+use super::path::{Anchors, Refusal};
+use super::signature::{Algorithm, SCHEMES, scheme_parts};
+
+/// Java reads no message of a handshake beyond 32 KiB.
+const ISSUER_BYTES_MAX: usize = 30_000;
+const SENT_MAX: usize = 32;
+
+tokio::task_local! {
+    /// The sentence of the handshake's refusal. rustls carries either a sentence or the error that
+    /// picks the right alert, and the peer needs the alert.
+    static CAUSE: Cell<Option<String>>;
+}
 
 /// A trust store at work.
 #[derive(Debug)]
 pub struct Trust {
-    certificates: Vec<Vec<u8>>,
-    authorities: Arc<RootCertStore>,
-    /// `None` without any authority.
-    of_clients: Option<Arc<dyn ClientCertVerifier>>,
+    anchors: Anchors,
     /// By these a client chooses among its certificates.
     issuers: Vec<DistinguishedName>,
-    algorithms: WebPkiSupportedAlgorithms,
     /// A server's certificate has to name its host; a client has to show one.
     is_strict: bool,
 }
 
 impl Trust {
-    pub fn new(certificates: Vec<Vec<u8>>, provider: &Arc<CryptoProvider>, is_strict: bool) -> Self {
-        let (mut authorities, mut issuers) = (RootCertStore::empty(), Vec::new());
-        for bytes in &certificates {
-            let Some(certificate) = Certificate::parse(bytes) else { continue };
-            let signs = certificate.is_authority() && authorities.add(bytes.as_slice().into()).is_ok();
-            issuers.push(DistinguishedName::in_sequence(if signs {
-                certificate.subject
-            } else {
-                certificate.issuer
-            }));
+    pub fn new(anchors: Anchors, is_strict: bool) -> Self {
+        let names = anchors.certificates.iter().map(|trusted| match trusted.is_authority() {
+            true => &trusted.subject.der,
+            false => &trusted.issuer.der,
+        });
+        let names = names.collect::<std::collections::BTreeSet<_>>().into_iter();
+        let mut issuers: Vec<_> = names.map(|name| DistinguishedName::in_sequence(name)).collect();
+        // A client that is told no issuer shows the certificate that it has.
+        if issuers.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > ISSUER_BYTES_MAX {
+            issuers.clear();
         }
-        let authorities = Arc::new(authorities);
-        let of_clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), Arc::clone(provider));
-        let algorithms = provider.signature_verification_algorithms;
-        Self {
-            certificates,
-            authorities,
-            of_clients: of_clients.build().ok(),
-            issuers,
-            algorithms,
-            is_strict,
-        }
+        Self { anchors, issuers, is_strict }
     }
 
-    /// Whether a certificate is trusted without a chain. An error is final.
-    fn trusts_directly(&self, bytes: &[u8], now: UnixTime) -> Result<bool, Error> {
-        let shown = parse(bytes)?;
-        match i64::try_from(now.as_secs()).unwrap_or(i64::MAX) {
-            now if now < shown.not_before => return Err(CertificateError::NotValidYet.into()),
-            now if now > shown.not_after => return Err(CertificateError::Expired.into()),
-            _ if self.certificates.iter().any(|trusted| trusted == bytes) => return Ok(true),
-            _ if !shown.is_version_1 => return Ok(false),
-            _ => {}
-        }
-        let algorithms = self.algorithms.all.iter().copied();
-        let algorithms = algorithms.filter(|it| it.signature_alg_id().as_ref() == shown.signature_algorithm);
-        let is_issuer = |it: Certificate<'_>| {
-            it.subject == shown.issuer
-                && it.is_authority()
-                && !it.constrains_names()
-                && has_signed(&it, algorithms.clone(), shown.signed, shown.signature)
-        };
-        match self.certificates.iter().filter_map(|bytes| Certificate::parse(bytes)).any(is_issuer) {
-            true => Ok(true),
-            false => Err(CertificateError::UnknownIssuer.into()),
-        }
+    fn validate(
+        &self,
+        leaf: &[u8],
+        sent: &[CertificateDer<'_>],
+        role: Role,
+        now: UnixTime,
+    ) -> Result<Certificate, Refusal> {
+        let leaf = parse(leaf)?;
+        let sent: Vec<_> = sent.iter().take(SENT_MAX).filter_map(|bytes| Certificate::parse(bytes)).collect();
+        self.anchors.validate(&leaf, &sent, role, i64::try_from(now.as_secs()).unwrap_or(i64::MAX))?;
+        Ok(leaf)
     }
 }
 
-fn parse(bytes: &[u8]) -> Result<Certificate<'_>, Error> {
-    Certificate::parse(bytes).ok_or(CertificateError::BadEncoding.into())
+/// Runs a handshake. If the peer's certificate is refused, `worded` makes the error of the cause.
+pub async fn with_cause<T>(
+    handshake: impl Future<Output = io::Result<T>>,
+    worded: fn(String) -> io::Error,
+) -> io::Result<T> {
+    let explained = async { handshake.await.map_err(|error| CAUSE.with(Cell::take).map_or(error, worded)) };
+    CAUSE.scope(Cell::new(None), explained).await
 }
 
-fn has_signed(
-    signer: &Certificate<'_>,
-    mut algorithms: impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm>,
+/// An error of rustls, with its usual cause.
+pub fn in_words(error: &Error) -> String {
+    const WITHHELD: &str =
+        "it has none, or none whose issuer is in the server's trust store, or only a DSA key";
+    const NO_KEY_FITS: &str = "the client takes no key of the key store (Ed448 and RSA-PSS need TLS 1.3)";
+    match error {
+        Error::General(sentence) if sentence == "incompatible signing key" => NO_KEY_FITS.to_owned(),
+        Error::General(sentence) => sentence.clone(),
+        Error::NoCertificatesPresented => format!("the client sent no certificate: {WITHHELD}"),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            format!("{error}: this client sent no certificate: {WITHHELD}")
+        }
+        Error::AlertReceived(
+            AlertDescription::BadCertificate
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::UnknownCA
+            | AlertDescription::UnsupportedCertificate,
+        ) => format!("{error}: the other side has refused this side's certificate, and its log says why"),
+        Error::PeerIncompatible(PeerIncompatible::NoSignatureSchemesInCommon) => NO_KEY_FITS.to_owned(),
+        Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
+            format!("the client has no cipher suite of this listener, or {NO_KEY_FITS}")
+        }
+        other => other.to_string(),
+    }
+}
+
+fn refuse(Refusal { error, sentence }: Refusal) -> Error {
+    _ = CAUSE.try_with(|cause| cause.set(Some(sentence)));
+    error.into()
+}
+
+fn parse(bytes: &[u8]) -> Result<Certificate, Refusal> {
+    Certificate::parse(bytes).ok_or_else(|| "the certificate is malformed".to_owned().into())
+}
+
+/// The proof that the other side has its certificate's key.
+fn check_handshake(
     text: &[u8],
-    signature: &[u8],
-) -> bool {
-    let key =
-        Der(signer.public_key).take(SEQUENCE).and_then(|mut it| Some((it.take(SEQUENCE)?.0, it.bits()?)));
-    key.is_some_and(|(kind, key)| {
-        algorithms.any(|it| {
-            it.public_key_alg_id().as_ref() == kind && it.verify_signature(key, text, signature).is_ok()
-        })
-    })
-}
-
-fn check_host(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
-    let shown = parse(certificate)?;
-    if let (ServerName::DnsName(host), Some(name)) = (host, shown.host_by_common_name()) {
-        let parent = host.as_ref().split_once('.').map(|(_, parent)| format!("*.{parent}"));
-        if name.eq_ignore_ascii_case(host.as_ref()) || parent.is_some_and(|it| name.eq_ignore_ascii_case(&it))
-        {
-            return Ok(());
-        }
-    }
-    match shown.is_version_1 {
-        true => Err(CertificateError::NotValidForName.into()),
-        false => verify_server_name(&ParsedCertificate::try_from(certificate)?, host),
+    certificate: &[u8],
+    signed: &DigitallySignedStruct,
+    is_tls13: bool,
+) -> Result<HandshakeSignatureValid, Refusal> {
+    let certificate = parse(certificate)?;
+    let key = certificate.usable_key()?;
+    let algorithm = match scheme_parts(signed.scheme) {
+        Some((.., Algorithm::Pkcs1(_))) if is_tls13 => None,
+        // Before TLS 1.3 a scheme does not name a curve.
+        Some((.., algorithm @ Algorithm::Ecdsa(_))) if !is_tls13 => Some(algorithm),
+        _ => key.algorithm_of(signed.scheme),
+    };
+    match algorithm.is_some_and(|algorithm| key.has_signed(algorithm, text, signed.signature())) {
+        true => Ok(HandshakeSignatureValid::assertion()),
+        false => Err(Refusal {
+            error: CertificateError::BadSignature,
+            sentence: format!(
+                "the handshake is not signed ({:?}) by the key of {certificate}",
+                signed.scheme
+            ),
+        }),
     }
 }
 
-/// The proof that the other side has its certificate's key, which is the same in both directions.
-/// It goes by the bare key, since rustls reads no certificate of version 1.
+/// The methods that are the same in both directions.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
@@ -128,12 +146,7 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-            let algorithms = schemes.flat_map(|(_, algorithms)| algorithms.iter().copied());
-            match has_signed(&parse(certificate)?, algorithms, text, signed.signature()) {
-                true => Ok(HandshakeSignatureValid::assertion()),
-                false => Err(CertificateError::BadSignature.into()),
-            }
+            check_handshake(text, certificate, signed, false).map_err(refuse)
         }
 
         fn verify_tls13_signature(
@@ -142,12 +155,11 @@ macro_rules! handshake_signatures {
             certificate: &CertificateDer<'_>,
             signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let key = parse(certificate)?.public_key.into();
-            verify_tls13_signature_with_raw_key(text, &key, signed, &self.algorithms)
+            check_handshake(text, certificate, signed, true).map_err(refuse)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.algorithms.supported_schemes()
+            SCHEMES.map(|(code, ..)| SignatureScheme::from(code)).to_vec()
         }
     };
 }
@@ -161,18 +173,10 @@ impl ServerCertVerifier for Trust {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.trusts_directly(certificate, now)? {
-            let parsed = ParsedCertificate::try_from(certificate)?;
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.authorities,
-                chain,
-                now,
-                self.algorithms.all,
-            )?;
-        }
+        let certificate = self.validate(certificate, chain, Role::Server, now).map_err(refuse)?;
         if self.is_strict {
-            check_host(certificate, host)?;
+            host::check(&certificate, host)
+                .map_err(|sentence| refuse(Refusal { error: CertificateError::NotValidForName, sentence }))?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -187,14 +191,8 @@ impl ClientCertVerifier for Trust {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.trusts_directly(certificate, now)? {
-            return Ok(ClientCertVerified::assertion());
-        }
-        self.of_clients.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(
-            certificate,
-            chain,
-            now,
-        )
+        self.validate(certificate, chain, Role::Client, now).map_err(refuse)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn client_auth_mandatory(&self) -> bool {

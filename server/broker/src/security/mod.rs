@@ -148,7 +148,8 @@ impl Sources {
         let stores =
             keys.iter().filter(|(key, _)| key.ends_with("store.location")).map(|(_, path)| path.to_owned());
         let stamp = |path| std::fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok();
-        let stamps = stores.chain(credentials::jaas_path()).map(stamp).collect();
+        let of_java = [credentials::jaas_path(), ottla_link::tls::java_trust_store_path()];
+        let stamps = stores.chain(of_java.into_iter().flatten()).map(stamp).collect();
         Self(keys, stamps)
     }
 }

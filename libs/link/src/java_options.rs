@@ -1,0 +1,49 @@
+//! Java's system properties, from the variables that carry `-Dname=value` to Kafka's JVM.
+
+/// The one that wins comes first, as on the command lines of Kafka's and ZooKeeper's scripts.
+const VARIABLES: [&str; 10] = [
+    "_JAVA_OPTIONS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_HEAP_OPTS",
+    "JDK_JAVA_OPTIONS",
+    "JAVA_TOOL_OPTIONS",
+    "SERVER_JVMFLAGS",
+    "JVMFLAGS",
+];
+
+/// The variable that sets a property, and the value.
+pub fn find(name: &str) -> Option<(&'static str, String)> {
+    let prefix = format!("-D{name}=");
+    VARIABLES.into_iter().find_map(|variable| {
+        let text = std::env::var(variable).ok()?;
+        // The JVM reads its own variables with quotes; a script splits the others at spaces.
+        let options = match variable.contains("JAVA") {
+            true => split_quoted(&text),
+            false => text.split_whitespace().map(unquoted).map(str::to_owned).collect(),
+        };
+        let value = options.iter().rev().find_map(|option| option.strip_prefix(&prefix))?;
+        Some((variable, unquoted(value).to_owned()))
+    })
+}
+
+fn split_quoted(text: &str) -> Vec<String> {
+    let (mut options, mut option, mut quote) = (Vec::new(), String::new(), None);
+    for letter in text.chars() {
+        match (quote, letter) {
+            (None, '"' | '\'') => quote = Some(letter),
+            (Some(open), _) if open == letter => quote = None,
+            (None, _) if letter.is_whitespace() => options.push(std::mem::take(&mut option)),
+            _ => option.push(letter),
+        }
+    }
+    options.push(option);
+    options
+}
+
+/// Compose files often leave quotes in a variable.
+fn unquoted(text: &str) -> &str {
+    text.trim_matches(['"', '\''])
+}

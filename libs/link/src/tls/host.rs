@@ -1,0 +1,82 @@
+//! Whether a server's certificate names its host, by the rules of Java.
+
+use std::net::IpAddr;
+
+use rustls::pki_types::ServerName;
+
+use super::certificate::Certificate;
+use super::name::quoted;
+
+/// Tags of alternative names.
+pub const DNS_NAME: u8 = 0x82;
+pub const IP_ADDRESS: u8 = 0x87;
+
+/// The error is a sentence.
+pub fn check(certificate: &Certificate, host: &ServerName<'_>) -> Result<(), String> {
+    let alternatives = certificate.alternative_names().unwrap_or_default().into_iter();
+    let addresses =
+        alternatives.filter(|(tag, _)| *tag == IP_ADDRESS).filter_map(|(_, bytes)| address(bytes.0));
+    let (addresses, mut names) = (addresses.collect::<Vec<_>>(), certificate.host_names());
+    let is_named = match host {
+        ServerName::DnsName(host) => names.iter().any(|pattern| matches(pattern, host.as_ref())),
+        ServerName::IpAddress(host) => addresses.contains(&IpAddr::from(*host)),
+        _ => false,
+    };
+    if is_named {
+        return Ok(());
+    }
+    names.extend(addresses.iter().map(|address| format!("IP:{address}")));
+    let (host, names) = (host.to_str(), quoted(&names.join(", ")));
+    Err(format!("{certificate} is not valid for name \"{host}\": it names {names}"))
+}
+
+pub fn address(bytes: &[u8]) -> Option<IpAddr> {
+    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+/// Whether a text could be the name of a host, with or without wildcards.
+pub fn is_pattern(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_*".contains(&byte))
+}
+
+/// The labels of a name, from the top-level domain down.
+pub fn labels(name: &str) -> Vec<String> {
+    name.strip_suffix('.').unwrap_or(name).rsplit('.').map(str::to_ascii_lowercase).collect()
+}
+
+/// A `*` stands for any letters within its label. The top-level domain may have none.
+fn matches(pattern: &str, host: &str) -> bool {
+    let (pattern, host) = (labels(pattern), labels(host));
+    pattern.len() == host.len()
+        && pattern.first() == host.first()
+        && pattern.iter().zip(&host).all(|(pattern, label)| matches_label(pattern, label))
+}
+
+pub fn matches_label(pattern: &str, label: &str) -> bool {
+    let Some((first, pattern)) = pattern.split_once('*') else { return pattern == label };
+    let (middle, last) = pattern.rsplit_once('*').unwrap_or(("", pattern));
+    let Some(rest) = label.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else { return false };
+    middle.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    #[test]
+    fn a_wildcard_stays_within_its_label() {
+        for (pattern, host, is_match) in [
+            ("Kafka.Example.com", "kafka.example.com.", true),
+            ("*.example.com", "a.example.com", true),
+            ("kafka-*.*.svc", "kafka-0.shop.svc", true),
+            ("a*b*c.org", "axbxc.org", true),
+            ("*.example.com", "a.b.example.com", false),
+            ("*.example.com", "example.com", false),
+            ("ab*ba.org", "aba.org", false),
+            ("example.*", "example.com", false),
+            ("*", "localhost", false),
+        ] {
+            assert_eq!(matches(pattern, host), is_match, "{pattern} {host}");
+        }
+    }
+}

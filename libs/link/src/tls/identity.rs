@@ -1,0 +1,194 @@
+//! A side's own keys, each with its chain, and the choice among them in a handshake.
+
+use std::sync::Arc;
+
+use rustls::SignatureScheme;
+use rustls::client::ResolvesClientCert;
+use rustls::pki_types::ServerName;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use super::certificate::{Certificate, Role};
+use super::der::{Der, SEQUENCE};
+use super::host;
+use super::name::{Name, quoted};
+use super::passwords::Failure;
+use super::path::LENGTH_MAX;
+use super::private_key::{KeyPair, PrivateKey};
+use super::store::{KeyEntry, Store};
+
+/// A private key and its certificates.
+#[derive(Debug)]
+pub struct Identity {
+    alias: String,
+    /// Never empty; the key's own certificate is first.
+    chain: Vec<Certificate>,
+    certified: Arc<CertifiedKey>,
+}
+
+/// The usable keys of a store, in the order in which Java goes through them.
+#[derive(Debug, Default)]
+pub struct Identities(Vec<Identity>);
+
+impl Identity {
+    /// `opened` is the entry's key after decryption. The error is a sentence.
+    pub fn new(
+        store: &Store,
+        entry: &KeyEntry,
+        opened: Result<Vec<u8>, Failure>,
+        password_advice: &str,
+    ) -> Result<Self, String> {
+        let named = described(store, entry);
+        let bytes = opened.map_err(|failure| match failure {
+            Failure::Password => format!("{named} cannot be decrypted: {password_advice}"),
+            Failure::Malformed => format!("{named} is malformed"),
+            Failure::Unsupported(name) => format!(
+                "{named} is encrypted with {name}, which Ottla does not take: openssl pkcs8 -topk8 -v2 aes256 \
+                 converts a key, and openssl pkcs12 -nodes a store"
+            ),
+        })?;
+        let key = PrivateKey::parse(&bytes).map_err(|cause| match cause.contains("spelled out") {
+            true => format!("{named} is {cause}: openssl ec -param_enc named_curve converts it"),
+            false => format!("{named} is {cause}: replace it with one of keytool -genkeypair -keyalg EC"),
+        })?;
+        let is_own = |own: &&Certificate| own.key.as_ref().is_ok_and(|public| key.belongs_to(public));
+        let mut chain = entry.chain.clone();
+        if chain.first().filter(is_own).is_none() {
+            let own = store.certificates.iter().filter(is_own).min_by_key(|own| !is_valid(own));
+            chain = vec![own.ok_or_else(|| format!("no certificate belongs to {named}"))?.clone()];
+        }
+        complete(&mut chain, &store.certificates);
+        let pair = KeyPair(Arc::new(key), chain[0].usable_key()?.clone());
+        let sent = chain.iter().map(|certificate| certificate.der.clone().into()).collect();
+        let certified = Arc::new(CertifiedKey::new(sent, Arc::new(pair)));
+        Ok(Self { alias: entry.alias.clone(), chain, certified })
+    }
+
+    /// Sentences on why peers will refuse it.
+    pub fn faults(&self) -> impl Iterator<Item = String> {
+        let issued = self.chain.iter().filter(|certificate| !certificate.is_self_issued());
+        let faults =
+            issued.map(|issued| issued.check_validity(now()).and_then(|()| issued.check_algorithm()));
+        let own = self.chain.first().filter(|own| own.is_self_issued()).map(|own| own.check_validity(now()));
+        own.into_iter().chain(faults).filter_map(Result::err)
+    }
+
+    /// Whether a server that names these issuers would take it. It may trust the certificate
+    /// itself, so subjects count too.
+    fn is_by_one_of(&self, issuers: &[Name]) -> bool {
+        let mut names = self.chain.iter().flat_map(|certificate| [&certificate.issuer, &certificate.subject]);
+        names.any(|name| issuers.contains(name))
+    }
+
+    fn scheme_position(&self, schemes: &[SignatureScheme]) -> Option<usize> {
+        let key = self.chain[0].key.as_ref().ok()?;
+        schemes.iter().position(|scheme| key.algorithm_of(*scheme).is_some())
+    }
+}
+
+impl Identities {
+    /// Java's default key manager keeps its keys in a `HashMap` by alias. The same order gives a
+    /// client with two equal keys the same principal as there.
+    pub fn new(mut identities: Vec<Identity>) -> Self {
+        let buckets = (identities.len() * 4).div_ceil(3).next_power_of_two().max(16);
+        identities.sort_by_key(|identity| {
+            let units = identity.alias.encode_utf16();
+            let hash = units.fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+            (hash ^ (hash >> 16)) as usize % buckets
+        });
+        Self(identities)
+    }
+
+    /// Java takes the first key for the first of the peer's schemes. Before that order, this puts
+    /// aside the keys that a peer would refuse, or that are there for another purpose.
+    fn choose(
+        &self,
+        role: Role,
+        schemes: &[SignatureScheme],
+        host: Option<&ServerName<'_>>,
+        issuers: &[Name],
+    ) -> Option<Arc<CertifiedKey>> {
+        let wanted = self.0.iter().filter(|identity| issuers.is_empty() || identity.is_by_one_of(issuers));
+        let best = wanted.min_by_key(|identity| {
+            let (own, position) = (&identity.chain[0], identity.scheme_position(schemes));
+            let drawbacks = [
+                position.is_none(),
+                own.check_role(role).is_err(),
+                own.is_authority() && own.alternative_names().is_none_or(|names| names.is_empty()),
+                identity.faults().next().is_some(),
+                host.is_some_and(|host| host::check(own, host).is_err()),
+                own.is_self_issued() && issuers.is_empty(),
+            ];
+            (drawbacks, position)
+        });
+        best.map(|identity| Arc::clone(&identity.certified))
+    }
+}
+
+impl ResolvesServerCert for Identities {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let host = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
+        self.choose(Role::Server, hello.signature_schemes(), host.as_ref(), &[])
+    }
+}
+
+/// As in Java, a client shows no certificate unless the server names its issuer, or names none. A
+/// server with `ssl.client.auth=requested` then takes it as anonymous.
+impl ResolvesClientCert for Identities {
+    fn resolve(&self, hints: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let issuers: Vec<_> =
+            hints.iter().filter_map(|hint| Name::parse(Der(hint).take(SEQUENCE)?)).collect();
+        self.choose(Role::Client, schemes, None, &issuers)
+    }
+
+    fn has_certs(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
+
+/// Continues a chain with the certificates of the store that have truly signed it. An issuer that
+/// is cross-signed has several: one path comes first and the others follow, for a peer to choose.
+fn complete(chain: &mut Vec<Certificate>, all: &[Certificate]) {
+    let given = chain.len();
+    while let Some(issuer) = next_issuer(chain, chain.len() - 1, all) {
+        chain.push(issuer.clone());
+    }
+    while let Some(issuer) = (given - 1..chain.len()).rev().find_map(|at| next_issuer(chain, at, all)) {
+        chain.push(issuer.clone());
+    }
+}
+
+/// An issuer of `chain[at]` that the chain lacks.
+fn next_issuer<'a>(chain: &[Certificate], at: usize, all: &'a [Certificate]) -> Option<&'a Certificate> {
+    let below = chain.get(at).filter(|_| chain.len() < LENGTH_MAX)?;
+    let namesakes = all.iter().filter(|issuer| issuer.subject == below.issuer);
+    let verdicts: Vec<_> = namesakes.map(|issuer| (issuer, below.is_signed_by(issuer))).collect();
+    // The name has to do where Ottla cannot verify a signature that the peer may.
+    let wanted = verdicts.iter().any(|(_, verdict)| *verdict == Some(true)).then_some(true);
+    let is_root = below.is_self_issued() && below.is_signed_by(below) != Some(false);
+    let issuers = verdicts.into_iter().filter(|(_, verdict)| *verdict == wanted).map(|(issuer, _)| issuer);
+    let issuers = issuers.filter(|issuer| !(is_root && issuer.is_self_issued()));
+    let issuers = issuers.filter(|issuer| chain.iter().all(|sent| sent.der != issuer.der));
+    // An expired issuer is sent only where there is no other, so that the peer can name it.
+    let issuers = issuers.filter(|issuer| chain.len() == 1 || is_valid(issuer));
+    issuers.min_by_key(|issuer| (!is_valid(issuer), issuer.check_algorithm().is_err()))
+}
+
+/// "the private key", with its alias and subject where they are known.
+fn described(store: &Store, entry: &KeyEntry) -> String {
+    let only = store.certificates.first().filter(|_| store.keys.len() == 1 && store.certificates.len() == 1);
+    let alias =
+        Some(&entry.alias).filter(|alias| !alias.is_empty()).map(|alias| format!(" {}", quoted(alias)));
+    let subject = entry.chain.first().map(|own| format!(" of {}", own.subject));
+    let subject = subject.or(only.map(|own| format!(" beside {}", own.subject)));
+    format!("the private key{}{}", alias.unwrap_or_default(), subject.unwrap_or_default())
+}
+
+fn is_valid(certificate: &Certificate) -> bool {
+    certificate.check_validity(now()).is_ok()
+}
+
+/// Seconds since the epoch.
+pub fn now() -> i64 {
+    crate::process::now_ms() / 1_000
+}

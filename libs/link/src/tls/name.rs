@@ -1,0 +1,131 @@
+//! Subjects and issuers: how Java writes and compares them.
+
+use std::fmt::{self, Write as _};
+
+use super::der::{Der, SET};
+
+const COMMON_NAME: &str = "2.5.4.3";
+/// The attributes that RFC 2253 has words for.
+const KEYWORDS: [(&str, &str); 9] = [
+    (COMMON_NAME, "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
+/// A stranger chooses the name that a line of the log quotes.
+const QUOTED_LETTERS_MAX: usize = 256;
+
+/// A distinguished name. Case, spacing and the types of its strings do not make two differ.
+#[derive(Clone, Debug)]
+pub struct Name {
+    /// The contents of its sequence.
+    pub der: Vec<u8>,
+    /// As RFC 2253 has it: `CN=alice,OU=shop,C=KR`.
+    pub written: String,
+    /// From the root down, each with its sorted attributes.
+    parts: Vec<Vec<(String, Result<String, Vec<u8>>)>>,
+}
+
+impl Name {
+    pub fn parse(contents: Der<'_>) -> Option<Self> {
+        let sets = contents.each(|rest| rest.take(SET)?.each(Der::identified))?;
+        let written = sets
+            .iter()
+            .rev()
+            .map(|set| set.iter().map(|(oid, value)| attribute(oid, *value)).collect::<Vec<_>>().join("+"));
+        let written = written.collect::<Vec<_>>().join(",");
+        let plain = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
+        let parts = sets.into_iter().map(|set| {
+            let set =
+                set.into_iter().map(|(oid, value)| (oid, text(value).map(plain).ok_or(value.0.to_vec())));
+            let mut attributes: Vec<_> = set.collect();
+            attributes.sort();
+            attributes
+        });
+        Some(Self { der: contents.0.to_vec(), written, parts: parts.collect() })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Whether it is `base`, or a name below that.
+    pub fn is_within(&self, base: &Self) -> bool {
+        self.parts.starts_with(&base.parts)
+    }
+
+    /// The most specific one, in lower case.
+    pub fn common_name(&self) -> Option<&str> {
+        self.texts(COMMON_NAME).last()
+    }
+
+    pub fn email_addresses(&self) -> impl Iterator<Item = &str> {
+        self.texts(EMAIL_ADDRESS)
+    }
+
+    fn texts(&self, wanted: &'static str) -> impl Iterator<Item = &str> {
+        let attributes = self.parts.iter().flatten().filter(move |(oid, _)| oid == wanted);
+        attributes.filter_map(|(_, value)| value.as_deref().ok())
+    }
+}
+
+impl PartialEq for Name {
+    fn eq(&self, other: &Self) -> bool {
+        self.parts == other.parts
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&quoted(&self.written))
+    }
+}
+
+/// Text of a certificate or a store, fit for one line of a message.
+pub fn quoted(text: &str) -> String {
+    let letters = text.chars().take(QUOTED_LETTERS_MAX);
+    format!(
+        "\"{}\"",
+        letters.map(|letter| if letter.is_control() { '?' } else { letter }).collect::<String>()
+    )
+}
+
+fn attribute(oid: &str, value: Der<'_>) -> String {
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
+    let mut written = format!("{}=", keyword.unwrap_or(oid));
+    let Some(text) = keyword.and_then(|_| text(value)) else {
+        written.push('#');
+        value.0.iter().for_each(|byte| _ = write!(written, "{byte:02x}"));
+        return written;
+    };
+    let inner = text.len() - text.trim_start_matches(' ').len()..text.trim_end_matches(' ').len();
+    for (at, letter) in text.char_indices() {
+        match letter {
+            '\0' => written.push_str("\\00"),
+            _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => written.extend(['\\', letter]),
+            _ => written.push(letter),
+        }
+    }
+    written
+}
+
+fn text(mut value: Der<'_>) -> Option<String> {
+    match value.any()? {
+        // UTF8String, PrintableString, IA5String
+        (0x0c | 0x13 | 0x16, Der(bytes)) => String::from_utf8(bytes.to_vec()).ok(),
+        // TeletexString
+        (0x14, Der(bytes)) => Some(bytes.iter().copied().map(char::from).collect()),
+        // BMPString
+        (0x1e, Der(bytes)) => {
+            let units = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes);
+            char::decode_utf16(units).collect::<Result<_, _>>().ok()
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,173 @@
+//! The path from a peer's certificate to the trust store (RFC 5280, section 6).
+//!
+//! The rules are those of Java's validator, since webpki refuses much that Kafka's users have:
+//! version 1, `CA:TRUE` in a leaf, critical policies, constraints on subjects. Weak keys and hashes
+//! are refused, and a trusted authority is held to its own name constraints.
+
+mod names;
+mod policies;
+
+use rustls::CertificateError;
+
+use super::certificate::{Certificate, Role};
+
+/// Java's `jdk.tls.maxCertificateChainLength`.
+pub const LENGTH_MAX: usize = 10;
+/// Issuers tried and signatures verified for one peer, who has not logged in yet.
+const STEPS_MAX: usize = 64;
+
+/// Why a certificate is refused.
+#[derive(Debug)]
+pub struct Refusal {
+    /// It decides which alert the peer gets.
+    pub error: CertificateError,
+    pub sentence: String,
+}
+
+/// A trust store.
+#[derive(Debug)]
+pub struct Anchors {
+    pub certificates: Vec<Certificate>,
+    /// For messages: "the trust store /etc/kafka/ca.pem".
+    pub description: String,
+}
+
+struct Search<'a> {
+    anchors: &'a Anchors,
+    /// The other certificates that the peer has sent, in any order.
+    sent: &'a [Certificate],
+    role: Role,
+    now: i64,
+    steps_left: usize,
+    refusal: Option<Refusal>,
+}
+
+impl Anchors {
+    /// Whether `leaf` may stand for a peer at the time `now`, in seconds since the epoch.
+    pub fn validate(
+        &self,
+        leaf: &Certificate,
+        sent: &[Certificate],
+        role: Role,
+        now: i64,
+    ) -> Result<(), Refusal> {
+        leaf.check_validity(now).map_err(Refusal::expired)?;
+        leaf.usable_key()?;
+        if self.certificates.iter().any(|trusted| trusted.der == leaf.der) {
+            return Ok(());
+        }
+        let mut search = Search { anchors: self, sent, role, now, steps_left: STEPS_MAX, refusal: None };
+        if search.extend(&mut vec![leaf]) {
+            leaf.check_role(role)
+                .map_err(|sentence| Refusal { error: CertificateError::InvalidPurpose, sentence })
+        } else {
+            Err(search.refusal.unwrap_or_else(|| self.unknown_issuer(leaf, sent)))
+        }
+    }
+
+    fn unknown_issuer(&self, leaf: &Certificate, sent: &[Certificate]) -> Refusal {
+        let above = |below: &&Certificate| sent.iter().find(|other| other.subject == below.issuer);
+        let top = std::iter::successors(Some(leaf), above).take(LENGTH_MAX).last().unwrap_or(leaf);
+        let (issuer, store) = (&top.issuer, &self.description);
+        let sentence = match top.is_self_issued() && top.der == leaf.der {
+            true => format!("{leaf} is self-signed, and is not in {store}"),
+            false => format!("{leaf} leads to the issuer {issuer}, which is not in {store}"),
+        };
+        Refusal { error: CertificateError::UnknownIssuer, sentence }
+    }
+}
+
+impl<'a> Search<'a> {
+    /// Whether a path, which begins with the leaf, can be continued to a valid one.
+    fn extend(&mut self, path: &mut Vec<&'a Certificate>) -> bool {
+        let (Some(&last), anchors, sent) = (path.last(), self.anchors, self.sent) else { return false };
+        for anchor in anchors.certificates.iter().filter(|anchor| anchor.subject == last.issuer) {
+            match self.check(anchor, path) {
+                Ok(()) => return true,
+                Err(refusal) => self.note(refusal),
+            }
+        }
+        for issuer in sent.iter().filter(|issuer| issuer.subject == last.issuer) {
+            if path.iter().any(|below| below.der == issuer.der) || path.len() == LENGTH_MAX || !self.step() {
+                continue;
+            }
+            path.push(issuer);
+            if self.extend(path) {
+                return true;
+            }
+            path.pop();
+        }
+        false
+    }
+
+    /// Keeps the first refusal, unless that only says that an issuer was a namesake.
+    fn note(&mut self, refusal: Refusal) {
+        let is_namesake = |refusal: &Refusal| refusal.error == CertificateError::UnknownIssuer;
+        if self.refusal.as_ref().is_none_or(|first| is_namesake(first) && !is_namesake(&refusal)) {
+            self.refusal = Some(refusal);
+        }
+    }
+
+    fn step(&mut self) -> bool {
+        self.steps_left.checked_sub(1).map(|left| self.steps_left = left).is_some()
+    }
+
+    /// Goes from the anchor down, so that no key computes before an authority has vouched for it.
+    fn check(&mut self, anchor: &Certificate, path: &[&Certificate]) -> Result<(), Refusal> {
+        let mut issuer = anchor;
+        for (at, certificate) in path.iter().enumerate().rev() {
+            if !self.step() {
+                return Err(format!("{} comes with too many possible issuers", path[0]).into());
+            }
+            let is_signed = certificate.is_signed_by(issuer);
+            if is_signed != Some(false) {
+                issuer.check_authority(at + 1 == path.len())?;
+                certificate.check_algorithm()?;
+            }
+            if is_signed != Some(true) {
+                let (name, store) = (&issuer.subject, &self.anchors.description);
+                let sentence =
+                    format!("{certificate} is signed by another key of {name} than the one in {store}");
+                let sentence = match at + 1 == path.len() {
+                    true => sentence,
+                    false => {
+                        format!("{certificate} is not signed by the certificate of {name} that came with it")
+                    }
+                };
+                return Err(Refusal { error: CertificateError::UnknownIssuer, sentence });
+            }
+            certificate.check_validity(self.now).map_err(Refusal::expired)?;
+            certificate.check_critical_extensions()?;
+            issuer = certificate;
+        }
+        Ok(check_constraints(anchor, path, self.role)?)
+    }
+}
+
+/// Holds a path, which begins with the leaf, to the limits that its authorities have set.
+pub fn check_constraints(anchor: &Certificate, path: &[&Certificate], role: Role) -> Result<(), String> {
+    for (at, authority) in path.iter().copied().chain([anchor]).enumerate().skip(1) {
+        let mut between = path[1..at].iter().filter(|below| !below.is_self_issued());
+        // Java does not hold an anchor to its length.
+        let length_max = authority.path_length_max().filter(|_| at < path.len());
+        if let Some(max) = length_max.filter(|max| between.clone().count() > *max as usize) {
+            return Err(format!("{authority} allows only {max} authorities below it (pathlen)"));
+        }
+        names::check(authority, path[0], role == Role::Server)?;
+        between.try_for_each(|below| names::check(authority, below, false))?;
+    }
+    policies::check(path)
+}
+
+impl Refusal {
+    fn expired(sentence: String) -> Self {
+        Self { error: CertificateError::Expired, sentence }
+    }
+}
+
+impl From<String> for Refusal {
+    fn from(sentence: String) -> Self {
+        // The alert of this one is `bad_certificate`.
+        Self { error: CertificateError::BadEncoding, sentence }
+    }
+}

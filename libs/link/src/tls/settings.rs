@@ -1,0 +1,160 @@
+//! The stores that settings name: `ssl.*`, then Java's system properties, then the system's file.
+
+use ottla_auth::Keys;
+
+use super::certificate::Certificate;
+use super::identity::{Identities, Identity, now};
+use super::passwords::Budget;
+use super::path::Anchors;
+use super::store::{MALFORMED_CERTIFICATE, Store};
+use super::{CLIENT_AUTH, KEY_STORE};
+use crate::java_options;
+use crate::process::warn_once;
+
+const TRUST_STORE: &str = "ssl.truststore.location";
+const JAVA_TRUST_STORE: &str = "javax.net.ssl.trustStore";
+/// Where systems keep the public authorities.
+const SYSTEM_STORES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+/// A store, and the place to blame: file, line, key and path.
+struct Found {
+    store: Store,
+    place: String,
+    budget: Budget,
+}
+
+/// The keys of the key store; `None` without one. Those that cannot be used are warned of.
+pub fn identities(keys: &Keys, is_needed: bool) -> Result<Option<Identities>, String> {
+    let inline = ["ssl.keystore.key", "ssl.keystore.certificate.chain"];
+    let Some(Found { store, place, budget }) = find(keys, &inline, KEY_STORE)? else { return Ok(None) };
+    // A client of Java may name its trust store as its key store too.
+    if store.keys.is_empty() && (is_needed || !store.has_aliases) {
+        return Err(format!("{place}: {}", store.lacks("private key")));
+    }
+    let given = ["ssl.key.password", "ssl.keystore.password"].map(|key| keys.get(key));
+    let advice = match given {
+        [Some(_), _] => "is ssl.key.password right?",
+        [None, Some(_)] => "ssl.keystore.password does not open it, and ssl.key.password is not set",
+        [None, None] => "ssl.key.password is not set",
+    };
+    let mut passwords: Vec<&str> = given.into_iter().flatten().chain([""]).collect();
+    passwords.dedup();
+    let (mut usable, mut faults) = (Vec::new(), Vec::new());
+    for entry in &store.keys {
+        match Identity::new(&store, entry, entry.key.open(&passwords, &budget), advice) {
+            Ok(identity) => usable.push(identity),
+            Err(sentence) => faults.push(sentence),
+        }
+    }
+    if usable.is_empty() && !faults.is_empty() {
+        return Err(format!("{place}: {}", faults.join("; ")));
+    }
+    faults.iter().for_each(|sentence| warn_once(&format!("{place}: a key is left unused: {sentence}")));
+    usable.iter().flat_map(Identity::faults).for_each(|sentence| warn_once(&format!("{place}: {sentence}")));
+    Ok(Some(Identities::new(usable)))
+}
+
+/// The trusted certificates, wherever they are found first.
+pub fn anchors(keys: &Keys, vouches_for_clients: bool) -> Result<Anchors, String> {
+    let found = match find(keys, &["ssl.truststore.certificates"], TRUST_STORE)? {
+        None => java_trust_store()?,
+        found => found,
+    };
+    let Some(Found { store, place, .. }) = found else {
+        if vouches_for_clients {
+            let sentence = format!(
+                "without {TRUST_STORE}, every public authority that this system trusts vouches for clients, \
+                 under any name that it has signed"
+            );
+            warn_once(&keys.blame(CLIENT_AUTH, sentence));
+        }
+        return Ok(system_authorities());
+    };
+    if store.trusted.is_empty() {
+        return Err(format!("{place}: {}", store.lacks("certificate that is trusted")));
+    }
+    let malformed = store.others.iter().filter(|other| *other == MALFORMED_CERTIFICATE).cloned();
+    for sentence in store.trusted.iter().filter_map(|trusted| check_trusted(trusted).err()).chain(malformed) {
+        warn_once(&format!("{place}: an entry can never be used: {sentence}"));
+    }
+    Ok(Anchors { certificates: store.trusted, description: format!("the trust store ({place})") })
+}
+
+fn check_trusted(trusted: &Certificate) -> Result<(), String> {
+    trusted.usable_key()?;
+    // The dates of an authority do not count, as in Java.
+    if trusted.is_authority() { trusted.check_authority(true) } else { trusted.check_validity(now()) }
+}
+
+/// The file that Java's options name as the trust store.
+pub fn java_trust_store_path() -> Option<String> {
+    java_options::find(JAVA_TRUST_STORE).map(|(_, path)| path)
+}
+
+fn java_trust_store() -> Result<Option<Found>, String> {
+    let Some((variable, path)) = java_options::find(JAVA_TRUST_STORE) else { return Ok(None) };
+    let mut keys = Keys::default();
+    keys.set(JAVA_TRUST_STORE, &path, variable);
+    // Java goes on with its own authorities, in silence.
+    if path != "NONE" && matches!(std::fs::exists(&path), Ok(false)) {
+        warn_once(
+            &keys.blame(JAVA_TRUST_STORE, format!("{path} does not exist: the system's authorities count")),
+        );
+        return Ok(None);
+    }
+    let password = java_options::find("javax.net.ssl.trustStorePassword").map(|(_, password)| password);
+    read(&keys, JAVA_TRUST_STORE, password.as_deref().filter(|password| !password.is_empty()))
+}
+
+/// Names Java's default key store in `keys`. Kafka heeds it only at an identity provider.
+pub fn use_java_key_store(keys: &mut Keys) {
+    for (property, key) in [("keyStore", KEY_STORE), ("keyStorePassword", "ssl.keystore.password")] {
+        let found = java_options::find(&format!("javax.net.ssl.{property}"));
+        if let Some((variable, value)) = found.filter(|(_, value)| value != "NONE") {
+            keys.set(key, &value, &format!("{variable}: javax.net.ssl.{property}"));
+        }
+    }
+}
+
+fn system_authorities() -> Anchors {
+    let mut paths = std::env::var("SSL_CERT_FILE").into_iter().chain(SYSTEM_STORES.map(str::to_owned));
+    let read = |path: &String| Store::parse(&std::fs::read(path).ok()?, None, &Budget::default()).ok();
+    let (store, path) = paths.find_map(|path| Some((read(&path)?, path))).unwrap_or_default();
+    let path = if path.is_empty() { "none were found" } else { &path };
+    let description = format!("the system's authorities ({path}): set {TRUST_STORE}");
+    Anchors { certificates: store.trusted, description }
+}
+
+/// A store that is written into the keys `inline`, or else is in a file.
+fn find(keys: &Keys, inline: &[&str], location: &str) -> Result<Option<Found>, String> {
+    let Some(key) = inline.iter().find(|key| keys.get(key).is_some()) else {
+        return read(keys, location, keys.get(&location.replace("location", "password")));
+    };
+    let text: String = inline.iter().filter_map(|key| keys.get(key)).collect();
+    parse(text.as_bytes(), None, keys.blame(key, "PEM"))
+}
+
+fn read(keys: &Keys, key: &str, password: Option<&str>) -> Result<Option<Found>, String> {
+    let Some(path) = keys.get(key) else { return Ok(None) };
+    let place = keys.blame(key, path);
+    match std::fs::read(path) {
+        Ok(file) => parse(&file, password, place),
+        Err(_) if path == "NONE" => {
+            Err(format!("{place}: Ottla reads stores from files only, not by PKCS11"))
+        }
+        Err(error) => Err(format!("{place}: {error}")),
+    }
+}
+
+fn parse(file: &[u8], password: Option<&str>, place: String) -> Result<Option<Found>, String> {
+    let budget = Budget::default();
+    match Store::parse(file, password, &budget) {
+        Ok(store) => Ok(Some(Found { store, place, budget })),
+        Err(sentence) => Err(format!("{place}: {sentence}")),
+    }
+}

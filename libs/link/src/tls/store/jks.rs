@@ -1,0 +1,90 @@
+//! Sun's stores JKS and JCEKS, which differ in the cipher of their keys and in secret keys.
+
+use bytes::Buf as _;
+
+use super::{KeyEntry, Store, StoredKey, WRONG_PASSWORD};
+use crate::tls::passwords::Budget;
+
+const PRIVATE_KEY: u32 = 1;
+const TRUSTED_CERTIFICATE: u32 = 2;
+const SECRET_KEY: u32 = 3;
+const NESTING_MAX: usize = 16;
+
+pub fn read(store: &mut Store, file: &[u8], password: Option<&str>, budget: &Budget) -> Result<(), String> {
+    const DAMAGED: &str = "it begins as JKS or JCEKS does, but is cut short or damaged";
+    store.has_aliases = true;
+    let mut rest = file;
+    read_entries(store, &mut rest).ok_or(DAMAGED)?;
+    let Some(password) = password else { return Ok(()) };
+    let (contents, check) = (&file[..file.len() - rest.len()], rest.get(..20).ok_or(DAMAGED)?);
+    let checked = budget.try_each(&[password], |password| password.check_jks(contents, check));
+    checked.map_err(|_| WRONG_PASSWORD.to_owned())
+}
+
+fn read_entries(store: &mut Store, rest: &mut &[u8]) -> Option<()> {
+    let (_magic, version) = (rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
+    for _ in 0..rest.try_get_u32().ok()? {
+        let (kind, alias, _date) = (rest.try_get_u32().ok()?, sized(rest, 2)?, rest.try_get_u64().ok()?);
+        let (key, count) = match kind {
+            PRIVATE_KEY => (Some(sized(rest, 4)?), rest.try_get_u32().ok()?),
+            TRUSTED_CERTIFICATE => (None, 1),
+            SECRET_KEY => {
+                let _header = rest.try_get_u32().ok()?;
+                skip_serialized(rest, NESTING_MAX)?;
+                store.others.push("a secret key".to_owned());
+                continue;
+            }
+            _ => return None,
+        };
+        let mut chain = Vec::new();
+        for _ in 0..count {
+            let _type = if version == 1 { &[] } else { sized(rest, 2)? };
+            chain.push(store.add_certificate(sized(rest, 4)?));
+        }
+        let chain: Vec<_> = chain.into_iter().map_while(|certificate| certificate).collect();
+        store.trusted.extend(chain.first().cloned());
+        if let Some(key) = key {
+            let alias = String::from_utf8_lossy(alias).into_owned();
+            store.keys.push(KeyEntry { alias, key: StoredKey::Encrypted(key.to_vec()), chain });
+        }
+    }
+    Some(())
+}
+
+fn sized<'a>(rest: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
+    let length = usize::try_from(rest.try_get_uint(length_bytes).ok()?).ok()?;
+    rest.split_off(..length)
+}
+
+/// A secret key is a `SealedObject` in Java's serialization, with no length in front. Its fields
+/// are strings and arrays of bytes. For a class, this returns the number of its fields.
+fn skip_serialized(rest: &mut &[u8], depth: usize) -> Option<usize> {
+    const NULL: u8 = 0x70;
+    const REFERENCE: u8 = 0x71;
+    const CLASS: u8 = 0x72;
+    const OBJECT: u8 = 0x73;
+    const STRING: u8 = 0x74;
+    const ARRAY: u8 = 0x75;
+    let depth = depth.checked_sub(1)?;
+    match rest.try_get_u8().ok()? {
+        NULL => {}
+        REFERENCE => _ = rest.try_get_u32().ok()?,
+        STRING => _ = sized(rest, 2)?,
+        ARRAY => _ = (skip_serialized(rest, depth)?, sized(rest, 4)?),
+        OBJECT => {
+            (0..skip_serialized(rest, depth)?).try_for_each(|_| skip_serialized(rest, depth).map(drop))?
+        }
+        CLASS => {
+            let (_name, _version_and_flags) = (sized(rest, 2)?, rest.split_off(..9)?);
+            let fields = rest.try_get_u16().ok()?;
+            for _ in 0..fields {
+                let (_kind, _name, _class) =
+                    (rest.try_get_u8().ok()?, sized(rest, 2)?, skip_serialized(rest, depth)?);
+            }
+            let _end = rest.try_get_u8().ok()?;
+            return Some(usize::from(fields) + skip_serialized(rest, depth)?);
+        }
+        _ => return None,
+    }
+    Some(0)
+}

@@ -1,0 +1,77 @@
+//! Any text as JSON, and as the parts of a bearer token.
+
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
+use ottla_base::json::Json;
+use ottla_core::security::Keys;
+use ottla_core::security::oauth::{self, Signers};
+use ottla_core::security::realm::Realm;
+
+use super::Choices;
+
+const JSON: &str =
+    r#" {"a": [1, -2.5e+3, true, null, {}], "b\u00e9\n": "\ud83d\ude00 \" \\ é", "c": [[[]]]} "#;
+const HEADER: &str = r#"{"alg":"RS256","kid":"one"}"#;
+const CLAIMS: &str = r#"{"sub":"kim","iss":"tests","aud":["kafka"],"iat":1e3,"nbf":1000,"exp":3000.5}"#;
+const SIGNATURE: &[u8] = b"signed";
+const NOW_MS: i64 = 2_000_000;
+
+/// Takes one signature for any text, so that changed claims are read.
+#[derive(Debug)]
+struct OneSignature;
+
+impl Signers for OneSignature {
+    fn have_signed(&self, _algorithm: &str, _key_id: Option<&str>, _text: &[u8], signature: &[u8]) -> bool {
+        signature == SIGNATURE
+    }
+}
+
+/// A value that is read is written so that it is read the same again.
+pub fn run_json(input: &[u8]) {
+    let bytes = Choices(input).changed(JSON.as_bytes());
+    let text = String::from_utf8_lossy(&bytes);
+    match Json::read(&text) {
+        Ok(value) => {
+            assert_eq!(Json::first_of(&text).as_ref(), Ok(&value));
+            assert_eq!(Json::parse(&value.to_string()), Some(value));
+        }
+        Err(unread) => assert!(text != JSON && unread.line <= text.split('\n').count(), "{unread}"),
+    }
+}
+
+/// A token that is taken has the signature, a user, and time left.
+pub fn run_jwt(input: &[u8]) {
+    let mut choices = Choices(input);
+    let samples = [HEADER.as_bytes(), CLAIMS.as_bytes(), SIGNATURE];
+    let (at, mut parts) = (choices.below(4), samples.map(|part| BASE64.encode(part)));
+    let sample = parts.join(".");
+    let token = match samples.get(at) {
+        Some(part) => {
+            parts[at] = BASE64.encode(choices.changed(part));
+            parts.join(".")
+        }
+        None => String::from_utf8_lossy(&choices.changed(sample.as_bytes())).into_owned(),
+    };
+    let expiry = oauth::expiry(&token);
+    match realm().check_token(&token, NOW_MS) {
+        Ok(user) => {
+            assert_eq!(token.rsplit('.').next().and_then(oauth::decode).as_deref(), Some(SIGNATURE));
+            assert!(user.expires == expiry && expiry > Some(NOW_MS));
+        }
+        Err(sentence) => assert!(token != sample, "{sentence}"),
+    }
+}
+
+fn realm() -> Realm {
+    let mut keys = Keys::default();
+    keys.read(
+        "server.properties",
+        "sasl.enabled.mechanisms=OAUTHBEARER
+        sasl.oauthbearer.jwks.endpoint.url=file:unread
+        sasl.oauthbearer.expected.audience=kafka
+        sasl.oauthbearer.expected.issuer=tests
+        sasl.oauthbearer.clock.skew.seconds=0",
+    );
+    Realm::new(&keys, &[], |_| Ok(Arc::new(OneSignature))).expect("a realm")
+}
