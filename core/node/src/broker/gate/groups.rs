@@ -6,7 +6,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::{Check, Denied, Ruling};
 use crate::authorizer::Access;
-use crate::authorizer::Operation::{ClusterAction, Create, Delete, Describe, Read};
+use crate::authorizer::Operation::{ClusterAction, Delete, Describe, Read};
 use crate::authorizer::Resource::{Cluster, Group, Topic, TransactionalId};
 
 const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
@@ -176,17 +176,17 @@ pub fn streams_group_heartbeat(
     for part in asked.topology.iter().flat_map(|topology| &topology.subtopologies) {
         let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
         let internal = internal.map(|topic| &topic.name);
-        describe_all(
-            access,
-            part.source_topics.iter().chain(&part.repartition_sink_topics).chain(internal.clone()),
-        )?;
-        // The coordinator creates these as the broker, so the member's right is checked here.
-        for name in internal.filter(|name| access.image.topic(name).is_none()) {
-            let ruling = access.need_here_or_everywhere(Create, name);
-            ruling
-                .map_err(|denied| denied.saying(format!("Unauthorized to CREATE on topics {name:.249}.")))?;
-        }
+        describe_all(access, part.source_topics.iter().chain(&part.repartition_sink_topics).chain(internal))?;
     }
+    // A member with an older topology has not named the topics of the group's.
+    check.amend(|access, answer| {
+        for endpoint in answer.partitions_by_user_endpoint.iter_mut().flatten() {
+            for topics in [&mut endpoint.active_partitions, &mut endpoint.standby_partitions] {
+                topics.retain(|partitions| access.allows(Describe, Topic(&partitions.topic)));
+            }
+        }
+    });
+    // Create is checked where the topics are created: any later heartbeat may find one missing.
     Ok(())
 }
 

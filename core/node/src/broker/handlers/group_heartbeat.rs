@@ -13,7 +13,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::{Env, Handled, Outcome, Pending, group};
+use super::{Env, Handled, Outcome, Pending, group, metadata};
+use crate::authorizer::{Operation, Resource};
 use crate::broker::Message;
 use crate::broker::request::Request;
 use crate::controller::{ApiError, ControllerEvent, ControllerRequest};
@@ -78,19 +79,29 @@ pub struct PendingHeartbeat {
     pub until: Instant,
 }
 
-/// Asks for the topics in the member's name, whatever `auto.create.topics.enable` says.
+/// Asks for the topics in the member's name, whatever `auto.create.topics.enable` says. Unless the
+/// member may create them all, none is created, and its status says so.
 pub(super) fn create_internal_topics<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
-    answer: StreamsGroupHeartbeatResponse,
+    mut answer: StreamsGroupHeartbeatResponse,
     topics: Vec<CreatableTopic>,
 ) -> Outcome<S> {
+    let access = env.access(&request.context);
+    let may_create_any = access.allows(Operation::Create, Resource::Cluster);
+    let forbidden = topics
+        .iter()
+        .filter(|topic| !may_create_any && !access.allows(Operation::Create, Resource::Topic(&topic.name)));
+    if let Some(names) = some_of(forbidden.map(|topic| topic.name.to_string())) {
+        add_to_status(&mut answer, &format!("Unauthorized to CREATE on topics {names}."));
+        return Outcome::Reply(request.respond(&answer, []));
+    }
     let create = CreateTopicsRequest { topics, timeout_ms: CREATION_WAIT_MS, validate_only: false };
     env.cx.effects.tell(Message::Controller(ControllerEvent::Request {
         token: env.token(request),
         context: request.context.clone(),
         request: ControllerRequest::CreateTopics(create),
-        version: None,
+        version: Some(metadata::CREATE_TOPICS_VERSION),
     }));
     let until = env.cx.now.monotonic.plus_ms(CREATION_WAIT_MS.into());
     Outcome::Wait(Box::new(Pending::InternalTopics(PendingHeartbeat { answer, until })))
@@ -102,20 +113,34 @@ pub fn resume<S: LogStore>(
     mut partial: PendingHeartbeat,
     created: &CreateTopicsResponse,
 ) -> Outcome<S> {
-    let mut failures = created.topics.iter().filter_map(|topic| {
+    let failures = created.topics.iter().filter_map(|topic| {
         let error = ErrorCode::from_code(topic.error_code)?;
         let reason = topic.error_message.as_deref().unwrap_or(error.message());
         (!error.is_none() && error != ErrorCode::TopicAlreadyExists)
             .then(|| format!("{} ({reason})", topic.name))
     });
-    let shown = failures.by_ref().take(3).collect::<Vec<_>>().join(", ");
-    let mut statuses = partial.answer.status.iter_mut().flatten();
-    let status = statuses.find(|status| status.status_code == StreamsStatus::MissingInternalTopics as i8);
-    if let Some(status) = status.filter(|_| !shown.is_empty()) {
-        status.status_detail = Str::from(match failures.count() {
-            0 => format!("{}; Creation failed: {shown}.", status.status_detail),
-            more => format!("{}; Creation failed: {shown} and {more} more.", status.status_detail),
-        });
+    if let Some(failures) = some_of(failures) {
+        add_to_status(&mut partial.answer, &format!("Creation failed: {failures}."));
     }
     Outcome::Reply(request.respond(&partial.answer, []))
+}
+
+/// Says why internal topics are still missing.
+fn add_to_status(answer: &mut StreamsGroupHeartbeatResponse, reason: &str) {
+    let mut statuses = answer.status.iter_mut().flatten();
+    if let Some(status) =
+        statuses.find(|status| status.status_code == StreamsStatus::MissingInternalTopics as i8)
+    {
+        status.status_detail = Str::from(format!("{}; {reason}", status.status_detail));
+    }
+}
+
+/// The first three, and how many more there are; `None` without any.
+fn some_of(mut items: impl Iterator<Item = String>) -> Option<String> {
+    let shown = items.by_ref().take(3).collect::<Vec<_>>().join(", ");
+    match items.count() {
+        _ if shown.is_empty() => None,
+        0 => Some(shown),
+        more => Some(format!("{shown} and {more} more")),
+    }
 }

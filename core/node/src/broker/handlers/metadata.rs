@@ -25,6 +25,9 @@ use crate::metadata::{MetadataImage, Published, TopicImage};
 
 /// The number of a controller request whose response goes to no client.
 const NOBODY: u64 = u64::MAX;
+/// Topics that are created for a client reach another node in an envelope, at this version, so that
+/// the controller holds them to the client's ACLs and quota.
+pub(super) const CREATE_TOPICS_VERSION: i16 = 7;
 /// From here on a client is told that the leader does not listen where it asked.
 const LISTENER_VERSION: i16 = 6;
 
@@ -104,7 +107,7 @@ pub fn answer<S: LogStore>(
     }
     let allowed = version < 4 || asked.allow_auto_topic_creation;
     if allowed && env.config.auto_create_topics_enable && !missing.is_empty() {
-        auto_create(env, request.context.clone(), &missing);
+        auto_create(env, request.context.clone(), Some(CREATE_TOPICS_VERSION), &missing);
     }
     let image = env.image();
     let brokers = image.unfenced_brokers().filter_map(|broker| {
@@ -214,11 +217,17 @@ fn absent(name: Option<Str>, topic_id: Uuid, error: ErrorCode) -> MetadataRespon
 /// Asks for a topic of the brokers' own: no client's limit on new partitions counts it.
 pub fn create_internal<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, topic: &str) {
     let RequestContext { listener, host, .. } = request.context.clone();
-    auto_create(env, RequestContext::anonymous(listener, host), &[topic.into()]);
+    auto_create(env, RequestContext::anonymous(listener, host), None, &[topic.into()]);
 }
 
-/// Asks the controller to create missing topics, as the principal of `context`. The client retries.
-pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContext, names: &[Str]) {
+/// Asks the controller to create missing topics: with a `version` as the principal of `context`,
+/// without as this broker. The client retries.
+fn auto_create<S: LogStore>(
+    env: &mut Env<'_, '_, S>,
+    context: RequestContext,
+    version: Option<i16>,
+    names: &[Str],
+) {
     let config = env.config;
     // What this broker's file says goes before the controller's defaults.
     let given = |key: &str| !config.settings.is_default(key);
@@ -240,7 +249,7 @@ pub fn auto_create<S: LogStore>(env: &mut Env<'_, '_, S>, context: RequestContex
         token: Token { connection: env.connection, request: NOBODY },
         context,
         request: ControllerRequest::CreateTopics(create),
-        version: None,
+        version,
     }));
 }
 

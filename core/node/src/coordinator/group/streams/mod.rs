@@ -126,7 +126,10 @@ impl Draft {
         if request.endpoint_information_epoch != response.endpoint_information_epoch {
             response.partitions_by_user_endpoint = Some(endpoints::partitions(&self.group, self.image()));
         }
-        Ok(GroupResponse::StreamsGroupHeartbeat { response, create: layout.missing.clone() })
+        // A member's right to create topics must not serve a topology that it has not brought.
+        let create =
+            if topology_epoch == self.group.topology.epoch { layout.missing.clone() } else { Vec::new() };
+        Ok(GroupResponse::StreamsGroupHeartbeat { response, create })
     }
 
     fn layout(&mut self) -> Result<Arc<Layout>, ApiError> {
