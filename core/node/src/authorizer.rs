@@ -16,6 +16,7 @@ use crate::request::RequestContext;
 
 const ALL: i8 = 2;
 const ALLOW: i8 = 3;
+const EVERY_USER: &str = "User:*";
 
 /// Bits of Kafka's operations by code: READ 3, WRITE 4, CREATE 5, DELETE 6, ALTER 7, DESCRIBE 8,
 /// CLUSTER_ACTION 9, DESCRIBE_CONFIGS 10, ALTER_CONFIGS 11, IDEMPOTENT_WRITE 12.
@@ -178,9 +179,12 @@ impl Access<'_> {
     fn is_granted(self, operation: i8, resource: Resource<'_>) -> bool {
         let (resource_type, name) = resource.type_and_name();
         let (mut is_guarded, mut is_allowed) = (false, false);
-        for acl in self.image.acl_index.of(resource_type, name) {
+        for pattern in self.image.acl_index.patterns_of(resource_type, name) {
             is_guarded = true;
-            if self.is_bound_by(acl, operation) {
+            let own = [&*self.context.principal, EVERY_USER]
+                .into_iter()
+                .filter_map(|principal| pattern.get(principal));
+            for acl in own.flat_map(|acls| acls.values()).filter(|acl| self.is_bound_by(acl, operation)) {
                 if acl.permission_type != ALLOW {
                     return false;
                 }
@@ -201,7 +205,7 @@ impl Access<'_> {
             code if code == DescribeConfigs as i8 => &[AlterConfigs],
             _ => &[],
         };
-        (acl.principal == self.context.principal || acl.principal == "User:*")
+        (acl.principal == self.context.principal || acl.principal == EVERY_USER)
             && ([ALL, operation].contains(&acl.operation)
                 || implying.iter().any(|it| *it as i8 == acl.operation))
             && (acl.host == WILDCARD || is_same_address(&acl.host, self.context.host.trim_start_matches('/')))

@@ -49,8 +49,10 @@ pub(super) struct Acknowledgements<S: LogStore> {
 #[derive(Clone, Debug)]
 struct Waiting<S: LogStore> {
     token: Token,
+    /// Its parts are in the order of their indexes.
     response: DataResponse<S>,
-    awaited: Vec<Awaited>,
+    /// By index.
+    awaited: BTreeMap<usize, Awaited>,
     deadline: Option<Instant>,
 }
 
@@ -64,10 +66,14 @@ impl<S: LogStore> Acknowledgements<S> {
     pub(super) fn add(
         &mut self,
         token: Token,
-        response: DataResponse<S>,
+        mut response: DataResponse<S>,
         awaited: Vec<Awaited>,
         deadline: Option<Instant>,
     ) {
+        // Batches that were refused before the append come first.
+        if let DataResponse::Produced(answers) = &mut response {
+            answers.sort_by_key(|(index, _)| *index);
+        }
         let key = self.next;
         self.next = self.next.wrapping_add(1);
         for part in &awaited {
@@ -76,6 +82,7 @@ impl<S: LogStore> Acknowledgements<S> {
             parts.insert(at, (part.up_to, key, part.index));
         }
         self.deadlines.extend(deadline.map(|deadline| (deadline, key)));
+        let awaited = awaited.into_iter().map(|part| (part.index, part)).collect();
         self.waiting.insert(key, Waiting { token, response, awaited, deadline });
     }
 
@@ -99,7 +106,7 @@ impl<S: LogStore> Acknowledgements<S> {
         if parts.is_empty() {
             self.parts.remove(&(partition, until));
         }
-        reached.into_iter().filter_map(|(_, key, index)| self.settle(key, partition, index, error)).collect()
+        reached.into_iter().filter_map(|(_, key, index)| self.settle(key, index, error)).collect()
     }
 
     /// A partition will not come any further.
@@ -124,9 +131,7 @@ impl<S: LogStore> Acknowledgements<S> {
         if parts.is_empty() {
             self.parts.remove(&(partition, Until::Committed));
         }
-        lost.into_iter()
-            .filter_map(|(_, key, index)| self.settle(key, partition, index, Some(error)))
-            .collect()
+        lost.into_iter().filter_map(|(_, key, index)| self.settle(key, index, Some(error))).collect()
     }
 
     /// The next leader answered what was passed on to it as `number`.
@@ -143,23 +148,22 @@ impl<S: LogStore> Acknowledgements<S> {
             self.parts.remove(&(partition, Until::PassedOn));
         }
         if let DataResponse::Produced(answers) = &mut self.waiting.get_mut(&key)?.response
-            && let Some((_, answer)) = answers.iter_mut().find(|(place, _)| *place == index)
+            && let Some(answer) = part_at(answers, index)
         {
             *answer = outcome;
         }
-        self.settle(key, partition, index, None)
+        self.settle(key, index, None)
     }
 
     /// One place of an answer is settled; the answer, if that was the last.
     fn settle(
         &mut self,
         key: u64,
-        partition: TopicIdPartition,
         index: usize,
         error: Option<ErrorCode>,
     ) -> Option<(Token, DataResponse<S>)> {
         let waiting = self.waiting.get_mut(&key)?;
-        waiting.awaited.retain(|part| (part.partition, part.index) != (partition, index));
+        waiting.awaited.remove(&index);
         if let Some(error) = error {
             refuse(&mut waiting.response, index, error);
         }
@@ -179,14 +183,16 @@ impl<S: LogStore> Acknowledgements<S> {
             let Some(Waiting { token, mut response, awaited, .. }) = self.waiting.remove(&key) else {
                 continue;
             };
-            for part in awaited {
-                if let Some(parts) = self.parts.get_mut(&(part.partition, part.until)) {
+            for queue in awaited.values().map(|part| (part.partition, part.until)).collect::<BTreeSet<_>>() {
+                if let Some(parts) = self.parts.get_mut(&queue) {
                     parts.retain(|(_, other, _)| *other != key);
                     if parts.is_empty() {
-                        self.parts.remove(&(part.partition, part.until));
+                        self.parts.remove(&queue);
                     }
                 }
-                refuse(&mut response, part.index, ErrorCode::RequestTimedOut);
+            }
+            for index in awaited.into_keys() {
+                refuse(&mut response, index, ErrorCode::RequestTimedOut);
             }
             expired.push((token, response));
         }
@@ -205,23 +211,25 @@ impl<S: LogStore> Default for Acknowledgements<S> {
     }
 }
 
+fn part_at<A>(answers: &mut [(usize, A)], index: usize) -> Option<&mut A> {
+    let at = answers.binary_search_by_key(&index, |(place, _)| *place).ok()?;
+    answers.get_mut(at).map(|(_, answer)| answer)
+}
+
 fn refuse<S: LogStore>(response: &mut DataResponse<S>, index: usize, error: ErrorCode) {
     match response {
         DataResponse::Produced(answers) => {
-            let answer = answers.iter_mut().find(|(place, _)| *place == index);
-            answer.into_iter().for_each(|(_, answer)| {
+            part_at(answers, index).into_iter().for_each(|answer| {
                 let appended = answer.as_ref().ok().copied();
                 let log_start_offset = appended.map_or(-1, |appended| appended.log_start_offset);
                 *answer = Err(ProduceError { appended, log_start_offset, ..ProduceError::of(error) });
             });
         }
         DataResponse::Marked(answers) => {
-            let answer = answers.iter_mut().find(|(place, _)| *place == index);
-            answer.into_iter().for_each(|(_, answer)| *answer = Err(error));
+            part_at(answers, index).into_iter().for_each(|answer| *answer = Err(error));
         }
         DataResponse::Deleted(answers) => {
-            let answer = answers.iter_mut().find(|(place, _)| *place == index);
-            answer.into_iter().for_each(|(_, answer)| *answer = Err(error));
+            part_at(answers, index).into_iter().for_each(|answer| *answer = Err(error));
         }
         _ => {}
     }

@@ -11,6 +11,7 @@ use ottla_protocol::messages::fetch_request::{FetchRequest, FetchTopic};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use crate::partition::api::Bounds;
+use crate::request::bounds::USUAL_NAME_BYTES;
 
 /// A session unused for this long may be evicted for a new one
 /// (`min.incremental.fetch.session.eviction.ms`).
@@ -106,11 +107,13 @@ impl FetchSessions {
         version: i16,
     ) -> Result<Resolved, ErrorCode> {
         let by_id = version >= 13;
+        // No topic has such a name, which a session would keep and repeat in every answer.
+        let has_long_name = request.topics.iter().any(|topic| topic.topic.len() > USUAL_NAME_BYTES);
         if request.session_epoch == FINAL_EPOCH || request.session_epoch == INITIAL_EPOCH {
             // A full fetch closes the session that it names.
             self.sessions.remove(&request.session_id);
             let wanted = wanted(&request.topics);
-            let session_id = if request.session_epoch == FINAL_EPOCH {
+            let session_id = if request.session_epoch == FINAL_EPOCH || has_long_name {
                 INVALID_SESSION_ID
             } else {
                 self.open(now, by_id, &wanted)
@@ -127,7 +130,7 @@ impl FetchSessions {
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         session.last_used = now;
         session.change(request, by_id);
-        if self.partitions() > PARTITIONS_MAX {
+        if self.partitions() > PARTITIONS_MAX || has_long_name {
             self.sessions.remove(&request.session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }

@@ -12,11 +12,8 @@ use super::gate::Amendment;
 use crate::controller::Received;
 use crate::machine::{Chunk, Frame};
 use crate::request::RequestContext;
+use crate::request::bounds::{self, ELEMENTS_MAX};
 use crate::request::envelope;
-
-/// Elements of all arrays of a request. An element of a few bytes is hundreds in memory, until it
-/// is answered.
-pub const ELEMENTS_MAX: usize = 250_000;
 
 /// What every handler knows of its request.
 #[derive(Clone, Debug)]
@@ -122,6 +119,8 @@ impl Request {
     /// Reads the body.
     pub fn decode<M: RequestMessage>(&self, body: Bytes) -> Result<M, String> {
         M::decode(&mut Decoder::new(body).with_elements_max(ELEMENTS_MAX), self.version)
+            .map_err(|error| error.to_string())
+            .and_then(|asked| bounds::check_names(&asked).map(|()| asked))
             .map_err(|error| format!("{} v{}: {error}", self.api.name(), self.version))
     }
 
@@ -137,6 +136,8 @@ impl Request {
         let Some(response) = amended.as_ref().map_or(Some(response), Option::as_ref) else {
             return Frame { chunks: Vec::new(), len: 0 };
         };
+        let shorter = bounds::with_fewer_messages(response, self.version);
+        let response = shorter.as_ref().unwrap_or(response);
         let mut output = Encoder::new();
         if encode_response(&mut output, self.version, self.correlation_id, response).is_err() {
             return Frame { chunks: Vec::new(), len: 0 };

@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs (KIP-339) and AlterConfigs as functions on a resource's settings.
 
-use ottla_base::tree::BTreeMap;
+use ottla_base::tree::{BTreeMap, BTreeSet};
 
 use super::error::ConfigError;
 use super::key::{ConfigType, Scope};
@@ -90,12 +90,9 @@ fn set_list(scope: Scope, name: &str, text: &str) -> Result<String, ConfigError>
         Some(key) if key.config_type == ConfigType::List => split_list(text),
         _ => return Ok(text.to_owned()),
     };
-    let mut distinct: Vec<&str> = Vec::new();
-    for element in &elements {
-        if !distinct.contains(&element.as_str()) {
-            distinct.push(element);
-        }
-    }
+    let mut seen = BTreeSet::new();
+    let distinct: Vec<&str> =
+        elements.iter().map(String::as_str).filter(|element| seen.insert(*element)).collect();
     if distinct.len() == elements.len() {
         return Ok(text.to_owned());
     }
@@ -120,16 +117,17 @@ fn alter_list(
     // A list that was never set starts from Kafka's default, not from the broker's.
     let start = before.map(str::to_owned).or_else(|| key.default_value().render()).unwrap_or_default();
     let mut elements: Vec<&str> = start.split(',').map(str::trim).filter(|e| !e.is_empty()).collect();
-    for element in operand.split(',').map(str::trim) {
-        match op {
-            AlterOp::Append if !elements.contains(&element) => elements.push(element),
-            AlterOp::Subtract => {
-                if let Some(at) = elements.iter().position(|e| *e == element) {
-                    elements.remove(at);
-                }
-            }
-            _ => {}
-        }
+    let operands = operand.split(',').map(str::trim);
+    if op == AlterOp::Append {
+        let mut seen: BTreeSet<&str> = elements.iter().copied().collect();
+        elements.extend(operands.filter(|element| seen.insert(*element)));
+    } else {
+        // An operand takes one occurrence away, as in Kafka.
+        let mut unwanted: BTreeMap<&str, usize> = BTreeMap::new();
+        operands.for_each(|element| *unwanted.entry(element).or_default() += 1);
+        elements.retain(|element| {
+            unwanted.get_mut(element).filter(|count| **count > 0).map(|count| *count -= 1).is_none()
+        });
     }
     Ok(elements.join(","))
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_base::tree::IntoTree as _;
+
 use super::error::ConfigError;
 use super::key::{Bounds, ConfigKey, ConfigType, Preset};
 
@@ -202,7 +204,7 @@ impl ConfigKey {
         let rule = |what: &str| {
             Err(ConfigError::Rule(format!("Configuration '{}' values must not be {what}.", self.name)))
         };
-        if (1..elements.len()).any(|i| elements[..i].contains(&elements[i])) {
+        if elements.iter().into_set().len() < elements.len() {
             return rule("duplicated");
         }
         for element in elements {

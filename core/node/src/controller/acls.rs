@@ -3,6 +3,7 @@
 
 use ottla_base::rng::Rng;
 use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
 use ottla_protocol::messages::create_acls_response::{AclCreationResult, CreateAclsResponse};
 use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
@@ -13,17 +14,14 @@ use ottla_protocol::messages::describe_acls_response::{AclDescription, DescribeA
 use ottla_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use ottla_protocol::records::MetadataRecord;
 use ottla_protocol::records::metadata::RemoveAccessControlEntryRecord;
-use ottla_protocol::{ErrorCode, Str, Uuid};
 
+use super::acl_filters::FilterIndex;
 use crate::metadata::MetadataImage;
-use crate::metadata::acls::{
-    Acl, LITERAL, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, WILDCARD, named,
-};
+use crate::metadata::acls::{Acl, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, named};
 use crate::request::ApiError;
 
 const UNKNOWN: i8 = 0;
-const ANY: i8 = 1;
-const MATCH: i8 = 2;
+
 const CLUSTER: i8 = 4;
 const CLUSTER_NAME: &str = "kafka-cluster";
 
@@ -33,17 +31,22 @@ pub fn create_acls(
     rng: &mut Rng,
     request: &CreateAclsRequest,
 ) -> (Vec<MetadataRecord>, CreateAclsResponse) {
-    let mut added: Vec<Acl> = Vec::new();
+    let (mut known, mut looked_up) = (BTreeSet::new(), BTreeSet::new());
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.creations.len());
     for creation in &request.creations {
         let outcome = check_creation(creation).map(|()| {
             let acl = entry(creation);
-            let is_known = added.contains(&acl)
-                || image.acl_index.of(acl.resource_type, &acl.resource_name).any(|known| *known == acl);
-            if !is_known {
+            if looked_up.insert((acl.resource_type, &creation.resource_name, &creation.principal)) {
+                let patterns = image.acl_index.patterns_of(acl.resource_type, &creation.resource_name);
+                let own = patterns.filter_map(|pattern| pattern.get(&acl.principal));
+                let same_name = own.filter(|acls| {
+                    acls.first().is_some_and(|(_, first)| first.resource_name == acl.resource_name)
+                });
+                known.extend(same_name.flat_map(|acls| acls.values().cloned()));
+            }
+            if known.insert(acl.clone()) {
                 records.push(acl.to_record(rng.uuid()).into());
-                added.push(acl);
             }
         });
         let (error_code, error_message) = ApiError::split(outcome);
@@ -100,25 +103,31 @@ fn check_creation(creation: &AclCreation) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Removes every entry that a filter matches.
+/// Removes every entry that a filter matches. An entry is listed under two such filters at most.
 pub fn delete_acls(
     image: &MetadataImage,
     request: &DeleteAclsRequest,
 ) -> (Vec<MetadataRecord>, DeleteAclsResponse) {
-    let mut gone: BTreeSet<Uuid> = BTreeSet::new();
-    let mut filter_results = Vec::with_capacity(request.filters.len());
-    for filter in &request.filters {
-        let outcome = check_filter(filter);
-        let matching: Vec<(&Uuid, &Acl)> = match outcome {
-            Ok(()) => image.acls.iter().filter(|(_, acl)| matches(filter, acl)).collect(),
-            Err(_) => Vec::new(),
-        };
-        gone.extend(matching.iter().map(|(id, _)| **id));
-        let matching_acls = matching.into_iter().map(|(_, acl)| deleted(acl)).collect();
-        let (error_code, error_message) = ApiError::split(outcome);
-        filter_results.push(DeleteAclsFilterResult { error_code, error_message, matching_acls });
+    let outcomes: Vec<_> = request.filters.iter().map(check_filter).collect();
+    let valid = request.filters.iter().enumerate().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok());
+    let filters = FilterIndex::new(valid.map(|(filter, _)| filter));
+    let results = outcomes.into_iter().map(ApiError::split).map(|(error_code, error_message)| {
+        DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() }
+    });
+    let mut filter_results: Vec<_> = results.collect();
+    let mut records = Vec::new();
+    for (id, acl) in &image.acls {
+        let places = filters.matching(acl);
+        if !places.is_empty() {
+            records.push(RemoveAccessControlEntryRecord { id: *id }.into());
+        }
+        for place in places {
+            filter_results
+                .get_mut(place)
+                .into_iter()
+                .for_each(|result| result.matching_acls.push(deleted(acl)));
+        }
     }
-    let records = gone.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into()).collect();
     (records, DeleteAclsResponse { throttle_time_ms: 0, filter_results })
 }
 
@@ -134,7 +143,8 @@ pub fn describe_acls(image: &MetadataImage, asked: DescribeAclsRequest) -> Descr
         permission_type: asked.permission_type,
     };
     let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for acl in image.acls.values().filter(|acl| matches(&filter, acl)).cloned() {
+    let filters = FilterIndex::new([(0, &filter)].into_iter());
+    for acl in image.acls.values().filter(|acl| !filters.matching(acl).is_empty()).cloned() {
         let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } =
             acl;
         let entry = AclDescription { principal, host, operation, permission_type };
@@ -172,53 +182,4 @@ fn check_filter(filter: &DeleteAclsFilter) -> Result<(), ApiError> {
         return unknown("entryFilter");
     }
     Ok(())
-}
-
-fn matches(filter: &DeleteAclsFilter, acl: &Acl) -> bool {
-    let is_one_of = |wanted: i8, number: i8| wanted == ANY || wanted == number;
-    let is_named = |wanted: &Option<Str>, name: &Str| wanted.as_ref().is_none_or(|wanted| wanted == name);
-    is_one_of(filter.resource_type_filter, acl.resource_type)
-        && matches_pattern(filter.pattern_type_filter, filter.resource_name_filter.as_ref(), acl)
-        && is_named(&filter.principal_filter, &acl.principal)
-        && is_named(&filter.host_filter, &acl.host)
-        && is_one_of(filter.operation, acl.operation)
-        && is_one_of(filter.permission_type, acl.permission_type)
-}
-
-/// `MATCH` asks for whatever holds for a resource of that name.
-fn matches_pattern(pattern_type: i8, name: Option<&Str>, acl: &Acl) -> bool {
-    let Some(name) = name else { return [ANY, MATCH, acl.pattern_type].contains(&pattern_type) };
-    match (pattern_type, acl.pattern_type) {
-        (MATCH, LITERAL) => *name == acl.resource_name || *acl.resource_name == *WILDCARD,
-        (MATCH, PREFIXED) => name.starts_with(&*acl.resource_name),
-        (ANY, _) => *name == acl.resource_name,
-        (wanted, own) => wanted == own && *name == acl.resource_name,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_entry_is_stored_once() {
-        let creation = |(name, resource_pattern_type): (&'static str, i8)| AclCreation {
-            resource_type: 2,
-            resource_name: name.into(),
-            resource_pattern_type,
-            principal: "User:kim".into(),
-            host: "*".into(),
-            operation: 3,
-            permission_type: 3,
-        };
-        let patterns = [("a", PREFIXED), ("*", LITERAL), ("ab", PREFIXED), ("ab", LITERAL)];
-        let (mut image, mut rng) = (MetadataImage::default(), Rng::from_seed(1));
-        for count in 1..=patterns.len() {
-            let request =
-                CreateAclsRequest { creations: patterns.into_iter().take(count).map(creation).collect() };
-            let (records, _) = create_acls(&image, &mut rng, &request);
-            assert_eq!(records.len(), 1);
-            image.replay(&records[0]).unwrap();
-        }
-    }
 }

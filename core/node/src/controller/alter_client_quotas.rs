@@ -29,13 +29,15 @@ pub fn alter_client_quotas(
 ) -> (Vec<MetadataRecord>, AlterClientQuotasResponse) {
     let mut records = Vec::new();
     let mut outcomes: Vec<(QuotaEntity, Result<(), ApiError>)> = Vec::new();
+    let mut places = BTreeMap::new();
     for entry in &request.entries {
         let entity: QuotaEntity = entry
             .entity
             .iter()
             .map(|part| (part.entity_type.detached(), part.entity_name.as_ref().map(Str::detached)))
             .into_map();
-        let known = outcomes.iter_mut().find(|(other, _)| *other == entity);
+        let place = *places.entry(entity.clone()).or_insert(outcomes.len());
+        let known = outcomes.get_mut(place);
         let ops: BTreeMap<&Str, &OpData> = entry.ops.iter().map(|op| (&op.key, op)).into_map();
         if known.is_some() || ops.len() < entry.ops.len() {
             let refused = Err(invalid(format!("Ignoring duplicate entity {}", shown(&entity))));

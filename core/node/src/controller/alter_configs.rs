@@ -20,6 +20,8 @@ use crate::config::{
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+/// Patterns of client metrics subscriptions that are compiled for one request.
+const PATTERNS_MAX: usize = 100;
 
 /// Decides which keys change. Returns the records to write and the response.
 pub fn incremental_alter_configs(
@@ -86,11 +88,12 @@ fn alter(
     let twice = duplicates(resources.iter().map(|(kind, name, _)| (*kind, name)));
     let mut records = Vec::new();
     let mut outcomes = Vec::with_capacity(resources.len());
+    let mut patterns = 0;
     for (kind, name, asked) in resources {
         let outcome = if twice.contains(&(kind, name.clone())) {
             Err(invalid_request("Each resource must appear at most once."))
         } else {
-            alter_resource(image, broker, kind, &name, &asked, replace)
+            alter_resource(image, broker, kind, &name, &asked, replace, &mut patterns)
                 .map(|mut changes| records.append(&mut changes))
         };
         outcomes.push((kind, name, outcome));
@@ -122,6 +125,7 @@ fn alter_resource(
     name: &Str,
     asked: &[AlterableConfig],
     replace: bool,
+    patterns: &mut usize,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     let Some(resource_type) = ConfigResourceType::from_code(kind) else {
         return Err(invalid_request(format!("Unknown resource type {kind}")));
@@ -144,6 +148,14 @@ fn alter_resource(
             Some(value) => after.insert(key.clone(), value.clone()),
             None => after.remove(key),
         };
+    }
+    if let (ConfigResourceType::ClientMetrics, Some(matching)) = (resource_type, after.get("match")) {
+        *patterns += matching.split(',').count();
+        if *patterns > PATTERNS_MAX {
+            return Err(invalid_request(format!(
+                "The subscriptions of one request have more than {PATTERNS_MAX} patterns."
+            )));
+        }
     }
     validate(broker, resource_type, name, &current, &after)?;
     if resource_type == ConfigResourceType::Topic {

@@ -44,8 +44,9 @@ pub fn create_topics(
             ApiError::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.");
         topics.extend(asked().map(|topic| refused(topic.name.clone(), error.clone())));
     } else {
+        let (in_force, collisions) = (image.in_force(config), names::Collisions::new(image));
         for topic in asked() {
-            topics.push(match create_topic(image, config, rng, quota, topic) {
+            topics.push(match create_topic(image, config, &in_force, &collisions, rng, quota, topic) {
                 Ok((mut written, created)) => {
                     records.append(&mut written);
                     created
@@ -96,15 +97,18 @@ fn partitions_of(config: &BrokerConfig, topic: &CreatableTopic) -> i64 {
     }
 }
 
+/// `in_force` is `config` with the settings that were made at run time.
 fn create_topic(
     image: &MetadataImage,
     config: &BrokerConfig,
+    in_force: &BrokerConfig,
+    collisions: &names::Collisions<'_>,
     rng: &mut Rng,
     quota: &mut MutationQuota<'_>,
     topic: &CreatableTopic,
 ) -> Result<(Vec<MetadataRecord>, CreatableTopicResult), ApiError> {
     names::validate(&topic.name)?;
-    names::check_collision(image, &topic.name)?;
+    collisions.check(&topic.name)?;
     if image.topic(&topic.name).is_some() {
         let sentence = format!("Topic '{}' already exists.", topic.name);
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, sentence));
@@ -138,7 +142,7 @@ fn create_topic(
         error_message: None,
         num_partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),
         replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
-        configs: Some(describe(image, config, &configs)),
+        configs: Some(describe(in_force, &configs)),
         ..CreatableTopicResult::default()
     };
     Ok((records, created))
@@ -166,13 +170,8 @@ fn creation_configs(config: &BrokerConfig, topic: &CreatableTopic) -> Result<BTr
 }
 
 /// Every key of the topic with its value and where that comes from (KIP-525).
-fn describe(
-    image: &MetadataImage,
-    config: &BrokerConfig,
-    own: &BTreeMap<Str, Str>,
-) -> Vec<CreatableTopicConfigs> {
-    let config = image.in_force(config);
-    let described = config::describe_topic(&config, own.iter().map(|(key, value)| (&**key, &**value)));
+fn describe(in_force: &BrokerConfig, own: &BTreeMap<Str, Str>) -> Vec<CreatableTopicConfigs> {
+    let described = config::describe_topic(in_force, own.iter().map(|(key, value)| (&**key, &**value)));
     described
         .into_iter()
         .map(|one| CreatableTopicConfigs {

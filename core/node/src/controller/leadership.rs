@@ -87,6 +87,7 @@ pub fn fence(cluster: Cluster<'_>, broker: &BrokerRegistration) -> Vec<MetadataR
 pub fn unfence(cluster: Cluster<'_>, broker: &BrokerRegistration, offline: &[Uuid]) -> Vec<MetadataRecord> {
     let change = BrokerRegistrationChangeRecord { fenced: UNFENCE, ..unchanged(broker) };
     let mut records = vec![change.into()];
+    let offline: BTreeSet<&Uuid> = offline.iter().collect();
     let leaderless = |_, _, partition: &PartitionRegistration| {
         let is_offline = partition.directory(broker.id).is_some_and(|its| offline.contains(&its));
         partition.leader == NO_LEADER && !is_offline
@@ -130,6 +131,7 @@ pub fn directories_offline(
     broker: &BrokerRegistration,
     offline: &[Uuid],
 ) -> Vec<MetadataRecord> {
+    let offline: BTreeSet<&Uuid> = offline.iter().collect();
     let (lost, left): (BTreeSet<Uuid>, BTreeSet<Uuid>) =
         broker.directories.iter().copied().partition(|directory| offline.contains(directory));
     if lost.is_empty() {

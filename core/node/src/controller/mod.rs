@@ -5,6 +5,7 @@
 //! metadata, takes snapshots and talks to the other replicas. The one that leads is the active
 //! controller: it answers requests through [`Decisions`], with one file for each API.
 
+mod acl_filters;
 mod acls;
 mod active;
 mod allocate_producer_ids;

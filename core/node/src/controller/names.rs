@@ -1,6 +1,9 @@
 //! Names of topics.
 
-use ottla_protocol::ErrorCode;
+use std::cell::OnceCell;
+
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::{ErrorCode, Str};
 
 use crate::metadata::MetadataImage;
 use crate::request::ApiError;
@@ -27,21 +30,39 @@ pub fn validate(name: &str) -> Result<(), ApiError> {
 
 /// Metric names turn '.' into '_': topics that differ in nothing else may not live side by side.
 pub fn check_collision(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
-    if !has_collision_chars(name) {
-        return Ok(());
+    Collisions::new(image).check(name)
+}
+
+/// [`check_collision`] for many names: the existing topics are read once.
+#[derive(Debug)]
+pub(super) struct Collisions<'a> {
+    image: &'a MetadataImage,
+    by_metric_name: OnceCell<BTreeMap<String, Vec<&'a Str>>>,
+}
+
+impl<'a> Collisions<'a> {
+    pub fn new(image: &'a MetadataImage) -> Self {
+        Self { image, by_metric_name: OnceCell::new() }
     }
-    let flat = name.replace('.', "_");
-    let colliding = image
-        .topics
-        .by_name
-        .keys()
-        .find(|other| ***other != *name && has_collision_chars(other) && other.replace('.', "_") == flat);
-    match colliding {
-        None => Ok(()),
-        Some(other) => Err(ApiError::new(
-            ErrorCode::InvalidTopicException,
-            format!("Topic '{name}' collides with existing topic: {other}"),
-        )),
+
+    pub fn check(&self, name: &str) -> Result<(), ApiError> {
+        if !has_collision_chars(name) {
+            return Ok(());
+        }
+        let topics = self.by_metric_name.get_or_init(|| {
+            let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for topic in self.image.topics.by_name.keys().filter(|topic| has_collision_chars(topic)) {
+                topics.entry(topic.replace('.', "_")).or_default().push(topic);
+            }
+            topics
+        });
+        match topics.get(&name.replace('.', "_")).into_iter().flatten().find(|other| other.as_str() != name) {
+            None => Ok(()),
+            Some(other) => Err(ApiError::new(
+                ErrorCode::InvalidTopicException,
+                format!("Topic '{name}' collides with existing topic: {other}"),
+            )),
+        }
     }
 }
 

@@ -148,12 +148,13 @@ pub fn list_partition_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let asked = |name: &Str, index: i32| match &request.topics {
-        None => true,
-        Some(topics) => {
-            topics.iter().any(|topic| topic.name == *name && topic.partition_indexes.contains(&index))
-        }
-    };
+    let named = request.topics.as_ref().map(|topics| {
+        topics
+            .iter()
+            .flat_map(|topic| topic.partition_indexes.iter().map(|index| (*index, &topic.name)))
+            .into_set()
+    });
+    let asked = |name: &Str, index: i32| named.as_ref().is_none_or(|named| named.contains(&(index, name)));
     let topics = image.topics_by_name().filter_map(|topic| {
         let moving = topic
             .partitions

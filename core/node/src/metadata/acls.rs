@@ -48,7 +48,7 @@ pub fn named(names: &[&'static str], number: i8) -> &'static str {
 }
 
 /// One access control entry; numbers are Kafka's.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
     /// `ResourceType`.
     pub resource_type: i8,
@@ -98,13 +98,26 @@ impl Acl {
 /// All entries by id.
 pub type AclsImage = RedBlackTreeMapSync<Uuid, Acl>;
 
-/// The entries by resource type, pattern type and name, so that a decision reads only its own.
+/// The entries of one resource pattern, by principal.
+pub(crate) type PatternAcls = RedBlackTreeMapSync<Str, AclsImage>;
+
+/// The entries by resource type, pattern type, name and principal, so that a decision reads only
+/// its own.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, AclsImage>>);
+pub struct AclIndex(RedBlackTreeMapSync<(i8, i8), RedBlackTreeMapSync<Str, PatternAcls>>);
 
 impl AclIndex {
     /// The entries that hold for a resource: of its name, of the wildcard, and of its prefixes.
     pub fn of<'a>(&'a self, resource_type: i8, name: &'a str) -> impl Iterator<Item = &'a Acl> {
+        self.patterns_of(resource_type, name).flat_map(PatternAcls::values).flat_map(AclsImage::values)
+    }
+
+    /// The same entries, pattern by pattern. No pattern is without entries.
+    pub(crate) fn patterns_of<'a>(
+        &'a self,
+        resource_type: i8,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a PatternAcls> {
         let [literal, prefixed] = [LITERAL, PREFIXED].map(|pattern| self.0.get(&(resource_type, pattern)));
         let mut bound = Bound::Included(name);
         let prefixes = std::iter::from_fn(move || {
@@ -120,7 +133,7 @@ impl AclIndex {
             }
         });
         let exact = [name, WILDCARD].into_iter().filter_map(move |name| literal?.get(name));
-        exact.chain(prefixes).flat_map(AclsImage::values)
+        exact.chain(prefixes)
     }
 
     pub(super) fn insert(&mut self, id: Uuid, acl: &Acl) {
@@ -135,11 +148,16 @@ impl AclIndex {
     fn change(&mut self, acl: &Acl, change: impl FnOnce(&mut AclsImage)) {
         let kind = (acl.resource_type, acl.pattern_type);
         let mut names = self.0.get(&kind).cloned().unwrap_or_default();
-        let mut acls = names.get(&acl.resource_name).cloned().unwrap_or_default();
+        let mut principals = names.get(&acl.resource_name).cloned().unwrap_or_default();
+        let mut acls = principals.get(&acl.principal).cloned().unwrap_or_default();
         change(&mut acls);
         match acls.is_empty() {
+            true => _ = principals.remove_mut(&acl.principal),
+            false => principals.insert_mut(acl.principal.clone(), acls),
+        }
+        match principals.is_empty() {
             true => _ = names.remove_mut(&acl.resource_name),
-            false => names.insert_mut(acl.resource_name.clone(), acls),
+            false => names.insert_mut(acl.resource_name.clone(), principals),
         }
         match names.is_empty() {
             true => _ = self.0.remove_mut(&kind),

@@ -155,24 +155,44 @@ pub fn resume<S: LogStore>(
     PendingAlterations(own): PendingAlterations,
     mut response: ControllerResponse,
 ) -> Handled<S> {
-    for Decided { place, resource_type, resource_name, outcome } in own {
-        let (error_code, error_message) = ApiError::split(outcome);
-        match &mut response {
-            ControllerResponse::IncrementalAlterConfigs(IncrementalAlterConfigsResponse {
-                responses,
-                ..
-            }) => {
-                use incremental_alter_configs_response::AlterConfigsResourceResponse as Answer;
-                let answer = Answer { error_code, error_message, resource_type, resource_name };
-                responses.insert(place.min(responses.len()), answer);
-            }
-            ControllerResponse::AlterConfigs(AlterConfigsResponse { responses, .. }) => {
-                use alter_configs_response::AlterConfigsResourceResponse as Answer;
-                let answer = Answer { error_code, error_message, resource_type, resource_name };
-                responses.insert(place.min(responses.len()), answer);
-            }
-            _ => break,
+    match &mut response {
+        ControllerResponse::IncrementalAlterConfigs(answer) => {
+            use incremental_alter_configs_response::AlterConfigsResourceResponse as Answer;
+            put_back(
+                &mut answer.responses,
+                own,
+                |(error_code, error_message), resource_type, resource_name| Answer {
+                    error_code,
+                    error_message,
+                    resource_type,
+                    resource_name,
+                },
+            );
         }
+        ControllerResponse::AlterConfigs(answer) => {
+            use alter_configs_response::AlterConfigsResourceResponse as Answer;
+            put_back(
+                &mut answer.responses,
+                own,
+                |(error_code, error_message), resource_type, resource_name| Answer {
+                    error_code,
+                    error_message,
+                    resource_type,
+                    resource_name,
+                },
+            );
+        }
+        _ => {}
     }
     forward::resume(request, response)
+}
+
+/// Puts this broker's answers among the controller's, at their places in the request.
+fn put_back<A>(answers: &mut Vec<A>, own: Vec<Decided>, answer: fn((i16, Option<Str>), i8, Str) -> A) {
+    let mut forwarded = std::mem::take(answers).into_iter();
+    for Decided { place, resource_type, resource_name, outcome } in own {
+        answers.extend(forwarded.by_ref().take(place.saturating_sub(answers.len())));
+        answers.push(answer(ApiError::split(outcome), resource_type, resource_name));
+    }
+    answers.extend(forwarded);
 }

@@ -2,6 +2,7 @@
 //! (KIP-48, KIP-373): who may ask.
 
 use bytes::Bytes;
+use ottla_base::tree::IntoTree as _;
 use ottla_log::LogStore;
 use ottla_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -100,14 +101,19 @@ fn describe<S: LogStore>(
     }
     token_hmac(env.config, "").ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
     let access = env.access(&request.context);
+    let owners = asked
+        .owners
+        .as_ref()
+        .map(|owners| owners.iter().map(|owner| (&*owner.principal_type, &*owner.principal_name)).into_set());
     let is_shown = |(id, token): &(&Str, &DelegationToken)| {
-        let has_part = |principal: (&str, &str)| {
-            let mut parties = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
-            parties.any(|party| split_principal(party) == principal)
+        let parties = || {
+            [&token.owner, &token.requester]
+                .into_iter()
+                .chain(&token.renewers)
+                .map(|party| split_principal(party))
         };
-        let owners = asked.owners.as_ref();
-        owners.is_none_or(|owners| owners.iter().any(|it| has_part((&it.principal_type, &it.principal_name))))
-            && (has_part(split_principal(&request.context.principal))
+        owners.as_ref().is_none_or(|owners| parties().any(|party| owners.contains(&party)))
+            && (parties().any(|party| party == split_principal(&request.context.principal))
                 || access.allows(Operation::Describe, Resource::DelegationToken(id))
                 || access.allows(Operation::DescribeTokens, Resource::User(&token.owner)))
     };

@@ -1,7 +1,7 @@
 //! DescribeConfigs: a resource's values and their sources (KIP-133, 226, 569, 714, 848).
 
 use bytes::Bytes;
-use ottla_base::tree::BTreeMap;
+use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_log::LogStore;
 use ottla_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::messages::describe_configs_response::{
@@ -11,17 +11,23 @@ use ottla_protocol::{ErrorCode, Str};
 
 use super::{Env, Handled, Outcome, Pending};
 use crate::broker::request::Request;
-use crate::config::{self, ConfigSource, DescribedConfig};
+use crate::config::{self, BrokerConfig, ConfigSource, DescribedConfig};
 use crate::controller::names;
 use crate::loggers::{Level, Levels};
 use crate::machine::Effect;
 use crate::metadata::{ConfigResource, ConfigResourceType};
+use crate::request::repeats::drop_repeats;
+
+/// Groups and subscriptions without settings of their own that one request describes. Any name is
+/// such a one, and brings kilobytes of defaults.
+const DEFAULTS_MAX: usize = 2_000;
 
 /// A refusal of one resource.
 type Refused = (ErrorCode, Option<String>);
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
-    let asked: DescribeConfigsRequest = request.decode(body)?;
+    let mut asked: DescribeConfigsRequest = request.decode(body)?;
+    drop_repeats(&mut asked.resources, identity);
     let loggers = ConfigResourceType::BrokerLogger.code();
     if asked.resources.iter().any(|resource| resource.resource_type == loggers) {
         env.cx.effects.push(Effect::SayLevels { connection: env.connection, request: request.id });
@@ -30,23 +36,30 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     Ok(answer(env, request, &asked, &Levels::default()))
 }
 
+/// A broker's id has many spellings: `1`, `01`, `+1`.
+fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, Str>) {
+    let kinds = [ConfigResourceType::Broker, ConfigResourceType::BrokerLogger];
+    let is_of_broker = kinds.iter().any(|kind| kind.code() == resource.resource_type);
+    let id = resource.resource_name.parse().ok().filter(|_| is_of_broker);
+    (resource.resource_type, id.ok_or_else(|| resource.resource_name.clone()))
+}
+
 pub fn answer<S: LogStore>(
     env: &Env<'_, '_, S>,
     request: &Request,
     asked: &DescribeConfigsRequest,
     levels: &Levels,
 ) -> Outcome<S> {
+    let (broker, mut defaults) = (env.image().in_force(env.config), 0);
     let results = asked.resources.iter().map(|resource| {
-        let described =
-            as_in_znode(env, request, resource).map_or_else(|| describe(env, resource, levels), Ok);
+        let described = as_in_znode(env, request, resource)
+            .map_or_else(|| describe(env, &broker, resource, levels, &mut defaults), Ok);
         let (error, message, configs) = match described {
             Ok(configs) => (ErrorCode::None, Some(String::new()), configs),
             Err((error, message)) => (error, message, Vec::new()),
         };
-        let wanted = |config: &DescribedConfig| match &resource.configuration_keys {
-            Some(keys) if !keys.is_empty() => keys.iter().any(|key| *key == config.name),
-            _ => true,
-        };
+        let keys = resource.configuration_keys.iter().flatten().map(Str::as_str).into_set();
+        let wanted = |config: &DescribedConfig| keys.is_empty() || keys.contains(&*config.name);
         let entry =
             |config: DescribedConfig| entry(config, asked.include_synonyms, asked.include_documentation);
         DescribeConfigsResult {
@@ -62,24 +75,35 @@ pub fn answer<S: LogStore>(
     Outcome::Reply(request.respond(&response, []))
 }
 
+/// `defaults` counts the resources that [`DEFAULTS_MAX`] bounds.
 fn describe<S: LogStore>(
     env: &Env<'_, '_, S>,
+    broker: &BrokerConfig,
     asked: &DescribeConfigsResource,
     levels: &Levels,
+    defaults: &mut usize,
 ) -> Result<Vec<DescribedConfig>, Refused> {
     let name = &*asked.resource_name;
     let invalid = |message: &str| (ErrorCode::InvalidRequest, Some(message.to_owned()));
     let set = |kind| env.image().configs.of(&ConfigResource::new(kind, name));
-    match ConfigResourceType::from_code(asked.resource_type) {
+    let kind = ConfigResourceType::from_code(asked.resource_type);
+    if let Some(kind @ (ConfigResourceType::Group | ConfigResourceType::ClientMetrics)) = kind
+        && set(kind).is_empty()
+    {
+        *defaults += 1;
+        if *defaults > DEFAULTS_MAX {
+            return Err(invalid(&format!(
+                "At most {DEFAULTS_MAX} resources without settings are described at once"
+            )));
+        }
+    }
+    match kind {
         Some(ConfigResourceType::Topic) => {
             names::validate(name).map_err(|error| (error.code, error.message.map(String::from)))?;
             if env.image().topic(name).is_none() {
                 return Err((ErrorCode::UnknownTopicOrPartition, Some(String::new())));
             }
-            Ok(config::describe_topic(
-                &env.image().in_force(env.config),
-                borrowed(&set(ConfigResourceType::Topic)),
-            ))
+            Ok(config::describe_topic(broker, borrowed(&set(ConfigResourceType::Topic))))
         }
         Some(ConfigResourceType::Broker) => {
             let id = match name {
@@ -95,10 +119,9 @@ fn describe<S: LogStore>(
                     "Unexpected broker id, expected {expected} or empty string, but received {name}"
                 )));
             }
-            let broker = env.image().in_force(env.config);
             Ok(match id {
-                None => config::describe_cluster_default(&broker),
-                Some(_) => config::describe_broker(&broker),
+                None => config::describe_cluster_default(broker),
+                Some(_) => config::describe_broker(broker),
             })
         }
         Some(ConfigResourceType::ClientMetrics) if name.is_empty() => {
@@ -108,10 +131,9 @@ fn describe<S: LogStore>(
             Ok(config::describe_client_metrics(borrowed(&set(ConfigResourceType::ClientMetrics))))
         }
         Some(ConfigResourceType::Group) if name.is_empty() => Err(invalid("Group name must not be empty")),
-        Some(ConfigResourceType::Group) => Ok(config::describe_group(
-            &env.image().in_force(env.config),
-            borrowed(&set(ConfigResourceType::Group)),
-        )),
+        Some(ConfigResourceType::Group) => {
+            Ok(config::describe_group(broker, borrowed(&set(ConfigResourceType::Group))))
+        }
         Some(ConfigResourceType::BrokerLogger) => match name.parse::<i32>() {
             Ok(id) if id == env.config.node_id => Ok(levels.all().into_iter().map(logger).collect()),
             Ok(_) => {

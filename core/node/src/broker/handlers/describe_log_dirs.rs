@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ottla_base::ids::ShardId;
-use ottla_base::tree::BTreeMap;
+use ottla_base::tree::{BTreeMap, BTreeSet};
 use ottla_log::LogStore;
 use ottla_protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::{
@@ -19,17 +19,21 @@ use crate::partition::api::{DataRequest, DescribedLogs};
 /// What the shards have said so far.
 #[derive(Clone, Debug)]
 pub struct PendingLogDirs {
-    /// Of these topics, whole or these partitions of them; `None` for all.
-    wanted: Option<Vec<(Str, Vec<i32>)>>,
+    /// Partitions by topic; `None` for all.
+    wanted: Option<BTreeMap<Str, BTreeSet<i32>>>,
     found: DescribedLogs,
     waiting: u16,
 }
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: DescribeLogDirsRequest = request.decode(body)?;
-    let wanted = asked
-        .topics
-        .map(|topics| topics.into_iter().map(|topic| (topic.topic.detached(), topic.partitions)).collect());
+    let wanted = asked.topics.map(|topics| {
+        let mut wanted: BTreeMap<Str, BTreeSet<i32>> = BTreeMap::new();
+        for topic in topics {
+            wanted.entry(topic.topic.detached()).or_default().extend(topic.partitions);
+        }
+        wanted
+    });
     let token = env.token(request);
     for shard in 0..env.shards {
         let event = ShardEvent::Data { token, request: DataRequest::DescribeLogs };
@@ -61,8 +65,10 @@ fn bytes(known: Option<u64>) -> i64 {
 
 fn response<S: LogStore>(env: &Env<'_, '_, S>, partial: &PendingLogDirs) -> DescribeLogDirsResponse {
     let is_wanted = |topic: &str, partition: i32| {
-        let asks = |(name, partitions): &(Str, Vec<i32>)| **name == *topic && partitions.contains(&partition);
-        partial.wanted.as_ref().is_none_or(|wanted| wanted.iter().any(asks))
+        partial
+            .wanted
+            .as_ref()
+            .is_none_or(|wanted| wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)))
     };
     let mut by_directory: BTreeMap<u16, BTreeMap<Str, Vec<DescribeLogDirsPartition>>> = BTreeMap::new();
     for log in &partial.found.logs {

@@ -13,26 +13,32 @@ use crate::broker::fan_out::{FanOut, held_here};
 use crate::broker::request::Request;
 use crate::controller::{ApiError, names};
 use crate::partition::api::{ActiveProducer, DataRequest, Part};
+use crate::request::repeats::Mentions;
 
 /// The answer so far.
 pub type PendingProducers = super::partial_answer::PartialAnswer<DescribeProducersResponse>;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
-    let asked: DescribeProducersRequest = request.decode(body)?;
+    let mut asked: DescribeProducersRequest = request.decode(body)?;
+    let mut mentions = Mentions::new();
+    for topic in &mut asked.topics {
+        topic.partition_indexes.retain(|index| mentions.admit((*index, topic.name.clone())));
+    }
     let mut partial = PendingProducers::new();
     let mut fan_out = FanOut::over(env.shards);
     for (at, topic) in asked.topics.iter().enumerate() {
+        let known = names::validate(&topic.name).and_then(|()| match env.image().topic(&topic.name) {
+            Some(_) => Ok(()),
+            None => Err(ApiError::standard(ErrorCode::UnknownTopicOrPartition)),
+        });
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for (place, &partition_index) in topic.partition_indexes.iter().enumerate() {
             let index = partial.places.add((at, place));
             let mut answer =
                 PartitionResponse { partition_index, error_message: None, ..PartitionResponse::default() };
-            let known = names::validate(&topic.name).and_then(|()| match env.image().topic(&topic.name) {
-                Some(_) => Ok(()),
-                None => Err(ApiError::standard(ErrorCode::UnknownTopicOrPartition)),
-            });
+
             // If the topic exists, a partition's error carries no message.
-            let found = known.and_then(|()| {
+            let found = known.clone().and_then(|()| {
                 held_here(env.image(), env.config, &topic.name, partition_index).map_err(ApiError::bare)
             });
             match found {

@@ -18,11 +18,13 @@ const SHARE: i8 = 2;
 
 pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
     let asked: FindCoordinatorRequest = request.decode(body)?;
+    let mut missing = None;
+    let mut find = |key| find(env, request, asked.key_type, key, &mut missing);
     let response = if request.version >= 4 {
-        let coordinators = asked.coordinator_keys.iter().map(|key| find(env, request, asked.key_type, key));
+        let coordinators = asked.coordinator_keys.iter().map(find);
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..FindCoordinatorResponse::default() }
     } else {
-        let found = find(env, request, asked.key_type, &asked.key);
+        let found = find(&asked.key);
         FindCoordinatorResponse {
             error_code: found.error_code,
             // Kafka names the absence of an error here.
@@ -35,10 +37,20 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             ..FindCoordinatorResponse::default()
         }
     };
+    if let Some(topic) = missing {
+        metadata::create_internal(env, request, topic);
+    }
     Ok(Outcome::Reply(request.respond(&response, [])))
 }
 
-fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, key: &Str) -> Coordinator {
+/// Sets `missing` to the coordinators' topic if that is yet to be created.
+fn find<S: LogStore>(
+    env: &Env<'_, '_, S>,
+    request: &Request,
+    key_type: i8,
+    key: &Str,
+    missing: &mut Option<&'static str>,
+) -> Coordinator {
     let refuse = |error: ErrorCode, message: Option<Str>| Coordinator {
         key: key.clone(),
         node_id: -1,
@@ -58,7 +70,7 @@ fn find<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, key_type: i8, 
     let not_available =
         || refuse(ErrorCode::CoordinatorNotAvailable, (request.version >= 4).then(Str::default));
     let Some((_, leader)) = internal_topics::coordinator(env.image(), topic, key) else {
-        metadata::create_internal(env, request, topic);
+        *missing = Some(topic);
         return not_available();
     };
     match cluster_view::endpoint(env.image(), leader, &request.context.listener) {

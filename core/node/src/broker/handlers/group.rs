@@ -22,7 +22,10 @@ use crate::authorizer::GROUP_OPERATIONS;
 use crate::broker::cluster_view::OFFSETS_TOPIC;
 use crate::broker::request::Request;
 use crate::broker::{Message, ShardEvent};
-use crate::coordinator::group::{GroupRequest, GroupResponse, offset_fetch, partition_for};
+use crate::coordinator::group::{
+    GroupRequest, GroupResponse, offset_fetch, partition_for, with_short_filters,
+};
+use crate::request::repeats::{Mentions, drop_repeats};
 
 /// The parts of a response collected so far.
 #[derive(Clone, Debug)]
@@ -74,7 +77,11 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             whole(env, request, &asked.group_id.clone(), GroupRequest::Heartbeat(asked))
         }
         ApiKey::LeaveGroup => {
-            let asked: ottla_protocol::messages::LeaveGroupRequest = request.decode(body)?;
+            let mut asked: ottla_protocol::messages::LeaveGroupRequest = request.decode(body)?;
+            drop_repeats(&mut asked.members, |member| match &member.group_instance_id {
+                Some(instance_id) => (true, instance_id.clone()),
+                None => (false, member.member_id.clone()),
+            });
             whole(env, request, &asked.group_id.clone(), GroupRequest::LeaveGroup { version, request: asked })
         }
         ApiKey::OffsetDelete => group_offsets::delete(env, request, body),
@@ -84,7 +91,8 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             Ok(fetch_offsets(env, request, asked))
         }
         ApiKey::DescribeGroups => {
-            let asked: DescribeGroupsRequest = request.decode(body)?;
+            let mut asked: DescribeGroupsRequest = request.decode(body)?;
+            drop_repeats(&mut asked.groups, Str::clone);
             let operations = asked.include_authorized_operations;
             let parts = by_coordinator(env, asked.groups.clone());
             let waiting = parts.len();
@@ -111,7 +119,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             Ok(ask_all(env, request, parts, |groups| GroupRequest::DeleteGroups { groups }, partial))
         }
         _ => {
-            let asked: ottla_protocol::messages::ListGroupsRequest = request.decode(body)?;
+            let asked = with_short_filters(request.decode(body)?);
             let parts: SmallMap<i32, Vec<Str>> =
                 (0..coordinators(env)).map(|partition| (partition, Vec::new())).collect();
             let partial =
@@ -199,6 +207,15 @@ fn fetch_offsets<S: LogStore>(
 ) -> Outcome<S> {
     let require_stable = asked.require_stable;
     let mut groups = offset_fetch::groups_of(asked, request.version);
+    drop_repeats(&mut groups, |group| group.group_id.clone());
+    for group in &mut groups {
+        let mut mentions = Mentions::new();
+        for topic in group.topics.iter_mut().flatten() {
+            topic
+                .partition_indexes
+                .retain(|index| mentions.admit((*index, topic.topic_id, topic.name.clone())));
+        }
+    }
     let refused = group_offsets::resolve_fetch(env, request.version, &mut groups);
     let mut partial = PendingGroupAnswer::Fetch {
         asked: groups.clone(),

@@ -2,6 +2,7 @@
 //! offsets are the coordinator's.
 
 use bytes::Bytes;
+use ottla_base::tree::BTreeMap;
 use ottla_log::LogStore;
 use ottla_protocol::messages::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic};
 use ottla_protocol::messages::offset_commit_response::{
@@ -101,22 +102,16 @@ impl PendingCommit {
 
     /// The coordinator's answer behind the broker's own refusals, as Apache Kafka orders them.
     pub fn merged(self, response: GroupResponse) -> Vec<OffsetCommitResponseTopic> {
-        let mut topics = self.refused;
-        if let GroupResponse::OffsetCommit(answer) = response {
-            if topics.is_empty() {
-                return answer.topics;
-            }
-            for topic in answer.topics {
-                match topics
-                    .iter_mut()
-                    .find(|other| other.name == topic.name && other.topic_id == topic.topic_id)
-                {
-                    Some(other) => other.partitions.extend(topic.partitions),
-                    None => topics.push(topic),
-                }
-            }
+        let GroupResponse::OffsetCommit(answer) = response else { return self.refused };
+        if self.refused.is_empty() {
+            return answer.topics;
         }
-        topics
+        merge(
+            self.refused,
+            answer.topics,
+            |topic| (topic.name.clone(), topic.topic_id),
+            |topic| &mut topic.partitions,
+        )
     }
 }
 
@@ -140,10 +135,7 @@ pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
             })
             .collect();
         if image.is_none() || !refused.is_empty() {
-            merge(
-                &mut partial.refused,
-                OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: refused },
-            );
+            partial.refused.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: refused });
         }
         topic.partitions.retain(|partition| is_known(partition.partition_index));
         if !topic.partitions.is_empty() {
@@ -157,11 +149,24 @@ pub fn delete<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
     }
 }
 
-fn merge(topics: &mut Vec<OffsetDeleteResponseTopic>, topic: OffsetDeleteResponseTopic) {
-    match topics.iter_mut().find(|other| other.name == topic.name) {
-        Some(other) => other.partitions.extend(topic.partitions),
-        None => topics.push(topic),
+/// Adds the partitions of each topic in `more` to the first topic of the same key, or the topic to
+/// the end.
+fn merge<T, K: Ord, P>(
+    mut topics: Vec<T>,
+    more: Vec<T>,
+    key: fn(&T) -> K,
+    partitions: fn(&mut T) -> &mut Vec<P>,
+) -> Vec<T> {
+    let mut places: BTreeMap<K, usize> =
+        topics.iter().enumerate().rev().map(|(place, topic)| (key(topic), place)).collect();
+    for mut topic in more {
+        let place = *places.entry(key(&topic)).or_insert(topics.len());
+        match topics.get_mut(place) {
+            Some(first) => partitions(first).append(partitions(&mut topic)),
+            None => topics.push(topic),
+        }
     }
+    topics
 }
 
 impl DeleteJoin {
@@ -172,8 +177,9 @@ impl DeleteJoin {
             _ => OffsetDeleteResponse::default(),
         };
         if answer.error_code == 0 {
-            let found = std::mem::replace(&mut answer.topics, self.refused);
-            found.into_iter().for_each(|topic| merge(&mut answer.topics, topic));
+            let topics = self.refused.into_iter().chain(answer.topics).collect();
+            answer.topics =
+                merge(Vec::new(), topics, |topic| topic.name.clone(), |topic| &mut topic.partitions);
         }
         Outcome::Reply(request.respond(&answer, []))
     }

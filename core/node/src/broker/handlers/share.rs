@@ -22,7 +22,8 @@ use crate::broker::internal_topics::{self, SHARE_STATE_TOPIC};
 use crate::broker::request::Request;
 use crate::broker::shard::ShareRequest;
 use crate::broker::{Answer, Message, ShardEvent};
-use crate::coordinator::share::{StateApi, StateResponse};
+use crate::coordinator::share::{Operation, StateApi, StateResponse};
+use crate::request::repeats::Mentions;
 
 /// A request of a share group that waits.
 #[derive(Clone, Debug)]
@@ -89,7 +90,12 @@ pub fn resume<S: LogStore>(
 }
 
 fn state<R: StateApi, S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: Bytes) -> Handled<S> {
-    let parts = request.decode::<R>(body)?.parts();
+    let mut parts = request.decode::<R>(body)?.parts();
+    // These two cost as much as the partition has batches, and a leader has one of them under way.
+    let mut mentions = Mentions::new();
+    parts.retain(|part| {
+        !matches!(part.operation, Operation::Read | Operation::Write) || mentions.admit(part.key.partition)
+    });
     let expected = parts.len();
     for part in parts {
         // A shard refuses for a coordinator that it does not have.

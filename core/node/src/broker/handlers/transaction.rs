@@ -37,7 +37,7 @@ pub fn handle<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, body: By
         ApiKey::AddPartitionsToTxn => {
             add_partitions::steps(env.image(), request.version, request.decode(body)?)
         }
-        ApiKey::DescribeTransactions => describe::questions(&request.decode(body)?),
+        ApiKey::DescribeTransactions => describe::questions(&describe::ids(request.decode(body)?)),
         _ => {
             for id in describe::coordinators_here(env) {
                 gathered.tell(env, request, id, TransactionRequest::List);
@@ -107,9 +107,13 @@ impl Gathered {
             ApiKey::AddOffsetsToTxn => request.respond(&add_partitions::group_added(request, &answers), []),
             ApiKey::AddPartitionsToTxn => request.respond(&add_partitions::added(request, answers), []),
             ApiKey::DescribeTransactions => {
-                request.respond(&describe::described(&request.decode(body)?, answers), [])
+                request.respond(&describe::described(&describe::ids(request.decode(body)?), answers), [])
             }
-            _ => request.respond(&describe::listed(&request.decode(body)?, env.cx.now.wall, answers), []),
+            _ => {
+                let access = env.access(&request.context);
+                request
+                    .respond(&describe::listed(&request.decode(body)?, access, env.cx.now.wall, answers), [])
+            }
         }))
     }
 }

@@ -472,7 +472,7 @@ impl ClassicGroup {
         let protocol = Some(self.protocol_name.as_ref()?);
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            topics.append(&mut subscribed_topics(&member.metadata(protocol))?);
+            topics.extend(subscribed_topics(&member.metadata(protocol))?);
         }
         Some(topics)
     }

@@ -1,5 +1,6 @@
 //! DescribeGroups and ListGroups.
 
+use ottla_base::tree::IntoTree as _;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
 use ottla_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
@@ -16,6 +17,18 @@ const NOT_FOUND_VERSION: i16 = 6;
 
 /// How ListGroups calls the groups of this protocol.
 const CLASSIC_TYPE: &str = "classic";
+const TYPES: [&str; 4] = [CLASSIC_TYPE, "consumer", "share", "streams"];
+/// The states of groups of all types.
+const STATES: [&str; 8] = [
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Stable",
+    "Dead",
+    "NotReady",
+    "Assigning",
+    "Reconciling",
+];
 
 impl GroupCoordinator {
     pub(super) fn describe_groups(&self, cx: &Cx<'_>, token: Token, version: i16, groups: &[Str]) -> Decided {
@@ -42,6 +55,7 @@ impl GroupCoordinator {
                 && (states.is_empty()
                     || states.iter().any(|wanted| state.eq_ignore_ascii_case(wanted.trim())))
             {
+                debug_assert!(STATES.contains(&state) && TYPES.contains(&group_type));
                 listed.push(ListedGroup {
                     group_id: group_id.clone(),
                     protocol_type,
@@ -53,6 +67,21 @@ impl GroupCoordinator {
         let response = ListGroupsResponse { groups: listed, ..ListGroupsResponse::default() };
         Decided::read(token, GroupResponse::ListGroups(response))
     }
+}
+
+/// A request that lists the same groups, with a few names in each filter: every coordinator gets a
+/// copy, and holds it against each of its groups.
+pub(crate) fn with_short_filters(mut request: ListGroupsRequest) -> ListGroupsRequest {
+    let shorten = |filter: &mut Vec<Str>, known: &[&str]| {
+        let is_known = |name: &&Str| known.iter().any(|known| known.eq_ignore_ascii_case(name.trim()));
+        let names = filter.iter().filter(is_known).map(|name| name.trim().to_ascii_lowercase());
+        // An empty filter would let every group through.
+        let no_name = filter.first().map(|_| String::new());
+        *filter = names.chain(no_name).into_set().into_iter().map(Str::from).collect();
+    };
+    shorten(&mut request.states_filter, &STATES);
+    shorten(&mut request.types_filter, &TYPES);
+    request
 }
 
 pub(super) fn describe_modern_groups(cx: &Cx<'_>, token: Token, kind: GroupKind, groups: &[Str]) -> Decided {

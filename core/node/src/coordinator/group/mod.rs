@@ -52,6 +52,7 @@ pub use classic_group::ClassicGroupState;
 pub use config::GroupConfig;
 #[doc(hidden)]
 pub use consumer::topic_regex;
+pub(crate) use describe_groups::with_short_filters;
 pub use modern::{GroupKind, ModernGroup};
 use ottla_base::time::{Instant, Now, Timestamp};
 use ottla_base::trace::TraceEvent;

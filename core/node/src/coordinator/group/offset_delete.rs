@@ -1,5 +1,6 @@
 //! OffsetDelete and DeleteGroups: an administrator deletes offsets or groups (KIP-496, KIP-229).
 
+use ottla_base::tree::BTreeSet;
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::offset_delete_request::{OffsetDeleteRequest, OffsetDeleteRequestTopic};
 use ottla_protocol::messages::offset_delete_response::{
@@ -37,12 +38,13 @@ impl GroupCoordinator {
         }
         let read = modern.map(|group| group.subscribed_topics()).unwrap_or_default();
         let group_id = request.group_id.detached();
+        let pending = cx.tip.pending_partitions(&group_id);
         let mut records = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let subscribed = read.contains(&topic.name)
                 || classic.as_ref().is_some_and(|group| group.is_subscribed_to_topic(&topic.name));
             if !subscribed {
-                delete_topic(cx.tip, &group_id, topic, &mut records);
+                delete_topic(cx.tip, &group_id, &pending, topic, &mut records);
             }
             answer(topic, if subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None })
         });
@@ -90,15 +92,14 @@ impl GroupCoordinator {
 fn delete_topic(
     state: &GroupState,
     group: &Str,
+    pending: &BTreeSet<(&Str, i32)>,
     topic: &OffsetDeleteRequestTopic,
     records: &mut Vec<GroupRecord>,
 ) {
     let name = topic.name.detached();
     for partition in &topic.partitions {
         let partition = partition.partition_index;
-        if state.offsets().get(group, &name, partition).is_some()
-            || state.has_pending_transactional_offset(group, &name, partition)
-        {
+        if state.offsets().get(group, &name, partition).is_some() || pending.contains(&(&name, partition)) {
             records.push(GroupRecord::offset_tombstone(group, &name, partition));
         }
     }

@@ -1,5 +1,6 @@
 //! OffsetFetch: reads a group's committed offsets.
 
+use ottla_base::tree::BTreeSet;
 use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -93,12 +94,13 @@ pub(super) fn offset_fetch(
     let state = if require_stable { cx.tip } else { cx.committed };
     let modern = state.modern_group(&group.group_id);
     let error = modern.and_then(|it| it.validate_fetch(group.member_id.as_ref(), group.member_epoch).err());
+    let unstable = if require_stable { state.pending_partitions(&group.group_id) } else { BTreeSet::new() };
     let topics = match &group.topics {
         _ if error.is_some() => Vec::new(),
         Some(topics) => {
-            topics.iter().map(|topic| fetch_topic(state, &group.group_id, topic, require_stable)).collect()
+            topics.iter().map(|topic| fetch_topic(state, &group.group_id, topic, &unstable)).collect()
         }
-        None => fetch_all(state, &group.group_id, require_stable),
+        None => fetch_all(state, &group.group_id, &unstable),
     };
     let response = OffsetFetchResponseGroup {
         group_id: group.group_id.clone(),
@@ -112,15 +114,13 @@ fn fetch_topic(
     state: &GroupState,
     group: &Str,
     topic: &OffsetFetchRequestTopics,
-    require_stable: bool,
+    unstable: &BTreeSet<(&Str, i32)>,
 ) -> OffsetFetchResponseTopics {
     let exists = state.has_group(group) || state.is_other_group(group);
     let partitions = topic.partition_indexes.iter().map(|partition| {
         let offset = state.offsets().get(group, &topic.name, *partition);
         let offset = offset.filter(|offset| exists && !offset.is_of_other_topic(&topic.topic_id));
-        let unstable =
-            require_stable && state.has_pending_transactional_offset(group, &topic.name, *partition);
-        fetched(*partition, offset, unstable)
+        fetched(*partition, offset, unstable.contains(&(&topic.name, *partition)))
     });
     OffsetFetchResponseTopics {
         name: topic.name.clone(),
@@ -129,7 +129,11 @@ fn fetch_topic(
     }
 }
 
-fn fetch_all(state: &GroupState, group: &Str, require_stable: bool) -> Vec<OffsetFetchResponseTopics> {
+fn fetch_all(
+    state: &GroupState,
+    group: &Str,
+    unstable: &BTreeSet<(&Str, i32)>,
+) -> Vec<OffsetFetchResponseTopics> {
     if !state.has_group(group) && !state.is_other_group(group) {
         return Vec::new();
     }
@@ -141,9 +145,7 @@ fn fetch_all(state: &GroupState, group: &Str, require_stable: bool) -> Vec<Offse
             partitions: partitions
                 .iter()
                 .map(|(partition, offset)| {
-                    let unstable =
-                        require_stable && state.has_pending_transactional_offset(group, topic, *partition);
-                    fetched(*partition, Some(offset), unstable)
+                    fetched(*partition, Some(offset), unstable.contains(&(topic, *partition)))
                 })
                 .collect(),
             ..OffsetFetchResponseTopics::default()

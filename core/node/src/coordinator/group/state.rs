@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_base::tree::RedBlackTreeMapSync;
+use ottla_base::tree::{BTreeSet, RedBlackTreeMapSync};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
 
@@ -79,6 +79,16 @@ impl GroupState {
     /// Whether an open transaction holds an offset of this partition.
     pub fn has_pending_transactional_offset(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.transactional.values().any(|offsets| offsets.get(group, topic, partition).is_some())
+    }
+
+    /// All partitions with such an offset, for a request that asks about many.
+    pub(super) fn pending_partitions(&self, group: &str) -> BTreeSet<(&Str, i32)> {
+        // A request may name many groups that do not exist.
+        if !self.has_group(group) && !self.is_other_group(group) {
+            return BTreeSet::new();
+        }
+        let pending = self.transactional.values().filter_map(|offsets| offsets.of_group(group));
+        pending.flat_map(super::offsets::partitions).map(|(topic, partition, _)| (topic, partition)).collect()
     }
 
     /// Offsets inside open transactions, one collection per producer.

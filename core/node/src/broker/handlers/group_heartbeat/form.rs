@@ -11,6 +11,7 @@ use crate::broker::cluster_view::is_internal;
 use crate::config::BrokerConfig;
 use crate::controller::{ApiError, names};
 use crate::coordinator::group::modern::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::request::bounds::USUAL_NAME_BYTES;
 
 /// The length of a UUID as text.
 const SHARE_MEMBER_ID_MAX: usize = 36;
@@ -69,6 +70,11 @@ pub fn share(asked: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
 pub fn streams(asked: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
     let subtopologies = asked.topology.as_ref().map_or(&[][..], |topology| &topology.subtopologies);
     topic_names(subtopologies)?;
+    // An id is part of every task's name.
+    if subtopologies.iter().any(|subtopology| subtopology.subtopology_id.len() > USUAL_NAME_BYTES) {
+        let sentence = format!("The id of a subtopology is longer than {USUAL_NAME_BYTES} bytes.");
+        return Err(ApiError::new(ErrorCode::StreamsInvalidTopology, sentence));
+    }
     // The protocol has fields for these, and Apache Kafka 4.3 refuses them too.
     require(asked.instance_id.is_none(), "Static membership is not yet supported.")?;
     require(

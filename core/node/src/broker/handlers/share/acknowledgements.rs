@@ -34,7 +34,10 @@ pub fn as_fetch(asked: ShareAcknowledgeRequest) -> ShareFetchRequest {
 }
 
 /// `None` unless the batches ascend, and each has one known type, or one for each offset.
-pub fn read(batches: &[AcknowledgementBatch], may_renew: bool) -> Option<Acknowledgements> {
+pub fn read<'a>(
+    batches: impl IntoIterator<Item = &'a AcknowledgementBatch>,
+    may_renew: bool,
+) -> Option<Acknowledgements> {
     let (mut words, mut last_before) = (Acknowledgements::new(), -1);
     for AcknowledgementBatch { first_offset, last_offset, acknowledge_types } in batches {
         if !(last_before..=*last_offset).contains(first_offset) {

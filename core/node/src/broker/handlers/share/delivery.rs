@@ -63,19 +63,21 @@ pub fn begin<S: LogStore>(
 ) -> Outcome<S> {
     let is_fetch = request.api == ApiKey::ShareFetch;
     let mut step = SessionStep { epoch: asked.share_session_epoch, added: Vec::new(), forgotten: Vec::new() };
-    let mut words = Vec::new();
+    // A partition that is named again has one list, which its leader takes whole or not at all.
+    let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for topic in &asked.topics {
         for it in &topic.partitions {
             let partition = TopicIdPartition { topic_id: topic.topic_id, partition: it.partition_index };
             step.added.extend(is_fetch.then_some(partition));
             if !it.acknowledgement_batches.is_empty() {
-                words.push((
-                    partition,
-                    acknowledgements::read(&it.acknowledgement_batches, asked.is_renew_ack),
-                ));
+                batches.entry(partition).or_default().extend(&it.acknowledgement_batches);
             }
         }
     }
+    let words: Vec<_> = batches
+        .into_iter()
+        .map(|(partition, batches)| (partition, acknowledgements::read(batches, asked.is_renew_ack)))
+        .collect();
     for topic in &asked.forgotten_topics_data {
         step.forgotten.extend(
             topic

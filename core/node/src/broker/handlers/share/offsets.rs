@@ -33,6 +33,7 @@ use crate::coordinator::group::{GroupKind, ShareInitialization, ShareStateChange
 use crate::coordinator::share::Operation;
 use crate::metadata::MetadataImage;
 use crate::request::ApiError;
+use crate::request::repeats::drop_repeats;
 
 /// The request that jobs are done for.
 #[derive(Clone, Debug)]
@@ -62,7 +63,8 @@ pub fn delete_groups<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, b
     if env.image().topic(SHARE_STATE_TOPIC).is_none() {
         return group::handle(env, request, body);
     }
-    let groups = request.decode::<DeleteGroupsRequest>(body.clone())?.groups_names;
+    let mut groups = request.decode::<DeleteGroupsRequest>(body.clone())?.groups_names;
+    drop_repeats(&mut groups, Str::clone);
     let job = |group| Job::new(group, Operation::Delete, Some(ShareStateChange::Deleting(None)));
     Jobs::run(env, request, Goal::DeleteGroups(body), groups.iter().map(job).collect())
 }
@@ -70,8 +72,9 @@ pub fn delete_groups<S: LogStore>(env: &mut Env<'_, '_, S>, request: &Request, b
 pub fn describe<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
-    asked: DescribeShareGroupOffsetsRequest,
+    mut asked: DescribeShareGroupOffsetsRequest,
 ) -> Handled<S> {
+    drop_repeats(&mut asked.groups, |group| group.group_id.clone());
     let jobs = asked.groups.iter().map(|group| {
         let intent = group.topics.is_none().then_some(ShareStateChange::None);
         let mut job = Job::new(&group.group_id, Operation::Summary, intent);
@@ -106,8 +109,9 @@ pub fn alter<S: LogStore>(
 pub fn delete<S: LogStore>(
     env: &mut Env<'_, '_, S>,
     request: &Request,
-    asked: DeleteShareGroupOffsetsRequest,
+    mut asked: DeleteShareGroupOffsetsRequest,
 ) -> Handled<S> {
+    drop_repeats(&mut asked.topics, |topic| topic.topic_name.clone());
     let mut job = change(env, &asked.group_id, Operation::Delete);
     let topics = asked.topics.iter().map(|topic| id_of(env.image(), &topic.topic_name));
     job.intent = Some(ShareStateChange::Deleting(Some(topics.collect())));

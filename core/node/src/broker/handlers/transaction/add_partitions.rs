@@ -22,17 +22,20 @@ use crate::coordinator::transaction::{
     AddMode, AddPartitions, Step, TransactionRequest, TransactionResponse,
 };
 use crate::metadata::MetadataImage;
+use crate::request::repeats::drop_repeats;
 
 /// From here on the request is one between brokers, for several transactions.
 const BROKERS_VERSION: i16 = 4;
 
-pub fn steps(image: &MetadataImage, version: i16, asked: AddPartitionsToTxnRequest) -> Vec<Checked> {
+pub fn steps(image: &MetadataImage, version: i16, mut asked: AddPartitionsToTxnRequest) -> Vec<Checked> {
     if version < BROKERS_VERSION {
         let producer =
             Producer { id: asked.v3_and_below_producer_id, epoch: asked.v3_and_below_producer_epoch };
         let id = &asked.v3_and_below_transactional_id;
         return vec![step(image, id, producer, &asked.v3_and_below_topics, AddMode::Explicit)];
     }
+    // Each step writes the whole transaction. Brokers name a transaction once.
+    drop_repeats(&mut asked.transactions, |transaction| transaction.transactional_id.clone());
     let steps = asked.transactions.iter().map(|asked| {
         let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
         let mode = if asked.verify_only { AddMode::Verify } else { AddMode::Implicit };

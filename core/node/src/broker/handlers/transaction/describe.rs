@@ -14,26 +14,31 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{Checked, Env};
+use crate::authorizer::{Access, Operation, Resource};
 use crate::broker::internal_topics::TRANSACTION_TOPIC;
 use crate::coordinator::transaction::{
     Transaction, TransactionRequest, TransactionResponse, TransactionState,
 };
+use crate::request::repeats::drop_repeats;
 
-pub fn questions(asked: &DescribeTransactionsRequest) -> Vec<Checked> {
-    asked.transactional_ids.iter().map(|id| Ok(TransactionRequest::Describe(id.clone()))).collect()
+/// The transactional ids to describe.
+pub fn ids(mut asked: DescribeTransactionsRequest) -> Vec<Str> {
+    drop_repeats(&mut asked.transactional_ids, Str::clone);
+    asked.transactional_ids
 }
 
-pub fn described(
-    asked: &DescribeTransactionsRequest,
-    answers: Vec<TransactionResponse>,
-) -> DescribeTransactionsResponse {
+pub fn questions(ids: &[Str]) -> Vec<Checked> {
+    ids.iter().map(|id| Ok(TransactionRequest::Describe(id.clone()))).collect()
+}
+
+pub fn described(ids: &[Str], answers: Vec<TransactionResponse>) -> DescribeTransactionsResponse {
     let mut by_id = BTreeMap::new();
     for answer in answers {
         if let TransactionResponse::Described(id, found) = answer {
             by_id.insert(id, found);
         }
     }
-    let states = asked.transactional_ids.iter().filter_map(|id| {
+    let states = ids.iter().filter_map(|id| {
         let transactional_id = id.clone();
         Some(match by_id.get(id)? {
             Err(error) => Described { error_code: error.code(), transactional_id, ..Default::default() },
@@ -63,6 +68,7 @@ pub fn coordinators_here<S: LogStore>(env: &Env<'_, '_, S>) -> Vec<TopicIdPartit
 
 pub fn listed(
     asked: &ListTransactionsRequest,
+    access: Access<'_>,
     now: Timestamp,
     answers: Vec<TransactionResponse>,
 ) -> ListTransactionsResponse {
@@ -78,6 +84,8 @@ pub fn listed(
         (states.is_empty() || states.contains(it.state.name()))
             && (producers.is_empty() || producers.contains(&it.producer.id))
             && (asked.duration_filter < 0 || now.saturating_sub(it.started_at) > asked.duration_filter)
+            // Matching costs the most, and is not spent on ids that the gate will hide.
+            && access.allows(Operation::Describe, Resource::TransactionalId(id))
             && pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
     };
     let mut transaction_states = Vec::new();

@@ -4,6 +4,7 @@
 //! a SyncGroup fetches its result, and a Heartbeat says when the next step is due.
 
 use ottla_base::rng::Rng;
+use ottla_base::tree::IntoTree as _;
 use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest,
@@ -198,13 +199,16 @@ impl Draft {
 
     /// The classic members need a protocol in common, for the day of a downgrade.
     fn accepts_protocols(&self, request: &JoinGroupRequest) -> bool {
-        let is_common = |name: &Str| {
-            let mut classic = self.group.members.values().filter(|member| member.is_classic());
-            classic.all(|member| protocols(member).iter().any(|protocol| protocol.name == *name))
-        };
+        let mut common = request.protocols.iter().map(|protocol| &protocol.name).into_set();
+        for member in self.group.members.values().filter(|member| member.is_classic()) {
+            common = protocols(member)
+                .iter()
+                .filter_map(|protocol| common.get(&protocol.name).copied())
+                .into_set();
+        }
         ["upgrade", "downgrade"].iter().any(|direction| self.cluster.broker.allows_group_migration(direction))
             && request.protocol_type == CONSUMER_PROTOCOL_TYPE
-            && request.protocols.iter().any(|protocol| is_common(&protocol.name))
+            && !common.is_empty()
     }
 
     fn classic_member(

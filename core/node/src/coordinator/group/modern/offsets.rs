@@ -1,5 +1,6 @@
 //! Member epochs fence the commits and fetches of offsets.
 
+use ottla_base::tree::{BTreeMap, IntoTree as _};
 use ottla_protocol::{ErrorCode, Str};
 
 use super::{GroupKind, Member, ModernGroup, Role, Source};
@@ -30,12 +31,16 @@ impl ModernGroup {
             return Err(ErrorCode::UnsupportedVersion);
         }
         let current = &member.current;
+        if by.epoch == current.epoch {
+            return Ok(());
+        }
+        let readers = self.readers();
         let was_held = |(topic, partition)| {
-            let unit = self.source_of(image, topic).map(|source| source.unit(partition));
+            let unit = self.source_of(image, &readers, topic).map(|source| source.unit(partition));
             let since = unit.and_then(|unit| current.assigned.get(&unit).or(current.revoking.get(&unit)));
             since.is_some_and(|since| *since <= by.epoch)
         };
-        if by.epoch == current.epoch || by.epoch < current.epoch && partitions.all(was_held) {
+        if by.epoch < current.epoch && partitions.all(was_held) {
             return Ok(());
         }
         Err(if is_transactional { ErrorCode::IllegalGeneration } else { stale(member) })
@@ -50,13 +55,24 @@ impl ModernGroup {
         if epoch == member.current.epoch { Ok(()) } else { Err(stale(member)) }
     }
 
-    fn source_of(&self, image: &MetadataImage, topic: &Str) -> Option<Source> {
+    /// By topic, the id of the first subtopology that reads it.
+    fn readers(&self) -> BTreeMap<&Str, &Str> {
+        let subtopologies = self.topology.subtopologies.iter().rev();
+        subtopologies
+            .flat_map(|reader| streams::inputs(reader).map(|topic| (topic, &reader.subtopology_id)))
+            .into_map()
+    }
+
+    fn source_of(
+        &self,
+        image: &MetadataImage,
+        readers: &BTreeMap<&Str, &Str>,
+        topic: &Str,
+    ) -> Option<Source> {
         if self.kind != GroupKind::Streams {
             return image.topic(topic).map(|topic| Source::Topic(topic.id));
         }
-        let reader =
-            self.topology.subtopologies.iter().find(|it| streams::inputs(it).any(|input| input == topic))?;
-        Some(Source::Subtopology(Role::Active, reader.subtopology_id.clone()))
+        Some(Source::Subtopology(Role::Active, (*readers.get(topic)?).clone()))
     }
 }
 

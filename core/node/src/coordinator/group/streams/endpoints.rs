@@ -1,5 +1,6 @@
 //! Interactive queries: every member learns at which endpoint the state of each partition is.
 
+use ottla_base::tree::IntoTree as _;
 use ottla_protocol::Str;
 use ottla_protocol::messages::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, TopicPartition,
@@ -8,12 +9,18 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{
 use super::topology::{by_id, inputs};
 use crate::coordinator::group::modern::{Member, ModernGroup, Role, Source, by_subtopology, digest};
 use crate::metadata::MetadataImage;
+use crate::request::repeats::drop_repeats;
 
 /// One entry for each member that has an endpoint.
 pub(super) fn partitions(group: &ModernGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
-    let subtopologies = by_id(&group.topology);
+    let read = by_id(&group.topology).into_iter().map(|(id, subtopology)| {
+        let mut names: Vec<&Str> = inputs(subtopology).collect();
+        drop_repeats(&mut names, |name| *name);
+        (id, names)
+    });
+    let read = read.into_map();
     let read_by = |id: Str, tasks: Vec<i32>| -> Vec<TopicPartition> {
-        let names = subtopologies.get(&id).into_iter().flat_map(|subtopology| inputs(subtopology));
+        let names = read.get(&id).into_iter().flatten();
         let topics = names.filter_map(|name| image.topic(name)).map(|topic| TopicPartition {
             topic: topic.name.clone(),
             partitions: tasks.iter().copied().filter(|task| topic.partitions.contains_key(task)).collect(),

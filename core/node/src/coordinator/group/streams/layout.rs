@@ -14,6 +14,8 @@ use crate::request::ApiError;
 
 /// The assignment of more tasks would not fit into a batch of the log.
 const TASKS_MAX: i64 = 100_000;
+/// The tasks, each counted for every topic that it reads: members are told of them in this form.
+const INPUTS_MAX: i64 = 1_000_000;
 /// Passes over a topology while sizes travel along its repartition topics.
 const PASSES_MAX: usize = 100;
 
@@ -65,12 +67,13 @@ impl Sizes<'_> {
         for subtopology in self.subtopologies {
             subtopology.copartition_groups.iter().try_for_each(|group| self.align(subtopology, group))?;
         }
-        let mut tasks = BTreeMap::new();
+        let (mut tasks, mut task_inputs) = (BTreeMap::new(), 0);
         for subtopology in self.subtopologies {
             let id = &subtopology.subtopology_id;
             let Some(count) = self.widest_input(subtopology) else {
                 return Err(Fault::Invalid(format!("No source topics found for subtopology {id}")));
             };
+            task_inputs += inputs(subtopology).into_set().iter().map(|_| i64::from(count)).sum::<i64>();
             if tasks.insert(id.clone(), count).is_some() {
                 return Err(Fault::Invalid(format!("Subtopology {id} is defined twice.")));
             }
@@ -79,6 +82,11 @@ impl Sizes<'_> {
         }
         if tasks.values().map(|count| i64::from(*count)).sum::<i64>() > TASKS_MAX {
             return Err(Fault::Invalid(format!("The topology has more than {TASKS_MAX} tasks.")));
+        }
+        if task_inputs > INPUTS_MAX {
+            return Err(Fault::Invalid(format!(
+                "The tasks of the topology have more than {INPUTS_MAX} inputs."
+            )));
         }
         let missing = self.missing_internal_topics()?;
         if missing.is_empty() {

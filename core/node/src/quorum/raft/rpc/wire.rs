@@ -4,6 +4,7 @@ use ottla_protocol::messages::*;
 use ottla_protocol::{ApiKey, Bytes, DecodeError, Decoder, EncodeError, Encoder, Message};
 
 use super::{Request, Response, fetch};
+use crate::request::bounds::ELEMENTS_MAX;
 
 /// The APIs by which replicas talk, and the versions at which they do. A Fetch of before 12 could
 /// not say how the log ends.
@@ -81,7 +82,7 @@ impl Request {
 
     /// Reads a body; `None` if the API is none of these.
     pub fn decode(api_key: ApiKey, version: i16, body: Bytes) -> Option<Result<Self, DecodeError>> {
-        let mut body = Decoder::new(body);
+        let mut body = Decoder::new(body).with_elements_max(ELEMENTS_MAX);
         Some(match api_key {
             ApiKey::Vote => VoteRequest::decode(&mut body, version).map(Self::Vote),
             ApiKey::BeginQuorumEpoch => {

@@ -1,0 +1,33 @@
+//! Names that a request repeats.
+//!
+//! Apache Kafka answers every mention of a name, so a few bytes can ask for one large answer
+//! thousands of times. A client that merges two lists may name something twice, and is answered as
+//! by Apache Kafka; further mentions are dropped.
+
+use ottla_base::tree::BTreeMap;
+
+/// How often one request is answered for the same thing.
+pub(crate) const MENTIONS_MAX: usize = 2;
+
+/// The mentions of each key so far, for keys that are spread over several lists.
+#[derive(Debug)]
+pub(crate) struct Mentions<K>(BTreeMap<K, usize>);
+
+impl<K: Ord> Mentions<K> {
+    pub fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    /// Counts a mention, and returns whether it is to be answered.
+    pub fn admit(&mut self, key: K) -> bool {
+        let count = self.0.entry(key).or_insert(0);
+        *count = count.saturating_add(1);
+        *count <= MENTIONS_MAX
+    }
+}
+
+/// Keeps the first [`MENTIONS_MAX`] elements of each key, in their order.
+pub(crate) fn drop_repeats<T, K: Ord>(list: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    let mut mentions = Mentions::new();
+    list.retain(|element| mentions.admit(key(element)));
+}
