@@ -33,16 +33,26 @@ pub struct Broker {
     confused: BTreeSet<ConnectionId>,
     next: i32,
     pub known: Known,
+    /// The last answer to a client that has sent anything, without its length.
+    unread: Option<Bytes>,
+}
+
+impl std::fmt::Debug for Broker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Broker").field("now", &self.now).finish_non_exhaustive()
+    }
 }
 
 impl Broker {
     /// One with a topic, as it is at its beginning.
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         static BROKER: OnceLock<Broker> = OnceLock::new();
-        BROKER.get_or_init(Self::start).clone()
+        BROKER.get_or_init(|| Self::start(&[])).clone()
     }
 
-    fn start() -> Self {
+    /// The same with further settings. It has the topics `t` and `u`, and `t` is also the name of a
+    /// transactional id and of a share group.
+    pub fn start(more: &[(&str, &str)]) -> Self {
         let settings = [
             ("process.roles", "broker,controller"),
             ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
@@ -64,7 +74,9 @@ impl Broker {
         let setting = |(key, value): (&str, &str)| {
             (key.to_owned(), Setting { value: value.to_owned(), origin: Origin::Override })
         };
-        let config = BrokerConfig::resolve(settings.map(setting), true).expect("it may start so").config;
+        let settings: BTreeMap<_, _> =
+            settings.into_iter().chain(more.iter().copied()).map(setting).collect();
+        let config = BrokerConfig::resolve(settings, true).expect("it may start so").config;
         let host = Host::new(Arc::new(config), MemoryStore::new(), Planted::default());
         let mut broker = Self {
             host,
@@ -73,6 +85,7 @@ impl Broker {
             confused: BTreeSet::new(),
             next: 0,
             known: Known::default(),
+            unread: None,
         };
         let effects = broker.host.start(broker.now(), 1).expect("it starts");
         broker.carry_out(effects);
@@ -122,8 +135,12 @@ impl Broker {
     }
 
     pub fn connect(&mut self, id: ConnectionId, listener: &str) {
+        self.connect_from(id, listener, "/10.0.0.1");
+    }
+
+    pub fn connect_from(&mut self, id: ConnectionId, listener: &str, host: &str) {
         if !self.clients.contains_key(&id) {
-            self.host.connect(Peer { id, listener: listener.into(), host: "/10.0.0.1".into() });
+            self.host.connect(Peer { id, listener: listener.into(), host: host.into() });
             self.clients.insert(id, VecDeque::new());
             self.confused.remove(&id);
         }
@@ -163,6 +180,17 @@ impl Broker {
             self.confused.insert(id);
             self.send(id, frame);
         }
+    }
+
+    /// Sends a frame, and gives the answer if it comes at once. Both are without their lengths.
+    pub fn exchange(&mut self, id: ConnectionId, frame: Bytes) -> Option<Bytes> {
+        self.unread = None;
+        self.send_any(id, frame);
+        self.unread.take()
+    }
+
+    pub fn is_connected(&self, id: ConnectionId) -> bool {
+        self.clients.contains_key(&id)
     }
 
     fn send(&mut self, id: ConnectionId, frame: Bytes) {
@@ -219,6 +247,7 @@ impl Broker {
     fn answered(&mut self, connection: ConnectionId, answer: Bytes) {
         let Some(asked) = self.clients.get_mut(&connection) else { return };
         if self.confused.contains(&connection) {
+            self.unread = Some(answer);
             return asked.clear();
         }
         let correlation_id = answer.first_chunk().copied().map(i32::from_be_bytes).expect("a header");

@@ -18,6 +18,9 @@ mod tokens;
 mod websocket;
 mod zookeeper;
 
+pub use self::broker::Broker;
+pub use self::fill::empty;
+
 /// An entry, by its name.
 pub type Entry = (&'static str, fn(&[u8]));
 
