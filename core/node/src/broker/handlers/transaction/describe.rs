@@ -114,16 +114,21 @@ pub fn listed(
 
 #[cfg(test)]
 mod tests {
-    use super::{ErrorCode, ListTransactionsRequest, listed};
+    use super::{Access, ErrorCode, ListTransactionsRequest, listed};
+    use crate::config::BrokerConfig;
+    use crate::metadata::MetadataImage;
+    use crate::request::RequestContext;
 
     #[test]
     fn a_pattern_has_the_syntax_of_re2() {
+        let context = &RequestContext::anonymous("PLAINTEXT", "/h");
+        let access = Access { config: &BrokerConfig::default(), image: &MetadataImage::default(), context };
         let codes = [r"\Qshop.eu\E-.*", "a)(b"].map(|pattern| {
             let asked = ListTransactionsRequest {
                 transactional_id_pattern: Some(pattern.into()),
                 ..Default::default()
             };
-            listed(&asked, 0, Vec::new()).error_code
+            listed(&asked, access, 0, Vec::new()).error_code
         });
         assert_eq!(codes, [0, ErrorCode::InvalidRegularExpression.code()]);
     }
