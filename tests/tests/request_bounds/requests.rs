@@ -163,7 +163,7 @@ impl Author<'_> {
             (Mut::Uuid(id), _) => *id = self.topic_id,
             (Mut::Records(records), _) => *records = Records::Bytes(Batch::of(1).encode()),
             (Mut::Bool(flag), _) => {
-                *flag |= field.name.starts_with("Include") || field.name == "RequireStable"
+                *flag |= field.name.starts_with("Include") || field.name == "RequireStable";
             }
             (Mut::Float64(value), _) => *value = 1e6,
             (Mut::Int8(value), Some(integer)) => *value = integer as i8,

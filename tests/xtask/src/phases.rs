@@ -109,11 +109,11 @@ const GATE: &[Phase] = &[
     },
     Phase {
         name: "server",
-        budget_s: 120,
-        about: "one real server with kcat, the Java client and kafka-python; `kill -9` in the middle of a load, a restart, `ottla check`",
+        budget_s: 300,
+        about: "real servers with kcat, the Java client and kafka-python; key stores, logins and disks; `kill -9` in the middle of a load, a restart, `ottla check`",
         advice: "run `cargo test -p ottla-tests --test clients NAME`, or `--test kill9`; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {
-            tools::debian(&[("kcat", "kcat")])?;
+            tools::debian(&[("kcat", "kcat"), ("openssl", "openssl"), ("curl", "curl")])?;
             tools::kafka()?;
             tools::python()?;
             suites(&["clients"], given, |test| {
@@ -129,6 +129,10 @@ const GATE: &[Phase] = &[
                 ]);
             })?;
             suites(&["applications"], given, |test| _ = test.args(["--", "examples::"]))?;
+            let without_peers =
+                ["certificates::", "entries::", "settings::", "side_doors::", "zookeeper_tools::"];
+            suites(&["security"], given, |test| _ = test.arg("--").args(without_peers))?;
+            suites(&["http_server"], given, |_| ())?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
         },
     },
@@ -257,7 +261,17 @@ const DEEP: &[Phase] = &[
             tools::python()?;
             tools::npm()?;
             tools::franz_go()?;
-            live(&["security"], given)
+            live(&["security", "http_server"], given)
+        },
+    },
+    Phase {
+        name: "instructions",
+        budget_s: 700,
+        about: "every array of every request at two sizes: the instructions, counted by Valgrind, grow with the size",
+        advice: "run `cargo test -p ottla-tests --test request_instructions -- API` for the API that grew too much",
+        run: |given| {
+            tools::debian(&[("valgrind", "valgrind")])?;
+            cargo(&format!("test {WHOLE} --test request_instructions"), given)
         },
     },
     Phase {

@@ -89,7 +89,7 @@ impl Store {
         let fields = first.take(SEQUENCE).ok_or(DAMAGED)?;
         match fields.all().map(|(tag, _)| tag).collect::<Vec<_>>()[..] {
             [INTEGER, SEQUENCE] | [INTEGER, SEQUENCE, SEQUENCE] => {
-                pkcs12::read(self, fields, password, budget)?
+                pkcs12::read(self, fields, password, budget)?;
             }
             [INTEGER, ..] => self.add_key(StoredKey::Plain(file.0.to_vec())),
             [SEQUENCE, OCTET_STRING] => self.add_key(StoredKey::Encrypted(file.0.to_vec())),

@@ -160,8 +160,13 @@ fn as_in_znode<S: LogStore>(
         ConfigResourceType::Broker => {}
         _ => return Some(Vec::new()),
     }
+    let node_id = asked.resource_name.parse().ok()?;
+    // Any number names a broker here, and resolving its settings is costly.
+    if env.image().broker_configs(node_id).is_empty() {
+        return Some(Vec::new());
+    }
     let mut broker = config::BrokerConfig::clone(env.config);
-    broker.node_id = asked.resource_name.parse().ok()?;
+    broker.node_id = node_id;
     let mut described = config::describe_broker(&env.image().in_force(&broker));
     described.retain(|setting| setting.source == ConfigSource::DynamicBrokerConfig);
     Some(described)

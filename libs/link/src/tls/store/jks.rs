@@ -72,7 +72,7 @@ fn skip_serialized(rest: &mut &[u8], depth: usize) -> Option<usize> {
         STRING => _ = sized(rest, 2)?,
         ARRAY => _ = (skip_serialized(rest, depth)?, sized(rest, 4)?),
         OBJECT => {
-            (0..skip_serialized(rest, depth)?).try_for_each(|_| skip_serialized(rest, depth).map(drop))?
+            (0..skip_serialized(rest, depth)?).try_for_each(|_| skip_serialized(rest, depth).map(drop))?;
         }
         CLASS => {
             let (_name, _version_and_flags) = (sized(rest, 2)?, rest.split_off(..9)?);
