@@ -22,7 +22,7 @@ use ottla_link::link::{Dialer, refusal};
 use ottla_link::process::warn_once;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{DescribeClusterRequest, MetadataRequest};
-use ottla_protocol::{Decoder, Encoder, Request, ResponseHeader, Message as _, encode_request};
+use ottla_protocol::{Decoder, Encoder, Message as _, Request, ResponseHeader, encode_request};
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;

@@ -129,6 +129,7 @@ impl<S: Durable> Driver<S> {
             node.open_zookeeper(&mut cx)?;
         }
         traces.take().iter().for_each(logging::happened);
+        let (quorum_syncer, syncer) = (Syncer::start(runtime.clone())?, Syncer::start(runtime.clone())?);
         let driver = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             config: node.config,
@@ -143,9 +144,9 @@ impl<S: Durable> Driver<S> {
             guests: Guests::default(),
             connections: Connections::new(node.published, seed),
             leftovers: Leftovers::default(),
-            links: Links::new(runtime.clone()),
-            quorum_syncer: Syncer::new(runtime.clone()),
-            syncer: Syncer::new(runtime),
+            links: Links::new(runtime),
+            quorum_syncer,
+            syncer,
             store,
             compressors,
             clock,

@@ -290,11 +290,9 @@ impl TcpOutbox {
     fn send_slice(&self, sending: &mut VecDeque<Chunk<Slice>>) -> io::Result<()> {
         let Some(Chunk::Slice(slice)) = sending.front_mut() else { return Ok(()) };
         let socket = self.writer.socket();
-        let count = usize::try_from(slice.len().min(SENDFILE_MAX)).unwrap_or(0);
-        let sendfile = || system::send_file(socket.as_fd(), slice.as_fd(), slice.range().start, count);
         let sent = match self.writer.is_encrypted() {
             true => self.encrypt(slice)?,
-            false => socket.try_io(Interest::WRITABLE, sendfile)?,
+            false => socket.try_io(Interest::WRITABLE, || slice.send_to(socket, SENDFILE_MAX))?,
         };
         if sent == 0 && !slice.is_empty() {
             // The file was truncated externally and is shorter than the slice. The frame cannot be

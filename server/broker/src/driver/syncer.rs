@@ -1,6 +1,8 @@
 //! Syncs files in the background.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::Builder;
 
 use ottla_log::StoreError;
 use ottla_node::broker::router;
@@ -12,55 +14,42 @@ use super::ready::Ready;
 use crate::store::{Durable, File};
 
 /// One lane of syncs: while the device is busy with some, those that come meanwhile are grouped,
-/// and a file that several ask for is synced once.
+/// and a file that several ask for is synced once. It has its thread from the start, as the system
+/// may have none to give later.
 #[derive(Debug)]
 pub(super) struct Syncer<S: Durable> {
-    runtime: Handle,
-    state: Mutex<State<S>>,
+    queue: Sender<Job<S>>,
 }
 
-#[derive(Debug)]
-struct State<S: Durable> {
-    waiting: Vec<(Vec<SyncTarget<S>>, SyncCompletion)>,
-    is_running: bool,
-}
+type Job<S> = ((Vec<SyncTarget<S>>, SyncCompletion), Arc<Driver<S>>);
 
 impl<S: Durable> Syncer<S> {
-    pub(super) fn new(runtime: Handle) -> Self {
-        Self { runtime, state: Mutex::new(State { waiting: Vec::new(), is_running: false }) }
+    /// The thread ends when the syncer is dropped.
+    pub(super) fn start(runtime: Handle) -> Result<Self, String> {
+        let (queue, jobs) = channel();
+        let started = Builder::new().name("ottla-sync".into()).spawn(move || {
+            let _runtime = runtime.enter();
+            work(&jobs);
+        });
+        started.map(|_| Self { queue }).map_err(|error| format!("no threads: {error}"))
     }
 
     /// Queues a sync; its completion goes to `driver`.
     pub(super) fn add(&self, targets: Vec<SyncTarget<S>>, then: SyncCompletion, driver: Arc<Driver<S>>) {
-        let mut state = self.state();
-        state.waiting.push((targets, then));
-        if !std::mem::replace(&mut state.is_running, true) {
-            self.runtime.spawn_blocking(move || driver.syncer(then.waiter).work(&driver));
-        }
+        // The thread ends early only by a panic, which ends the node.
+        let _ = self.queue.send(((targets, then), driver));
     }
+}
 
-    /// Syncs group after group until none waits.
-    fn work(&self, driver: &Arc<Driver<S>>) {
-        loop {
-            let group = {
-                let mut state = self.state();
-                if state.waiting.is_empty() {
-                    state.is_running = false;
-                    return;
-                }
-                std::mem::take(&mut state.waiting)
-            };
-            let outcomes = sync_all(&driver.store, &group);
-            let mut ready = Ready::default();
-            for ((_, then), outcome) in group.iter().zip(outcomes) {
-                driver.post(router::synced(*then, outcome), &mut ready);
-            }
-            driver.run(ready);
+fn work<S: Durable>(jobs: &Receiver<Job<S>>) {
+    while let Ok((first, driver)) = jobs.recv() {
+        let group: Vec<_> = std::iter::once(first).chain(jobs.try_iter().map(|(sync, _)| sync)).collect();
+        let outcomes = sync_all(&driver.store, &group);
+        let mut ready = Ready::default();
+        for ((_, then), outcome) in group.iter().zip(outcomes) {
+            driver.post(router::synced(*then, outcome), &mut ready);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State<S>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        driver.run(ready);
     }
 }
 
@@ -113,12 +102,18 @@ fn each<T: Sync>(targets: &[T], sync: impl Fn(&T) -> SyncOutcome + Sync) -> Vec<
     }
     std::thread::scope(|scope| {
         let sync = &sync;
+        let all = move |part: &[T]| part.iter().map(sync).collect::<Vec<_>>();
         let threads: Vec<_> = targets
             .chunks(per_thread)
-            .map(|part| (part.len(), scope.spawn(move || part.iter().map(sync).collect::<Vec<_>>())))
+            .map(|part| (part, Builder::new().spawn_scoped(scope, move || all(part))))
             .collect();
         let failed = |len| vec![SyncOutcome::Failed("a sync panicked".to_owned()); len];
-        threads.into_iter().flat_map(|(len, thread)| thread.join().unwrap_or_else(|_| failed(len))).collect()
+        let outcomes = threads.into_iter().flat_map(|(part, thread)| match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|_| failed(part.len())),
+            // The system has no thread to give.
+            Err(_) => all(part),
+        });
+        outcomes.collect()
     })
 }
 

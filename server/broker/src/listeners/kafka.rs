@@ -21,6 +21,7 @@ use crate::listeners::frames::FrameReader;
 use crate::listeners::zookeeper;
 use crate::memory::{Charge, Memory};
 use crate::security::pending_logins::PendingLogin;
+use crate::store::DescriptorShares;
 use ottla_link::transport::{Reader, Transport};
 
 /// A socket's buffers when their keys are not set. Kafka's default of 100 KiB wakes a thread for
@@ -143,7 +144,7 @@ impl KafkaListener {
                 tracing::debug!(target: "kafka.network", %host, ?wait, listener = %self.name, "refusing a connection: they come too fast from this address");
                 tokio::spawn(async move {
                     tokio::time::sleep(wait).await;
-                    drop(stream);
+                    drop((stream, permit));
                 });
                 continue;
             }
@@ -420,7 +421,7 @@ impl Limits {
         Self {
             request_bytes_max: bound(config.socket_request_max_bytes),
             idle_max: u64::try_from(config.connections_max_idle_ms).ok().map(Duration::from_millis),
-            connections: places(config),
+            connections: places(config, DescriptorShares::of_process().connections),
             per_ip: Arc::new(per_ip),
             rates: Arc::new(Mutex::new(ConnectionRates::new(config))),
             memory: Memory::new(config.queued_max_request_bytes),
@@ -452,7 +453,7 @@ impl Limits {
     /// The same for the page's listeners: who looks does not take a client's place.
     #[must_use]
     pub fn of_the_page(&self, config: &BrokerConfig) -> Self {
-        Self { connections: places(config), ..self.clone() }
+        Self { connections: places(config, DescriptorShares::of_process().page), ..self.clone() }
     }
 
     /// `connections.max.idle.ms`
@@ -462,6 +463,11 @@ impl Limits {
 
     /// Waits until there may be one more connection.
     pub async fn permit(&self) -> OwnedSemaphorePermit {
+        if self.connections.available_permits() == 0 {
+            crate::logging::warn_once(
+                "new connections wait: there are as many as max.connections or the limit of open files (ulimit -n) allows",
+            );
+        }
         match Arc::clone(&self.connections).acquire_owned().await {
             Ok(permit) => permit,
             // Only a closed semaphore fails, and this one is never closed.
@@ -508,9 +514,9 @@ impl Drop for Place {
     }
 }
 
-/// `max.connections`
-fn places(config: &BrokerConfig) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(bound(config.max_connections).min(Semaphore::MAX_PERMITS)))
+/// `max.connections`, within a share of the descriptors: the logs need theirs.
+fn places(config: &BrokerConfig, share: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(bound(config.max_connections).min(share).min(Semaphore::MAX_PERMITS)))
 }
 
 fn bound(number: i32) -> usize {

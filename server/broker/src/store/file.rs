@@ -4,7 +4,9 @@ use std::fmt;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Parts that one `pwritev` takes (IOV_MAX).
 const PARTS_MAX: usize = 1_024;
@@ -27,16 +29,34 @@ pub(super) struct State {
     pub(super) path: Option<String>,
     pub(super) open: Option<Arc<Open>>,
     pub(super) inode: Arc<Inode>,
+    pub(super) readers: Arc<Readers>,
 }
 
-/// What all descriptors on one inode share; its count of holders tells whether slices are out.
+/// What the slices of one inode share; its count of holders tells whether any are out.
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    /// Their descriptor, once the inode has lost its name.
+    kept: OnceLock<(Arc<Open>, OwnedSemaphorePermit)>,
+}
+
+impl Readers {
+    pub(super) fn keep(&self, kept: (Arc<Open>, OwnedSemaphorePermit)) {
+        self.kept.get_or_init(|| kept);
+    }
+
+    pub(super) fn kept(&self) -> Option<Arc<Open>> {
+        self.kept.get().map(|(open, _)| Arc::clone(open))
+    }
+}
+
+/// What all descriptors on one inode share.
 #[derive(Debug, Default)]
 pub(super) struct Inode {
     /// Bytes; valid once `open` has been there.
     len: AtomicU64,
 }
 
-/// An open descriptor. Slices hold it; the cache holds at most one for each file.
+/// An open descriptor. The cache holds at most one for each file, others only during a call.
 #[derive(Debug)]
 pub(super) struct Open {
     file: std::fs::File,
@@ -68,16 +88,12 @@ impl fmt::Debug for File {
 
 impl Inner {
     pub(super) fn new(path: String) -> Self {
-        let state = State { path: Some(path), open: None, inode: Arc::default() };
+        let state = State { path: Some(path), open: None, inode: Arc::default(), readers: Arc::default() };
         Self { state: Mutex::new(state), used: AtomicBool::new(true) }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn renamed(&self, path: String) {
-        self.state().path = Some(path);
     }
 
     /// Releases the descriptor, unless the file is in use. `true` if the file now holds none.
@@ -100,13 +116,8 @@ impl Inner {
 }
 
 impl State {
-    /// Whether anybody but the cache and the caller, who holds `open`, has a descriptor on this
-    /// inode.
-    pub(super) fn has_slices_out(&self, open: &Arc<Open>) -> bool {
-        let cached = usize::from(self.open.is_some());
-        // The inode is held by this state and by each descriptor; `open` is the only one that is
-        // not a slice's.
-        Arc::strong_count(open) > 1 + cached || Arc::strong_count(&self.inode) > 2
+    pub(super) fn has_slices_out(&self) -> bool {
+        Arc::strong_count(&self.readers) > 1
     }
 }
 
@@ -115,6 +126,11 @@ impl Open {
     pub(super) fn new(file: std::fs::File, inode: Arc<Inode>) -> io::Result<Self> {
         inode.len.store(file.metadata()?.len(), Ordering::Release);
         Ok(Self { file, inode })
+    }
+
+    /// The same for a file just created.
+    pub(super) fn of_empty(file: std::fs::File, inode: Arc<Inode>) -> Self {
+        Self { file, inode }
     }
 
     pub(super) fn file(&self) -> &std::fs::File {

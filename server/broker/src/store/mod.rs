@@ -2,12 +2,14 @@
 //!
 //! A handle is cheap to clone and safe to lend to several threads: what they share is a table of
 //! logical files (so that a file is one thing however often it is opened, and follows its renames)
-//! and a bounded cache of open descriptors.
+//! and a bounded cache of open descriptors. A shortage of descriptors or memory is waited out here,
+//! and never reaches a log.
 
 mod error;
 mod file;
 pub mod lock;
 mod open_files;
+mod shortage;
 mod slice;
 #[cfg(test)]
 mod tests;
@@ -15,17 +17,18 @@ mod tree;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use error::store_error;
 pub use file::File;
-use file::Inner;
+use file::{Inner, Open};
 use open_files::OpenFiles;
 use ottla_log::store::{Entry, LogStore, StoreError, Volume};
+pub(crate) use shortage::DescriptorShares;
 pub use slice::Slice;
 
 /// Descriptors kept open when the limit of the process is not known to be smaller.
@@ -58,8 +61,8 @@ pub trait Durable: LogStore<File = File, Slice = Slice> + Clone + Send + Sync + 
 }
 
 impl FileStore {
-    /// A store that keeps at most `open_files_max` descriptors open (slices on their way out not
-    /// counted).
+    /// A store that keeps at most `open_files_max` descriptors open, and an eighth more for
+    /// removed files whose slices are on their way out.
     pub fn new(open_files_max: usize) -> Self {
         Self::with(OpenFiles::new(open_files_max, true))
     }
@@ -93,30 +96,68 @@ impl FileStore {
         File(file)
     }
 
-    /// Takes every logical file at or under `path` out of the table.
-    fn take_under(files: &mut BTreeMap<String, Weak<Inner>>, path: &str) -> Vec<(String, Arc<Inner>)> {
+    /// Every logical file at or under `path`, with its path.
+    fn under(files: &BTreeMap<String, Weak<Inner>>, path: &str) -> Vec<(String, Arc<Inner>)> {
         let below = format!("{path}/");
-        let keys: Vec<String> = files
-            .get_key_value(path)
-            .map(|(key, _)| key.clone())
-            .into_iter()
-            .chain(
-                files
-                    .range(below.clone()..)
-                    .map(|(key, _)| key.clone())
-                    .take_while(|key| key.starts_with(&below)),
-            )
-            .collect();
-        keys.into_iter().filter_map(|key| Some((key.clone(), files.remove(&key)?.upgrade()?))).collect()
+        let within = files.range(below.clone()..).take_while(|(key, _)| key.starts_with(&below));
+        let all = files.get_key_value(path).into_iter().chain(within);
+        all.filter_map(|(key, file)| Some((key.clone(), file.upgrade()?))).collect()
+    }
+
+    /// The files at or under `path` are about to lose their names.
+    fn keep_for_slices(&self, path: &str) {
+        let files = Self::under(&self.files(), path);
+        files.iter().for_each(|(_, file)| self.shared.open.keep_for_slices(file));
+    }
+
+    /// Runs an operation on the file system, waiting out any shortage.
+    fn perform<T>(
+        &self,
+        verb: &str,
+        path: &str,
+        operation: impl FnMut() -> io::Result<T>,
+    ) -> Result<T, StoreError> {
+        self.shared.open.waiting(operation).map_err(|error| store_error(path, verb, &error))
+    }
+
+    /// The same on a file's descriptor.
+    fn perform_on<T>(
+        &self,
+        verb: &str,
+        file: &File,
+        mut operation: impl FnMut(&Open) -> io::Result<T>,
+    ) -> Result<T, StoreError> {
+        let open = self.shared.open.get(&file.0)?;
+        let performed = self.shared.open.waiting(|| operation(&open));
+        performed.map_err(|error| store_error(&file.path_for_errors(), verb, &error))
+    }
+
+    fn try_rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut files = self.files();
+        let moved = Self::under(&files, from);
+        // Other threads open these files by path, to sync or to send them.
+        let mut states: Vec<_> = moved.iter().map(|(_, file)| file.state()).collect();
+        fs::rename(from, to)?;
+        // The files at the target were replaced. Their handles must not reopen the new files by
+        // path.
+        for (path, replaced) in Self::under(&files, to) {
+            files.remove(&path);
+            replaced.removed();
+        }
+        for ((before, file), state) in moved.iter().zip(&mut states) {
+            let path = format!("{to}{}", before.get(from.len()..).unwrap_or_default());
+            files.remove(before);
+            files.insert(path.clone(), Arc::downgrade(file));
+            state.path = Some(path);
+        }
+        Ok(())
     }
 }
 
 impl Default for FileStore {
-    /// A cache sized to half the process's descriptor limit. The other half is for sockets.
+    /// A cache of the logs' share of the process's descriptors.
     fn default() -> Self {
-        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-        let half = limit.map_or(OPEN_FILES_MAX, |limit| usize::try_from(limit / 2).unwrap_or(OPEN_FILES_MAX));
-        Self::new(half.clamp(16, OPEN_FILES_MAX))
+        Self::new(DescriptorShares::of_process().files)
     }
 }
 
@@ -125,7 +166,7 @@ impl LogStore for FileStore {
     type Slice = Slice;
 
     fn create_dir(&mut self, path: &str) -> Result<(), StoreError> {
-        fs::create_dir_all(path).map_err(|error| store_error(path, "create the directory", &error))
+        self.perform("create the directory", path, || fs::create_dir_all(path))
     }
 
     fn modified_ms(&self, path: &str) -> Option<i64> {
@@ -140,33 +181,22 @@ impl LogStore for FileStore {
     }
 
     fn list(&mut self, path: &str) -> Result<Vec<Entry>, StoreError> {
-        let failed = |error: &std::io::Error| store_error(path, "list", error);
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(path).map_err(|error| failed(&error))? {
-            let entry = entry.map_err(|error| failed(&error))?;
-            let metadata = match fs::metadata(entry.path()) {
-                Ok(metadata) => metadata,
-                // Removed meanwhile, or a dangling link: not an entry.
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(failed(&error)),
-            };
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            let is_dir = metadata.is_dir();
-            entries.push(Entry { name, is_dir, len: if is_dir { 0 } else { metadata.len() } });
-        }
+        let listed = self.perform("list", path, || tree::entries(Path::new(path)))?;
+        let entry = |(path, metadata): (PathBuf, fs::Metadata)| {
+            let (name, is_dir) = (path.file_name()?.to_str()?.to_owned(), metadata.is_dir());
+            Some(Entry { name, is_dir, len: if is_dir { 0 } else { metadata.len() } })
+        };
+        let mut entries: Vec<_> = listed.into_iter().filter_map(entry).collect();
         entries.sort_unstable();
         Ok(entries)
     }
 
     fn create(&mut self, path: &str) -> Result<File, StoreError> {
         let path = normal(path);
-        let opened = self
-            .shared
-            .open
-            .with_room(|| fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path))
-            .map_err(|error| store_error(&path, "create", &error))?;
+        let create = || fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path);
+        let opened = self.perform("create", &path, create)?;
         let file = self.logical(path);
-        self.shared.open.adopt(&file.0, opened)?;
+        self.shared.open.adopt(&file.0, opened);
         Ok(file)
     }
 
@@ -181,27 +211,24 @@ impl LogStore for FileStore {
     }
 
     fn append(&mut self, file: &File, parts: &[IoSlice<'_>]) -> Result<(), StoreError> {
-        let open = self.shared.open.get(&file.0)?;
-        open.append(parts).map_err(|error| store_error(&file.path_for_errors(), "append to", &error))
+        self.perform_on("append to", file, |open| open.append(parts))
     }
 
     fn read_at(&mut self, file: &File, at: u64, into: &mut [u8]) -> Result<usize, StoreError> {
-        let open = self.shared.open.get(&file.0)?;
-        open.read_at(at, into).map_err(|error| store_error(&file.path_for_errors(), "read", &error))
+        self.perform_on("read", file, |open| open.read_at(at, into))
     }
 
     fn slice(&mut self, file: &File, range: Range<u64>) -> Result<Slice, StoreError> {
-        let open = self.shared.open.get(&file.0)?;
-        let len = open.len();
+        let len = self.len(file)?;
         if range.start > range.end || range.end > len {
             let path = file.path_for_errors();
             return Err(StoreError::Io(format!("{path}: a slice {range:?} of {len} bytes")));
         }
-        Ok(Slice::new(open, range))
+        Ok(Slice::new(Arc::clone(&self.shared), file.clone(), range))
     }
 
     fn read_slice(&mut self, slice: &Slice) -> Result<Bytes, StoreError> {
-        slice.read().map_err(|error| store_error("a slice", "read", &error))
+        self.perform("read", "a slice", || slice.read())
     }
 
     fn truncate(&mut self, file: &File, len: u64) -> Result<(), StoreError> {
@@ -210,40 +237,31 @@ impl LogStore for FileStore {
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), StoreError> {
         let (from, to) = (normal(from), normal(to));
-        let mut files = self.files();
-        fs::rename(&from, &to).map_err(|error| store_error(&from, "rename", &error))?;
         if from == to {
-            return Ok(());
+            return self.perform("rename", &from, || fs::rename(&from, &to));
         }
-        // The files at the target were replaced. Their handles must not reopen the new files by
-        // path.
-        for (_, replaced) in Self::take_under(&mut files, &to) {
-            replaced.removed();
-        }
-        for (path, file) in Self::take_under(&mut files, &from) {
-            let path = format!("{to}{}", path.get(from.len()..).unwrap_or_default());
-            file.renamed(path.clone());
-            files.insert(path, Arc::downgrade(&file));
-        }
-        Ok(())
+        self.keep_for_slices(&to);
+        self.perform("rename", &from, || self.try_rename(&from, &to))
     }
 
     fn remove(&mut self, path: &str) -> Result<(), StoreError> {
         let path = normal(path);
-        let is_dir = fs::symlink_metadata(&path).map(|metadata| metadata.is_dir());
-        let removed = match is_dir {
-            Ok(true) => fs::remove_dir_all(&path),
-            Ok(false) => fs::remove_file(&path),
-            Err(error) => Err(error),
-        };
-        removed.map_err(|error| store_error(&path, "remove", &error))?;
-        for (_, file) in Self::take_under(&mut self.files(), &path) {
+        self.keep_for_slices(&path);
+        self.perform("remove", &path, || match fs::symlink_metadata(&path)?.is_dir() {
+            true => fs::remove_dir_all(&path),
+            false => fs::remove_file(&path),
+        })?;
+        let mut files = self.files();
+        for (path, file) in Self::under(&files, &path) {
+            files.remove(&path);
             file.removed();
         }
         Ok(())
     }
 }
 
+/// A shortage is waited out up to the sync itself, which is never repeated: the pages of one that
+/// failed may be gone.
 impl Durable for FileStore {
     fn sync_file(&self, file: &File) -> Result<(), StoreError> {
         let open = self.shared.open.get(&file.0)?;
@@ -251,12 +269,13 @@ impl Durable for FileStore {
     }
 
     fn sync_directory(&self, path: &str) -> Result<(), StoreError> {
-        let synced = fs::File::open(Path::new(path)).and_then(|directory| directory.sync_all());
+        let synced = self.shared.open.waiting(|| fs::File::open(path)).and_then(|opened| opened.sync_all());
         synced.map_err(|error| store_error(path, "sync the directory", &error))
     }
 
     fn sync_tree(&self, path: &str) -> Result<(), StoreError> {
-        tree::sync(Path::new(path)).map_err(|error| store_error(path, "sync all below", &error))
+        tree::sync(&self.shared.open, Path::new(path))
+            .map_err(|error| store_error(path, "sync all below", &error))
     }
 }
 

@@ -3,24 +3,41 @@
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
 
-use super::file::Open;
+use super::Shared;
+use super::file::{File, Open, Readers};
 use crate::system;
 
-/// (inode, range): it holds the descriptor, so the bytes stay readable whatever becomes of the
-/// file's name and length.
-#[derive(Clone, Debug)]
+/// (inode, range). It takes a descriptor from the store's cache only while it is read, so answers
+/// that wait for their clients hold none. The store keeps the bytes readable if the file is
+/// truncated, replaced or removed.
+#[derive(Clone)]
 pub struct Slice {
-    open: Arc<Open>,
+    store: Arc<Shared>,
+    file: File,
+    readers: Arc<Readers>,
     range: Range<u64>,
+    /// The descriptor that [`AsFd`] has lent.
+    lent: OnceLock<Arc<Open>>,
 }
 
 impl Slice {
-    pub(super) fn new(open: Arc<Open>, range: Range<u64>) -> Self {
-        Self { open, range }
+    pub(super) fn new(store: Arc<Shared>, file: File, range: Range<u64>) -> Self {
+        let readers = Arc::clone(&file.0.state().readers);
+        Self { store, file, readers, range, lent: OnceLock::new() }
+    }
+
+    fn open(&self) -> io::Result<Arc<Open>> {
+        self.store.open.get_for(&self.file.0, &self.readers)
+    }
+
+    /// One `sendfile` of at most `bytes_max` bytes from its beginning. Returns how many were sent.
+    pub(crate) fn send_to(&self, socket: impl AsFd, bytes_max: u64) -> io::Result<usize> {
+        let count = usize::try_from(self.len().min(bytes_max)).unwrap_or(0);
+        system::send_file(socket.as_fd(), self.open()?.file().as_fd(), self.range.start, count)
     }
 
     /// Where in the file it begins, and where it ends.
@@ -45,7 +62,9 @@ impl Slice {
 
     /// Whether its first byte is in the page cache; `true` when the file system cannot tell.
     pub fn is_resident(&self) -> bool {
-        self.is_empty() || system::is_cached(self.as_fd(), self.range.start)
+        // An error shows again where the slice is read.
+        self.is_empty()
+            || self.open().map_or(true, |open| system::is_cached(open.file().as_fd(), self.range.start))
     }
 
     /// Reads its bytes into the page cache and forgets them: for a thread that may wait for a disk.
@@ -54,7 +73,7 @@ impl Slice {
         let mut at = self.range.start;
         while at < self.range.end {
             let wanted = usize::try_from(self.range.end - at).unwrap_or(usize::MAX).min(scratch.len());
-            match self.open.read_at(at, scratch.get_mut(..wanted).unwrap_or_default())? {
+            match self.open()?.read_at(at, scratch.get_mut(..wanted).unwrap_or_default())? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 read => at += read as u64,
             }
@@ -72,15 +91,25 @@ impl Slice {
 
     /// Fills `into`, which is no longer than the slice, from its beginning.
     pub fn read_into(&self, into: &mut [u8]) -> io::Result<()> {
-        if self.open.read_at(self.range.start, into)? < into.len() {
+        if !into.is_empty() && self.open()?.read_at(self.range.start, into)? < into.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         Ok(())
     }
 }
 
+impl std::fmt::Debug for Slice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Slice({:?}, {:?})", self.file, self.range)
+    }
+}
+
+/// The slice holds this descriptor from then on, outside the store's bound. Panics if the file
+/// cannot be opened.
+#[doc(hidden)]
 impl AsFd for Slice {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.open.file().as_fd()
+        let open = || self.store.open.waiting(|| self.open()).expect("the file of a slice can be opened");
+        self.lent.get_or_init(open).file().as_fd()
     }
 }

@@ -16,6 +16,50 @@ fn store() -> (FileStore, TempDir, String) {
     (FileStore::new(4), directory, path)
 }
 
+fn descriptors_in(directory: &TempDir) -> usize {
+    let open = fs::read_dir("/proc/self/fd").expect("descriptors");
+    let targets = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+    targets.filter(|target| target.starts_with(directory.path())).count()
+}
+
+#[test]
+fn slices_hold_no_descriptors_and_those_of_removed_files_a_bounded_number() {
+    let (mut store, directory, _) = store();
+    let root = directory.path().display().to_string();
+    store.create_dir(&format!("{root}/t")).expect("directory");
+    let slice = |index: u8| {
+        let file = store.create(&format!("{root}/t/{index}")).expect("created");
+        store.append(&file, &[IoSlice::new(&[index])]).expect("appended");
+        store.slice(&file, 0..1).expect("slice")
+    };
+    let slices: Vec<_> = (0..40).map(slice).collect();
+    store.rename(&format!("{root}/t"), &format!("{root}/t-delete")).expect("renamed");
+    for (index, slice) in (0..).zip(&slices) {
+        assert_eq!(slice.read().expect("read")[..], [index]);
+    }
+    assert!(descriptors_in(&directory) <= 4);
+
+    store.remove(&format!("{root}/t-delete")).expect("removed");
+    assert_eq!(descriptors_in(&directory), 8);
+    let read = (0..).zip(&slices).filter_map(|(index, slice)| Some((index, slice.read().ok()?)));
+    assert_eq!(read.inspect(|(index, bytes)| assert_eq!(bytes[..], [*index])).count(), 8);
+    drop(slices);
+    assert_eq!(descriptors_in(&directory), 0);
+}
+
+#[test]
+fn a_shortage_is_waited_out_and_a_broken_disk_is_not() {
+    use rustix::io::Errno;
+    let (store, _directory, path) = store();
+    let mut errors =
+        [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::INTR, Errno::IO].into_iter();
+    let mut attempt = || errors.next().map_or(Ok(()), |errno| Err(errno.into()));
+    let Err(StoreError::Io(reason)) = store.perform("open", &path, &mut attempt) else {
+        panic!("EIO counts")
+    };
+    assert!(reason.ends_with("(os error 5)"), "{reason}");
+}
+
 #[test]
 fn more_files_than_descriptors() {
     let (mut store, directory, _) = store();
@@ -26,11 +70,7 @@ fn more_files_than_descriptors() {
             store.append(file, &[IoSlice::new(&[index as u8, round])]).expect("appended");
         }
     }
-    let open = fs::read_dir("/proc/self/fd").expect("descriptors").filter(|entry| {
-        let target = entry.as_ref().ok().and_then(|entry| fs::read_link(entry.path()).ok());
-        target.is_some_and(|target| target.starts_with(directory.path()))
-    });
-    assert!(open.count() <= 4);
+    assert!(descriptors_in(&directory) <= 4);
     for (index, file) in files.iter().enumerate() {
         let mut bytes = [0; 8];
         assert_eq!(store.read_at(file, 0, &mut bytes), Ok(6));
@@ -60,7 +100,7 @@ fn truncation_leaves_the_inode_of_a_slice_alone() {
     let file = store.create(&path).expect("created");
     store.append(&file, &[IoSlice::new(b"0123456789")]).expect("appended");
     let slice = store.slice(&file, 2..8).expect("slice");
-    // The cache forgets its descriptor; the slice keeps its own.
+    // The cache forgets its descriptor; the slice gets one when the file is cut.
     for index in 0..10 {
         store.create(&format!("{path}-{index}")).expect("created");
     }
