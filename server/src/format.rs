@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use ottla_base::rng::Rng;
 use ottla_broker::node::{self, format};
-use ottla_broker::store::lock::DirectoryLocks;
+use ottla_broker::store::lock::{self, DirectoryLocks};
 use ottla_log::meta_properties::META_PROPERTIES;
 use ottla_node::config::BrokerConfig;
-use ottla_node::quorum::{self, FormatError, FormatOptions};
+use ottla_node::quorum::{FormatError, FormatOptions};
 use ottla_tools::storage::{self, Disks, Found, Written};
 
 use crate::output::{end, refuse};
@@ -38,7 +38,9 @@ impl Disks for Own {
         if let Some(file) = file.filter(|file| !Path::new(file).exists()) {
             return Err(storage::no_such_file(file));
         }
-        Ok(configuration(file.map(Path::new), overrides)?.config)
+        let mut config = configuration(file.map(Path::new), overrides)?.config;
+        lock::unify_metadata_dir(&mut config);
+        Ok(config)
     }
 
     fn look(&mut self, _config: &BrokerConfig, directory: &str) -> Found {
@@ -52,9 +54,7 @@ impl Disks for Own {
     }
 
     fn format(&mut self, config: &BrokerConfig, options: &FormatOptions) -> Result<Written, FormatError> {
-        let directories = quorum::log_dirs(config);
-        let locks = DirectoryLocks::take(directories.iter().map(String::as_str));
-        let _locks = locks.map_err(FormatError::Unavailable)?;
+        let _locks = DirectoryLocks::for_format(config, options).map_err(FormatError::Unavailable)?;
         let done = format::write(config, options, self.seed)?;
         Ok((done.cluster_id, done.directories))
     }

@@ -158,11 +158,13 @@ pub enum Mutation {
     LockNeverEnds,
     /// A member of a consumer group gets a partition that another has not given up yet.
     AssignedBeforeRevoked,
+    /// A start takes a missing log directory for a new one, and creates its partitions anew.
+    MissingDirectoryReplaced,
 }
 
 impl Mutation {
     /// Those that the worlds of a broker show.
-    pub const BROKER: [Self; 36] = [
+    pub const BROKER: [Self; 37] = [
         Self::HighWatermarkTooHigh,
         Self::RecoveryIgnoresChecksum,
         Self::RecoveryDropsLastBatch,
@@ -199,6 +201,7 @@ impl Mutation {
         Self::DeletedKept,
         Self::ShortWriteKept,
         Self::FailedSyncRetried,
+        Self::MissingDirectoryReplaced,
     ];
 
     /// Those that a single log shows.

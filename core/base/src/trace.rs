@@ -73,6 +73,8 @@ pub enum TraceEvent {
     NodeRefused { reason: String },
     /// A znode of Kafka's that an earlier release had stored without effect was moved.
     ZnodeSetAside { from: String, to: String },
+    /// A log directory or partition serves, though it may have had more records.
+    RecordsMayBeMissing { path: String, reason: String },
 }
 
 /// The sink that a driver lends. It always keeps faults, other events only while it has a listener.

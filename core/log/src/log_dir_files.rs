@@ -1,5 +1,6 @@
 //! The files at the top of a log directory, and what they say when a node starts.
 
+use ottla_base::tree::BTreeSet;
 use ottla_protocol::Uuid;
 
 use super::checkpoint::{
@@ -7,7 +8,7 @@ use super::checkpoint::{
     REPLICATION_OFFSET_CHECKPOINT, parse_offsets,
 };
 use super::error::LogError;
-use super::file_names::DirName;
+use super::file_names::{self, DirName, LOG_SUFFIX};
 use super::meta_properties::MetaProperties;
 use super::partition_metadata;
 use super::store::{LogStore, StoreError};
@@ -26,6 +27,10 @@ pub struct LogDirContents {
     pub partitions: Vec<FoundPartition>,
     /// Replicas that were on their way here from other directories: they begin again.
     pub arriving: Vec<(String, i32)>,
+    /// Replicas that have records by the checkpoints, and no folder or an emptied one.
+    pub absent: Vec<(String, i32)>,
+    /// The `-stray` folders: topic id, partition and path.
+    pub strays: Vec<(Uuid, i32, String)>,
     /// `recovery-point-offset-checkpoint`.
     pub recovery_points: OffsetCheckpoint,
     /// `replication-offset-checkpoint`.
@@ -56,26 +61,45 @@ pub struct FoundPartition {
 pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, LogError> {
     store.create_dir(path)?;
     let mut contents = LogDirContents::default();
+    // The partitions whose folder has another name by now.
+    let mut renamed = BTreeSet::new();
     for entry in store.list(path)? {
         if !entry.is_dir {
             contents.clean_shutdown |= entry.name == CLEAN_SHUTDOWN_FILE;
             continue;
         }
+        let folder = format!("{path}/{}", entry.name);
         match DirName::parse(&entry.name) {
-            DirName::Delete => store.remove(&format!("{path}/{}", entry.name))?,
+            DirName::Delete => {
+                renamed.extend(renamed_from(&entry.name));
+                store.remove(&folder)?;
+            }
             DirName::Partition { topic, partition } => {
-                let topic_id = match partition_metadata::read(store, &format!("{path}/{}", entry.name)) {
+                let topic_id = match partition_metadata::read(store, &folder) {
                     Ok(topic_id) => topic_id,
                     Err(LogError::Store(error)) => return Err(error.into()),
                     Err(_) => None,
                 };
+                if topic_id.is_none() {
+                    let files = store.list(&folder)?;
+                    // ZooKeeper's `version-2`, for one, is only named like a partition.
+                    if !files.is_empty() && !files.iter().any(|file| is_of_a_log(&file.name)) {
+                        continue;
+                    }
+                }
                 contents.partitions.push(FoundPartition { topic, partition, topic_id });
             }
             DirName::Future { topic, partition } => {
-                store.remove(&format!("{path}/{}", entry.name))?;
+                store.remove(&folder)?;
                 contents.arriving.push((topic, partition));
             }
-            DirName::Stray | DirName::Other => {}
+            DirName::Stray => {
+                let Some((topic, partition)) = renamed_from(&entry.name) else { continue };
+                let topic_id = partition_metadata::read(store, &folder).ok().flatten();
+                contents.strays.extend(topic_id.map(|topic_id| (topic_id, partition, folder)));
+                renamed.insert((topic, partition));
+            }
+            DirName::Other => {}
         }
     }
     contents.directory_id = MetaProperties::read(store, path)?.and_then(|properties| properties.directory_id);
@@ -92,16 +116,66 @@ pub fn open<S: LogStore>(store: &mut S, path: &str) -> Result<LogDirContents, Lo
     contents.log_start_offsets = checkpoint(LOG_START_OFFSET_CHECKPOINT)?;
     contents.cleaner_offsets = checkpoint(CLEANER_OFFSET_CHECKPOINT)?;
     if contents.clean_shutdown {
-        let path_of_it = format!("{path}/{CLEAN_SHUTDOWN_FILE}");
-        contents.broker_epoch = store.read(&path_of_it).ok().and_then(|text| broker_epoch(&text));
+        contents.broker_epoch = clean_shutdown_epoch(store, path);
         store.remove(&format!("{path}/{CLEAN_SHUTDOWN_FILE}"))?;
     }
+    note_absent(store, path, &renamed, &mut contents);
     Ok(contents)
 }
 
-/// The epoch that a clean-shutdown file names, if it names one.
-fn broker_epoch(text: &[u8]) -> Option<i64> {
-    let (_, rest) = std::str::from_utf8(text).ok()?.split_once("\"brokerEpoch\"")?;
+/// Goes by the recovery points, which are written anew as soon as a partition is deleted. A folder
+/// that was never synced may be empty after a power loss, whatever its high watermark.
+fn note_absent<S: LogStore>(
+    store: &mut S,
+    path: &str,
+    renamed: &BTreeSet<(String, i32)>,
+    contents: &mut LogDirContents,
+) {
+    let mut unfound = contents.recovery_points.clone();
+    contents.partitions.retain(|found| {
+        let key = (found.topic.clone(), found.partition);
+        let folder = format!("{path}/{}", file_names::partition_dir(&found.topic, found.partition));
+        let start = contents.log_start_offsets.get(&key).copied().unwrap_or(0);
+        let was_synced = unfound.remove(&key).is_some_and(|recovery_point| recovery_point > 0);
+        let is_emptied = was_synced && !renamed.contains(&key) && !has_segment(store, &folder, start);
+        contents.absent.extend(is_emptied.then_some(key));
+        !is_emptied
+    });
+    for (key, recovery_point) in unfound {
+        let has_records = recovery_point > 0 || contents.high_watermarks.get(&key).is_some_and(|at| *at > 0);
+        if has_records && !renamed.contains(&key) {
+            contents.absent.push(key);
+        }
+    }
+}
+
+/// The first segment mostly begins at the log start offset, which spares a listing.
+fn has_segment<S: LogStore>(store: &mut S, folder: &str, log_start_offset: i64) -> bool {
+    let first = format!("{folder}/{}", file_names::with_offset(log_start_offset, LOG_SUFFIX));
+    store.modified_ms(&first).is_some()
+        || store.list(folder).map_or(true, |files| files.iter().any(|file| file.name.contains(LOG_SUFFIX)))
+}
+
+/// The partition whose folder got a `-delete` or `-stray` name.
+fn renamed_from(name: &str) -> Option<(String, i32)> {
+    match DirName::parse(name.rsplit_once('.')?.0) {
+        DirName::Partition { topic, partition } => Some((topic, partition)),
+        _ => None,
+    }
+}
+
+fn is_of_a_log(name: &str) -> bool {
+    let fixed =
+        [file_names::PARTITION_METADATA, file_names::LEADER_EPOCH_CHECKPOINT, file_names::UNSETTLED_FILE];
+    let stem = name.split('.').next().unwrap_or(name);
+    file_names::offset_of(stem, "").is_some() || fixed.iter().any(|fixed| name.starts_with(fixed))
+}
+
+/// The broker's epoch in a directory's clean-shutdown file, if that is there and names one.
+#[doc(hidden)]
+pub fn clean_shutdown_epoch<S: LogStore>(store: &mut S, path: &str) -> Option<i64> {
+    let text = store.read(&format!("{path}/{CLEAN_SHUTDOWN_FILE}")).ok()?;
+    let (_, rest) = std::str::from_utf8(&text).ok()?.split_once("\"brokerEpoch\"")?;
     let number = rest.trim_start().strip_prefix(':')?.trim_start();
     let end = number.find(|letter: char| !letter.is_ascii_digit() && letter != '-').unwrap_or(number.len());
     number.get(..end)?.parse().ok()

@@ -101,6 +101,11 @@ impl<S: LogStore, C: LogFormat> ReplicatedLog<S, C> {
         &self.quorum
     }
 
+    /// See [`Quorum::set_committed_before`].
+    pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
+        self.quorum.set_committed_before(end_offset);
+    }
+
     pub fn handle<M>(&mut self, cx: &mut Cx<'_, S, M>, event: QuorumEvent) -> Vec<QuorumEffect<S>> {
         let (mut effects, planted) = (Vec::new(), cx.traces.planted());
         self.quorum

@@ -98,8 +98,11 @@ pub fn happened(event: &TraceEvent) {
         ),
         TraceEvent::ReplicaSetAside { partition, path } => tracing::warn!(
             target: "kafka.log",
-            "{partition}: the metadata does not know this replica; its directory is {path} now"
+            "{partition}: the metadata does not know this replica, or it was there twice; its directory is {path} now"
         ),
+        TraceEvent::RecordsMayBeMissing { path, reason } => {
+            tracing::warn!(target: "kafka.log", "{path} may lack records: {reason}");
+        }
         TraceEvent::PartitionUncleanable { partition, reason } => {
             tracing::warn!(target: "kafka.log", "{partition} is not compacted any more: {reason}");
         }

@@ -26,7 +26,7 @@ use crate::logging;
 use crate::memory::Memory;
 use crate::security::warning::{self, Port};
 use crate::store::FileStore;
-use crate::store::lock::DirectoryLocks;
+use crate::store::lock::{self, DirectoryLocks};
 use crate::system;
 use ottla_link::compressors::compressors;
 
@@ -70,11 +70,8 @@ fn raise_descriptor_limit() {
 }
 
 async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> {
-    let directories = config.log_dirs.iter().chain([&config.metadata_log_dir]);
-    let mut directories: Vec<&str> = directories.map(String::as_str).collect();
-    directories.sort_unstable();
-    directories.dedup();
-    let _locks = DirectoryLocks::take_usable(directories)?;
+    lock::unify_metadata_dir(&mut config);
+    let _locks = DirectoryLocks::for_start(&config)?;
 
     let mut kafka = Vec::new();
     for listener in &config.listeners {

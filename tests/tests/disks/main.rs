@@ -2,8 +2,11 @@
 //! served. Refused requests succeed again once the cause is gone.
 
 mod cluster;
+mod descriptors;
+mod machine;
 mod moves;
 mod places;
+mod starts;
 mod writer;
 
 use std::fs;

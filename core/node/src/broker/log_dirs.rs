@@ -7,6 +7,8 @@
 
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects, clippy::unwrap_used))]
 
+mod absent;
+
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -27,6 +29,7 @@ use ottla_log::log_dir_files::{self, CLEAN_SHUTDOWN_FILE};
 use ottla_log::{LogError, LogStore, StoreError, reserve};
 use ottla_protocol::Uuid;
 
+use self::absent::Absent;
 use crate::broker::{LifecycleEvent, Message, ShardEvent, shard_count};
 use crate::config::BrokerConfig;
 use crate::machine::{Cx, Effect, Machine, SyncCompletion, SyncOutcome, SyncTarget, Waiter};
@@ -83,6 +86,7 @@ pub struct Checkpoints {
     directories: Vec<Option<Found>>,
     /// By directory, those too that went offline since.
     ids: Vec<Option<Uuid>>,
+    absent: Absent,
 }
 
 /// What a directory said of itself.
@@ -159,6 +163,7 @@ impl Checkpoints {
     pub fn forget(&mut self, partition: &TopicPartition) {
         self.partitions.remove(partition);
         self.moves.remove(partition);
+        self.absent.checkpointed.remove(partition);
     }
 
     /// Whether the last stop of a directory was clean.
@@ -269,6 +274,7 @@ impl<S: LogStore> LogDirs<S> {
         let mut checkpoints = Checkpoints::default();
         let mut directories = Vec::new();
         let (mut refused, mut previous, mut is_whole) = (None, None, true);
+        let (mut absent, mut forgotten) = (Vec::new(), false);
         for (id, path) in (0..).zip(&config.log_dirs) {
             let mut directory = Directory {
                 path: path.clone(),
@@ -296,10 +302,11 @@ impl<S: LogStore> LogDirs<S> {
                         checkpoints.moves.insert(name, LogDirId(id));
                     }
                     for found in &contents.partitions {
-                        let offsets = offsets_of(&contents, found, LogDirId(id));
+                        let offsets =
+                            offsets_of(&contents, &(found.topic.clone(), found.partition), LogDirId(id));
                         let partition = offsets.partition.clone();
                         if let Some((topic_id, other)) = checkpoints.partitions.get(&partition)
-                            && *topic_id == found.topic_id
+                            && topic_id.zip(found.topic_id).is_none_or(|(one, other)| one == other)
                         {
                             let other = (config.log_dirs.get(usize::from(other.log_dir.0)), other.log_dir);
                             if !keep_further(cx, &partition, (path, found.topic_id), other.0)? {
@@ -310,6 +317,14 @@ impl<S: LogStore> LogDirs<S> {
                         }
                         checkpoints.partitions.insert(partition.clone(), (found.topic_id, offsets.clone()));
                         directory.offsets.insert(partition, offsets);
+                    }
+                    absent.extend(contents.absent.iter().map(|key| offsets_of(&contents, key, LogDirId(id))));
+                    forgotten |= contents.recovery_points.iter().any(|((topic, partition), offset)| {
+                        let name = TopicPartition { topic: topic.as_str().into(), partition: *partition };
+                        *offset > 0 && !directory.offsets.contains_key(&name)
+                    });
+                    for (topic_id, partition, path) in contents.strays {
+                        checkpoints.absent.strays.insert((topic_id, partition), path);
                     }
                 }
                 Err(error) => {
@@ -326,6 +341,13 @@ impl<S: LogStore> LogDirs<S> {
         if !directories.iter().any(Directory::is_online) {
             return Err(refused.unwrap_or(LogError::Store(StoreError::NotFound)));
         }
+        // The checkpoints go on naming a replica whose folder is gone, for the next start.
+        for offsets in absent.into_iter().filter(|it| !checkpoints.partitions.contains_key(&it.partition)) {
+            let Some(directory) = directories.get_mut(usize::from(offsets.log_dir.0)) else { continue };
+            checkpoints.absent.checkpointed.insert(offsets.partition.clone(), (None, offsets.log_dir));
+            directory.offsets.insert(offsets.partition.clone(), offsets);
+            is_whole = false;
+        }
         let schedule =
             |interval_ms: i64| Schedule { due: cx.now.monotonic.plus_ms(interval_ms), interval_ms };
         let mut log_dirs = Self {
@@ -334,7 +356,7 @@ impl<S: LogStore> LogDirs<S> {
             stop: Stop::Waiting,
             pending: SmallMap::new(),
             next_token: 0,
-            forgotten: false,
+            forgotten,
             news: SmallSet::new(),
             high_watermarks: schedule(config.replica_high_watermark_checkpoint_interval_ms),
             recovery_points: schedule(i64::from(config.log_flush_offset_checkpoint_interval_ms)),
@@ -386,6 +408,15 @@ impl<S: LogStore> LogDirs<S> {
                 cx.traces.fault(TraceEvent::ReplicaSetAside { partition, path: to });
             }
         }
+        checkpoints.absent.checkpointed.retain(|partition, (topic_id, log_dir)| {
+            *topic_id = image.topic(&partition.topic).map(|topic| topic.id);
+            let is_kept = is_ours(partition, None);
+            if let Some(directory) = self.directories.get_mut(usize::from(log_dir.0)).filter(|_| !is_kept) {
+                directory.offsets.remove(partition);
+            }
+            is_kept
+        });
+        self.forget(cx);
         Ok(())
     }
 
@@ -807,18 +838,17 @@ fn keep_further<S: LogStore>(
 
 fn offsets_of(
     contents: &log_dir_files::LogDirContents,
-    found: &log_dir_files::FoundPartition,
+    key: &(String, i32),
     log_dir: LogDirId,
 ) -> PartitionOffsets {
-    let key = (found.topic.clone(), found.partition);
-    let of = |offsets: &OffsetCheckpoint| offsets.get(&key).copied().unwrap_or(0);
+    let of = |offsets: &OffsetCheckpoint| offsets.get(key).copied().unwrap_or(0);
     PartitionOffsets {
-        partition: TopicPartition { topic: found.topic.as_str().into(), partition: found.partition },
+        partition: TopicPartition { topic: key.0.as_str().into(), partition: key.1 },
         log_dir,
         recovery_point: of(&contents.recovery_points),
         high_watermark: of(&contents.high_watermarks),
         log_start_offset: of(&contents.log_start_offsets),
-        cleaned_up_to: contents.cleaner_offsets.get(&key).copied(),
+        cleaned_up_to: contents.cleaner_offsets.get(key).copied(),
     }
 }
 

@@ -7,9 +7,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ottla_base::ids::{ConnectionId, ShardId};
+use ottla_base::ids::{ConnectionId, ShardId, TopicPartition};
+use ottla_base::planted::Mutation;
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
 use ottla_base::tree::BTreeMap;
 use ottla_log::{LogStore, reserve};
 
@@ -19,13 +21,13 @@ pub use super::router::{announcements, linked, synced};
 use super::{
     Connection, ConnectionEvent, Lifecycle, LifecycleEvent, Message, Peer, Quotas, Shard, ShardEvent,
 };
-use crate::broker::log_dirs::{LogDirs, LogDirsEvent};
+use crate::broker::log_dirs::{Checkpoints, LogDirs, LogDirsEvent};
 use crate::config::BrokerConfig;
 use crate::controller::Incarnation;
 use crate::controller::{self, ControllerEvent, MetadataReplica};
 use crate::machine::{Cx, Effect, Machine};
-use crate::metadata::Published;
-use crate::quorum::OpenError;
+use crate::metadata::{MetadataImage, Published};
+use crate::quorum::{self, Checked, OpenError, Purpose};
 use crate::zookeeper::{ZooKeeper, ZooKeeperEvent};
 
 /// The machines of a node.
@@ -55,9 +57,20 @@ pub struct Node<S: LogStore> {
 }
 
 impl<S: LogStore> Node<S> {
-    /// Opens what the log directories hold, formatting them when they are empty. The error is a
-    /// sentence for the user.
-    pub fn open(cx: &mut Cx<'_, S>, config: Arc<BrokerConfig>, seed: u64) -> Result<Self, String> {
+    /// Opens what the log directories hold, formatting them when they are new. The error is a
+    /// sentence for the user. Directories that are not as the node left them are refused unchanged.
+    pub fn open(cx: &mut Cx<'_, S>, mut config: Arc<BrokerConfig>, seed: u64) -> Result<Self, String> {
+        let Checked { metadata_log_dir, lacks_replicas, committed_end, doubts } =
+            match cx.traces.planted().is(Mutation::MissingDirectoryReplaced) {
+                false => quorum::check(cx.store, &config, Purpose::Start)?,
+                true => Checked::sound(&config.metadata_log_dir),
+            };
+        if metadata_log_dir != config.metadata_log_dir {
+            Arc::make_mut(&mut config).metadata_log_dir = metadata_log_dir;
+        }
+        for (path, reason) in doubts {
+            cx.traces.fault(TraceEvent::RecordsMayBeMissing { path, reason });
+        }
         let mut rng = Rng::from_seed(seed);
         let controller_rng = rng.fork();
         let mut opened = controller::open(cx, &config, controller_rng.clone());
@@ -67,7 +80,8 @@ impl<S: LogStore> Node<S> {
             reserve::give_back(cx.store, &config.metadata_log_dir).map_err(|error| error.to_string())?;
             opened = controller::open(cx, &config, controller_rng);
         }
-        let (controller, published) = opened.map_err(|error| error.to_string())?;
+        let (mut controller, published) = opened.map_err(|error| error.to_string())?;
+        controller.set_committed_before(committed_end);
         let (mut log_dirs, mut checkpoints) =
             LogDirs::open(cx, &config).map_err(|error| error.to_string())?;
         let is_alone = controller.is_alone();
@@ -76,6 +90,7 @@ impl<S: LogStore> Node<S> {
             log_dirs
                 .set_strays_aside(cx, &mut checkpoints, &mut rng, &published.image)
                 .map_err(|error| error.to_string())?;
+            warn_of_absent_folders(cx, &config, &checkpoints, &published.image);
             found = Some(Arc::new(checkpoints));
             if let Some(registered) = published.image.broker(config.node_id) {
                 log_dirs.handle(cx, LogDirsEvent::Registered { epoch: registered.epoch });
@@ -96,7 +111,7 @@ impl<S: LogStore> Node<S> {
         let me = Incarnation {
             incarnation_id: registered.map_or_else(|| rng.uuid(), |broker| broker.incarnation_id),
             directories: log_dirs.online().collect(),
-            previous_epoch: log_dirs.previous_broker_epoch(),
+            previous_epoch: if lacks_replicas { -1 } else { log_dirs.previous_broker_epoch() },
         };
         let lifecycle = Lifecycle::new(config.clone(), count, me, published.clone(), is_alone);
         let (connections, quotas) = (BTreeMap::new(), Quotas::new(&config));
@@ -263,5 +278,29 @@ impl<S: LogStore> Node<S> {
     /// The message that begins a clean stop; it has ended when [`Effect::Stopped`] appears.
     pub fn stop_message() -> Message<S> {
         Message::Lifecycle(LifecycleEvent::Stop)
+    }
+}
+
+/// A lone node creates a partition's folder at once. One that is absent and has left no trace was
+/// lost before its first checkpoint, or the node ended just before it was created.
+fn warn_of_absent_folders<S: LogStore>(
+    cx: &mut Cx<'_, S>,
+    config: &BrokerConfig,
+    checkpoints: &Checkpoints,
+    image: &MetadataImage,
+) {
+    for topic in image.topics_by_name() {
+        for (index, partition) in &topic.partitions {
+            let name = TopicPartition { topic: topic.name.clone(), partition: *index };
+            let assigned = partition.directory_of(config.node_id);
+            if partition.replicas.contains(&config.node_id)
+                && !checkpoints.has(&name, topic.id)
+                && checkpoints.of(&name, topic.id, assigned).is_some()
+                && checkpoints.loss(config, &name, topic.id, assigned).is_none()
+            {
+                let reason = "it has no folder, and begins at offset 0".to_owned();
+                cx.traces.fault(TraceEvent::RecordsMayBeMissing { path: name.to_string(), reason });
+            }
+        }
     }
 }

@@ -16,7 +16,7 @@ mod verification;
 
 use std::sync::Arc;
 
-use ottla_base::ids::{LogDirId, ShardId, TopicIdPartition};
+use ottla_base::ids::{LogDirId, ShardId, TopicIdPartition, TopicPartition};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
@@ -105,6 +105,8 @@ pub struct Shard<S: LogStore> {
     /// Partitions that could not be created, and the directory that refused: KAFKA_STORAGE_ERROR,
     /// until there is room.
     not_created: BTreeMap<TopicIdPartition, LogDirId>,
+    /// Replicas whose records are missing, and which no leader can supply: KAFKA_STORAGE_ERROR.
+    missing: BTreeMap<TopicIdPartition, TopicPartition>,
     /// New partitions whose directory an earlier topic of their name still has: since when, and
     /// when to look again.
     occupied: BTreeMap<TopicIdPartition, (Instant, Instant)>,
@@ -189,6 +191,7 @@ impl<S: LogStore> Shard<S> {
             replicas,
             throttles: Throttles::default(),
             not_created: BTreeMap::new(),
+            missing: BTreeMap::new(),
             occupied: BTreeMap::new(),
             log_dirs: SmallMap::new(),
             doomed: Vec::new(),

@@ -478,6 +478,7 @@ mod tests {
             "metadata.log.dir",
             "node.id",
             "process.roles",
+            "ottla.log.lost",
             "security.inter.broker.protocol",
         ];
         for key in table::keys(Scope::Broker).filter(|k| k.status == Status::Honoured) {

@@ -245,6 +245,11 @@ impl<S: LogStore> MetadataReplica<S> {
         &self.directories
     }
 
+    /// See [`Quorum::set_committed_before`].
+    pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
+        self.log.set_committed_before(end_offset);
+    }
+
     /// The replica of the metadata log.
     pub fn quorum(&self) -> &Quorum<S> {
         self.log.quorum()

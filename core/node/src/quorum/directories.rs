@@ -1,5 +1,9 @@
 //! The identity of a node's directories: their cluster, node and directory ids.
 
+mod check;
+mod listing;
+mod stored_metadata;
+
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Now;
@@ -7,10 +11,60 @@ use ottla_log::meta_properties::{META_PROPERTIES, MetaProperties};
 use ottla_log::{LogStore, StoreError};
 use ottla_protocol::Uuid;
 
-use super::format::{FormatOptions, format, static_voters};
+pub(crate) use self::check::{Checked, Purpose, check};
+use super::format::{FormatOptions, bootstrap_servers, format, static_voters};
 use super::open::OpenError;
 use super::{ToSync, join, log_dirs};
 use crate::config::BrokerConfig;
+use crate::config::zookeeper::ZOOKEEPER_LISTENER;
+
+/// The key by which an operator gives up log directories and partitions.
+pub(crate) const LOST_KEY: &str = "ottla.log.lost";
+
+/// Whether [`LOST_KEY`] names a directory's id or a partition.
+pub(crate) fn is_given_up(config: &BrokerConfig, entry: &str) -> bool {
+    config.settings.text(LOST_KEY).is_some_and(|list| list.split(',').any(|named| named.trim() == entry))
+}
+
+/// Says why a start would refuse these directories, and changes nothing. For a shell that has to
+/// write to them before it opens the node.
+#[doc(hidden)]
+pub fn check_start<S: LogStore>(store: &mut S, config: &BrokerConfig) -> Result<(), String> {
+    check(store, config, Purpose::Start)?;
+    let is_empty = |path: &String| is_unformatted(store, path);
+    let joins_by_zookeeper = config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER);
+    if !may_begin_cluster(config) && !joins_by_zookeeper && log_dirs(config).iter().all(is_empty) {
+        return Err(OpenError::FormatFirst(config.metadata_log_dir.clone()).to_string());
+    }
+    Ok(())
+}
+
+/// The same for a format. One with nothing to do is not refused.
+#[doc(hidden)]
+pub fn check_format<S: LogStore>(
+    store: &mut S,
+    config: &BrokerConfig,
+    options: &FormatOptions,
+) -> Result<(), String> {
+    if log_dirs(config).iter().any(|path| is_unformatted(store, path)) {
+        check(store, config, Purpose::Format(&options.voters))?;
+    }
+    Ok(())
+}
+
+fn is_unformatted<S: LogStore>(store: &mut S, path: &str) -> bool {
+    matches!(MetaProperties::read(store, path), Ok(None))
+}
+
+/// A node that is told of other controllers belongs to their cluster, even if its disk is empty.
+fn may_begin_cluster(config: &BrokerConfig) -> bool {
+    let voters = static_voters(config);
+    let has_others = match voters.is_empty() {
+        true => bootstrap_servers(config).len() > 1,
+        false => voters.iter().any(|voter| voter.id != config.node_id),
+    };
+    config.process_roles.broker && config.process_roles.controller && !has_others
+}
 
 /// The contents of a node's `meta.properties` files.
 #[derive(Debug)]
@@ -24,7 +78,7 @@ pub(super) struct Directories<F> {
 }
 
 /// Reads `meta.properties` everywhere, formats a node without any, and gives directories that came
-/// later, or from before they had ids, an id.
+/// later, or from before they had ids, an id. [`check`] comes first, and knows which are not new.
 pub(super) fn open<S: LogStore>(
     store: &mut S,
     now: Now,
@@ -50,8 +104,7 @@ pub(super) fn open<S: LogStore>(
     let Some(cluster_id) =
         found.iter().find_map(|(_, properties)| Some(properties.as_ref()?.cluster_id.clone()))
     else {
-        let may_be_alone = config.process_roles.broker && config.process_roles.controller;
-        if !may_be_alone || static_voters(config).len() > 1 {
+        if !may_begin_cluster(config) {
             return Err(OpenError::FormatFirst(config.metadata_log_dir.clone()));
         }
         let formatted =
@@ -62,7 +115,7 @@ pub(super) fn open<S: LogStore>(
     let (mut ids, mut sync) = (SmallMap::new(), ToSync::default());
     for (directory, properties) in found {
         if let Some(properties) = &properties {
-            check(&directory, properties, config.node_id, &cluster_id)?;
+            check_owner(&directory, properties, config.node_id, &cluster_id)?;
         } else if directory == config.metadata_log_dir {
             return Err(OpenError::NotFormatted(directory));
         }
@@ -84,7 +137,7 @@ pub(super) fn open<S: LogStore>(
     Ok(Directories { cluster_id, ids, sync })
 }
 
-fn check(
+fn check_owner(
     directory: &str,
     properties: &MetaProperties,
     node_id: i32,

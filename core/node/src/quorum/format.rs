@@ -11,7 +11,7 @@ use ottla_protocol::{Str, Uuid};
 
 use super::checkpoint::{Checkpoint, SnapshotId};
 use super::control::{KRAFT_VERSIONS, Voter};
-use super::{ToSync, join, log_dirs, metadata_dir};
+use super::{Purpose, ToSync, check, join, log_dirs, metadata_dir};
 use crate::config::{BrokerConfig, is_wildcard};
 use crate::metadata::MetadataVersion;
 use crate::metadata::features::{DEFAULTS, KNOWN, KRAFT_VERSION, METADATA_VERSION, SUPPORTED};
@@ -23,7 +23,7 @@ pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 /// What a format is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormatOptions {
-    /// `--cluster-id`; drawn at random without one.
+    /// `--cluster-id`; without one, that of the formatted directories or a random one.
     pub cluster_id: Option<String>,
     /// `--release-version`.
     pub metadata_version: MetadataVersion,
@@ -131,7 +131,8 @@ impl std::fmt::Display for FormatError {
 
 impl std::error::Error for FormatError {}
 
-/// Formats every log directory of a node.
+/// Formats every log directory of a node. One that stands where a disk is missing is refused, as
+/// scripts format before every start.
 pub fn format<S: LogStore>(
     store: &mut S,
     now: Now,
@@ -149,12 +150,15 @@ pub fn format<S: LogStore>(
         }
         _ => None,
     };
-    let cluster_id = options.cluster_id.clone().unwrap_or_else(|| rng.uuid().to_string());
+    let stored = |directory: &String| Some(MetaProperties::read(store, directory).ok()??.cluster_id);
+    let cluster_id = options.cluster_id.clone().or_else(|| log_dirs(config).iter().find_map(stored));
+    let cluster_id = cluster_id.unwrap_or_else(|| rng.uuid().to_string());
     if cluster_id.trim() != cluster_id || cluster_id.is_empty() || cluster_id.contains(char::is_control) {
         return Err(FormatError::BadClusterId(cluster_id));
     }
     let mut formatted =
         Formatted { cluster_id: cluster_id.clone(), directories: Vec::new(), sync: ToSync::default() };
+    let mut unformatted = Vec::new();
     for directory in log_dirs(config) {
         let path = join(&directory, META_PROPERTIES);
         match store.open(&path) {
@@ -172,7 +176,14 @@ pub fn format<S: LogStore>(
             Err(StoreError::NotFound) => {}
             Err(error) => return Err(FormatError::Store(path, error)),
         }
-        let own_id = own_id.filter(|_| directory == config.metadata_log_dir);
+        unformatted.push(directory);
+    }
+    if unformatted.is_empty() {
+        return Ok(formatted);
+    }
+    let checked = check(store, config, Purpose::Format(&options.voters)).map_err(FormatError::Unavailable)?;
+    for directory in unformatted {
+        let own_id = own_id.filter(|_| directory == checked.metadata_log_dir);
         formatted.directories.push((directory, own_id.unwrap_or_else(|| rng.uuid())));
     }
     // meta.properties comes last: it is what says that a directory is formatted.
@@ -194,7 +205,7 @@ pub fn format<S: LogStore>(
             FirstVoters::Initial(voters) => Some(voters.clone()),
             FirstVoters::Unknown => None,
         };
-        let is_wanted = kraft_version > 0 && *directory == config.metadata_log_dir;
+        let is_wanted = kraft_version > 0 && *directory == checked.metadata_log_dir;
         if let Some(voters) = voters.filter(|_| is_wanted) {
             let voters = Checkpoint {
                 last_contained_log_timestamp: now.wall,

@@ -17,6 +17,9 @@ mod tests;
 
 pub use checkpoint::SnapshotId;
 pub use control::Voter;
+pub(crate) use directories::{Checked, LOST_KEY, Purpose, check, is_given_up};
+#[doc(hidden)]
+pub use directories::{check_format, check_start};
 pub use format::{FirstVoters, FormatError, FormatOptions, Formatted, bootstrap_servers, format, in_use};
 pub use open::{OpenError, Opened};
 pub use quorum_state::QuorumState;

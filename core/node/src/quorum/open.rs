@@ -107,7 +107,7 @@ impl std::fmt::Display for OpenError {
             Self::FormatFirst(directory) => {
                 write!(
                     f,
-                    "{directory} is not formatted: run ottla format with the --cluster-id of its cluster, the same on every node"
+                    "{directory} is not formatted: run ottla format with the --cluster-id of its cluster, the same on every node. If the node has run before, mount its disk instead"
                 )
             }
             Self::BadRecord(reason) | Self::Quorum(reason) => f.write_str(reason),
@@ -254,7 +254,7 @@ pub(crate) fn load_snapshot<S: LogStore>(
     Ok(state)
 }
 
-fn read_checkpoint<S: LogStore>(
+pub(super) fn read_checkpoint<S: LogStore>(
     store: &mut S,
     path: &str,
     compressors: &Compressors,

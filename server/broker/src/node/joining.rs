@@ -13,7 +13,7 @@ use ottla_node::config::BrokerConfig;
 use ottla_node::config::parse_properties;
 use ottla_node::config::zookeeper::{self, CHROOT_MARK, Connection, ZOOKEEPER_LISTENER};
 use ottla_node::metadata::{ConfigResource, ConfigResourceType, MetadataImage};
-use ottla_node::quorum::{FirstVoters, FormatOptions, bootstrap_servers};
+use ottla_node::quorum::{FirstVoters, FormatOptions, bootstrap_servers, log_dirs};
 use ottla_node::security::Keys;
 
 use super::format;
@@ -208,7 +208,8 @@ fn is_listened_at(host: &str, port: u16) -> bool {
 
 /// Formats a node that needs no `--cluster-id`, if it is new.
 pub fn prepare(config: &BrokerConfig) -> Result<(), String> {
-    let is_new = !Path::new(&config.metadata_log_dir).join("meta.properties").exists();
+    let is_new =
+        !log_dirs(config).iter().any(|directory| Path::new(directory).join(META_PROPERTIES).exists());
     if !is_new || !config.controller_listener_names.iter().any(|name| name == ZOOKEEPER_LISTENER) {
         return Ok(());
     }

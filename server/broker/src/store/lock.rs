@@ -1,10 +1,16 @@
 //! One process for each log directory: `.lock`, as Apache Kafka has it.
 
 use std::fs::{File, OpenOptions};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use ottla_node::quorum::in_use;
+use ottla_node::config::BrokerConfig;
+use ottla_node::quorum::{self, FormatOptions, in_use};
 use rustix::fs::FlockOperation;
+
+use super::FileStore;
+
+const LOCK_FILE: &str = ".lock";
 
 /// The locks of a node, held until they are dropped.
 #[derive(Debug)]
@@ -13,6 +19,38 @@ pub struct DirectoryLocks {
 }
 
 impl DirectoryLocks {
+    /// Locks the directories that a node can use, unless its start is going to be refused.
+    pub(crate) fn for_start(config: &BrokerConfig) -> Result<Self, String> {
+        let take = |directories: &[String]| Self::take_usable(directories.iter().map(String::as_str));
+        Self::of_node(config, take, || quorum::check_start(&mut FileStore::for_reading(), config))
+    }
+
+    /// Locks all directories of a node, unless their format is going to be refused.
+    #[doc(hidden)]
+    pub fn for_format(config: &BrokerConfig, options: &FormatOptions) -> Result<Self, String> {
+        let take = |directories: &[String]| Self::take(directories.iter().map(String::as_str));
+        Self::of_node(config, take, || quorum::check_format(&mut FileStore::for_reading(), config, options))
+    }
+
+    /// A directory without a lock file may be the mount point of a missing disk, so it is not
+    /// touched before `check` has passed.
+    fn of_node(
+        config: &BrokerConfig,
+        take: fn(&[String]) -> Result<Self, String>,
+        check: impl FnOnce() -> Result<(), String>,
+    ) -> Result<Self, String> {
+        refuse_aliases(&config.log_dirs)?;
+        let has_lock = |directory: &String| Path::new(directory).join(LOCK_FILE).exists();
+        let (used, new): (Vec<_>, Vec<_>) = quorum::log_dirs(config).into_iter().partition(has_lock);
+        let mut locks = take(&used)?;
+        if !new.is_empty() {
+            check()?;
+            locks._files.extend(take(&new)?._files);
+            refuse_aliases(&config.log_dirs)?;
+        }
+        Ok(locks)
+    }
+
     /// Locks every directory, creating those that are not there. The error is a sentence.
     pub fn take<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let files = directories.into_iter().map(|directory| lock(directory)?).collect::<Result<_, _>>()?;
@@ -34,7 +72,7 @@ impl DirectoryLocks {
     pub fn share<'a>(directories: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut files = Vec::new();
         for directory in directories {
-            let Ok(file) = File::open(Path::new(directory).join(".lock")) else { continue };
+            let Ok(file) = File::open(Path::new(directory).join(LOCK_FILE)) else { continue };
             // A file system without locks has no broker on it.
             match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
                 Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => return Err(in_use(directory)),
@@ -45,10 +83,34 @@ impl DirectoryLocks {
     }
 }
 
+/// Spells `metadata.log.dir` as `log.dirs` does, if it is one of them under another name.
+#[doc(hidden)]
+pub fn unify_metadata_dir(config: &mut BrokerConfig) {
+    if let Some(alias) = config.log_dirs.iter().find(|other| is_same(other, &config.metadata_log_dir)) {
+        config.metadata_log_dir.clone_from(alias);
+    }
+}
+
+fn refuse_aliases(directories: &[String]) -> Result<(), String> {
+    for (index, directory) in directories.iter().enumerate() {
+        if let Some(alias) = directories.iter().take(index).find(|other| is_same(other, directory)) {
+            return Err(format!("log.dirs: {alias} and {directory} are the same directory. Name it once"));
+        }
+    }
+    Ok(())
+}
+
+/// Sees through spellings, links and bind mounts.
+fn is_same(one: &str, other: &str) -> bool {
+    let inode = |path| std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    let absolute = |path| std::path::absolute(path).ok();
+    absolute(one) == absolute(other) || inode(one).is_some_and(|found| Some(found) == inode(other))
+}
+
 /// Outer error: another process holds the lock. Inner error: the directory is unusable.
 fn lock(directory: &str) -> Result<Result<File, String>, String> {
     let opened = create(Path::new(directory)).and_then(|()| {
-        let path = Path::new(directory).join(".lock");
+        let path = Path::new(directory).join(LOCK_FILE);
         OpenOptions::new().create(true).truncate(false).write(true).open(path)
     });
     let failed = |error: std::io::Error| format!("{directory}: cannot be used as a log directory: {error}");

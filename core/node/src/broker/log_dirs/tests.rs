@@ -130,6 +130,7 @@ fn a_clean_stop_is_remembered_once() {
     let (mut dirs, found) = world.with(now(0), |cx| LogDirs::open(cx, &config)).unwrap();
     assert!(!found.is_clean(LogDirId(0)));
     world.store.create_dir("d/t-1").unwrap();
+    world.store.create("d/t-1/00000000000000000000.log").unwrap();
     for shard in 0..2 {
         assert!(!world.settle(&mut dirs, &SyncOutcome::Done));
         let offsets = vec![offsets(i32::from(shard))];

@@ -1,10 +1,14 @@
 //! Which directories a shard's replicas are in, and which it leaves to others (KIP-858).
 
+use std::sync::Arc;
+
 use ottla_base::ids::{LogDirId, TopicIdPartition, TopicPartition};
+use ottla_base::planted::Mutation;
+use ottla_base::trace::TraceEvent;
 use ottla_log::LogStore;
 
 use super::Shard;
-use crate::broker::log_dirs::LogDirState;
+use crate::broker::log_dirs::{LogDirState, LogDirsEvent};
 use crate::broker::openings::name_of;
 use crate::broker::{LifecycleEvent, Message};
 use crate::machine::Cx;
@@ -12,6 +16,51 @@ use crate::metadata::topics::{DIRECTORY_LOST, NO_LEADER};
 use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 
 impl<S: LogStore> Shard<S> {
+    /// Whether a replica that was not found may begin empty. One that had records may only if
+    /// another broker leads, or the operator has given them up: else its offsets would be used
+    /// again, and its followers would cut their logs.
+    pub(super) fn may_create(
+        &mut self,
+        cx: &mut Cx<'_, S>,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        registration: &PartitionRegistration,
+    ) -> bool {
+        let me = self.config.node_id;
+        let assigned = registration.directory_of(me);
+        let loss = self.checkpoints.loss(&self.config, name, id.topic_id, assigned);
+        let Some(loss) = loss.filter(|_| !cx.traces.planted().is(Mutation::MissingDirectoryReplaced)) else {
+            return true;
+        };
+        let path = name.to_string();
+        let has_source = ![me, NO_LEADER].contains(&registration.leader);
+        if has_source || loss.is_given_up {
+            let next =
+                if has_source { "it is copied from its leader" } else { "it begins again at offset 0" };
+            cx.traces
+                .fault(TraceEvent::RecordsMayBeMissing { path, reason: format!("{}; {next}", loss.cause) });
+            self.missing.remove(&id);
+            self.forget_missing(cx, name.clone());
+            return true;
+        }
+        if self.missing.insert(id, name.clone()).is_none() {
+            cx.traces.fault(TraceEvent::StorageFailed { path, reason: loss.advice() });
+        }
+        // Without a leader, another replica can be elected.
+        if registration.leader == me && registration.replicas.len() > 1 && assigned.is_some() {
+            cx.effects.tell(Message::Lifecycle(LifecycleEvent::Placed(id, DIRECTORY_LOST)));
+        }
+        false
+    }
+
+    /// The checkpoints stop naming a replica whose folder was gone.
+    pub(super) fn forget_missing(&mut self, cx: &mut Cx<'_, S>, name: TopicPartition) {
+        if self.checkpoints.is_checkpointed_only(&name) {
+            Arc::make_mut(&mut self.checkpoints).forget(&name);
+            cx.effects.tell(Message::LogDirs(LogDirsEvent::Removed(name)));
+        }
+    }
+
     /// Has the controller told where a replica is, if the metadata says otherwise. Of directories
     /// that are offline heartbeats tell.
     ///

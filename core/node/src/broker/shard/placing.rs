@@ -29,7 +29,8 @@ impl<S: LogStore> Shard<S> {
             let first = TopicIdPartition { topic_id: *topic_id, partition: i32::MIN };
             let last = TopicIdPartition { topic_id: *topic_id, partition: i32::MAX };
             let open = self.partitions.range(first..=last).map(|(id, _)| *id);
-            let gone: Vec<_> = open.chain(self.openings.of_topic(first..=last)).collect();
+            let missing = self.missing.range(first..=last).map(|(id, _)| *id);
+            let gone: Vec<_> = open.chain(missing).chain(self.openings.of_topic(first..=last)).collect();
             self.not_created.retain(|id, _| id.topic_id != *topic_id);
             self.occupied.retain(|id, _| id.topic_id != *topic_id);
             for id in gone {
@@ -110,6 +111,9 @@ impl<S: LogStore> Shard<S> {
                 }
                 return;
             }
+            if !self.may_create(cx, id, &name, registration) {
+                return;
+            }
             let assigned = registration.directory_of(self.config.node_id);
             let place = self.checkpoints.of(&name, id.topic_id, assigned);
             let log_dir = place.as_ref().map(|place| place.log_dir);
@@ -146,6 +150,9 @@ impl<S: LogStore> Shard<S> {
     /// wait for it fail with `error`.
     pub(super) fn remove(&mut self, cx: &mut Cx<'_, S>, id: TopicIdPartition, error: ErrorCode) {
         self.abandon_move(cx, id);
+        if let Some(name) = self.missing.remove(&id) {
+            self.forget_missing(cx, name);
+        }
         let known = match self.partitions.remove(&id) {
             Some(partition) => {
                 self.retired.add(partition.meters());

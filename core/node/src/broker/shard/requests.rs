@@ -180,7 +180,10 @@ impl<S: LogStore> Shard<S> {
 
     /// The error for a partition that this shard does not serve.
     pub(super) fn absent(&self, id: TopicIdPartition) -> ErrorCode {
-        if self.openings.has_failed(id) || self.not_created.contains_key(&id) {
+        if self.openings.has_failed(id)
+            || self.not_created.contains_key(&id)
+            || self.missing.contains_key(&id)
+        {
             ErrorCode::KafkaStorageError
         } else {
             ErrorCode::NotLeaderOrFollower

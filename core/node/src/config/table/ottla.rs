@@ -18,6 +18,9 @@ keys! { KEYS: Broker, internal = false;
     /// How long a partition is left alone, in ms, before what was written to it is synced: a start
     /// after an unclean stop reads it then no more than after a clean one.
     "ottla.log.flush.idle.ms" Long = "60000", AtLeast(1), Low, ReadOnly, Honoured;
+    /// Log directories (by `directory.id`) and partitions (`orders-1`) whose files are gone for
+    /// good. Their replicas are created anew, empty. A start names the value that it needs.
+    "ottla.log.lost" List = "", Distinct, Low, ReadOnly, Honoured;
     /// Bytes of each log directory that are kept back for a full disk: deletion, checkpoints and
     /// compaction get them.
     "ottla.log.reserve.bytes" Long = "1048576", Between(0, 1 << 40), Low, ReadOnly, Honoured;

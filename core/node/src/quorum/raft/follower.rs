@@ -196,6 +196,14 @@ impl<S: LogStore> Quorum<S> {
                         self.epoch, self.high_watermark
                     )));
                 }
+                if end_offset < self.committed_before {
+                    return Err(QuorumError::Broken(format!(
+                        "the controllers lack metadata that was committed: their log parts from {0} at offset \
+                         {end_offset}. Start them with their earlier disks. If those are gone for good, remove \
+                         {0}: the partitions of unknown topics are then set aside",
+                        self.config.dir
+                    )));
+                }
                 if !cx.planted.is(Mutation::TruncationForgotten) {
                     self.log.truncate_to_end_of(cx.store, cx.now, epoch, end_offset)?;
                 }

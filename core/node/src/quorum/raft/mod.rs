@@ -209,6 +209,8 @@ pub struct Quorum<S: LogStore> {
     voted: Option<ReplicaKey>,
     /// Known to be committed; `None` before anybody has said.
     high_watermark: Option<i64>,
+    /// Known to have been committed before this start.
+    committed_before: i64,
     log: QuorumLog<S>,
     state_file: StateFile,
     links: Links,
@@ -246,6 +248,7 @@ impl<S: LogStore> Quorum<S> {
             epoch: 0,
             voted: None,
             high_watermark: None,
+            committed_before: 0,
             log,
             state_file,
             links,
@@ -368,6 +371,11 @@ impl<S: LogStore> Quorum<S> {
     /// Everything below is committed; `None` before it has heard.
     pub fn high_watermark(&self) -> Option<i64> {
         self.high_watermark
+    }
+
+    /// The log was committed up to here before this start: no leader may have it cut.
+    pub(crate) fn set_committed_before(&mut self, end_offset: i64) {
+        self.committed_before = end_offset;
     }
 
     /// Its log.

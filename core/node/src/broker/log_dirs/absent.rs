@@ -1,0 +1,75 @@
+//! Replicas that were on this broker, and whose folder a start did not find.
+//!
+//! The controller assigns a replica before its folder exists, so the metadata alone does not tell a
+//! lost replica from a new one. Their traces in the log directories do.
+
+use ottla_base::ids::{LogDirId, TopicPartition};
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::Uuid;
+
+use super::Checkpoints;
+use crate::config::BrokerConfig;
+use crate::quorum::{LOST_KEY, is_given_up};
+
+/// The traces of replicas without a folder.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Absent {
+    /// Partitions that have records by a directory's checkpoints, with their topic's id once the
+    /// metadata is known.
+    pub checkpointed: BTreeMap<TopicPartition, (Option<Uuid>, LogDirId)>,
+    /// The paths of `-stray` folders, by topic id and partition.
+    pub strays: BTreeMap<(Uuid, i32), String>,
+}
+
+/// Where the records of a replica were that has no folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::broker) struct Loss {
+    /// A sentence for the operator.
+    pub cause: String,
+    /// The operator has declared them lost.
+    pub is_given_up: bool,
+    /// The value of [`LOST_KEY`] that does.
+    entry: String,
+}
+
+impl Loss {
+    /// Why the replica does not serve, and the ways to go on.
+    pub fn advice(&self) -> String {
+        format!(
+            "{}. Restore it and start again, or wait for another replica to lead. If it is gone for good, \
+             set {LOST_KEY}={}",
+            self.cause, self.entry
+        )
+    }
+}
+
+impl Checkpoints {
+    /// Whether a directory's checkpoints name a partition that has no folder.
+    pub(in crate::broker) fn is_checkpointed_only(&self, name: &TopicPartition) -> bool {
+        self.absent.checkpointed.contains_key(name)
+    }
+
+    /// `None` if a replica that was not found is new here, as far as the directories tell.
+    pub(in crate::broker) fn loss(
+        &self,
+        config: &BrokerConfig,
+        name: &TopicPartition,
+        topic_id: Uuid,
+        assigned: Option<Uuid>,
+    ) -> Option<Loss> {
+        let checkpointed = self.absent.checkpointed.get(name).filter(|(id, _)| *id == Some(topic_id));
+        let is_unknown = |id: &Uuid| self.ids.iter().all(|own| own.is_some_and(|own| own != *id));
+        let (cause, entry) = if let Some(id) = assigned.filter(is_unknown) {
+            (format!("its log directory, with directory.id {id}, is missing"), id.to_string())
+        } else if let Some(path) = self.absent.strays.get(&(topic_id, name.partition)) {
+            (format!("its folder was set aside as {path}"), name.to_string())
+        } else {
+            let (_, log_dir) = checkpointed?;
+            (
+                format!("its files are gone from {}", config.log_dirs.get(usize::from(log_dir.0))?),
+                name.to_string(),
+            )
+        };
+        Some(Loss { cause, is_given_up: is_given_up(config, &entry), entry })
+    }
+}

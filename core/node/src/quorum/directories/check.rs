@@ -1,0 +1,406 @@
+//! Compares a node's directories with each other and with its metadata, before anything is written.
+//!
+//! The metadata names the directory of every replica and those that the broker last registered
+//! (KIP-858). A clean stop leaves the broker's epoch in each directory, which tells their age.
+
+use ottla_base::tree::BTreeMap;
+use ottla_log::file_names::partition_dir;
+use ottla_log::log_dir_files::CLEAN_SHUTDOWN_FILE;
+use ottla_log::meta_properties::META_PROPERTIES;
+use ottla_log::{LogStore, StoreError};
+use ottla_protocol::Uuid;
+
+use super::listing::{Listing, RESTORE};
+use super::stored_metadata::StoredMetadata;
+use super::{LOST_KEY, is_given_up};
+use crate::config::BrokerConfig;
+use crate::metadata::{BrokerRegistration, MetadataImage};
+use crate::quorum::format::{FirstVoters, bootstrap_servers, static_voters};
+use crate::quorum::{METADATA_DIR, OpenError, Voter, join, log_dirs};
+
+/// Partitions that a message names.
+const NAMED_MAX: usize = 3;
+
+/// Why the directories are looked at.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Purpose<'a> {
+    Start,
+    /// The operator asks for the empty ones to be formatted.
+    Format(&'a FirstVoters),
+}
+
+/// Directories that a node may go on with.
+#[derive(Debug)]
+pub(crate) struct Checked {
+    /// Where the metadata log is. Disks may have traded places since it was begun.
+    pub metadata_log_dir: String,
+    /// Replicas went with a directory, so the broker must not claim a clean stop.
+    pub lacks_replicas: bool,
+    /// The metadata log was committed at least up to here.
+    pub committed_end: i64,
+    /// Directories that may be older than the others, each with the reason.
+    pub doubts: Vec<(String, String)>,
+}
+
+impl Checked {
+    /// Nothing is amiss.
+    pub fn sound(metadata_log_dir: &str) -> Self {
+        let metadata_log_dir = metadata_log_dir.to_owned();
+        Self { metadata_log_dir, lacks_replicas: false, committed_end: 0, doubts: Vec::new() }
+    }
+}
+
+/// The directories that could be read.
+struct Directories<'a> {
+    config: &'a BrokerConfig,
+    purpose: Purpose<'a>,
+    listings: Vec<Listing>,
+    /// How many could not. They are offline, and their ids unknown.
+    unreadable: usize,
+}
+
+/// A replica that the metadata assigns to this broker.
+struct Replica {
+    /// Of its folder.
+    name: String,
+    topic_id: Uuid,
+    directory: Option<Uuid>,
+    /// No other broker has one.
+    is_sole: bool,
+}
+
+/// Reads only. The error is a message for the operator, with the way to go on.
+pub(crate) fn check<S: LogStore>(
+    store: &mut S,
+    config: &BrokerConfig,
+    purpose: Purpose<'_>,
+) -> Result<Checked, String> {
+    let directories = Directories::read(store, config, purpose).map_err(|error| error.to_string())?;
+    directories.check_identities(store)?;
+    let home = directories.metadata_directory(store)?;
+    let mut checked = Checked::sound(&home.path);
+    let Some(stored) = StoredMetadata::read(store, &join(&home.path, METADATA_DIR)) else {
+        return Ok(checked);
+    };
+    directories.check_metadata(store, home, &stored)?;
+    let (replicas, broker) = (replicas(&stored.image, config.node_id), stored.image.broker(config.node_id));
+    checked.lacks_replicas = directories.check_missing(store, &replicas, broker)?;
+    checked.committed_end = directories.committed_end(store, &stored);
+    if let Some(broker) = broker {
+        directories.check_returned(store, &replicas, broker)?;
+        checked.doubts = directories.check_ages(&replicas, broker)?;
+    }
+    Ok(checked)
+}
+
+impl<'a> Directories<'a> {
+    fn read<S: LogStore>(
+        store: &mut S,
+        config: &'a BrokerConfig,
+        purpose: Purpose<'a>,
+    ) -> Result<Self, OpenError> {
+        let mut directories = Self { config, purpose, listings: Vec::new(), unreadable: 0 };
+        for path in log_dirs(config) {
+            match Listing::read(store, &path) {
+                Err(OpenError::Store(_, StoreError::Io(_))) if path != config.metadata_log_dir => {
+                    directories.unreadable += 1;
+                }
+                listing => directories.listings.push(listing?),
+            }
+        }
+        Ok(directories)
+    }
+
+    /// All are of this node and of one cluster, none is there twice, and none has data but no name.
+    fn check_identities<S: LogStore>(&self, store: &mut S) -> Result<(), String> {
+        let first = self.listings.iter().find_map(|listing| listing.properties.as_ref());
+        for (index, listing) in self.listings.iter().enumerate() {
+            let path = &listing.path;
+            let Some((properties, first)) = listing.properties.as_ref().zip(first) else {
+                let of_metadata = listing.has_records(store, METADATA_DIR).then_some(METADATA_DIR);
+                match of_metadata.or_else(|| listing.first_with_records(store)) {
+                    Some(name) => {
+                        return Err(format!("{path} has {name} but no {META_PROPERTIES}. {RESTORE}"));
+                    }
+                    None => continue,
+                }
+            };
+            super::check_owner(path, properties, self.config.node_id, &first.cluster_id)
+                .map_err(|error| format!("{error}. Mount the right disk, or correct the configuration"))?;
+            let mut earlier = self.listings.iter().take(index);
+            if let Some(id) = listing.id()
+                && let Some(twin) = earlier.find(|other| other.id() == Some(id))
+            {
+                return Err(format!(
+                    "{} and {path} have the same directory.id {id}: they are one directory, or one is a copy \
+                     of the other. Take the copy out of the configuration, or mount the right disk there",
+                    twin.path
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The directory with the metadata log. It is followed within `log.dirs`, whose order and mount
+    /// points may change, but not to or from a directory of its own.
+    fn metadata_directory<S: LogStore>(&self, store: &mut S) -> Result<&Listing, String> {
+        let wanted = &self.config.metadata_log_dir;
+        let configured = self.listings.iter().find(|listing| listing.path == *wanted);
+        let configured = configured.ok_or_else(|| format!("{wanted} cannot be read"))?;
+        let mut written = self.listings.iter().filter(|listing| listing.has_records(store, METADATA_DIR));
+        let home = match (written.next(), written.next()) {
+            (Some(one), Some(other)) => {
+                return Err(format!(
+                    "{} and {} both hold a metadata log. Move the {METADATA_DIR} that is not this node's \
+                     current one out of its directory",
+                    one.path, other.path
+                ));
+            }
+            (Some(only), None) => only,
+            (None, _) => {
+                let formatted = self.listings.iter().filter(|listing| listing.properties.is_some());
+                let mut begun = std::iter::once(configured).chain(formatted);
+                begun.find(|listing| listing.has_folder(METADATA_DIR)).unwrap_or(configured)
+            }
+        };
+        let is_chosen = self.config.settings.text("metadata.log.dir").is_some();
+        let has_traded = configured.properties.is_some() && self.config.log_dirs.contains(wanted);
+        if home.path != *wanted && is_chosen && !has_traded {
+            return Err(format!(
+                "metadata.log.dir is {wanted}, but the metadata log is in {}. Mount the disks where they \
+                 were, or name that directory in metadata.log.dir",
+                home.path
+            ));
+        }
+        Ok(home)
+    }
+
+    /// The metadata is not missing, and not older than the partitions. Only the quorum's single
+    /// voter is held to that: any other node fetches its metadata again.
+    fn check_metadata<S: LogStore>(
+        &self,
+        store: &mut S,
+        home: &Listing,
+        stored: &StoredMetadata,
+    ) -> Result<(), String> {
+        let (path, node_id) = (&home.path, self.config.node_id);
+        let own_voter = stored.voters.iter().flatten().find(|voter| voter.id == node_id);
+        if let Some(voter) = own_voter.filter(|_| home.properties.is_some() && home.id().is_none()) {
+            return Err(format!(
+                "{path}/{META_PROPERTIES} has no directory.id, by which the quorum knows this node. Add \
+                 the line directory.id={}",
+                voter.directory_id
+            ));
+        }
+        let is_only_voter = self.is_only_voter(stored);
+        if is_only_voter
+            && stored.image.features.metadata_version.is_none()
+            && let Some((other, name)) =
+                self.listings.iter().find_map(|other| Some((&other.path, other.first_with_records(store)?)))
+        {
+            return Err(format!(
+                "{path} has no metadata log, though {other} holds {name}. Mount the disk with \
+                 {METADATA_DIR} and start again. If it is gone for good, so are the topics: move the \
+                 contents of all log directories away to begin anew"
+            ));
+        }
+        let are_others_formatted = self.listings.iter().any(|listing| listing.properties.is_some());
+        if home.properties.is_none() && are_others_formatted && matches!(self.purpose, Purpose::Start) {
+            return Err(format!(
+                "{}. Mount its disk and start again. If the disk is new, run ottla format --ignore-formatted",
+                OpenError::NotFormatted(path.clone())
+            ));
+        }
+        let registered = stored.image.broker(node_id).filter(|_| is_only_voter).map(|broker| broker.epoch);
+        match self.listings.iter().find(|other| registered.is_some() && other.stopped_in > registered) {
+            Some(newer) => Err(format!(
+                "the metadata log in {path} is older than the partitions in {0}. Mount the current disk and \
+                 start again. To go on with the old metadata, which sets newer topics aside, remove \
+                 {0}/{CLEAN_SHUTDOWN_FILE}",
+                newer.path
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// A broker creates folders only for committed topics.
+    fn committed_end<S: LogStore>(&self, store: &mut S, stored: &StoredMetadata) -> i64 {
+        let newest = stored.created.iter().rev().find(|(_, topic_id)| {
+            stored.image.topic_by_id(*topic_id).is_some_and(|topic| {
+                let mut names = topic.partitions.keys().map(|index| partition_dir(&topic.name, *index));
+                names.any(|name| self.listings.iter().any(|other| other.has_replica(store, &name, topic.id)))
+            })
+        });
+        newest.map_or(stored.snapshot_end, |(offset, _)| offset.saturating_add(1))
+    }
+
+    fn is_only_voter(&self, stored: &StoredMetadata) -> bool {
+        let config = self.config;
+        let are_own = |voters: &[Voter]| voters.iter().all(|voter| voter.id == config.node_id);
+        let configured = static_voters(config);
+        let is_named_alone = match (&stored.voters, self.purpose) {
+            (Some(voters), _) | (None, Purpose::Format(FirstVoters::Initial(voters))) => are_own(voters),
+            (None, Purpose::Format(FirstVoters::Standalone)) => true,
+            (None, Purpose::Format(FirstVoters::Configured)) => are_own(&configured),
+            (None, _) if configured.is_empty() => bootstrap_servers(config).is_empty(),
+            (None, _) => are_own(&configured),
+        };
+        // Voters that were added since the snapshot have registered.
+        let has_others = stored.image.controllers().any(|controller| controller.id != config.node_id);
+        config.process_roles.controller && is_named_alone && !has_others
+    }
+
+    /// No directory is missing whose place an empty one would take, or which has a partition's only
+    /// replica. True if replicas are missing that the node goes on without.
+    fn check_missing<S: LogStore>(
+        &self,
+        store: &mut S,
+        replicas: &[Replica],
+        broker: Option<&BrokerRegistration>,
+    ) -> Result<bool, String> {
+        let is_here = |id: &Uuid| self.listings.iter().any(|listing| listing.id() == Some(*id));
+        let registered = broker.into_iter().flat_map(|broker| &broker.directories).copied();
+        // `None` stands for the replicas of a `metadata.version` without directories.
+        let mut missing: BTreeMap<Option<Uuid>, Vec<&Replica>> = BTreeMap::new();
+        for id in registered.filter(|id| !is_here(id)) {
+            missing.insert(Some(id), Vec::new());
+        }
+        let empty = self.listings.iter().find(|listing| listing.properties.is_none());
+        let empty = empty.filter(|_| matches!(self.purpose, Purpose::Start));
+        let has_no_ids = broker.is_some_and(|broker| broker.directories.is_empty());
+        for replica in replicas {
+            let may_be_missing = replica.directory.map_or(has_no_ids && empty.is_some(), |id| !is_here(&id));
+            // An operator may have moved its folder.
+            let mut holders = self.listings.iter();
+            if may_be_missing
+                && !holders.any(|other| other.has_replica(store, &replica.name, replica.topic_id))
+            {
+                missing.entry(replica.directory).or_default().push(replica);
+            }
+        }
+        if missing.len() <= self.unreadable {
+            return Ok(false);
+        }
+        let lacks_replicas = missing.values().any(|replicas| !replicas.is_empty());
+        missing.retain(|id, _| id.is_none_or(|id| !is_given_up(self.config, &id.to_string())));
+        let is_needed = |replicas: &[&Replica]| empty.is_some() || replicas.iter().any(|it| it.is_sole);
+        match missing.iter().find(|(_, replicas)| is_needed(replicas)) {
+            Some((id, replicas)) if missing.len() > self.unreadable => Err(self.missing(*id, replicas)),
+            _ => Ok(lacks_replicas),
+        }
+    }
+
+    fn missing(&self, id: Option<Uuid>, replicas: &[&Replica]) -> String {
+        let paths = |is_meant: fn(&Listing) -> bool| {
+            let meant = self.listings.iter().filter(|listing| is_meant(listing));
+            meant.map(|listing| listing.path.as_str()).collect::<Vec<_>>().join(", ")
+        };
+        let found = match paths(|listing| listing.properties.is_none()) {
+            empty if empty.is_empty() => format!("log.dirs has {}", paths(|_| true)),
+            empty => format!("{empty} is empty"),
+        };
+        let named: Vec<&str> = replicas.iter().take(NAMED_MAX).map(|replica| replica.name.as_str()).collect();
+        let held = match replicas.len() {
+            0 => "no partition".to_owned(),
+            1..=NAMED_MAX => named.join(", "),
+            all => format!("{} and {} more", named.join(", "), all - NAMED_MAX),
+        };
+        match id {
+            Some(id) => format!(
+                "the log directory with directory.id {id} is missing, and {found}. It held {held}. Mount its \
+                 disk, or put it back into log.dirs, and start again. If it is gone for good, set \
+                 {LOST_KEY}={id}: partitions without another replica then begin again at offset 0"
+            ),
+            None => format!(
+                "no log directory has {held}, and {found}. Mount its disk and start again. If the disk is \
+                 new, run ottla format --ignore-formatted"
+            ),
+        }
+    }
+
+    /// A directory that was away brings no partition that has begun again in another one. Which of
+    /// the two logs is wanted only the operator knows.
+    fn check_returned<S: LogStore>(
+        &self,
+        store: &mut S,
+        replicas: &[Replica],
+        broker: &BrokerRegistration,
+    ) -> Result<(), String> {
+        let is_registered =
+            |listing: &&Listing| listing.id().is_some_and(|id| broker.directories.contains(&id));
+        let (registered, returned): (Vec<&Listing>, Vec<&Listing>) =
+            self.listings.iter().partition(is_registered);
+        for returned in returned {
+            for replica in replicas.iter().filter(|replica| replica.is_sole) {
+                let name = &replica.name;
+                let mut has = |listing: &Listing| {
+                    listing.has_replica(store, name, replica.topic_id) && listing.has_records(store, name)
+                };
+                if has(returned)
+                    && let Some(current) = registered.iter().find(|listing| has(listing))
+                {
+                    return Err(format!(
+                        "{name} is in {0} and in {1}, which the last start was without: the two logs may \
+                         differ. Move the folder that is not wanted out of its directory",
+                        current.path, returned.path
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// No directory with a partition's only replica has missed a run of the broker. Returns those
+    /// for which a power loss, a failed partition or a run without them would explain it too.
+    fn check_ages(
+        &self,
+        replicas: &[Replica],
+        broker: &BrokerRegistration,
+    ) -> Result<Vec<(String, String)>, String> {
+        let Some(newest) = self.listings.iter().max_by_key(|listing| listing.stopped_in) else {
+            return Ok(Vec::new());
+        };
+        let mut doubts = Vec::new();
+        for listing in &self.listings {
+            let (path, Some(id)) = (&listing.path, listing.id()) else { continue };
+            if !replicas.iter().any(|replica| replica.is_sole && replica.directory == Some(id)) {
+                continue;
+            }
+            let is_registered = broker.directories.contains(&id);
+            let was_in_last_stop = is_registered && newest.stopped_in == Some(broker.epoch);
+            match listing.stopped_in {
+                Some(_) if listing.stopped_in < newest.stopped_in && was_in_last_stop => {
+                    return Err(format!(
+                        "{path} is an old copy: the node has run with it and with {} since. Mount the current \
+                         disk and start again. To go on without the newer records, remove \
+                         {path}/{CLEAN_SHUTDOWN_FILE}",
+                        newest.path
+                    ));
+                }
+                Some(epoch) if is_registered && Some(epoch) < newest.stopped_in.max(Some(broker.epoch)) => {
+                    doubts.push((path, "it shows no trace of the node's last run, and may be an old copy"));
+                }
+                None if was_in_last_stop => doubts.push((
+                    path,
+                    "it was not stopped cleanly with the others: it, or they, may be an old copy",
+                )),
+                _ => {}
+            }
+        }
+        Ok(doubts.into_iter().map(|(path, reason)| (path.clone(), reason.to_owned())).collect())
+    }
+}
+
+fn replicas(image: &MetadataImage, node_id: i32) -> Vec<Replica> {
+    let mut replicas = Vec::new();
+    for topic in image.topics_by_name() {
+        let own = topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&node_id));
+        replicas.extend(own.map(|(index, partition)| Replica {
+            name: partition_dir(&topic.name, *index),
+            topic_id: topic.id,
+            directory: partition.directory_of(node_id),
+            is_sole: partition.replicas.len() == 1,
+        }));
+    }
+    replicas
+}

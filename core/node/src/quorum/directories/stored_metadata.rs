@@ -1,0 +1,73 @@
+//! The node's own copy of the metadata, read without recovering its log.
+
+use ottla_log::file_names::{self, LOG_SUFFIX};
+use ottla_log::log_file::LogFile;
+use ottla_log::record::Compressors;
+use ottla_log::{LogError, LogStore, StoreError};
+use ottla_protocol::Uuid;
+
+use crate::metadata::{MetadataImage, MetadataRecord, MetadataState};
+use crate::quorum::open::read_checkpoint;
+use crate::quorum::{SnapshotId, Voter, join, records};
+
+/// The newest snapshot and the records behind it, committed or not.
+#[derive(Debug)]
+pub(super) struct StoredMetadata {
+    pub image: MetadataImage,
+    /// Those of the snapshot; `None` in a static quorum.
+    pub voters: Option<Vec<Voter>>,
+    /// Where the snapshot ends.
+    pub snapshot_end: i64,
+    /// The topics that were created behind it, each with the offset of its record.
+    pub created: Vec<(i64, Uuid)>,
+}
+
+impl StoredMetadata {
+    /// Reads up to a torn tail. `None` if the log cannot be understood: opening it says why.
+    pub fn read<S: LogStore>(store: &mut S, dir: &str) -> Option<Self> {
+        let entries = match store.list(dir) {
+            Err(StoreError::NotFound) => Vec::new(),
+            listed => listed.ok()?,
+        };
+        let compressors = Compressors::default();
+        let snapshots = entries.iter().rev().filter_map(|entry| SnapshotId::parse(&entry.name));
+        let mut readable = snapshots.filter_map(|id| {
+            Some((id.end_offset, read_checkpoint(store, &join(dir, &id.file_name()), &compressors).ok()?))
+        });
+        let (snapshot_end, snapshot) = readable.next().unwrap_or_default();
+        let (mut next_offset, mut created) = (snapshot_end, Vec::new());
+        let mut state = MetadataState::new(MetadataImage::default());
+        snapshot.records.iter().try_for_each(|record| state.replay(record)).ok()?;
+
+        let bases = entries.iter().filter_map(|entry| file_names::offset_of(&entry.name, LOG_SUFFIX));
+        let bases: Vec<i64> = bases.collect();
+        let begun = bases.partition_point(|base| *base <= next_offset);
+        if begun == 0 && !bases.is_empty() {
+            return None;
+        }
+        for base in bases.into_iter().skip(begun.saturating_sub(1)) {
+            if base > next_offset {
+                break;
+            }
+            let path = join(dir, &file_names::with_offset(base, LOG_SUFFIX));
+            let mut file = LogFile::open(store, &path).ok()?;
+            loop {
+                let batch = match file.next(store) {
+                    Ok(Some((_, batch))) if batch.check_crc().is_ok() => batch,
+                    Err(LogError::Store(_)) => return None,
+                    Ok(_) | Err(_) => break,
+                };
+                if batch.header().next_offset() > next_offset {
+                    let decoded = records::decode(batch.bytes(), &compressors, next_offset).ok()?;
+                    next_offset = decoded.next_offset;
+                    created.extend(decoded.records.iter().filter_map(|(offset, record)| match record {
+                        MetadataRecord::Topic(topic) => Some((*offset, topic.topic_id)),
+                        _ => None,
+                    }));
+                    records::replay(decoded, &mut state).ok()?;
+                }
+            }
+        }
+        Some(Self { image: state.image().clone(), voters: snapshot.voters, snapshot_end, created })
+    }
+}
