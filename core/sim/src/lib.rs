@@ -17,6 +17,7 @@ pub mod disk;
 pub mod ensemble;
 mod history;
 mod host;
+mod mounts;
 mod network;
 pub mod one_log;
 pub mod quorum;

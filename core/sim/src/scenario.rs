@@ -33,6 +33,9 @@ const DYING_OTHERS: u64 = 8;
 const DYING_MAX_US: u64 = 1_500_000;
 /// The same while it starts, µs.
 const STARTING_MAX_US: u64 = 20_000;
+/// One of so many runs ends with disks that are mixed up. The seed decides by a remainder that no
+/// older stored seed has, so those keep their stories.
+const MIXING_RUNS: u64 = 10;
 /// Its log directories, at most.
 const LOG_DIRS: [&str; 3] = ["./data", "./data-2", "./data-3"];
 /// The only broker.
@@ -87,6 +90,10 @@ pub enum Fault {
     BitFlippedUnsynced,
     /// A bit turns over in what was.
     BitFlippedCold,
+    /// The broker is started without one of its disks.
+    DirectoryMissing,
+    /// It is started with its disks in each other's places.
+    DirectoriesSwapped,
 }
 
 impl Fault {
@@ -112,6 +119,8 @@ impl Fault {
             Self::DirectoryDied,
             Self::BitFlippedUnsynced,
             Self::BitFlippedCold,
+            Self::DirectoryMissing,
+            Self::DirectoriesSwapped,
         ];
         others.into_iter().chain(ops).collect()
     }
@@ -449,7 +458,7 @@ impl Scenario {
     }
 
     /// Ends the broker's process; answers what it held just before, and what it leaves of that.
-    fn kill(&mut self, death: Death) -> (Option<Snapshot>, Kept) {
+    pub(super) fn kill(&mut self, death: Death) -> (Option<Snapshot>, Kept) {
         let now = self.host().cloned();
         let halts = self.world.tally().halts;
         let (before, at) = match death.when {
@@ -555,7 +564,7 @@ impl Scenario {
     }
 
     /// Lets time pass while the broker is down; what it has sent has arrived then.
-    fn pass_down(&mut self) {
+    pub(super) fn pass_down(&mut self) {
         let down = self.rng.below(DOWN_MAX_US);
         let arrived = self.world.last_arrival(BROKER).0.saturating_sub(self.world.now().monotonic.0);
         self.pass(down.max(arrived));
@@ -599,7 +608,7 @@ impl Scenario {
     }
 
     /// Holds a broker that was started against what was there before; false if it does not run.
-    fn restarted(&mut self, before: Option<&Snapshot>, kept: Kept, weak: Option<usize>) -> bool {
+    pub(super) fn restarted(&mut self, before: Option<&Snapshot>, kept: Kept, weak: Option<usize>) -> bool {
         self.checkers.starts_again();
         self.listen();
         if (kept == Kept::Prefix || weak.is_some())
@@ -622,6 +631,9 @@ impl Scenario {
     /// No more faults: everybody finds back, sends and reads again.
     fn heal(&mut self) {
         self.world.set_network(Network::default());
+        if self.seed % MIXING_RUNS == 6 {
+            self.mix_up_disks();
+        }
         self.pass(15_000_000);
         let is_whole = |topic, partition, _| !self.checkers.is_damaged(topic, partition);
         let last = self.clients.send_last(&mut self.world, is_whole);

@@ -2,10 +2,10 @@
 
 use ottla_base::rng::Rng;
 
-use super::checkers::{Promise, newest};
+use super::checkers::{Promise, newest, unwell};
 use super::nemesis::Fault;
 use super::scenario::Scenario;
-use crate::Trouble;
+use crate::{Trouble, mounts};
 
 /// How long a disk is bad, µs at most: producers give up what cannot be delivered for half a
 /// minute. One that is bad when the other faults are over may stay so a little longer, until it was
@@ -19,6 +19,12 @@ const HAND_OVER_US: u64 = 8_000_000;
 const ROOM_MAX: u64 = 6_000;
 /// How long a node is down whose disk is replaced, µs at most.
 const DOWN_MAX_US: u64 = 3_000_000;
+
+/// One of so many runs ends with disks that are mixed up. The seed decides by a remainder that no
+/// older stored seed has, so those keep their stories.
+const MIXING_RUNS: u64 = 10;
+/// The time allowed for a clean stop while all is well, µs.
+const STOP_US: u64 = 2_000_000;
 
 /// A fault on one of a node's disks.
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +92,42 @@ impl Scenario {
         if brokers.iter().any(fails) {
             self.pass(HAND_OVER_US);
         }
+    }
+
+    /// A broker is started with an empty directory in the place of one, which is refused and
+    /// changes nothing. Then its disks trade places, or it goes on without the second and copies
+    /// its replicas.
+    pub(super) fn mix_up_disks(&mut self, seed: u64) {
+        if seed % MIXING_RUNS != 7 || !self.stopping.is_empty() || unwell(&self.hosts()).is_some() {
+            return;
+        }
+        let brokers = self.shape.brokers.clone();
+        let Some(id) = brokers.into_iter().find(|id| self.devices(*id) > 1 && self.may_die(*id, true)) else {
+            return;
+        };
+        self.checkers.starts_again();
+        self.world.stop_host(id);
+        self.pass(STOP_US);
+        self.world.crash_host(id);
+        let (index, is_swapped) = (usize::from(self.rng.chance(1, 2)), self.rng.chance(1, 2));
+        let Some(host) = self.world.host_mut(id) else { return };
+        let own = host.config.log_dirs.clone();
+        let files = host.files(&own);
+        host.set_log_dirs(&mounts::without(&own, index, false));
+        let started = self.world.start_host(id);
+        let Some(host) = self.world.host_mut(id) else { return };
+        let is_refused = started.is_err() && host.files(&own) == files;
+        self.promises.check(Promise::NodesRun, is_refused, || {
+            format!("a start of {id} with an empty directory {index} went on, or changed files: {started:?}")
+        });
+        let next = if is_swapped { own.into_iter().rev().collect() } else { mounts::without(&own, 1, true) };
+        host.set_log_dirs(&next);
+        self.note(format_args!(
+            "{id} was refused with an empty directory {index}, and goes on with {next:?}"
+        ));
+        *self.faults.entry(Fault::DirectoryMissing).or_default() += 1;
+        *self.faults.entry(Fault::DirectoriesSwapped).or_default() += u64::from(is_swapped);
+        self.down.insert(id, 0);
     }
 
     /// There is room again on disks that were full; those that failed are mounted again, and their

@@ -69,11 +69,15 @@ pub enum Fault {
     AddressLost,
     /// They break, and new ones are closed at once.
     ClosedAtOnce,
+    /// A broker is started without one of its disks.
+    DirectoryMissing,
+    /// It is started with its disks in each other's places.
+    DirectoriesSwapped,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::Crash,
         Self::CrashController,
         Self::PowerLoss,
@@ -98,12 +102,20 @@ impl Fault {
         Self::DiskFull,
         Self::AddressLost,
         Self::ClosedAtOnce,
+        Self::DirectoryMissing,
+        Self::DirectoriesSwapped,
     ];
 
     /// Those that a run may meet: some of them, so that those are met together more often.
     pub fn some(rng: &mut Rng) -> Vec<Self> {
-        let some: Vec<Self> = Self::ALL.into_iter().filter(|_| rng.chance(2, 5)).collect();
+        let some: Vec<Self> =
+            Self::ALL.into_iter().filter(|fault| !fault.ends_a_run() && rng.chance(2, 5)).collect();
         if some.is_empty() { vec![Self::Crash] } else { some }
+    }
+
+    /// It comes after the others, in the runs that [`Scenario::mix_up_disks`] chooses.
+    fn ends_a_run(self) -> bool {
+        matches!(self, Self::DirectoryMissing | Self::DirectoriesSwapped)
     }
 }
 
@@ -194,6 +206,7 @@ impl Scenario {
             }
             Fault::DirectoryFailed => self.break_disk(rng, node, false),
             Fault::DiskFull => self.break_disk(rng, node, true),
+            Fault::DirectoryMissing | Fault::DirectoriesSwapped => false,
             Fault::AddressLost => {
                 self.world.lead_astray(node, Astray::Nameless);
                 true

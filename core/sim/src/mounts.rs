@@ -1,0 +1,91 @@
+//! Disks that are not mounted at a start, or are mounted in each other's place.
+//!
+//! A node stores no paths, so it cannot tell a changed mount from a changed `log.dirs`. These
+//! faults change the key.
+
+use std::sync::Arc;
+
+use ottla_log::LogStore as _;
+
+use crate::checkers::Checker;
+use crate::scenario::{BROKER, Death, Fault, Scenario, When};
+use crate::{Host, SimDisk};
+
+/// An empty mount point.
+const UNMOUNTED: &str = "./unmounted";
+
+impl Host<SimDisk> {
+    /// The next start has these `log.dirs`.
+    pub(crate) fn set_log_dirs(&mut self, log_dirs: &[String]) {
+        let config = Arc::make_mut(&mut self.config);
+        config.metadata_log_dir = log_dirs.first().cloned().unwrap_or_default();
+        config.log_dirs = log_dirs.to_vec();
+        if let Some(setting) = config.settings.fixed.get_mut("log.dirs") {
+            setting.value = log_dirs.join(",");
+        }
+    }
+
+    /// Every file below these directories, and below an empty mount point, with its bytes.
+    pub(crate) fn files(&self, log_dirs: &[String]) -> Vec<(String, Vec<u8>)> {
+        let (mut store, mut files) = (self.store.untroubled(), Vec::new());
+        let mut directories = [log_dirs, &[UNMOUNTED.to_owned()]].concat();
+        while let Some(directory) = directories.pop() {
+            for entry in store.list(&directory).unwrap_or_default() {
+                let path = format!("{directory}/{}", entry.name);
+                files.push((path.clone(), store.read(&path).unwrap_or_default()));
+                directories.extend(entry.is_dir.then_some(path));
+            }
+        }
+        files
+    }
+}
+
+/// `log_dirs` with an empty directory in the place of one, or with nothing there.
+pub(crate) fn without(log_dirs: &[String], index: usize, is_dropped: bool) -> Vec<String> {
+    let mut left = log_dirs.to_vec();
+    left.splice(index..=index, (!is_dropped).then(|| UNMOUNTED.to_owned()));
+    left
+}
+
+impl Scenario {
+    /// The broker is started without one of its disks, and then with all of them in another order.
+    /// The first start is refused and changes nothing, or else it is held to every record.
+    pub(super) fn mix_up_disks(&mut self) {
+        let own = self.host().map(|host| host.config.log_dirs.clone()).unwrap_or_default();
+        if own.len() < 2 {
+            return;
+        }
+        let when = if self.rng.chance(1, 2) { When::Stopped } else { When::Now };
+        let is_power_loss = self.rng.chance(1, 3);
+        let (before, kept) = self.kill(Death { is_power_loss, when });
+        self.pass_down();
+
+        let index = self.below(own.len());
+        let lacking = without(&own, index, self.rng.chance(1, 2));
+        self.count(Fault::DirectoryMissing);
+        let files = self.host().map(|host| host.files(&own));
+        if self.start_with(&lacking).is_ok() {
+            self.restarted(before.as_ref(), kept, None);
+            return;
+        }
+        let is_unchanged = self.host().map(|host| host.files(&own)) == files;
+        self.checkers.check(Checker::Recovers, is_unchanged, || {
+            format!("a start with {lacking:?} was refused, and changed files")
+        });
+
+        let mut swapped = own;
+        let by = 1 + self.below(swapped.len() - 1);
+        swapped.rotate_left(by);
+        self.count(Fault::DirectoriesSwapped);
+        let started = self.start_with(&swapped);
+        self.checkers.check(Checker::Recovers, started.is_ok(), || format!("{swapped:?}: {started:?}"));
+        self.restarted(before.as_ref(), kept, None);
+    }
+
+    fn start_with(&mut self, log_dirs: &[String]) -> Result<(), String> {
+        if let Some(host) = self.world.host_mut(BROKER) {
+            host.set_log_dirs(log_dirs);
+        }
+        self.world.start_host(BROKER)
+    }
+}
