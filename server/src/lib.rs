@@ -5,7 +5,6 @@
 pub mod certs;
 pub mod classes;
 pub mod cli;
-pub mod client;
 pub mod container;
 pub mod format;
 mod help;

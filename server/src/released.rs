@@ -6,6 +6,7 @@ pub use ottla_broker::listeners::{frames, kafka as kafka_listener, zookeeper};
 pub use ottla_broker::node::{joining, znodes};
 pub use ottla_broker::store::{self, lock};
 pub use ottla_broker::{logging, memory};
+pub use ottla_kafka as client;
 pub use ottla_link::{compressors, link, links, text, tls, transport};
 
 pub mod events {

@@ -1,6 +1,6 @@
-//! Kafka's tools natively: `core::tools` over blocking sockets, standard input and output.
+//! Kafka's tools natively: `core::tools` over sockets, standard input and output.
 //!
-//! One thread drives the tool; others read its links, standard input, and wait for Ctrl-C.
+//! One thread drives the tool; others serve its links, read standard input, and wait for Ctrl-C.
 
 mod security;
 mod zookeeper;
@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, s
 use std::time::Duration;
 
 use ottla_base::time::Instant;
-use ottla_client::LinkEvent;
+use ottla_client::{LinkEffect, LinkEvent};
 use ottla_link::process::{now, wait_for_interrupts};
 use ottla_node::config::text as encoding;
 use ottla_tools::{
@@ -33,6 +33,8 @@ use crate::output::{exit_code, print};
 
 /// Lines that are read ahead of the records that have not been delivered.
 const LINES_AHEAD: usize = 10_000;
+/// A tool waits for its sockets beyond this, which only a producer with `acks=0` reaches.
+const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 /// Options that name a file whose contents a tool needs.
 const FILE_OPTIONS: [&str; 15] = [
     "--command-config",
@@ -236,7 +238,11 @@ fn drive(mut tool: Tool, dialer: Dialer, asks_zookeeper: bool) -> i32 {
             let prompts = prompt.filter(|_| matches!(current, ToolEvent::Line(_)));
             let mut cx = ToolCx { now: now(started), compressors: &compressors, output: &mut output };
             tool.handle(&mut cx, current);
-            tool.take_effects().into_iter().for_each(|effect| links.perform(effect));
+            let (mut effects, has_succeeded) = (tool.take_effects(), tool.exit_code() == Some(0));
+            // The links of a tool that ends stay open for its last requests.
+            effects.retain(|effect| !has_succeeded || !matches!(effect, LinkEffect::Close { .. }));
+            effects.into_iter().for_each(|effect| links.perform(effect));
+            links.wait_for_writes(if has_succeeded { 0 } else { UNWRITTEN_BYTES_MAX });
             output.stdout.push_str(prompts.unwrap_or_default());
             // Waiting events are handled before anything is printed.
             if tool.exit_code().is_none() && output.stdout.len() + output.stderr.len() < 64 << 10 {

@@ -4,6 +4,7 @@
 //!
 //! `cargo xtask --help` names the other measurements.
 
+mod client;
 mod coordinators;
 mod failover;
 mod load;
@@ -45,6 +46,9 @@ fn main() {
     }
     if has("--replicated") {
         return replicated::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);
+    }
+    if has("--client") {
+        return client::measure_all(option("--rounds", 3), option("--records", 1_000_000));
     }
     if has("--tls") {
         return tls::measure_all(option("--rounds", 3), option("--records", 1_000_000), &kinds);

@@ -236,6 +236,18 @@ pub fn shares() -> Kind {
     }
 }
 
+/// Idempotent producers with several batches in flight.
+pub fn appends() -> Kind {
+    Kind {
+        name: "producers",
+        option: "--appends ",
+        checkers: names(delivery::appends::Promise::ALL),
+        mutations: &[],
+        run: |seed, mutation, _| delivered(delivery::appends::run(seed, mutation)),
+        ..transactions()
+    }
+}
+
 fn delivered<P: std::fmt::Debug>(report: delivery::Report<P>) -> Shown {
     Shown {
         hash: report.hash,

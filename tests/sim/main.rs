@@ -19,7 +19,7 @@ use ottla_core::sim::scenario::run;
 use runner::Kind;
 
 const USAGE: &str =
-    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
+    "sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends | --playground | --careless] [--seeds N] [--from S] [--seed S] [--mutations] [--hashes]
     [--lessons] [--fixed] [--seconds N]
     [--steps N] [--without BITS]";
 
@@ -76,6 +76,7 @@ fn options() -> Result<Options, String> {
             "--zookeeper" => options.kind = kinds::zookeeper(),
             "--transactions" => options.kind = kinds::transactions(),
             "--shares" => options.kind = kinds::shares(),
+            "--appends" => options.kind = kinds::appends(),
             "--playground" => options.kind = kinds::playground(),
             "--careless" => options.kind = kinds::careless(),
             "--steps" => options.trim.steps = u32::try_from(number()?).unwrap_or(u32::MAX),

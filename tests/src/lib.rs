@@ -7,6 +7,7 @@
 //! - [`peer`] starts Apache Kafka and Ottla with one interface;
 //! - [`wire`] speaks Kafka's frames over a plain socket;
 //! - [`program`] runs a client program and keeps what it printed;
+//! - [`proxy`] delays, stalls and cuts the connections to a broker;
 //! - [`recorded`] has what Apache Kafka answered before.
 //!
 //! The suites are in `tests/`, the client programs in `clients/`.
@@ -17,6 +18,7 @@ pub mod fuzz;
 pub mod load;
 pub mod peer;
 pub mod program;
+pub mod proxy;
 pub mod recorded;
 pub mod wire;
 

@@ -68,6 +68,11 @@ impl TopicIdPartition {
 }
 
 impl TopicPartition {
+    /// A partition of a topic.
+    pub fn new(topic: impl Into<Str>, partition: i32) -> Self {
+        Self { topic: topic.into(), partition }
+    }
+
     /// Some partitions of a topic. They share a copy of the name, and keep no frame alive.
     pub fn each<'a>(topic: &Str, partitions: &'a [i32]) -> impl Iterator<Item = Self> + use<'a> {
         let topic = topic.detached();

@@ -1,7 +1,12 @@
 //! The consumer: partitions of its own or of its group, positions, fetches.
 
 mod assignment;
+mod buffer;
+mod chosen_commits;
 mod commits;
+mod fetching;
+mod lookups;
+mod rebalance;
 mod truncation;
 
 use std::collections::VecDeque;
@@ -9,29 +14,24 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
-use ottla_base::tree::IntoTree as _;
-use ottla_base::tree::{BTreeMap, BTreeSet};
-use ottla_log::record::{BatchHeader, Compressors, Record, batches};
-use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use ottla_protocol::messages::list_offsets_request::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
-};
-use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
-use ottla_protocol::messages::{FetchResponse, ListOffsetsResponse, OffsetFetchResponse};
-use ottla_protocol::{ApiKey, Encoder, ErrorCode, Message as _, Records, Str};
+use ottla_base::tree::BTreeMap;
+use ottla_log::record::{BatchHeader, Compressors, Record};
+use ottla_protocol::{ErrorCode, Str};
 
+pub use self::assignment::Offset;
+use self::buffer::Buffer;
+use self::chosen_commits::ChosenCommits;
+pub use self::chosen_commits::{CommitId, CommittedOffset};
 use self::commits::LastCommit;
+pub use self::rebalance::Rebalance;
+use self::rebalance::Rebalances;
 use super::assignor::TopicPartition;
 use super::membership::{GroupProtocol, Membership, MembershipConfig, MembershipEvent};
-use super::session::{Destination, Session, SessionConfig, Topics};
-use crate::network::{Lane, LinkEvent, Reply, RequestId};
+use super::session::{Session, SessionConfig, Topics};
+use crate::network::{LinkEvent, Reply, RequestId};
 
-/// Fetch by name, without sessions of its own: a fetch names all partitions of its broker.
-const FETCH_VERSIONS: (i16, i16) = (4, 12);
 /// How long a consumer that is being closed tries to commit (the default of Java's `close`), in ms.
 const CLOSE_TIMEOUT_MS: i64 = 30_000;
-/// Records kept ready for the caller before fetching pauses.
-const BUFFERED_MAX: usize = 10_000;
 
 /// What to do without a committed offset, or with one that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,22 @@ impl Default for ConsumerConfig {
     }
 }
 
+/// Further settings, for [`Consumer::with_options`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ConsumerOptions {
+    /// Fetching pauses while so many records wait for the caller, or `fetch.max.bytes` of them.
+    pub buffered_records_max: usize,
+    /// The pause before a coordinator that has failed is looked up again, in ms.
+    pub coordinator_backoff_ms: i64,
+}
+
+impl Default for ConsumerOptions {
+    fn default() -> Self {
+        Self { buffered_records_max: 10_000, coordinator_backoff_ms: 0 }
+    }
+}
+
 /// A record as it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
@@ -110,6 +126,11 @@ pub struct ConsumerRecord {
 }
 
 impl ConsumerRecord {
+    /// Its topic and partition.
+    pub fn topic_partition(&self) -> ottla_base::ids::TopicPartition {
+        ottla_base::ids::TopicPartition::new(&self.topic, self.partition)
+    }
+
     pub(super) fn read((topic, partition): (&Str, i32), header: &BatchHeader, record: Record) -> Self {
         let headers = record.headers.into_iter().map(|header| (header.key, header.value));
         Self {
@@ -139,7 +160,8 @@ pub enum ConsumerEvent {
     NoOffset(TopicPartition),
     /// A topic cannot be read.
     TopicError(Str, ErrorCode),
-    /// A record could not be read: the batch is skipped.
+    /// A batch could not be read. The position stays before it, and it is fetched again after a
+    /// pause, unless the caller seeks or calls [`Consumer::skip_unreadable`].
     Corrupt(TopicPartition, String),
     /// What the group has of these offsets now: all, or an error instead.
     Committed { offsets: Vec<(TopicPartition, i64)>, error: Option<ErrorCode> },
@@ -168,7 +190,17 @@ struct Position {
     doubted_since: Option<Instant>,
     /// The high watermark, or the last stable offset with `read_committed`.
     readable_end: Option<i64>,
+    /// It is not fetched.
     paused: bool,
+    /// Nor are its buffered records handed out.
+    is_held: bool,
+    /// It goes to another member once the caller has finished with it.
+    is_revoking: bool,
+    /// Records were handed out since the last [`Consumer::take_group_offsets`].
+    has_new_progress: bool,
+    /// Fetches name partitions in the order of this number.
+    fetch_rank: u64,
+    buffer: Buffer,
     not_before: Instant,
 }
 
@@ -186,6 +218,11 @@ impl Position {
             doubted_since: None,
             readable_end: None,
             paused: false,
+            is_held: false,
+            is_revoking: false,
+            has_new_progress: false,
+            fetch_rank: 0,
+            buffer: Buffer::default(),
             not_before: Instant(0),
         }
     }
@@ -195,6 +232,19 @@ impl Position {
         (self.fetch, self.consumed, self.look_up) = (Some(offset), Some(offset), None);
         (self.fetched_epoch, self.consumed_epoch, self.validated_epoch) = (epoch, epoch, -1);
         (self.awaited, self.doubted_since, self.not_before) = (None, None, Instant(0));
+        self.buffer = Buffer::default();
+    }
+
+    /// Drops the buffered records; they are fetched again.
+    fn rewind(&mut self) {
+        if self.fetch.is_some() {
+            (self.fetch, self.fetched_epoch) = (self.consumed, self.consumed_epoch);
+        }
+        self.buffer = Buffer::default();
+    }
+
+    fn is_withheld(&self) -> bool {
+        self.is_held || self.is_revoking || self.buffer.is_unreadable()
     }
 }
 
@@ -205,7 +255,21 @@ pub struct Consumer {
     session: Session,
     membership: Option<Membership>,
     positions: BTreeMap<TopicPartition, Position>,
-    buffered: VecDeque<ConsumerRecord>,
+    options: ConsumerOptions,
+    /// The partitions with buffered records, in the order of their turns.
+    ready: VecDeque<TopicPartition>,
+    /// The records that the first of them has given in its turn.
+    turn_records: usize,
+    last_fetch_rank: u64,
+    /// Fetching waits for the caller to take records.
+    is_buffer_full: bool,
+    needs_tick: bool,
+    /// Those of the last tick: batches are decompressed when they are polled.
+    compressors: Compressors,
+    rebalances: Option<Rebalances>,
+    chosen_commits: ChosenCommits,
+    /// A partition was taken away with progress that no [`Consumer::take_group_offsets`] has had.
+    has_lost_progress: bool,
     events: Vec<ConsumerEvent>,
     asked: SmallMap<RequestId, Asked>,
     /// Brokers that a fetch is under way to.
@@ -228,7 +292,7 @@ pub struct Consumer {
 
 #[derive(Clone, Debug)]
 enum Asked {
-    Fetch(i32, Vec<(TopicPartition, i64)>),
+    Fetch(i32, BTreeMap<TopicPartition, i64>),
     ListOffsets(Vec<TopicPartition>),
     Committed(Vec<TopicPartition>),
     /// The offsets, and the member's generation.
@@ -251,6 +315,15 @@ impl Consumer {
     pub fn with_protocol(mut self, protocol: GroupProtocol) -> Self {
         self.membership = self.membership.map(|membership| membership.with_protocol(protocol));
         self
+    }
+
+    /// Takes further settings, before the first tick.
+    #[must_use]
+    pub fn with_options(mut self, options: ConsumerOptions) -> Self {
+        if let Some(membership) = &mut self.membership {
+            membership.set_coordinator_backoff(options.coordinator_backoff_ms);
+        }
+        Self { options, ..self }
     }
 
     /// Reads other topics from now on, as those do that follow a pattern.
@@ -285,7 +358,16 @@ impl Consumer {
             config,
             membership,
             positions: BTreeMap::new(),
-            buffered: VecDeque::new(),
+            options: ConsumerOptions::default(),
+            ready: VecDeque::new(),
+            turn_records: 0,
+            last_fetch_rank: 0,
+            is_buffer_full: false,
+            needs_tick: false,
+            compressors: Compressors::default(),
+            rebalances: None,
+            chosen_commits: ChosenCommits::default(),
+            has_lost_progress: false,
             events: Vec::new(),
             asked: SmallMap::new(),
             fetching: SmallSet::new(),
@@ -346,50 +428,31 @@ impl Consumer {
         self.positions.get(partition).map_or(-1, |position| position.consumed_epoch)
     }
 
+    /// Whether there are events to take. A poll may bring one.
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     /// What happened.
     pub fn take_events(&mut self) -> Vec<ConsumerEvent> {
         std::mem::take(&mut self.events)
     }
 
-    /// Up to `max` records, in the order of each partition; handing them out moves the position.
-    pub fn poll(&mut self, max: usize) -> Vec<ConsumerRecord> {
-        if self.suspended {
-            return Vec::new();
-        }
-        let count = max.min(self.buffered.len());
-        let records: Vec<_> = self.buffered.drain(..count).collect();
-        let runs = records.chunk_by(|one, next| one.partition == next.partition && one.topic == next.topic);
-        for record in runs.filter_map(<[_]>::last) {
-            if let Some(position) = self.positions.get_mut(&(record.topic.clone(), record.partition)) {
-                (position.consumed, position.consumed_epoch) = (Some(record.offset + 1), record.leader_epoch);
-            }
-        }
-        self.catch_up();
-        records
-    }
-
-    /// What holds no records for the caller (control batches, aborted transactions) is consumed
-    /// with what came before it.
-    fn catch_up(&mut self) {
-        if self.buffered.is_empty() {
-            for position in self.positions.values_mut().filter(|position| position.fetch.is_some()) {
-                (position.consumed, position.consumed_epoch) = (position.fetch, position.fetched_epoch);
-            }
-        }
-    }
-
     /// Reads on from `offset`.
     pub fn seek(&mut self, partition: &TopicPartition, offset: i64) {
-        self.drop_undelivered(partition);
-        if let Some(position) = self.positions.get_mut(partition) {
-            position.begin_at(offset, -1);
-        }
+        self.seek_to(partition, Offset::At(offset));
     }
 
-    /// Drops what the caller has not yet taken of a position that it gives up.
-    fn drop_undelivered(&mut self, partition: &TopicPartition) {
-        self.buffered.retain(|record| (&record.topic, record.partition) != (&partition.0, partition.1));
-        self.events.retain(|event| !matches!(event, ConsumerEvent::NoOffset(of) if of == partition));
+    /// Drops the complaints about a position that the caller gives up.
+    fn drop_complaints(&mut self, partition: &TopicPartition) {
+        self.events.retain(
+            |event| !matches!(event, ConsumerEvent::NoOffset(of) | ConsumerEvent::Corrupt(of, _) if of == partition),
+        );
+    }
+
+    /// Whether a poll has given [`Consumer::tick`] new work since its last call.
+    pub fn needs_tick(&self) -> bool {
+        self.needs_tick
     }
 
     /// Stops or goes on fetching a partition.
@@ -424,6 +487,7 @@ impl Consumer {
                 self.positions.clear();
             }
         }
+        self.send_chosen_commit(now);
         self.commit_last(now);
     }
 
@@ -447,9 +511,13 @@ impl Consumer {
     /// Does the work that is due; call it after [`Consumer::poll`] too.
     pub fn tick(&mut self, now: Now, compressors: &Compressors) {
         let at = now.monotonic;
+        (self.compressors, self.needs_tick) = (*compressors, false);
         self.session.tick(at);
-        for position in self.positions.values_mut().filter(|position| position.not_before <= at) {
-            position.not_before = Instant(0);
+        for position in self.positions.values_mut() {
+            position.retry_unreadable(at);
+            if position.not_before <= at {
+                position.not_before = Instant(0);
+            }
         }
         for reply in self.session.take_replies(at) {
             if self.leaving == Some(reply.id) {
@@ -457,7 +525,7 @@ impl Consumer {
             }
             let mine = self.membership.as_mut().is_some_and(|m| m.take_reply(at, &mut self.session, &reply));
             if !mine {
-                self.take_reply(at, compressors, &reply);
+                self.take_reply(at, &reply);
             }
         }
         if self.closing {
@@ -472,6 +540,7 @@ impl Consumer {
         } else if self.has_whole_topics {
             self.adopt_whole_topics();
         }
+        self.send_chosen_commit(at);
         self.commit_last(at);
         if self.commits_by_itself() && self.next_auto_commit <= at {
             self.next_auto_commit = at.plus_ms(self.config.auto_commit_interval_ms);
@@ -488,10 +557,13 @@ impl Consumer {
         let membership = self.membership.as_ref().and_then(Membership::deadline);
         let membership = membership.filter(|_| !self.closing || self.last_commit.is_some());
         let commit = self.commits_by_itself().then_some(self.next_auto_commit);
-        let last_commit = self.last_commit.as_ref().map(LastCommit::deadline);
+        let last_commit = self.last_commit_deadline();
         let backoffs = self.positions.values().map(|position| position.not_before);
         let backoffs = backoffs.filter(|at| !self.closing && (1..u64::MAX).contains(&at.0)).min();
-        [membership, commit, last_commit, backoffs, self.session.deadline()].into_iter().flatten().min()
+        let unreadable = self.needs_tick.then_some(Instant(0)).filter(|_| !self.events.is_empty());
+        let chosen = self.chosen_commits.deadline();
+        let all = [membership, commit, last_commit, chosen, backoffs, unreadable, self.session.deadline()];
+        all.into_iter().flatten().min()
     }
 
     /// Says once of each topic that it cannot be read.
@@ -517,228 +589,19 @@ impl Consumer {
         if assigned.is_empty() {
             return;
         }
-        for partition in assigned {
-            self.positions.insert(partition, Position::new(look_up));
+        for partition in &assigned {
+            self.positions.insert(partition.clone(), Position::new(look_up));
         }
+        self.announce(Rebalance::Assigned(assigned));
         let assigned = self.positions.keys().cloned().collect();
         self.events.push(ConsumerEvent::Assigned(assigned));
     }
 
-    fn membership_changed(&mut self, now: Instant, event: MembershipEvent) {
-        match event {
-            MembershipEvent::Rebalancing => {
-                let Some(membership) = &self.membership else { return };
-                self.suspended = !membership.is_cooperative();
-                let patience = i64::from(membership.config().rebalance_timeout_ms);
-                self.last_commit = Some(LastCommit::by(now.plus_ms(patience)));
-            }
-            MembershipEvent::Assigned(partitions) => {
-                let generation_id = self.group_identity().map_or(-1, |(_, generation_id)| generation_id);
-                let is_classic = self.membership.as_ref().is_some_and(Membership::is_classic);
-                if std::mem::take(&mut self.suspended) && is_classic && generation_id > self.generation_id + 1
-                {
-                    // Others may have read on in the generations between.
-                    self.revoke();
-                }
-                self.generation_id = generation_id;
-                self.next_auto_commit = now.plus_ms(self.config.auto_commit_interval_ms);
-                let kept: BTreeSet<TopicPartition> = partitions.iter().cloned().into_set();
-                self.positions.retain(|partition, _| kept.contains(partition));
-                self.buffered.retain(|record| kept.contains(&(record.topic.clone(), record.partition)));
-                for partition in &partitions {
-                    self.positions.entry(partition.clone()).or_insert_with(|| Position::new(None));
-                }
-                if let Some(membership) = &self.membership
-                    && *self.session.topics() != Topics::All
-                {
-                    self.session.want_topics(now, Topics::Named(membership.metadata_topics()), true);
-                }
-                self.events.push(ConsumerEvent::Assigned(partitions));
-            }
-            MembershipEvent::Lost => {
-                (self.suspended, self.last_commit) = (false, None);
-                self.revoke();
-            }
-            MembershipEvent::Fatal(error) => self.events.push(ConsumerEvent::Fatal(error)),
-        }
-    }
-
-    fn revoke(&mut self) {
-        self.positions.clear();
-        self.buffered.clear();
-        self.events.push(ConsumerEvent::Revoked);
-    }
-
-    fn await_answer<'a>(&mut self, id: RequestId, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
-        for partition in partitions {
-            if let Some(position) = self.positions.get_mut(partition) {
-                position.awaited = Some(id);
-            }
-        }
-    }
-
-    /// Ends a position's wait for this reply. False if the position was replaced meanwhile.
-    fn end_wait(&mut self, partition: &TopicPartition, reply: &Reply) -> bool {
-        let position = self.positions.get_mut(partition);
-        position.and_then(|position| position.awaited.take_if(|id| *id == reply.id)).is_some()
-    }
-
-    /// Asks the group where the partitions stand that are new here.
-    fn find_committed(&mut self, now: Instant) {
-        let Some(membership) = &self.membership else { return };
-        let Some(target) = membership.coordinator().cloned() else { return };
-        let unknown: Vec<TopicPartition> = self
-            .positions
-            .iter()
-            .filter(|(_, position)| {
-                position.fetch.is_none()
-                    && position.look_up.is_none()
-                    && position.not_before <= now
-                    && position.awaited.is_none()
-            })
-            .map(|(partition, _)| partition.clone())
-            .collect();
-        if unknown.is_empty() {
-            return;
-        }
-        let mut topics: Vec<OffsetFetchRequestTopic> = Vec::new();
-        for (topic, partition) in &unknown {
-            match topics.last_mut().filter(|last| last.name == *topic) {
-                Some(last) => last.partition_indexes.push(*partition),
-                None => topics.push(OffsetFetchRequestTopic {
-                    name: topic.clone(),
-                    partition_indexes: vec![*partition],
-                }),
-            }
-        }
-        let request = OffsetFetchRequest {
-            group_id: membership.config().group_id.clone(),
-            topics: Some(topics),
-            ..OffsetFetchRequest::default()
-        };
-        // Offsets of an open transaction are waited for, where the broker can say so (KIP-447).
-        let encode = move |version| {
-            let mut encoder = Encoder::new();
-            OffsetFetchRequest { require_stable: version >= 7, ..request.clone() }
-                .encode(&mut encoder, version)?;
-            encoder.into_bytes()
-        };
-        let (link, timeout_ms) = ((&target, Lane::Coordination), self.session.config().request_timeout_ms);
-        let id =
-            self.session.network().send_encoded(now, link, (ApiKey::OffsetFetch, 1, 7), encode, timeout_ms);
-        self.await_answer(id, &unknown);
-        self.asked.insert(id, Asked::Committed(unknown));
-    }
-
-    /// Looks up the offsets to begin at.
-    fn find_positions(&mut self, now: Instant) {
-        let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i64)>> = SmallMap::new();
-        for (partition, position) in &self.positions {
-            let Some(timestamp) = position.look_up.filter(|_| position.not_before <= now) else { continue };
-            if position.awaited.is_some() {
-                continue;
-            }
-            if let Some((leader, _)) = self.session.cluster().leader(&partition.0, partition.1) {
-                by_leader.or_default(leader).push((partition.clone(), timestamp));
-            }
-        }
-        for (leader, partitions) in by_leader {
-            let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-            for ((topic, partition_index), timestamp) in &partitions {
-                let entry = ListOffsetsPartition {
-                    partition_index: *partition_index,
-                    current_leader_epoch: self.session.cluster().leader_epoch(topic, *partition_index),
-                    timestamp: *timestamp,
-                    ..ListOffsetsPartition::default()
-                };
-                match topics.last_mut().filter(|last| last.name == *topic) {
-                    Some(last) => last.partitions.push(entry),
-                    None => topics.push(ListOffsetsTopic { name: topic.clone(), partitions: vec![entry] }),
-                }
-            }
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: i8::from(self.config.read_committed),
-                topics,
-                ..ListOffsetsRequest::default()
-            };
-            if let Some(id) = self.session.send(now, &Destination::Node(leader), (1, 10), request) {
-                let partitions: Vec<_> = partitions.into_iter().map(|(partition, _)| partition).collect();
-                self.await_answer(id, &partitions);
-                self.asked.insert(id, Asked::ListOffsets(partitions));
-            }
-        }
-    }
-
-    /// One fetch to each broker that leads something this consumer can go on with.
-    fn fetch(&mut self, now: Instant) {
-        if self.buffered.len() >= BUFFERED_MAX {
-            return;
-        }
-        let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i64)>> = SmallMap::new();
-        let mut leaderless = false;
-        for (partition, position) in &self.positions {
-            let Some(offset) = position.fetch.filter(|_| !position.paused && position.not_before <= now)
-            else {
-                continue;
-            };
-            if position.validated_epoch < self.session.cluster().leader_epoch(&partition.0, partition.1) {
-                continue;
-            }
-            match self.session.cluster().leader(&partition.0, partition.1) {
-                Some((leader, _)) if self.fetching.contains(&leader) => {}
-                Some((leader, _)) => by_leader.or_default(leader).push((partition.clone(), offset)),
-                None => leaderless = true,
-            }
-        }
-        if leaderless {
-            self.session.refresh_after_backoff(now);
-        }
-        for (leader, partitions) in by_leader {
-            let mut topics: Vec<FetchTopic> = Vec::new();
-            for ((topic, partition), fetch_offset) in &partitions {
-                let entry = FetchPartition {
-                    partition: *partition,
-                    current_leader_epoch: self.session.cluster().leader_epoch(topic, *partition),
-                    fetch_offset: *fetch_offset,
-                    partition_max_bytes: self.config.max_partition_fetch_bytes,
-                    ..FetchPartition::default()
-                };
-                match topics.last_mut().filter(|last| last.topic == *topic) {
-                    Some(last) => last.partitions.push(entry),
-                    None => topics.push(FetchTopic {
-                        topic: topic.clone(),
-                        partitions: vec![entry],
-                        ..FetchTopic::default()
-                    }),
-                }
-            }
-            let request = FetchRequest {
-                max_wait_ms: self.config.fetch_max_wait_ms,
-                min_bytes: self.config.fetch_min_bytes,
-                max_bytes: self.config.fetch_max_bytes,
-                isolation_level: i8::from(self.config.read_committed),
-                topics,
-                ..FetchRequest::default()
-            };
-            let patience = self.config.session.request_timeout_ms + i64::from(self.config.fetch_max_wait_ms);
-            let sent =
-                self.session.send_within(now, &Destination::Node(leader), FETCH_VERSIONS, request, patience);
-            if let Some(id) = sent {
-                self.fetching.insert(leader);
-                self.asked.insert(id, Asked::Fetch(leader, partitions));
-            }
-        }
-    }
-
-    fn take_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
+    fn take_reply(&mut self, now: Instant, reply: &Reply) {
         match self.asked.remove(&reply.id) {
             Some(Asked::Fetch(leader, partitions)) => {
                 self.fetching.remove(&leader);
-                match reply.decode::<FetchResponse>() {
-                    Ok(answer) => self.fetched(now, compressors, &partitions, &answer),
-                    Err(_) => partitions.iter().for_each(|(partition, _)| self.back_off(now, partition)),
-                }
+                self.fetch_answered(now, &partitions, reply);
             }
             Some(Asked::ListOffsets(mut partitions)) => {
                 partitions.retain(|partition| self.end_wait(partition, reply));
@@ -767,198 +630,14 @@ impl Consumer {
         self.session.refresh_after_backoff(now);
     }
 
-    fn fetched(
-        &mut self,
-        now: Instant,
-        compressors: &Compressors,
-        asked: &[(TopicPartition, i64)],
-        answer: &FetchResponse,
-    ) {
-        for topic in &answer.responses {
-            let name = topic.topic.detached();
-            for data in &topic.partitions {
-                let partition = (name.clone(), data.partition_index);
-                let from = asked.iter().find(|(other, _)| *other == partition).map(|(_, offset)| *offset);
-                // The position was moved while the fetch was under way.
-                let epoch = self.session.cluster().leader_epoch(&partition.0, partition.1);
-                let current = self.positions.get(&partition);
-                let current = current.filter(|position| position.validated_epoch >= epoch);
-                if from.is_none() || from != current.and_then(|position| position.fetch) {
-                    continue;
-                }
-                match ErrorCode::of(data.error_code) {
-                    ErrorCode::None => {
-                        if let Some(position) = self.positions.get_mut(&partition) {
-                            position.readable_end = Some(match self.config.read_committed {
-                                true => data.last_stable_offset,
-                                false => data.high_watermark,
-                            });
-                        }
-                        let aborted = data.aborted_transactions.iter().flatten();
-                        let mut aborted: Vec<_> =
-                            aborted.map(|txn| (txn.first_offset, txn.producer_id)).collect();
-                        // Brokers name them in the order in which they ended.
-                        aborted.sort_unstable();
-                        self.take_records(now, compressors, &partition, &data.records, aborted.into());
-                    }
-                    ErrorCode::OffsetOutOfRange => self.out_of_range(&partition),
-                    ErrorCode::TopicAuthorizationFailed => {
-                        let error = ErrorCode::TopicAuthorizationFailed;
-                        self.events.push(ConsumerEvent::TopicError(partition.0.clone(), error));
-                        self.back_off(now, &partition);
-                    }
-                    _ => self.back_off(now, &partition),
-                }
-            }
-        }
-    }
-
     fn out_of_range(&mut self, partition: &TopicPartition) {
         let look_up = self.reset_timestamp();
         if look_up.is_none() {
             self.events.push(ConsumerEvent::NoOffset(partition.clone()));
         }
         if let Some(position) = self.positions.get_mut(partition) {
-            (position.fetch, position.look_up) = (None, look_up);
+            (position.fetch, position.look_up, position.buffer) = (None, look_up, Buffer::default());
             position.not_before = if look_up.is_none() { Instant(u64::MAX) } else { position.not_before };
-        }
-    }
-
-    fn take_records(
-        &mut self,
-        now: Instant,
-        compressors: &Compressors,
-        partition: &TopicPartition,
-        records: &Records,
-        mut aborted: VecDeque<(i64, i64)>,
-    ) {
-        let Some(bytes) = records.bytes().filter(|bytes| !bytes.is_empty()) else { return };
-        let Some(position) = self.positions.get_mut(partition) else { return };
-        let from = position.fetch.unwrap_or(0);
-        let mut epoch = position.fetched_epoch;
-        let mut next = from;
-        let mut aborting: SmallSet<i64> = SmallSet::new();
-        for batch in batches(bytes) {
-            // The last batch may be cut off.
-            let Ok(batch) = batch else { break };
-            let header = *batch.header();
-            next = next.max(header.next_offset());
-            epoch = header.partition_leader_epoch;
-            while aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
-                if let Some((_, producer_id)) = aborted.pop_front() {
-                    aborting.insert(producer_id);
-                }
-            }
-            if header.is_control() {
-                aborting.remove(&header.producer_id);
-                continue;
-            }
-            if self.config.read_committed
-                && header.is_transactional()
-                && aborting.contains(&header.producer_id)
-            {
-                continue;
-            }
-            let read = batch.check_crc().map_err(|error| error.to_string());
-            let read = read.and_then(|_| batch.records(compressors).map_err(|error| error.to_string()));
-            let records = match read {
-                Ok(records) => records,
-                Err(reason) => {
-                    self.events.push(ConsumerEvent::Corrupt(partition.clone(), reason));
-                    continue;
-                }
-            };
-            for record in records {
-                let record = match record {
-                    Ok(record) if record.offset < from => continue,
-                    Ok(record) => record,
-                    Err(reason) => {
-                        self.events.push(ConsumerEvent::Corrupt(partition.clone(), reason.to_string()));
-                        break;
-                    }
-                };
-                self.buffered.push_back(ConsumerRecord::read((&partition.0, partition.1), &header, record));
-            }
-        }
-        (position.fetch, position.fetched_epoch) = (Some(next), epoch);
-        if next == from {
-            // Not one whole batch: nothing that can be read will come from there soon.
-            position.not_before = now.plus_ms(self.config.session.retry_backoff_ms);
-        }
-        self.catch_up();
-    }
-
-    fn positions_found(&mut self, now: Instant, partitions: &[TopicPartition], reply: &Reply) {
-        let Ok(answer) = reply.decode::<ListOffsetsResponse>() else {
-            for partition in partitions {
-                self.back_off(now, partition);
-            }
-            return;
-        };
-        for topic in &answer.topics {
-            for found in &topic.partitions {
-                let partition = (topic.name.detached(), found.partition_index);
-                if !partitions.contains(&partition) {
-                    continue;
-                }
-                if found.error_code != 0 {
-                    self.back_off(now, &partition);
-                    continue;
-                }
-                if let Some(position) = self.positions.get_mut(&partition) {
-                    if found.offset < 0 {
-                        // No record is as new as the time asked for: begin with the next one.
-                        position.look_up = Some(-1);
-                        continue;
-                    }
-                    position.begin_at(found.offset, found.leader_epoch);
-                }
-            }
-        }
-    }
-
-    fn committed_found(&mut self, now: Instant, partitions: &[TopicPartition], reply: &Reply) {
-        let answer = reply.decode::<OffsetFetchResponse>();
-        let refused = answer.as_ref().ok().and_then(|answer| {
-            let codes =
-                answer.topics.iter().flat_map(|topic| &topic.partitions).map(|found| found.error_code);
-            codes
-                .chain([answer.error_code])
-                .find_map(|code| ErrorCode::from_code(code).filter(|e| !e.is_none()))
-        });
-        if matches!(refused, Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
-            && let Some(membership) = &mut self.membership
-        {
-            membership.lose_coordinator(now);
-        }
-        let Some(answer) = answer.ok().filter(|answer| answer.error_code == 0) else {
-            for partition in partitions {
-                self.back_off(now, partition);
-            }
-            return;
-        };
-        let look_up = self.reset_timestamp();
-        for topic in &answer.topics {
-            for found in &topic.partitions {
-                let partition = (topic.name.detached(), found.partition_index);
-                if !partitions.contains(&partition) {
-                    continue;
-                }
-                if found.error_code != 0 {
-                    self.back_off(now, &partition);
-                    continue;
-                }
-                let Some(position) = self.positions.get_mut(&partition) else { continue };
-                if found.committed_offset >= 0 {
-                    position.begin_at(found.committed_offset, found.committed_leader_epoch);
-                } else {
-                    position.look_up = look_up;
-                    if look_up.is_none() {
-                        position.not_before = Instant(u64::MAX);
-                        self.events.push(ConsumerEvent::NoOffset(partition));
-                    }
-                }
-            }
         }
     }
 }

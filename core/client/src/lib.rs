@@ -1,5 +1,5 @@
-//! Kafka's clients without IO: producer, consumer and admin client as machines over links that a
-//! shell opens for them.
+//! Kafka's clients without IO: the producer, the consumers and the loop of administrative
+//! requests, as machines over links that a shell opens for them.
 //!
 //! [`Network`] owns the links: it opens one per broker on demand, asks for the API versions first,
 //! and matches responses to requests. [`Session`] adds the cluster's metadata; the clients above it
@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod admin;
 pub mod assignor;
 pub mod cluster;
 pub mod consumer;
@@ -14,6 +15,7 @@ pub mod membership;
 pub mod network;
 pub mod partitioner;
 pub mod producer;
+pub mod properties;
 pub mod session;
 pub mod share_consumer;
 #[cfg(test)]

@@ -102,6 +102,8 @@ enum State {
         heartbeat: Option<RequestId>,
         last_answer: Instant,
     },
+    /// It knows the coordinator, and joins no group.
+    Standalone,
     Left,
 }
 
@@ -134,6 +136,10 @@ pub struct Membership {
     events: Vec<MembershipEvent>,
     /// Set in the consumer protocol, where `generation_id` is the member epoch.
     reconciliation: Option<Reconciliation>,
+    is_standalone: bool,
+    coordinator_backoff_ms: i64,
+    /// Set if the caller may hold a rebalance for long: the next heartbeat while it does.
+    held_heartbeat: Option<Instant>,
 }
 
 impl Membership {
@@ -154,7 +160,40 @@ impl Membership {
             protocol: None,
             events: Vec::new(),
             reconciliation: None,
+            is_standalone: false,
+            coordinator_backoff_ms: 0,
+            held_heartbeat: None,
         }
+    }
+
+    /// Only finds the coordinator, for the offsets of partitions that the caller has assigned.
+    pub(crate) fn standalone(config: MembershipConfig) -> Self {
+        let config = MembershipConfig { group_instance_id: None, ..config };
+        Self { is_standalone: true, ..Self::new(config, Vec::new()) }
+    }
+
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.is_standalone
+    }
+
+    pub(crate) fn set_coordinator_backoff(&mut self, ms: i64) {
+        self.coordinator_backoff_ms = ms;
+    }
+
+    /// The caller takes part in rebalances: the member keeps its session while it waits for the
+    /// caller, and gives up no partition without [`MembershipEvent::Rebalancing`].
+    pub(crate) fn wait_for_caller(&mut self) {
+        self.held_heartbeat.get_or_insert_default();
+    }
+
+    /// Whether a commit would leave now, and not behind a JoinGroup that ends its generation.
+    pub(crate) fn may_commit(&self) -> bool {
+        let is_settled = match self.state {
+            State::Stable { .. } | State::Standalone => true,
+            State::Joining { .. } => self.is_held,
+            _ => false,
+        };
+        is_settled && self.coordinator.is_some()
     }
 
     /// The settings.
@@ -171,7 +210,7 @@ impl Membership {
     pub fn lose_coordinator(&mut self, now: Instant) {
         self.coordinator = None;
         if !matches!(self.state, State::Left | State::FindingCoordinator(_)) {
-            self.state = State::Idle { not_before: now };
+            self.state = State::Idle { not_before: now.plus_ms(self.coordinator_backoff_ms) };
         }
     }
 
@@ -276,6 +315,11 @@ impl Membership {
         match &mut self.state {
             State::Idle { not_before } if *not_before <= now => self.find_coordinator(now, session),
             State::Joining { not_before } if *not_before <= now && !self.is_held => self.join(now, session),
+            State::Joining { .. } if self.is_held && self.held_heartbeat.is_some_and(|at| at <= now) => {
+                // The answer can only say that the group rebalances, so it is not awaited.
+                self.held_heartbeat = Some(now.plus_ms(self.config.heartbeat_interval_ms));
+                self.send_heartbeat(now, session);
+            }
             State::AwaitingMetadata { epoch, .. } if session.metadata_epoch() > *epoch => {
                 self.lead(now, session);
             }
@@ -294,7 +338,7 @@ impl Membership {
     /// When [`Membership::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         match &self.state {
-            State::Joining { .. } if self.is_held => None,
+            State::Joining { .. } if self.is_held => self.held_heartbeat,
             State::Idle { not_before } | State::Joining { not_before } => Some(*not_before),
             State::Stable { heartbeat: Some(_), last_answer, .. } => {
                 Some(last_answer.plus_ms(i64::from(self.config.session_timeout_ms)))
@@ -426,6 +470,10 @@ impl Membership {
 
     fn coordinator_found(&mut self, now: Instant, session: &mut Session, reply: &Reply) {
         let answer = reply.decode::<FindCoordinatorResponse>().ok();
+        if answer.is_none() && self.coordinator_backoff_ms > 0 {
+            // Only a failed refresh makes the session turn to another broker.
+            session.refresh_after_backoff(now);
+        }
         let refused = answer.as_ref().and_then(|answer| ErrorCode::from_code(answer.error_code));
         if let Some(error) = refused.filter(|error| *error != ErrorCode::None && !error.is_retriable()) {
             return self.refused(now, session, error);
@@ -438,6 +486,7 @@ impl Membership {
                 self.coordinator = Some(target);
                 // The group moves with its members and their generation.
                 self.state = match self.needs_join {
+                    _ if self.is_standalone => State::Standalone,
                     true => State::Joining { not_before: now },
                     false => State::Stable { next_heartbeat: now, heartbeat: None, last_answer: now },
                 };

@@ -51,6 +51,20 @@ impl Target {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         Some(Self { host: host.into(), port: port.parse().ok()? }).filter(|_| !host.is_empty())
     }
+
+    /// Reads `bootstrap.servers`. The error is a sentence.
+    pub fn parse_list(list: &str) -> Result<Vec<Self>, String> {
+        let addresses = list.split(',').map(str::trim).filter(|address| !address.is_empty());
+        let targets = addresses.map(|address| {
+            let address = address.rsplit_once("://").map_or(address, |(_, rest)| rest);
+            Self::parse(address).ok_or_else(|| format!("Invalid url in bootstrap.servers: {address}"))
+        });
+        let targets = targets.collect::<Result<Vec<_>, _>>()?;
+        if targets.is_empty() {
+            return Err("No resolvable bootstrap urls given in bootstrap.servers".to_owned());
+        }
+        Ok(targets)
+    }
 }
 
 /// Which of the links to a broker: a request of the group does not queue behind a fetch that waits
@@ -106,6 +120,18 @@ pub enum Failure {
     Malformed(String),
 }
 
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Disconnected(reason) | Self::Malformed(reason) => f.write_str(reason),
+            Self::TimedOut => f.write_str("the broker did not answer within request.timeout.ms"),
+            Self::UnsupportedVersion { api } => {
+                write!(f, "the broker supports no version of {} that this client can send", api.name())
+            }
+        }
+    }
+}
+
 /// How far a link came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
@@ -139,6 +165,7 @@ pub struct Network {
     by_target: SmallMap<(Target, Lane), LinkId>,
     next_link: u64,
     next_request: u64,
+    in_flight_max: usize,
     effects: Vec<LinkEffect>,
     replies: Vec<Reply>,
 }
@@ -210,9 +237,15 @@ impl Network {
             by_target: SmallMap::new(),
             next_link: 0,
             next_request: 0,
+            in_flight_max: IN_FLIGHT_MAX,
             effects: Vec::new(),
             replies: Vec::new(),
         }
+    }
+
+    /// Lets a link have more than [`IN_FLIGHT_MAX`] requests in flight.
+    pub(crate) fn allow_in_flight(&mut self, requests: usize) {
+        self.in_flight_max = requests.max(IN_FLIGHT_MAX);
     }
 
     /// Sends a request to a broker at the highest version that both sides speak, opening a link
@@ -429,7 +462,7 @@ impl Network {
         let client_id = self.client_id.clone();
         let Some(link) = self.links.get_mut(&id) else { return };
         let Phase::Ready(spoken) = &link.phase else { return };
-        while link.in_flight.len() < IN_FLIGHT_MAX {
+        while link.in_flight.len() < self.in_flight_max {
             let Some(next) = link.waiting.pop_front() else { break };
             let common = spoken.get(&next.api.key()).and_then(|(min, max)| {
                 let version = (*max).min(next.versions.1);
@@ -514,6 +547,11 @@ impl Network {
             self.effects.push(LinkEffect::Close { link });
         }
         self.by_target.clear();
+    }
+
+    /// Whether there are effects or replies to take.
+    pub fn has_output(&self) -> bool {
+        !self.effects.is_empty() || !self.replies.is_empty()
     }
 
     /// What the shell is to do, in order.

@@ -3,6 +3,27 @@
 
 use ottla_base::rng::Rng;
 
+use crate::producer::BorrowedRecord;
+
+/// An application's own choice of partitions. Closures of the same signature are partitioners.
+pub trait Partitioner: Send + Sync {
+    /// The partition of a record that names none, below `partitions`. `None` leaves the choice to
+    /// the producer: by the key's hash, or a sticky partition.
+    fn partition(&self, record: BorrowedRecord<'_>, partitions: i32) -> Option<i32>;
+}
+
+impl<F: Fn(BorrowedRecord<'_>, i32) -> Option<i32> + Send + Sync> Partitioner for F {
+    fn partition(&self, record: BorrowedRecord<'_>, partitions: i32) -> Option<i32> {
+        self(record, partitions)
+    }
+}
+
+impl std::fmt::Debug for dyn Partitioner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Partitioner")
+    }
+}
+
 /// Kafka's murmur2 of a key, as `org.apache.kafka.common.utils.Utils` computes it.
 pub fn murmur2(key: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;

@@ -1,36 +1,36 @@
 //! The producer: records gather in batches by partition and leave when a batch is full or has
 //! lingered long enough.
 //!
-//! One batch of a partition is under way at a time, so that retries keep the order; idempotence
-//! (KIP-98) keeps them from being appended twice.
+//! An idempotent producer (KIP-98) may have five batches of a partition in flight, since their
+//! sequences keep the order and keep retries from being appended twice. Any other has one.
 
+mod accumulator;
+mod queue;
+mod responses;
+mod sender;
 mod split;
 mod transactions;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_base::rng::Rng;
 use ottla_base::small_map::{SmallMap, SmallSet};
 use ottla_base::time::{Instant, Now};
 use ottla_base::tree::BTreeMap;
-use ottla_log::record::{
-    BatchBuilder, BatchOptions, Compression, Compressors, estimate_size_upper_bound, increment_sequence,
-};
-use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
-use ottla_protocol::{ErrorCode, Records, Str};
+use ottla_log::record::{BatchBuilder, Compression, Compressors};
+use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use ottla_protocol::{ErrorCode, Str};
 
+use self::accumulator::{TopicUse, Unassigned};
+use self::queue::{Batch, PartitionQueue};
 use self::transactions::Transactions;
 pub use self::transactions::{GroupOffsets, TransactionConfig, TransactionOutcome, TransactionStatus};
-use super::partitioner::{Sticky, partition_for_key};
-use super::session::{Destination, Session, SessionConfig, Topics};
-use crate::network::{Failure, Lane, LinkEvent, Reply, RequestId, Target};
-
-/// The Produce versions that this client fills in; from 13 on topics go by id.
-const PRODUCE_VERSIONS: (i16, i16) = (3, 12);
-/// The same for a producer that adds partitions to its transactions itself (KIP-890).
-const EXPLICIT_PRODUCE_VERSIONS: (i16, i16) = (3, 11);
+use crate::assignor::TopicPartition;
+use crate::network::{Failure, LinkEvent, Reply, RequestId};
+use crate::partitioner::Partitioner;
+use crate::session::{Destination, Session, SessionConfig};
 
 /// Settings of a producer, by Kafka's names.
 #[derive(Clone, Debug)]
@@ -78,6 +78,23 @@ impl Default for ProducerConfig {
     }
 }
 
+/// Further settings, for [`Producer::with_options`]. The defaults set no bounds.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ProducerOptions {
+    /// `max.in.flight.requests.per.connection`. Without it a partition has one batch in flight.
+    pub max_in_flight: Option<usize>,
+    /// `buffer.memory`: further records wait outside of batches, for `max.block.ms`.
+    pub buffer_memory: Option<usize>,
+    /// `metadata.max.idle.ms`. With it a topic is also forgotten once it is deleted, and a broker
+    /// may create one only for records that wait.
+    pub metadata_max_idle_ms: Option<i64>,
+    /// Records without a key go to another partition after so many bytes; else after `batch.size`.
+    pub sticky_bytes: Option<usize>,
+    /// Is asked for each record that names no partition.
+    pub partitioner: Option<Arc<dyn Partitioner>>,
+}
+
 /// A record to be sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
@@ -105,7 +122,18 @@ pub struct BorrowedRecord<'a> {
     pub headers: &'a [(Bytes, Option<Bytes>)],
 }
 
-impl BorrowedRecord<'_> {
+impl<'a> BorrowedRecord<'a> {
+    /// A record with a value, and without a key.
+    pub fn new(topic: &'a Str, value: &'a [u8]) -> Self {
+        Self { topic, partition: None, timestamp: None, key: None, value: Some(value), headers: &[] }
+    }
+
+    /// Records with the same key go to the same partition.
+    #[must_use]
+    pub fn with_key(self, key: &'a [u8]) -> Self {
+        Self { key: Some(key), ..self }
+    }
+
     /// Copies the key and the value.
     pub fn to_record(self) -> ProducerRecord {
         ProducerRecord {
@@ -120,6 +148,23 @@ impl BorrowedRecord<'_> {
 }
 
 impl ProducerRecord {
+    /// A record with a value, and without a key.
+    pub fn new(topic: impl Into<Str>, value: impl Into<Bytes>) -> Self {
+        Self { topic: topic.into(), value: Some(value.into()), ..Self::default() }
+    }
+
+    /// Records with the same key go to the same partition.
+    #[must_use]
+    pub fn with_key(self, key: impl Into<Bytes>) -> Self {
+        Self { key: Some(key.into()), ..self }
+    }
+
+    /// Names the partition, whatever the key.
+    #[must_use]
+    pub fn with_partition(self, partition: i32) -> Self {
+        Self { partition: Some(partition), ..self }
+    }
+
     /// For [`Producer::send_borrowed`].
     pub fn borrowed(&self) -> BorrowedRecord<'_> {
         BorrowedRecord {
@@ -168,43 +213,54 @@ pub enum DeliveryError {
     Network(Failure),
 }
 
-#[derive(Clone, Debug)]
-struct Batch {
-    builder: BatchBuilder,
-    ids: Vec<RecordId>,
-    created: Instant,
-    /// First sequence, once it has one: retries keep it.
-    sequence: Option<(i64, i16, i32)>,
-    /// Not before this time.
-    not_before: Instant,
-    /// So often it is sent again if need be.
-    retries_left: u32,
+/// The common outcome of records of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BatchDelivery {
+    /// In the order of their offsets.
+    pub ids: Vec<RecordId>,
+    pub topic: Str,
+    /// The place of the first record.
+    pub outcome: Result<RecordMetadata, DeliveryError>,
 }
 
-#[derive(Clone, Debug, Default)]
-struct PartitionQueue {
-    batches: VecDeque<Batch>,
-    next_sequence: i32,
-    in_flight: bool,
+impl RecordMetadata {
+    /// The place of a later record of the same batch.
+    #[must_use]
+    pub fn plus(self, records: i64) -> Self {
+        Self { offset: if self.offset < 0 { -1 } else { self.offset.saturating_add(records) }, ..self }
+    }
 }
 
 /// A producer.
 #[derive(Clone, Debug)]
 pub struct Producer {
     config: ProducerConfig,
+    options: ProducerOptions,
     session: Session,
     rng: Rng,
-    unassigned: VecDeque<(RecordId, ProducerRecord, Instant)>,
-    queues: BTreeMap<(Str, i32), PartitionQueue>,
-    sticky: SmallMap<Str, Sticky>,
-    topics: Vec<Str>,
-    in_flight: SmallMap<RequestId, Vec<(Str, i32)>>,
+    unassigned: Unassigned,
+    queues: BTreeMap<TopicPartition, PartitionQueue>,
+    /// The next sequences of forgotten topics: a broker would take a reused one for a duplicate.
+    dormant_sequences: BTreeMap<TopicPartition, i32>,
+    topics: SmallMap<Str, TopicUse>,
+    /// The leader and the partitions of each Produce request.
+    in_flight: SmallMap<RequestId, (i32, Vec<TopicPartition>)>,
+    requests_by_leader: SmallMap<i32, usize>,
     /// Leaders whose links are being opened.
     connecting: SmallSet<i32>,
     identity: Identity,
     next_record: u64,
-    deliveries: Vec<Delivery>,
+    /// The memory of the records in batches.
+    batched_bytes: usize,
+    /// Builders of delivered batches, whose memory busy partitions use again.
+    spare_builders: VecDeque<BatchBuilder>,
+    deliveries: Vec<BatchDelivery>,
     flushing: bool,
+    /// The records before this one do not linger.
+    flushed_until: RecordId,
+    is_congested: bool,
+    needs_tick: bool,
     transactions: Option<Box<Transactions>>,
 }
 
@@ -223,6 +279,15 @@ enum Identity {
     },
 }
 
+impl Identity {
+    fn known(&self) -> Option<(i64, i16)> {
+        match *self {
+            Self::Known { producer_id, epoch } => Some((producer_id, epoch)),
+            Self::Nobody | Self::Unknown { .. } | Self::Asked(_) => None,
+        }
+    }
+}
+
 impl Producer {
     /// A producer with no connections or metadata yet.
     pub fn new(config: ProducerConfig, rng: Rng) -> Self {
@@ -234,19 +299,34 @@ impl Producer {
         Self {
             session: Session::new(config.session.clone()),
             config,
+            options: ProducerOptions::default(),
             rng,
-            unassigned: VecDeque::new(),
+            unassigned: Unassigned::default(),
             queues: BTreeMap::new(),
-            sticky: SmallMap::new(),
-            topics: Vec::new(),
+            dormant_sequences: BTreeMap::new(),
+            topics: SmallMap::new(),
             in_flight: SmallMap::new(),
+            requests_by_leader: SmallMap::new(),
             connecting: SmallSet::new(),
             identity,
             next_record: 0,
+            batched_bytes: 0,
+            spare_builders: VecDeque::new(),
             deliveries: Vec::new(),
             flushing: false,
+            flushed_until: RecordId(0),
+            is_congested: false,
+            needs_tick: false,
             transactions: None,
         }
+    }
+
+    /// Takes further settings, before the first record.
+    #[must_use]
+    pub fn with_options(mut self, options: ProducerOptions) -> Self {
+        // One more leaves room for a Metadata request.
+        self.session.network().allow_in_flight(options.max_in_flight.unwrap_or(0).saturating_add(1));
+        Self { options, ..self }
     }
 
     /// The session, which holds the cluster's metadata and the links.
@@ -262,30 +342,19 @@ impl Producer {
     /// Hands a record over; its [`Delivery`] follows.
     pub fn send(&mut self, now: Now, record: ProducerRecord) -> RecordId {
         let id = self.next_id();
-        if !self.takes_records() {
+        if self.takes_records() {
+            self.keep_unassigned(now.monotonic, id, record);
+        } else {
             let outcome = Err(DeliveryError::Refused(ErrorCode::InvalidTxnState));
-            self.deliveries.push(Delivery { id, topic: record.topic, outcome });
-            return id;
+            self.deliveries.push(BatchDelivery { ids: vec![id], topic: record.topic, outcome });
+            self.needs_tick = true;
         }
-        if !self.topics.contains(&record.topic) {
-            self.topics.push(record.topic.clone());
-            self.session.want_topics(now.monotonic, Topics::Named(self.topics.clone()), true);
-        }
-        let give_up = now.monotonic.plus_ms(self.config.max_block_ms);
-        self.unassigned.push_back((id, record, give_up));
         id
     }
 
-    /// The same, but straight into a batch unless the record has to wait for its topic.
+    /// The same, but straight into a batch unless the record has to wait.
     pub fn send_borrowed(&mut self, now: Now, record: BorrowedRecord<'_>) -> RecordId {
-        let is_next =
-            self.unassigned.is_empty() && self.takes_records() && self.topics.contains(record.topic);
-        let Some(partitions) = self.partitions_for(record).filter(|_| is_next) else {
-            return self.send(now, record.to_record());
-        };
-        let id = self.next_id();
-        self.append(now, id, record, partitions);
-        id
+        self.try_append(now, record).unwrap_or_else(|| self.send(now, record.to_record()))
     }
 
     fn next_id(&mut self) -> RecordId {
@@ -302,11 +371,25 @@ impl Producer {
         self.flushing = true;
     }
 
+    /// Sends the records so far without lingering; later ones linger as usual. Returns the id of
+    /// the next record, for [`Producer::has_delivered_until`].
+    pub fn flush_sent(&mut self) -> RecordId {
+        self.needs_tick |= self.flushed_until.0 < self.next_record;
+        self.flushed_until = RecordId(self.next_record);
+        self.flushed_until
+    }
+
+    /// Whether every record before `end` has had its delivery.
+    pub fn has_delivered_until(&self, end: RecordId) -> bool {
+        let batched = self.queues.values().filter_map(|queue| queue.batches.front()?.ids.first().copied());
+        batched.chain(self.unassigned.first_id()).all(|id| id >= end)
+    }
+
     /// Whether every record has had its delivery.
     pub fn is_idle(&self) -> bool {
         self.unassigned.is_empty()
             && self.in_flight.is_empty()
-            && self.queues.values().all(|q| q.batches.is_empty())
+            && self.queues.values().all(|queue| queue.batches.is_empty())
     }
 
     /// Records that have not had their delivery.
@@ -316,17 +399,53 @@ impl Producer {
         queued + self.unassigned.len()
     }
 
+    /// The most batches that one partition has in flight.
+    #[doc(hidden)]
+    pub fn deepest_pipeline(&self) -> usize {
+        self.queues.values().map(|queue| queue.in_flight).max().unwrap_or(0)
+    }
+
     /// Its id to the brokers, once it has one.
     pub fn producer_id(&self) -> Option<i64> {
-        match self.identity {
-            Identity::Known { producer_id, .. } => Some(producer_id),
-            Identity::Nobody | Identity::Unknown { .. } | Identity::Asked(_) => None,
-        }
+        self.identity.known().map(|(producer_id, _)| producer_id)
     }
 
     /// What became of records since the last call.
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
+        let mut deliveries = Vec::with_capacity(self.deliveries.iter().map(|batch| batch.ids.len()).sum());
+        for BatchDelivery { ids, topic, outcome } in self.take_batch_deliveries() {
+            deliveries.extend((0..).zip(ids).map(|(delta, id)| Delivery {
+                id,
+                topic: topic.clone(),
+                outcome: outcome.clone().map(|first| first.plus(delta)),
+            }));
+        }
+        deliveries
+    }
+
+    /// The same by batches.
+    pub fn take_batch_deliveries(&mut self) -> Vec<BatchDelivery> {
         std::mem::take(&mut self.deliveries)
+    }
+
+    /// Whether records have given [`Producer::tick`] new work since its last call. A record that
+    /// only joins a batch gives none.
+    pub fn needs_tick(&self) -> bool {
+        self.needs_tick
+    }
+
+    /// Holds all batches back while the shell cannot write. With `acks=0` nothing else does.
+    pub fn set_congested(&mut self, is_congested: bool) {
+        self.is_congested = is_congested;
+    }
+
+    /// Fails all records but those of partitions with a request in flight, as after a refused
+    /// login. They are not sent afterwards.
+    pub fn fail_waiting(&mut self, now: Instant, error: &DeliveryError) {
+        for (id, topic) in self.unassigned.take_all() {
+            self.fail(vec![id], topic, error.clone());
+        }
+        self.give_up_batches(now, error, |_| true);
     }
 
     /// Takes what the shell says.
@@ -337,20 +456,24 @@ impl Producer {
 
     /// Runs the work that is due by `now`. Call it after [`Producer::send`] too.
     pub fn tick(&mut self, now: Now, compressors: &Compressors) {
-        self.session.tick(now.monotonic);
-        let mut replies = self.session.take_replies(now.monotonic);
+        let at = now.monotonic;
+        self.session.tick(at);
+        let mut replies = self.session.take_replies(at);
         loop {
-            replies.iter().for_each(|reply| self.take_reply(now, compressors, reply));
+            replies.iter().for_each(|reply| self.take_reply(at, compressors, reply));
             self.assign(now);
-            self.expire(now.monotonic);
-            self.ask_identity(now.monotonic);
-            self.drive_transaction(now.monotonic);
-            self.drain(now.monotonic, compressors);
+            let timeout_ms = self.config.delivery_timeout_ms;
+            self.give_up_batches(at, &DeliveryError::TimedOut, |batch| {
+                batch.created.plus_ms(timeout_ms) <= at
+            });
+            self.ask_identity(at);
+            self.drive_transaction(at);
+            self.drain(at, compressors);
             if self.config.acks != 0 {
                 break;
             }
             // With acks=0 a batch is settled once sent, so the partition's next batch may follow.
-            replies = self.session.take_replies(now.monotonic);
+            replies = self.session.take_replies(at);
             if replies.is_empty() {
                 break;
             }
@@ -358,148 +481,67 @@ impl Producer {
         if self.flushing && self.is_idle() {
             self.flushing = false;
         }
+        self.needs_tick = false;
     }
 
     /// When [`Producer::tick`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let ready = self.queues.iter().filter(|(_, queue)| !queue.in_flight).filter_map(|(place, queue)| {
-            let first = queue
-                .batches
-                .front()
-                .filter(|_| self.transactions.as_ref().is_none_or(|it| it.admits(place)))?;
+        let ready = self.queues.iter().filter_map(|(place, queue)| {
+            let due = self.next_batch_due(place, queue)?;
+            // A batch that waits for its leader's link is woken by that link.
             let leader = self.session.cluster().leader(&place.0, place.1);
-            if leader.is_some_and(|(leader, _)| self.connecting.contains(&leader)) {
-                return None;
-            }
-            let linger = if self.flushing || queue.batches.len() > 1 {
-                first.created
-            } else {
-                first.created.plus_ms(self.config.linger_ms)
-            };
-            // What waits for its leader or the producer id is woken by their answers.
-            self.can_send().then(|| linger.max(first.not_before))
+            let waits =
+                |(leader, target)| self.connecting.contains(&leader) && self.session.is_connecting(target);
+            (!leader.is_some_and(waits)).then_some(due)
         });
-        let expiry = self.queues.values().filter(|queue| !queue.in_flight).filter_map(|queue| {
+        let expiry = self.queues.values().filter(|queue| queue.in_flight == 0).filter_map(|queue| {
             Some(queue.batches.front()?.created.plus_ms(self.config.delivery_timeout_ms))
         });
-        let blocked = self.unassigned.front().map(|(_, _, give_up)| *give_up);
         let identity = match self.identity {
             Identity::Unknown { not_before } if self.session.is_ready() => Some(not_before),
             _ => self.transactions.as_ref().and_then(|transactions| transactions.retry_at),
         };
-        ready.chain(expiry).chain(blocked).chain(identity).chain(self.session.deadline()).min()
+        let others = [self.unassigned_deadline(), identity, self.session.deadline()];
+        ready.chain(expiry).chain(others.into_iter().flatten()).min()
     }
 
-    fn can_send(&self) -> bool {
-        self.session.is_ready() && matches!(self.identity, Identity::Nobody | Identity::Known { .. })
-    }
-
-    /// Moves records whose topic is known into batches.
-    fn assign(&mut self, now: Now) {
-        for _ in 0..self.unassigned.len() {
-            let Some((id, record, give_up)) = self.unassigned.pop_front() else { return };
-            if let Some(partitions) = self.partitions_for(record.borrowed()) {
-                self.append(now, id, record.borrowed(), partitions);
-                continue;
-            }
-            let error = self.session.cluster().topics.get(&record.topic).and_then(|topic| topic.error);
-            match error {
-                Some(error) if !error.is_retriable() => {
-                    self.fail(id, record.topic, DeliveryError::Refused(error));
-                }
-                _ if give_up <= now.monotonic => self.fail(id, record.topic, DeliveryError::TimedOut),
-                _ => self.unassigned.push_back((id, record, give_up)),
-            }
-        }
-    }
-
-    /// The count of its topic's partitions, once the record's own is known.
-    fn partitions_for(&self, record: BorrowedRecord<'_>) -> Option<i32> {
-        let count = i32::try_from(self.session.cluster().topics.get(record.topic)?.partitions.len()).ok()?;
-        (count > 0 && record.partition.is_none_or(|partition| partition < count)).then_some(count)
-    }
-
-    fn fail(&mut self, id: RecordId, topic: Str, error: DeliveryError) {
+    fn fail(&mut self, ids: Vec<RecordId>, topic: Str, error: DeliveryError) {
         if let Some(open) = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut()) {
             open.fail(&error);
         }
-        self.deliveries.push(Delivery { id, topic, outcome: Err(error) });
+        self.deliveries.push(BatchDelivery { ids, topic, outcome: Err(error) });
+        self.needs_tick = true;
     }
 
-    fn append(&mut self, now: Now, id: RecordId, record: BorrowedRecord<'_>, partitions: i32) {
-        let BorrowedRecord { topic, partition, timestamp, key, value, headers } = record;
-        let headers: Vec<_> = headers.iter().map(|(key, value)| (key.as_ref(), value.as_deref())).collect();
-        let (size, max) = (estimate_size_upper_bound(key, value, &headers), self.config.max_request_size);
-        if size > max {
-            return self.fail(id, topic.clone(), DeliveryError::TooLarge { bytes: size, max });
-        }
-        let bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
-        let partition = match (partition, key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) => partition_for_key(key, partitions),
-            (None, None) => {
-                let rng = &mut self.rng;
-                let sticky = self.sticky.or_insert_with(topic.clone(), || Sticky::choose(partitions, rng));
-                sticky.next(bytes, self.config.batch_size, partitions, rng)
-            }
-        };
-        let timestamp = timestamp.unwrap_or(now.wall);
-        let fresh = PartitionQueue { next_sequence: self.config.first_sequence, ..PartitionQueue::default() };
-        let queue = self.queues.entry((topic.clone(), partition)).or_insert(fresh);
-        let fits = |batch: &&mut Batch| {
-            batch.sequence.is_none()
-                && batch.builder.has_room_for(self.config.batch_size, timestamp, key, value, &headers)
-        };
-        // The first batch may be on its way.
-        let open = if queue.in_flight && queue.batches.len() == 1 { None } else { queue.batches.back_mut() };
-        if let Some(batch) = open.filter(fits) {
-            batch.builder.append(timestamp, key, value, &headers);
-            batch.ids.push(id);
-            return;
-        }
-        let options = BatchOptions { compression: self.config.compression, ..BatchOptions::default() };
-        let mut builder = BatchBuilder::new(options);
-        builder.append(timestamp, key, value, &headers);
-        queue.batches.push_back(Batch {
-            builder,
-            ids: vec![id],
-            created: now.monotonic,
-            sequence: None,
-            not_before: now.monotonic,
-            retries_left: self.config.retries,
-        });
-    }
-
-    /// Gives up on batches that are too old and not under way.
-    fn expire(&mut self, now: Instant) {
-        let timeout = self.config.delivery_timeout_ms;
-        let mut expired = Vec::new();
-        let mut unknown_outcome = false;
-        for ((topic, _), queue) in self.queues.iter_mut().filter(|(_, queue)| !queue.in_flight) {
-            while queue.batches.front().is_some_and(|batch| batch.created.plus_ms(timeout) <= now) {
-                let batch = queue.batches.pop_front();
-                unknown_outcome |= batch.as_ref().is_some_and(|batch| batch.sequence.is_some());
-                expired.extend(batch.into_iter().flat_map(|batch| batch.ids).map(|id| (id, topic.clone())));
+    /// Fails the first batches of the partitions that have none in flight.
+    fn give_up_batches(&mut self, now: Instant, error: &DeliveryError, is_meant: impl Fn(&Batch) -> bool) {
+        let mut failed = Vec::new();
+        for ((topic, _), queue) in self.queues.iter_mut().filter(|(_, queue)| queue.in_flight == 0) {
+            while queue.batches.front().is_some_and(&is_meant) {
+                failed.extend(queue.give_up(0).map(|batch| (topic.clone(), batch)));
             }
         }
-        if unknown_outcome && matches!(self.identity, Identity::Known { .. }) {
+        if self.identity.known().is_some() && failed.iter().any(|(_, batch)| batch.sequence.is_some()) {
             self.renew_identity(now);
         }
-        for (id, topic) in expired {
-            self.fail(id, topic, DeliveryError::TimedOut);
+        for (topic, batch) in failed {
+            let ids = self.release(batch);
+            self.fail(ids, topic, error.clone());
         }
     }
 
-    /// The sequence is broken: what follows begins a new one under a new id.
+    /// A sequence has a gap: later batches begin a new one under a new id.
     fn renew_identity(&mut self, now: Instant) {
         // A transaction is aborted instead, which brings a new epoch.
-        if self.transactions.is_some() {
-            return;
+        if self.transactions.is_none() {
+            self.begin_sequences(Identity::Unknown { not_before: now });
         }
-        self.identity = Identity::Unknown { not_before: now };
-        for queue in self.queues.values_mut() {
-            queue.next_sequence = 0;
-        }
+    }
+
+    fn begin_sequences(&mut self, identity: Identity) {
+        self.identity = identity;
+        self.queues.values_mut().for_each(|queue| queue.next_sequence = 0);
+        self.dormant_sequences.clear();
     }
 
     fn ask_identity(&mut self, now: Instant) {
@@ -517,149 +559,11 @@ impl Producer {
         }
     }
 
-    /// Sends the first batch of every partition whose turn it is, one request for each leader.
-    fn drain(&mut self, now: Instant, compressors: &Compressors) {
-        if !self.can_send() {
-            return;
-        }
-        let mut by_leader: SmallMap<i32, Vec<(Str, i32, Bytes)>> = SmallMap::new();
-        let mut leaderless = false;
-        let mut reached: SmallMap<i32, Reach> = SmallMap::new();
-        for (place @ (topic, partition), queue) in &mut self.queues {
-            if self.transactions.as_ref().is_some_and(|transactions| !transactions.admits(place)) {
-                continue;
-            }
-            let more = queue.batches.len() > 1;
-            let Some(batch) = queue.batches.front_mut() else { continue };
-            let lingered = self.flushing
-                || more
-                || batch.created.plus_ms(self.config.linger_ms) <= now
-                || batch.builder.estimated_size_in_bytes() >= self.config.batch_size;
-            if queue.in_flight || !lingered || batch.not_before > now {
-                continue;
-            }
-            let leader = self.session.cluster().leader(topic, *partition);
-            let leader = leader.map(|(leader, target)| (leader, target.clone()));
-            let reach = leader.as_ref().map(|(leader, target)| {
-                let (session, connecting) = (&mut self.session, &mut self.connecting);
-                *reached.or_insert_with(*leader, || reach(now, session, connecting, (*leader, target)))
-            });
-            let leader = match (leader, reach) {
-                (Some((leader, _)), Some(Reach::Open)) => leader,
-                (_, Some(Reach::Opening)) => continue,
-                // Nothing was sent, so this was no attempt: the partition may soon have another
-                // leader.
-                (None, _) | (_, None | Some(Reach::Failed)) => {
-                    leaderless = true;
-                    batch.not_before = now.plus_ms(self.config.session.retry_backoff_ms);
-                    continue;
-                }
-            };
-            if let Identity::Known { producer_id, epoch } = self.identity {
-                // A batch that may have arrived keeps the id it had then, or it could arrive twice.
-                let (own_id, own_epoch, sequence) =
-                    *batch.sequence.get_or_insert((producer_id, epoch, queue.next_sequence));
-                batch.builder.set_producer(own_id, own_epoch, sequence, self.transactions.is_some());
-                if (own_id, own_epoch) == (producer_id, epoch) {
-                    let count = i32::try_from(batch.ids.len()).unwrap_or(i32::MAX);
-                    queue.next_sequence = increment_sequence(sequence, count);
-                }
-            } else {
-                batch.sequence = Some((-1, -1, -1));
-            }
-            queue.in_flight = true;
-            let records = batch.builder.build(compressors);
-            by_leader.or_default(leader).push((topic.clone(), *partition, records));
-        }
-        if leaderless {
-            self.session.refresh_after_backoff(now);
-        }
-        for (leader, parts) in by_leader {
-            self.produce(now, leader, parts);
-        }
-    }
-
-    fn produce(&mut self, now: Instant, leader: i32, parts: Vec<(Str, i32, Bytes)>) {
-        let places: Vec<_> = parts.iter().map(|(topic, partition, _)| (topic.clone(), *partition)).collect();
-        let mut topics: Vec<TopicProduceData> = Vec::new();
-        for (topic, index, records) in parts {
-            let data = PartitionProduceData { index, records: Records::Bytes(records) };
-            match topics.last_mut() {
-                Some(last) if last.name == topic => last.partition_data.push(data),
-                _ => topics.push(TopicProduceData {
-                    name: topic,
-                    partition_data: vec![data],
-                    ..TopicProduceData::default()
-                }),
-            }
-        }
-        let timeout_ms = i32::try_from(self.config.session.request_timeout_ms).unwrap_or(i32::MAX);
-        let request = ProduceRequest {
-            acks: self.config.acks,
-            timeout_ms,
-            topic_data: topics,
-            transactional_id: self.transactions.as_ref().map(|it| it.config.transactional_id.clone()),
-        };
-        let is_explicit = self.transactions.as_ref().is_some_and(|it| it.is_implicit != Some(true));
-        let Some(target) = self.session.resolve(&Destination::Node(leader)) else { return };
-        let id = self.session.network().send_on(
-            now,
-            (&target, Lane::Data),
-            if is_explicit { EXPLICIT_PRODUCE_VERSIONS } else { PRODUCE_VERSIONS },
-            request,
-            self.config.session.request_timeout_ms,
-            self.config.acks != 0,
-        );
-        self.in_flight.insert(id, places);
-    }
-
-    fn take_reply(&mut self, now: Now, compressors: &Compressors, reply: &Reply) {
+    fn take_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
         if matches!(self.identity, Identity::Asked(id) if id == reply.id) {
-            return self.take_identity(now.monotonic, reply);
-        }
-        if self.take_transaction_reply(now.monotonic, reply) {
-            return;
-        }
-        let Some(places) = self.in_flight.remove(&reply.id) else { return };
-        if self.config.acks == 0 && reply.body.is_ok() {
-            for place in places {
-                self.settle(&place, -1, now.monotonic, Ok(()));
-            }
-            return;
-        }
-        let answer = match reply.decode::<ProduceResponse>() {
-            Ok(answer) => answer,
-            Err(failure) => {
-                for place in places {
-                    self.settle(&place, -1, now.monotonic, Err(DeliveryError::Network(failure.clone())));
-                }
-                self.session.refresh_after_backoff(now.monotonic);
-                return;
-            }
-        };
-        let mut unanswered = places;
-        for topic in &answer.responses {
-            for part in &topic.partition_responses {
-                let error = ErrorCode::of(part.error_code);
-                let outcome = match error {
-                    ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(()),
-                    error => Err(DeliveryError::Refused(error)),
-                };
-                let place = (topic.name.detached(), part.index);
-                let asked = unanswered.len();
-                unanswered.retain(|other| *other != place);
-                if unanswered.len() == asked {
-                    continue;
-                }
-                let is_too_large = error == ErrorCode::MessageTooLarge;
-                if !is_too_large || !self.split_first(&place, now.monotonic, compressors) {
-                    self.settle(&place, part.base_offset, now.monotonic, outcome);
-                }
-            }
-        }
-        for place in unanswered {
-            let failure = Failure::Malformed("an answer without this partition".into());
-            self.settle(&place, -1, now.monotonic, Err(DeliveryError::Network(failure)));
+            self.take_identity(now, reply);
+        } else if !self.take_transaction_reply(now, reply) {
+            self.take_produce_reply(now, compressors, reply);
         }
     }
 
@@ -675,7 +579,12 @@ impl Producer {
                 self.refuse_unsent(ErrorCode::of(answer.error_code));
                 Identity::Unknown { not_before: backoff }
             }
-            _ => Identity::Unknown { not_before: backoff },
+            Ok(_) => Identity::Unknown { not_before: backoff },
+            Err(_) => {
+                // Only a failed refresh makes the session turn to another broker.
+                self.session.refresh_after_backoff(now);
+                Identity::Unknown { not_before: backoff }
+            }
         };
     }
 
@@ -683,111 +592,12 @@ impl Producer {
     fn refuse_unsent(&mut self, error: ErrorCode) {
         let mut refused = Vec::new();
         for ((topic, _), queue) in &mut self.queues {
-            let sent = queue.batches.iter().take_while(|batch| batch.sequence.is_some()).count();
-            refused.extend(queue.batches.drain(sent..).flat_map(|it| it.ids).map(|id| (id, topic.clone())));
+            let unsent = queue.take_if(|batch| batch.sequence.is_none());
+            refused.extend(unsent.into_iter().map(|batch| (topic.clone(), batch)));
         }
-        for (id, topic) in refused {
-            self.fail(id, topic, DeliveryError::Refused(error));
-        }
-    }
-
-    /// The first batch of a partition came back.
-    fn settle(
-        &mut self,
-        place: &(Str, i32),
-        base_offset: i64,
-        now: Instant,
-        outcome: Result<(), DeliveryError>,
-    ) {
-        let Some(queue) = self.queues.get_mut(place) else { return };
-        queue.in_flight = false;
-        let broken = self.transactions.is_none()
-            && matches!(
-                &outcome,
-                Err(DeliveryError::Refused(
-                    ErrorCode::OutOfOrderSequenceNumber
-                        | ErrorCode::UnknownProducerId
-                        | ErrorCode::InvalidProducerEpoch
-                ))
-            );
-        let sequence = queue.batches.front_mut().and_then(|batch| match broken {
-            true => batch.sequence.take(),
-            false => batch.sequence,
-        });
-        let is_current = matches!((&self.identity, sequence), (Identity::Known { producer_id, epoch }, Some((id, of, _)))
-            if (*producer_id, *epoch) == (id, of));
-        if broken && is_current {
-            self.renew_identity(now);
-        }
-        let Some(queue) = self.queues.get_mut(place) else { return };
-        let retriable = match &outcome {
-            Ok(()) => false,
-            // Nothing was appended: the batch goes again under the new id.
-            Err(_) if broken => true,
-            Err(DeliveryError::Refused(error)) => error.is_retriable(),
-            Err(DeliveryError::Network(Failure::UnsupportedVersion { .. })) => false,
-            Err(DeliveryError::Network(_)) => true,
-            Err(DeliveryError::TimedOut | DeliveryError::TooLarge { .. }) => false,
-        };
-        if retriable {
-            self.session.refresh_after_backoff(now);
-            if let Some(batch) = queue.batches.front_mut().filter(|batch| batch.retries_left > 0) {
-                batch.retries_left -= 1;
-                batch.not_before = now.plus_ms(self.config.session.retry_backoff_ms);
-                return;
-            }
-        }
-        let Some(batch) = queue.batches.pop_front() else { return };
-        if let (Err(_), Some((_, _, sequence)), true, false) = (&outcome, sequence, is_current, retriable) {
-            // Nothing was appended: the sequence is free for the next batch.
-            queue.next_sequence = sequence.max(0);
-        }
-        if retriable && is_current {
-            // It is out of retries, and may have been appended.
-            self.renew_identity(now);
-        }
-        for (delta, id) in (0_i64..).zip(batch.ids) {
-            let offset = if base_offset < 0 { -1 } else { base_offset + delta };
-            let (topic, partition) = place.clone();
-            match &outcome {
-                Ok(()) => self.deliveries.push(Delivery {
-                    id,
-                    topic,
-                    outcome: Ok(RecordMetadata { partition, offset }),
-                }),
-                Err(error) => self.fail(id, topic, error.clone()),
-            }
-        }
-    }
-}
-
-/// How a leader can be reached.
-#[derive(Clone, Copy, Debug)]
-enum Reach {
-    Open,
-    Opening,
-    Failed,
-}
-
-/// Opens a link to a leader unless there is one, and says whether that has come of it.
-fn reach(
-    now: Instant,
-    session: &mut Session,
-    connecting: &mut SmallSet<i32>,
-    (leader, target): (i32, &Target),
-) -> Reach {
-    match session.network().is_ready(target, Lane::Data) {
-        Some(true) => {
-            connecting.remove(&leader);
-            Reach::Open
-        }
-        None if connecting.remove(&leader) => Reach::Failed,
-        is_known => {
-            if is_known.is_none() {
-                session.network().connect(now, target, Lane::Data);
-            }
-            connecting.insert(leader);
-            Reach::Opening
+        for (topic, batch) in refused {
+            let ids = self.release(batch);
+            self.fail(ids, topic, DeliveryError::Refused(error));
         }
     }
 }

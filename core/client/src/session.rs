@@ -74,6 +74,12 @@ pub struct Session {
     trouble: Option<Failure>,
     /// Counts answered refreshes.
     epoch: u64,
+    /// Counts all answers that changed the cached metadata.
+    updates: u64,
+    /// Refreshes in a row that have failed, or left a topic without its leaders.
+    failed_refreshes: u32,
+    retry_backoff_max_ms: i64,
+    may_create_topics: bool,
 }
 
 /// Which topics the client wants to know of.
@@ -103,6 +109,7 @@ impl Session {
     pub fn new(config: SessionConfig) -> Self {
         Self {
             network: Network::new(config.client_id.clone()),
+            retry_backoff_max_ms: config.retry_backoff_ms,
             config,
             cluster: Cluster::default(),
             turn: 0,
@@ -112,12 +119,62 @@ impl Session {
             allow_auto_create: false,
             trouble: None,
             epoch: 0,
+            updates: 0,
+            failed_refreshes: 0,
+            may_create_topics: true,
         }
     }
 
     /// The settings.
     pub fn config(&self) -> &SessionConfig {
         &self.config
+    }
+
+    /// Lets the pause between attempts double up to `retry.backoff.max.ms` (KIP-580).
+    pub fn set_retry_backoff_max(&mut self, ms: i64) {
+        self.retry_backoff_max_ms = ms;
+    }
+
+    /// The pause after a failure that follows so many others, in ms.
+    pub fn backoff_ms(&self, earlier_failures: u32) -> i64 {
+        let doubled = self.config.retry_backoff_ms.saturating_mul(1 << earlier_failures.min(20));
+        doubled.min(self.retry_backoff_max_ms)
+    }
+
+    /// `allow.auto.create.topics=false`: no Metadata request lets a broker create a topic.
+    pub fn forbid_topic_creation(&mut self) {
+        self.may_create_topics = false;
+    }
+
+    /// Whether the link for most requests to a broker is being opened.
+    pub(crate) fn is_connecting(&self, target: &Target) -> bool {
+        self.network.is_ready(target, Lane::Data) == Some(false)
+    }
+
+    pub(crate) fn metadata_updates(&self) -> u64 {
+        self.updates
+    }
+
+    /// Adds a topic to those that are asked for.
+    pub(crate) fn want_topic(&mut self, now: Instant, topic: &Str) {
+        if let Topics::Named(names) = &mut self.topics
+            && !names.contains(topic)
+        {
+            names.push(topic.clone());
+            self.refresh_soon(now);
+        }
+    }
+
+    /// Drops a topic's metadata, and asks for it no more.
+    pub(crate) fn forget_topic(&mut self, topic: &Str) {
+        if let Topics::Named(names) = &mut self.topics {
+            names.retain(|name| name != topic);
+        }
+        self.cluster.topics.remove(topic);
+    }
+
+    pub(crate) fn allow_auto_create(&mut self, is_allowed: bool) {
+        self.allow_auto_create = is_allowed;
     }
 
     /// Which topics it wants to know of.
@@ -263,7 +320,7 @@ impl Session {
         };
         let request = MetadataRequest {
             topics,
-            allow_auto_topic_creation: self.allow_auto_create,
+            allow_auto_topic_creation: self.allow_auto_create && self.may_create_topics,
             ..MetadataRequest::default()
         };
         let timeout = self.config.request_timeout_ms;
@@ -298,6 +355,7 @@ impl Session {
         match answer {
             Ok(answer) if !answer.brokers.is_empty() => {
                 self.cluster.update(&answer, all);
+                self.updates += 1;
                 self.trouble = None;
                 if stale {
                     self.refresh = Refresh::Due(now);
@@ -317,9 +375,11 @@ impl Session {
                         || known.is_some_and(|known| known.partitions.values().any(is_leaderless))
                         || topic.partitions.iter().any(|partition| passing(partition.error_code))
                 });
-                let wait =
-                    if unsettled { self.config.retry_backoff_ms } else { self.config.metadata_max_age_ms };
-                self.refresh = Refresh::Due(now.plus_ms(wait));
+                if unsettled {
+                    return self.refresh_again(now);
+                }
+                self.failed_refreshes = 0;
+                self.refresh = Refresh::Due(now.plus_ms(self.config.metadata_max_age_ms));
             }
             Ok(_) => self.try_another(now, Failure::Malformed("a Metadata answer without brokers".into())),
             Err(failure) => self.try_another(now, failure),
@@ -333,7 +393,12 @@ impl Session {
             // No known broker answers: fall back to the bootstrap addresses.
             self.cluster.brokers.clear();
         }
-        self.refresh = Refresh::Due(now.plus_ms(self.config.retry_backoff_ms));
+        self.refresh_again(now);
+    }
+
+    fn refresh_again(&mut self, now: Instant) {
+        self.refresh = Refresh::Due(now.plus_ms(self.backoff_ms(self.failed_refreshes)));
+        self.failed_refreshes = self.failed_refreshes.saturating_add(1);
     }
 
     /// When [`Session::tick`] has something to do.

@@ -52,7 +52,7 @@ pub struct Receipt {
 pub enum ShareEvent {
     /// The outcome of an acknowledgement. After an error the record may be delivered again.
     Acknowledged(Receipt, AcknowledgeType, ErrorCode),
-    /// The group or a topic is refused for good.
+    /// The group or a topic is refused for good, or a batch cannot be read.
     Fatal(ErrorCode),
 }
 

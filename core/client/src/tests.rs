@@ -2,5 +2,9 @@
 
 mod brokers;
 mod consuming;
+mod fetching;
 mod late_answers;
+mod logs;
+mod pipelining;
 mod producing;
+mod rebalancing;

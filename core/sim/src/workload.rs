@@ -426,6 +426,7 @@ impl ConsumerClient {
                 }
                 ConsumerEvent::Revoked => self.read.push(Read::Revoked),
                 ConsumerEvent::Corrupt((topic, partition), reason) => {
+                    self.consumer.skip_unreadable(&(topic.clone(), partition));
                     self.read.push(Read::Corrupt(TopicPartition { topic, partition }, reason));
                 }
                 ConsumerEvent::Fatal(error) => {
@@ -444,6 +445,9 @@ impl ConsumerClient {
                 offset: record.offset,
                 tag: Tag::of(record.value.as_deref(), header),
             });
+        }
+        if self.consumer.has_events() {
+            self.note();
         }
     }
 }

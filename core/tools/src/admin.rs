@@ -5,6 +5,7 @@ mod patience;
 mod zookeeper_port;
 
 use ottla_base::time::Instant;
+use ottla_client::admin::{AdminLoop, Call};
 use ottla_client::cluster::Cluster;
 use ottla_client::network::Reach;
 use ottla_client::{
@@ -26,7 +27,7 @@ pub const CLIENT_ID: &str = "adminclient-1";
 /// together.
 #[derive(Clone, Debug)]
 pub struct Admin {
-    session: Session,
+    requests: AdminLoop,
     /// Takes the session's place while the tool uses ZooKeeper's port.
     port: Option<Box<ZooKeeperPort>>,
     /// Of a tool that was given ZooKeeper's address.
@@ -34,7 +35,9 @@ pub struct Admin {
     state: State,
     /// When the tool began to wait for the present step.
     step_began: Option<Instant>,
-    asked: Vec<(RequestId, Option<Reply>)>,
+    asked: Vec<Call>,
+    /// The step's requests to ZooKeeper's port, each with its reply once that has come.
+    asked_port: Vec<(RequestId, Option<Reply>)>,
     /// A request of the step had no broker to go to.
     unaddressed: bool,
     give_up: Option<Instant>,
@@ -80,12 +83,13 @@ impl Admin {
     /// The same, as the caller's settings have it.
     pub fn with(config: SessionConfig) -> Self {
         Self {
-            session: Session::new(config),
+            requests: AdminLoop::new(Session::new(config)),
             port: None,
             patience: None,
             state: State::Due(Instant(0)),
             step_began: None,
             asked: Vec::new(),
+            asked_port: Vec::new(),
             unaddressed: false,
             give_up: None,
             exit_code: None,
@@ -113,24 +117,22 @@ impl Admin {
                 event.into_iter().for_each(|event| port.network.handle(event));
                 port.tick(now);
             }
-            (None, Some(event)) => self.session.handle(now, event),
-            (None, None) => self.session.tick(now),
+            (None, Some(event)) => self.requests.session_mut().handle(now, event),
+            (None, None) => self.requests.session_mut().tick(now),
         }
         self.collect(now);
     }
 
     fn collect(&mut self, now: Instant) {
-        let replies = match &mut self.port {
-            Some(port) => port.network.take_replies(),
-            None => self.session.take_replies(now),
-        };
-        for reply in replies {
-            match self.asked.iter_mut().find(|(id, _)| *id == reply.id) {
+        self.requests.collect(now);
+        for reply in self.port.as_mut().map(|port| port.network.take_replies()).unwrap_or_default() {
+            match self.asked_port.iter_mut().find(|(id, _)| *id == reply.id) {
                 Some(place) => place.1 = Some(reply),
                 None => self.searched(now, &reply),
             }
         }
-        let trouble = match self.session.trouble().filter(|_| !self.session.is_ready()) {
+        let trouble = match self.requests.session().trouble().filter(|_| !self.requests.session().is_ready())
+        {
             None => return,
             Some(Failure::Malformed(_)) => Trouble::NoBroker,
             Some(failure) => Trouble::of(failure, Reach::Nowhere),
@@ -146,9 +148,9 @@ impl Admin {
             Err(Missed::Trouble(trouble)) => self.failed(now, &trouble),
             Err(Missed::Broker) => {
                 // The session goes on with the open links, whose numbers the shell knows.
-                std::mem::swap(self.session.network(), &mut port.network);
+                std::mem::swap(self.requests.session_mut().network(), &mut port.network);
                 self.port = None;
-                self.session.tick(now);
+                self.requests.session_mut().tick(now);
             }
         }
     }
@@ -160,7 +162,7 @@ impl Admin {
     }
 
     fn is_ready(&self) -> bool {
-        self.port.as_ref().map_or_else(|| self.session.is_ready(), |port| port.server().is_some())
+        self.port.as_ref().map_or_else(|| self.requests.session().is_ready(), |port| port.server().is_some())
     }
 
     /// What the tool says on standard error while it waits.
@@ -189,7 +191,7 @@ impl Admin {
         match self.state {
             State::Asked if self.is_answered() => return self.answers(now),
             State::Due(at) if at <= now && self.is_ready() => {
-                self.asked.clear();
+                self.finish_step(now);
                 self.unaddressed = false;
                 self.state = State::Asked;
                 return Turn::Ask;
@@ -197,7 +199,7 @@ impl Admin {
             State::Due(_) | State::Asked => {}
         }
         if self.give_up.is_some_and(|give_up| give_up <= now) {
-            let reason = match self.session.trouble() {
+            let reason = match self.requests.session().trouble() {
                 Some(Failure::Disconnected(reason)) => format!(": {reason}"),
                 _ => String::new(),
             };
@@ -207,12 +209,19 @@ impl Admin {
     }
 
     fn is_answered(&self) -> bool {
-        self.unaddressed || self.asked.iter().all(|(_, reply)| reply.is_some())
+        self.unaddressed
+            || self.asked.iter().all(|call| self.requests.has_ended(call))
+                && self.asked_port.iter().all(|(_, reply)| reply.is_some())
+    }
+
+    /// The replies that have come; later ones are dropped.
+    fn finish_step(&mut self, now: Instant) -> Vec<Reply> {
+        let of_brokers = self.asked.drain(..).filter_map(|mut call| self.requests.finish(now, &mut call));
+        of_brokers.chain(self.asked_port.drain(..).filter_map(|(_, reply)| reply)).collect()
     }
 
     fn answers(&mut self, now: Instant) -> Turn {
-        let replies: Vec<Reply> =
-            std::mem::take(&mut self.asked).into_iter().filter_map(|(_, reply)| reply).collect();
+        let replies = self.finish_step(now);
         let passing = replies.iter().find_map(|reply| match &reply.body {
             Ok(_) | Err(Failure::UnsupportedVersion { .. }) => None,
             // The port has let the tool in before.
@@ -235,29 +244,29 @@ impl Admin {
         versions: (i16, i16),
         request: R,
     ) {
-        let timeout_ms = self.session.config().request_timeout_ms;
-        let sent = match &mut self.port {
-            Some(port) => {
-                let server = port.server().cloned();
-                server.map(|server| port.network.send(now, &server, versions, request, timeout_ms))
-            }
-            None => self.session.send(now, to, versions, request),
+        let Some(port) = &mut self.port else {
+            let mut call = Call::default();
+            self.unaddressed |= !self.requests.send(now, &mut call, to, versions, request);
+            return self.asked.push(call);
         };
-        match sent {
-            Some(id) => self.asked.push((id, None)),
+        let timeout_ms = self.requests.session().config().request_timeout_ms;
+        match port.server().cloned() {
+            Some(server) => {
+                self.asked_port.push((port.network.send(now, &server, versions, request, timeout_ms), None))
+            }
             None => self.unaddressed = true,
         }
     }
 
     /// The cached metadata of the cluster.
     pub fn cluster(&self) -> &Cluster {
-        self.port.as_ref().map_or_else(|| self.session.cluster(), |port| &port.cluster)
+        self.port.as_ref().map_or_else(|| self.requests.session().cluster(), |port| &port.cluster)
     }
 
     /// Whom to ask what any broker may answer: of controllers only the active one does.
     pub fn anyone(&self) -> Destination {
-        match self.session.cluster().controller {
-            Some(active) if self.session.config().controllers => Destination::Node(active),
+        match self.requests.session().cluster().controller {
+            Some(active) if self.requests.session().config().controllers => Destination::Node(active),
             _ => Destination::Any,
         }
     }
@@ -277,10 +286,10 @@ impl Admin {
 
     /// The step is repeated after a while.
     pub fn again(&mut self, now: Instant) {
-        self.state = State::Due(now.plus_ms(self.session.config().retry_backoff_ms));
+        self.state = State::Due(now.plus_ms(self.requests.session().config().retry_backoff_ms));
         match &mut self.port {
             Some(port) => port.search_again(now),
-            None => self.session.refresh_after_backoff(now),
+            None => self.requests.session_mut().refresh_after_backoff(now),
         }
     }
 
@@ -297,7 +306,8 @@ impl Admin {
             State::Due(at) if self.is_ready() => Some(at),
             State::Due(_) | State::Asked => None,
         };
-        let links = self.port.as_ref().map_or_else(|| self.session.deadline(), |port| port.deadline());
+        let links =
+            self.port.as_ref().map_or_else(|| self.requests.session().deadline(), |port| port.deadline());
         [links, due, self.give_up].into_iter().flatten().min()
     }
 
@@ -315,7 +325,7 @@ impl Admin {
     fn network(&mut self) -> &mut Network {
         match &mut self.port {
             Some(port) => &mut port.network,
-            None => self.session.network(),
+            None => self.requests.session_mut().network(),
         }
     }
 

@@ -1,10 +1,8 @@
 //! Clients' properties, as files and `--command-property` give them.
 
-use ottla_base::small_map::SmallMap;
-use ottla_client::assignor::Assignor;
-use ottla_client::{AutoOffsetReset, ConsumerConfig, MembershipConfig, ProducerConfig, SessionConfig};
-use ottla_log::record::{Compression, CompressionType};
-use ottla_node::config::{parse_properties, text};
+use ottla_base::rng::Rng;
+use ottla_client::share_consumer::ShareConsumerConfig;
+use ottla_client::{ConsumerConfig, GroupProtocol, ProducerConfig, SessionConfig};
 
 use super::admin::{Admin, CLIENT_ID, Needs};
 use super::options::Options;
@@ -36,22 +34,9 @@ pub(crate) fn admin(options: &Options, environment: &Environment, needs: Needs) 
     Ok(Admin::by_zookeeper(admin_session(options, environment)?, options.zookeeper.as_deref(), needs))
 }
 
-/// Properties by their names.
+/// A tool's properties by their names.
 #[derive(Clone, Debug, Default)]
-pub struct Properties(SmallMap<String, Given>);
-
-/// A value, and the file and line that it stands in, if it does.
-#[derive(Clone, Debug)]
-struct Given {
-    value: String,
-    origin: Option<String>,
-}
-
-impl From<String> for Given {
-    fn from(value: String) -> Self {
-        Self { value, origin: None }
-    }
-}
+pub struct Properties(ottla_client::properties::Properties);
 
 impl Properties {
     /// Those of the files that `files` name, then those of the options `pairs`.
@@ -64,14 +49,10 @@ impl Properties {
         let mut properties = Self::default();
         for path in files.iter().filter_map(|name| options.value(name)) {
             let text = environment.files.get(path).ok_or_else(|| format!("{path}: no such file"))?;
-            let read = parse_properties(text).map_err(|error| format!("{path}: {error}"))?;
-            properties.0.extend(read.into_iter().map(|property| {
-                let origin = Some(format!("{path}:{}", property.line));
-                (property.key, Given { value: property.value, origin })
-            }));
+            properties.0.read(path, text)?;
         }
         for name in pairs {
-            properties.0.extend(options.pairs(name)?.into_iter().map(|(key, value)| (key, value.into())));
+            options.pairs(name)?.into_iter().for_each(|(key, value)| properties.set(&key, Some(&value)));
         }
         if let Some(protocol) = properties.setting("security.protocol")?
             && !protocol.eq_ignore_ascii_case("PLAINTEXT")
@@ -81,185 +62,71 @@ impl Properties {
                 "" => "security.protocol is empty: write PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".into(),
                 _ => format!("security.protocol {protocol} cannot be used here: only PLAINTEXT can"),
             };
-            return Err(properties.at("security.protocol", sentence));
+            return Err(properties.0.at("security.protocol", sentence));
         }
         Ok(properties)
     }
 
     /// The value of a property as it was written, blanks included: separators may be some.
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|given| given.value.as_str())
+        self.0.get(key)
     }
 
     /// The value of a client's setting. Blanks around it do not count, and it has to be text.
     pub fn setting(&self, key: &str) -> Result<Option<&str>, String> {
-        let Some(value) = self.get(key) else { return Ok(None) };
-        if text::has_stand_ins(value) {
-            let sentence = format!("the value of {key} is not UTF-8: save the file as UTF-8");
-            return Err(self.at(key, sentence));
-        }
-        Ok(Some(java_trim(value)))
-    }
-
-    /// A complaint about a property, with the file and the line where there is one.
-    fn at(&self, key: &str, sentence: String) -> String {
-        match self.0.get(key).and_then(|given| given.origin.as_ref()) {
-            Some(origin) => format!("{origin}: {sentence}"),
-            None => sentence,
-        }
-    }
-
-    fn invalid(&self, value: &str, key: &str, why: &str) -> String {
-        self.at(key, format!("Invalid value {value} for configuration {key}: {why}"))
+        self.0.setting(key)
     }
 
     /// Sets a property that an option stands for.
     pub fn set(&mut self, key: &str, value: Option<&str>) {
-        if let Some(value) = value {
-            self.0.insert(key.to_owned(), value.to_owned().into());
-        }
+        self.0.set(key, value);
     }
 
     /// Sets a property that was not set.
     pub fn set_default(&mut self, key: &str, value: &str) {
-        self.0.or_insert_with(key.to_owned(), || value.to_owned().into());
+        self.0.set_default(key, value);
     }
 
     /// A property that is a number.
     pub fn number<N: std::str::FromStr>(&self, key: &str, default: N) -> Result<N, String> {
-        let Some(text) = self.setting(key)? else { return Ok(default) };
-        text.parse().map_err(|_| self.invalid(text, key, "Not a number of its type"))
-    }
-
-    fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
-        match self.setting(key)? {
-            None => Ok(default),
-            Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
-            Some(text) if text.eq_ignore_ascii_case("false") => Ok(false),
-            Some(text) => Err(self.invalid(text, key, "Expected value to be either true or false")),
-        }
+        self.0.number(key, default)
     }
 
     /// The session of a client; the addresses are the caller's to fill in.
     pub fn session(&self, client_id: &str) -> Result<SessionConfig, String> {
-        let default = SessionConfig::default();
-        Ok(SessionConfig {
-            client_id: self.setting("client.id")?.unwrap_or(client_id).into(),
-            request_timeout_ms: self.number("request.timeout.ms", default.request_timeout_ms)?,
-            retry_backoff_ms: self.number("retry.backoff.ms", default.retry_backoff_ms)?,
-            metadata_max_age_ms: self.number("metadata.max.age.ms", default.metadata_max_age_ms)?,
-            ..default
-        })
+        self.0.session(client_id)
     }
 
     /// A producer's settings; the addresses are the caller's to fill in.
     pub fn producer(&self, client_id: &str) -> Result<ProducerConfig, String> {
-        let default = ProducerConfig::default();
-        let acks = match self.setting("acks")? {
-            None | Some("all" | "-1") => -1,
-            Some("0") => 0,
-            Some("1") => 1,
-            Some(text) => {
-                return Err(self.invalid(text, "acks", "String must be one of: all, -1, 0, 1"));
-            }
-        };
-        let compression = match self.setting("compression.type")? {
-            None => CompressionType::None,
-            Some(text) => CompressionType::from_name(text).ok_or_else(|| {
-                let names = "String must be one of: none, gzip, snappy, lz4, zstd";
-                self.invalid(text, "compression.type", names)
-            })?,
-        };
-        let retries = self.number("retries", default.retries)?;
-        Ok(ProducerConfig {
-            session: self.session(client_id)?,
-            acks,
-            retries,
-            linger_ms: self.number("linger.ms", default.linger_ms)?,
-            batch_size: self.number("batch.size", default.batch_size)?,
-            compression: Compression::from(compression),
-            // Without retries there is nothing to be idempotent about, unless that is asked for.
-            enable_idempotence: self.flag("enable.idempotence", retries > 0)?,
-            delivery_timeout_ms: self.number("delivery.timeout.ms", default.delivery_timeout_ms)?,
-            max_request_size: self.number("max.request.size", default.max_request_size)?,
-            max_block_ms: self.number("max.block.ms", default.max_block_ms)?,
-            ..default
-        })
+        self.0.producer(client_id)
     }
 
     /// A consumer's settings; the addresses are the caller's to fill in.
     pub fn consumer(&self, client_id: &str) -> Result<ConsumerConfig, String> {
-        let default = ConsumerConfig::default();
-        let auto_offset_reset = match self.setting("auto.offset.reset")? {
-            None | Some("latest") => AutoOffsetReset::Latest,
-            Some("earliest") => AutoOffsetReset::Earliest,
-            Some("none") => AutoOffsetReset::None,
-            Some(text) => {
-                return Err(self.invalid(text, "auto.offset.reset", "it is one of earliest, latest, none"));
-            }
-        };
-        let read_committed = match self.setting("isolation.level")? {
-            None | Some("read_uncommitted") => false,
-            Some("read_committed") => true,
-            Some(text) => {
-                let names = "String must be one of: read_committed, read_uncommitted";
-                return Err(self.invalid(text, "isolation.level", names));
-            }
-        };
-        Ok(ConsumerConfig {
-            session: self.session(client_id)?,
-            membership: self.membership()?,
-            auto_offset_reset,
-            read_committed,
-            enable_auto_commit: self.flag("enable.auto.commit", true)?,
-            auto_commit_interval_ms: self
-                .number("auto.commit.interval.ms", default.auto_commit_interval_ms)?,
-            fetch_min_bytes: self.number("fetch.min.bytes", default.fetch_min_bytes)?,
-            fetch_max_bytes: self.number("fetch.max.bytes", default.fetch_max_bytes)?,
-            fetch_max_wait_ms: self.number("fetch.max.wait.ms", default.fetch_max_wait_ms)?,
-            max_partition_fetch_bytes: self
-                .number("max.partition.fetch.bytes", default.max_partition_fetch_bytes)?,
-        })
+        self.0.consumer(client_id)
     }
 
-    fn membership(&self) -> Result<Option<MembershipConfig>, String> {
-        let Some(group_id) = self.setting("group.id")?.filter(|id| !id.is_empty()) else { return Ok(None) };
-        let default = MembershipConfig::default();
-        let assignors = match self.setting("partition.assignment.strategy")? {
-            None => default.assignors,
-            Some(list) => list.split(',').map(|name| self.assignor(name.trim())).collect::<Result<_, _>>()?,
-        };
-        Ok(Some(MembershipConfig {
-            group_id: group_id.into(),
-            group_instance_id: self.setting("group.instance.id")?.map(Into::into),
-            session_timeout_ms: self.number("session.timeout.ms", default.session_timeout_ms)?,
-            heartbeat_interval_ms: self.number("heartbeat.interval.ms", default.heartbeat_interval_ms)?,
-            rebalance_timeout_ms: self.number("max.poll.interval.ms", default.rebalance_timeout_ms)?,
-            assignors,
-        }))
+    /// The protocol of a consumer. Settings of the other protocol are refused, as Kafka's does.
+    pub fn group_protocol(&self, rng: &mut Rng) -> Result<GroupProtocol, String> {
+        self.0.group_protocol(rng)
     }
 
-    /// By the name of Kafka's class, or by the one of the group protocol.
-    fn assignor(&self, name: &str) -> Result<Assignor, String> {
-        match name.rsplit('.').next().unwrap_or(name) {
-            "RangeAssignor" => Ok(Assignor::Range),
-            "RoundRobinAssignor" => Ok(Assignor::RoundRobin),
-            "StickyAssignor" => Ok(Assignor::Sticky),
-            "CooperativeStickyAssignor" => Ok(Assignor::CooperativeSticky),
-            other => Assignor::by_name(other).ok_or_else(|| {
-                self.invalid(name, "partition.assignment.strategy", "there is no assignor of this name here")
-            }),
-        }
+    pub(crate) fn share_consumer(
+        &self,
+        client_id: &str,
+        group_id: &str,
+    ) -> Result<ShareConsumerConfig, String> {
+        self.0.share_consumer(client_id, group_id)
     }
-}
-
-/// As Java trims: everything up to the space goes.
-fn java_trim(text: &str) -> &str {
-    text.trim_matches(|letter| letter <= ' ')
 }
 
 #[cfg(test)]
 mod tests {
+    use ottla_client::AutoOffsetReset;
+    use ottla_log::record::CompressionType;
+    use ottla_node::config::text;
+
     use super::*;
 
     fn of_file(text: &str) -> Result<Properties, String> {

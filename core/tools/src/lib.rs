@@ -24,7 +24,6 @@ pub mod dump_log;
 pub mod failure;
 mod features;
 mod get_offsets;
-mod group_protocol;
 mod groups;
 mod leader_election;
 mod load;
@@ -349,18 +348,5 @@ impl Tool {
 
 /// `host:port,host:port` as addresses.
 pub fn addresses(list: &str) -> Result<Vec<Target>, Exit> {
-    let mut targets = Vec::new();
-    for address in list.split(',').map(str::trim).filter(|address| !address.is_empty()) {
-        let address = address.rsplit_once("://").map_or(address, |(_, rest)| rest);
-        match Target::parse(address) {
-            Some(target) => targets.push(target),
-            None => {
-                return Err(Exit::error(&format!("Invalid url in bootstrap.servers: {address}")));
-            }
-        }
-    }
-    if targets.is_empty() {
-        return Err(Exit::error("No resolvable bootstrap urls given in bootstrap.servers"));
-    }
-    Ok(targets)
+    Target::parse_list(list).map_err(|sentence| Exit::error(&sentence))
 }

@@ -6,7 +6,7 @@ use ottla_auth::jaas::{self, Module};
 use ottla_auth::login::Credentials;
 use ottla_auth::{Keys, Mechanism, oauth};
 
-use crate::identity_provider::{TOKEN_URL, Tokens};
+use crate::identity_provider::{TOKEN_URL, TokenError, Tokens};
 use crate::java_options;
 use crate::process::now_ms;
 
@@ -51,11 +51,18 @@ impl Source {
 
     /// For a login that begins now.
     pub async fn credentials(&self) -> Result<Credentials, String> {
+        self.obtain().await.map(|(credentials, _)| credentials).map_err(|error| error.sentence)
+    }
+
+    /// The same, and whether they are a token that could not be renewed.
+    pub(crate) async fn obtain(&self) -> Result<(Credentials, bool), TokenError> {
         match self {
-            Self::Fixed(credentials) => Ok(credentials.clone()),
-            Self::Provided(tokens) => tokens.current().await.map(bearer),
-            Self::Unsigned(module) => Ok(bearer(oauth::unsigned_token(module, now_ms()).unwrap_or_default())),
-            Self::Missing(sentence) => Err(sentence.clone()),
+            Self::Fixed(credentials) => Ok((credentials.clone(), false)),
+            Self::Provided(tokens) => tokens.token().await.map(|token| (bearer(token.value), token.is_stale)),
+            Self::Unsigned(module) => {
+                Ok((bearer(oauth::unsigned_token(module, now_ms()).unwrap_or_default()), false))
+            }
+            Self::Missing(sentence) => Err(TokenError::permanent(sentence)),
         }
     }
 }

@@ -1,29 +1,32 @@
 //! An identity provider of OAuth (KIP-768): its public keys for brokers, its tokens for clients.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use http::Uri;
+use bytes::Bytes;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use http::{Method, Request, StatusCode, Uri};
 use ottla_auth::Keys;
 use ottla_auth::jaas::Module;
 use ottla_auth::oauth::{self, JWKS_URL, Signers};
 use ottla_base::json::Json;
-use ottla_client::network::Target;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::process::now_ms;
+use crate::process::{now_ms, warn_once};
 use crate::tls::Connector;
-use crate::{link, links};
+use crate::{http_client, link, links};
 
 pub const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// A client's id, secret and scope are encoded before they are sent (RFC 6749, section 2.3.1).
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
 const PATIENCE: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+/// A login waits no longer for a new token while the held one is valid.
+const RENEWAL_PATIENCE: Duration = Duration::from_secs(2);
+/// The pause after a failed request for a token, in ms.
+const RETRY_PAUSE_MS: i64 = 500;
+const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Tokens with unknown keys have the provider asked no more often than this.
 const PAUSE_MS: i64 = 10_000;
 
@@ -64,7 +67,8 @@ impl KeySet {
     fn fetch(&self) -> Result<(), String> {
         self.asked_at.store(now_ms(), Ordering::Relaxed);
         self.is_stale.store(true, Ordering::Relaxed);
-        let set = Json::parse(&links::wait(self.endpoint.ask("GET", "", ""))?);
+        let set =
+            Json::parse(&links::wait(self.endpoint.ask(None, PATIENCE)).map_err(|error| error.sentence)?);
         let Some(Json::List(keys)) = set.as_ref().and_then(|set| set.get("keys")) else {
             return Err("it is no JSON Web Key Set".to_owned());
         };
@@ -113,10 +117,45 @@ fn verify(key: &Json, algorithm: &str, text: &[u8], signed: &[u8]) -> Option<()>
 /// A client's tokens: from a file, or by the grant `client_credentials`.
 pub struct Tokens {
     endpoint: Endpoint,
-    headers: String,
+    grant: Grant,
+    held: tokio::sync::Mutex<HeldToken>,
+}
+
+/// The request for a token.
+struct Grant {
+    authorization: String,
     form: String,
-    /// The last token, and until when it is used.
-    held: tokio::sync::Mutex<(String, i64)>,
+}
+
+#[derive(Default)]
+struct HeldToken {
+    token: Option<String>,
+    expires_ms: i64,
+    /// The provider is not asked before this time.
+    renews_ms: i64,
+    /// Why the last request has failed, if it has.
+    failure: Option<TokenError>,
+}
+
+/// A token for a login.
+pub(crate) struct Token {
+    pub value: String,
+    /// It could not be renewed, so it may expire before the broker sees it.
+    pub is_stale: bool,
+}
+
+/// Why there is no token.
+#[derive(Clone, Debug)]
+pub(crate) struct TokenError {
+    pub sentence: String,
+    /// The settings are wrong, and waiting does not help.
+    pub is_final: bool,
+}
+
+impl TokenError {
+    pub(crate) fn permanent(sentence: impl Into<String>) -> Self {
+        Self { sentence: sentence.into(), is_final: true }
+    }
 }
 
 impl Tokens {
@@ -141,25 +180,54 @@ impl Tokens {
             form.push_str("&scope=");
             form.push_str(&written(scope.trim()));
         }
-        let headers =
-            format!("Authorization: Basic {client}\r\nContent-Type: application/x-www-form-urlencoded\r\n");
-        Ok(Self { endpoint, headers, form, held: tokio::sync::Mutex::default() })
+        let grant = Grant { authorization: format!("Basic {client}"), form };
+        Ok(Self { endpoint, grant, held: tokio::sync::Mutex::default() })
     }
 
-    /// A token is used for half of its life, so that a renewed login has a new one.
+    /// A token is used for half of its life, so that a renewed login has a new one. While the
+    /// provider fails, it is used until it expires.
     pub async fn current(&self) -> Result<String, String> {
+        self.token().await.map(|token| token.value).map_err(|error| error.sentence)
+    }
+
+    pub(crate) async fn token(&self) -> Result<Token, TokenError> {
         let mut held = self.held.lock().await;
-        if held.1 <= now_ms() {
-            let answer = self.endpoint.ask("POST", &self.headers, &self.form).await?;
-            if let Endpoint::File(_) = self.endpoint {
-                return Ok(answer.trim().to_owned());
+        if held.renews_ms <= now_ms() {
+            let patience = if now_ms() < held.expires_ms { RENEWAL_PATIENCE } else { PATIENCE };
+            match self.fetch(patience).await {
+                Ok(token) => {
+                    let expires_ms = oauth::expiry(&token).unwrap_or(0);
+                    let is_file = matches!(self.endpoint, Endpoint::File(_));
+                    let renews_ms = if is_file { 0 } else { now_ms().midpoint(expires_ms) };
+                    *held = HeldToken { token: Some(token), expires_ms, renews_ms, failure: None };
+                }
+                Err(mut error) => {
+                    // Settings that have once given a token are right, whatever an outage answers.
+                    error.is_final &= held.token.is_none();
+                    if !error.is_final {
+                        warn_once(&format!("No new token, trying again: {}", error.sentence));
+                    }
+                    (held.failure, held.renews_ms) = (Some(error), now_ms() + RETRY_PAUSE_MS);
+                }
             }
-            let answer = Json::parse(&answer);
-            let token = answer.as_ref().and_then(|answer| answer.text("access_token"));
-            let token = token.ok_or("the identity provider's answer has no access_token")?;
-            *held = (token.to_owned(), now_ms().midpoint(oauth::expiry(token).unwrap_or(0)));
         }
-        Ok(held.0.clone())
+        match &held.failure {
+            Some(error) if held.expires_ms <= now_ms() => Err(error.clone()),
+            failure => {
+                Ok(Token { value: held.token.clone().unwrap_or_default(), is_stale: failure.is_some() })
+            }
+        }
+    }
+
+    async fn fetch(&self, patience: Duration) -> Result<String, TokenError> {
+        let answer = self.endpoint.ask(Some(&self.grant), patience).await?;
+        if let Endpoint::File(path) = &self.endpoint {
+            // A file is empty for a moment while it is replaced in place.
+            let token = Some(answer.trim().to_owned()).filter(|token| !token.is_empty());
+            return token.ok_or_else(|| TokenError::permanent(format!("{path}: it holds no token")));
+        }
+        let token = Json::parse(&answer).and_then(|answer| Some(answer.text("access_token")?.to_owned()));
+        token.ok_or_else(|| TokenError::permanent("the identity provider's answer has no access_token"))
     }
 }
 
@@ -207,54 +275,42 @@ impl Endpoint {
         }
     }
 
-    async fn ask(&self, method: &str, headers: &str, body: &str) -> Result<String, String> {
+    /// Posts a grant, or else gets the document.
+    async fn ask(&self, grant: Option<&Grant>, patience: Duration) -> Result<String, TokenError> {
         let (uri, tls) = match self {
-            Self::File(path) => return crate::text::read(path).map_err(|error| format!("{path}: {error}")),
+            Self::File(path) => {
+                return crate::text::read(path)
+                    .map_err(|error| TokenError::permanent(format!("{path}: {error}")));
+            }
             Self::Http(uri, tls) => (uri, tls.as_ref()),
         };
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).into();
-        let target = Target { host, port: uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }) };
-        let request = format!(
-            "{method} {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: ottla\r\nAccept: application/json\r\n\
-             Connection: close\r\nContent-Length: {}\r\n{headers}\r\n{body}",
-            uri.path_and_query().map_or("/", |path| path.as_str()),
-            uri.authority().map_or("", |authority| authority.as_str()),
-            body.len()
-        );
-        let exchange = async {
-            let (mut transport, mut answer) = (link::transport(&target, tls).await?, Vec::new());
-            transport.writer.write_all(request.as_bytes()).await?;
-            transport.writer.flush().await?;
-            (&mut transport.reader).take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-            body_of(&answer).unwrap_or(Err("its answer is not HTTP".to_owned())).map_err(io::Error::other)
+        let failed = |cause: String, is_final| TokenError { sentence: format!("{uri}: {cause}"), is_final };
+        let request = Request::builder().uri(uri).header(ACCEPT, "application/json");
+        let request = match grant {
+            Some(Grant { authorization, form }) => request
+                .method(Method::POST)
+                .header(AUTHORIZATION, authorization)
+                .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(Bytes::from(form.clone())),
+            None => request.body(Bytes::new()),
         };
-        let answer = tokio::time::timeout(PATIENCE, exchange).await.unwrap_or_else(|late| Err(late.into()));
-        answer.map_err(|error| format!("{uri}: {error}"))
+        let request = request.map_err(|error| failed(error.to_string(), true))?;
+        let response =
+            tokio::time::timeout(patience, http_client::send(request, tls, ANSWER_BYTES_MAX)).await;
+        let response = response.unwrap_or_else(|late| Err(late.into()));
+        let response =
+            response.map_err(|error| failed(error.to_string(), link::refusal(&error).is_some()))?;
+        match response.status() {
+            StatusCode::OK => Ok(String::from_utf8_lossy(response.body()).into_owned()),
+            status => {
+                let is_busy = matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
+                Err(failed(
+                    format!("{:?} {status}", response.version()),
+                    !is_busy && !status.is_server_error(),
+                ))
+            }
+        }
     }
-}
-
-/// The body of a whole answer, or its status line if that is not 200.
-fn body_of(mut rest: &[u8]) -> Option<Result<String, String>> {
-    fn line<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
-        let end = rest.iter().position(|byte| *byte == b'\n')?;
-        std::str::from_utf8(rest.split_off(..=end)?).ok().map(str::trim)
-    }
-    let status = line(&mut rest)?;
-    if status.split(' ').nth(1) != Some("200") {
-        return Some(Err(format!("{status:.80}")));
-    }
-    let mut is_chunked = false;
-    while let Some((name, value)) = line(&mut rest)?.split_once(':') {
-        is_chunked |= name.eq_ignore_ascii_case("transfer-encoding") && value.contains("chunked");
-    }
-    let mut body = if is_chunked { Vec::new() } else { rest.to_vec() };
-    while is_chunked
-        && let length @ 1.. = usize::from_str_radix(line(&mut rest)?.split(';').next()?, 16).ok()?
-    {
-        body.extend_from_slice(rest.split_off(..length)?);
-        line(&mut rest)?;
-    }
-    String::from_utf8(body).ok().map(Ok)
 }
 
 #[cfg(test)]
@@ -269,9 +325,8 @@ mod tests {
             keys.set("sasl.oauthbearer.client.credentials.client.id", "a:b", "f");
             keys.set("sasl.oauthbearer.client.credentials.client.secret", "c+ d-e", "f");
             keys.set(URLENCODE, flag, "f");
-            let headers = Tokens::new(&keys, &Module::default()).unwrap().headers;
-            let line = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(expected));
-            assert!(headers.starts_with(&line), "{flag}");
+            let authorization = Tokens::new(&keys, &Module::default()).unwrap().grant.authorization;
+            assert_eq!(authorization, format!("Basic {}", BASE64_STANDARD.encode(expected)), "{flag}");
         }
     }
 
@@ -282,18 +337,72 @@ mod tests {
             keys.set(TOKEN_URL, "file:token", "f");
             keys.set("sasl.oauthbearer.scope", "a%20b:c", "f");
             keys.set(URLENCODE, flag, "f");
-            let form = Tokens::new(&keys, &Module::default()).unwrap().form;
+            let form = Tokens::new(&keys, &Module::default()).unwrap().grant.form;
             assert_eq!(form, format!("grant_type=client_credentials&scope={expected}"));
         }
     }
 
+    /// A provider that gives these responses, one to a connection.
+    fn provider(responses: Vec<String>) -> Tokens {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut keys = Keys::default();
+        keys.set(TOKEN_URL, &format!("http://{}/token", listener.local_addr().unwrap()), "f");
+        keys.set("sasl.oauthbearer.client.credentials.client.id", "id", "f");
+        keys.set("sasl.oauthbearer.client.credentials.client.secret", "secret", "f");
+        std::thread::spawn(move || {
+            for response in responses {
+                let (mut stream, mut request) = (listener.accept().unwrap().0, Vec::new());
+                while !request.ends_with(b"client_credentials") && !request.starts_with(b"GET") {
+                    let mut chunk = [0; 1024];
+                    let count = std::io::Read::read(&mut stream, &mut chunk).unwrap();
+                    request.extend_from_slice(&chunk[..count]);
+                }
+                std::io::Write::write_all(&mut stream, response.as_bytes()).unwrap();
+            }
+        });
+        Tokens::new(&keys, &Module::default()).unwrap()
+    }
+
+    fn token_response(token: &str) -> String {
+        format!("HTTP/1.0 200 OK\r\n\r\n{{\"access_token\":\"{token}\"}}")
+    }
+
+    fn status_response(status: u16) -> String {
+        format!("HTTP/1.1 {status} No\r\nContent-Length: 0\r\n\r\n")
+    }
+
+    /// Asks as if the time for a renewal had come.
+    fn renewed(tokens: &Tokens) -> Result<(String, bool), bool> {
+        links::wait(async {
+            tokens.held.lock().await.renews_ms = 0;
+            tokens.token().await.map(|token| (token.value, token.is_stale)).map_err(|error| error.is_final)
+        })
+    }
+
     #[test]
-    fn answers_come_whole_or_in_chunks() {
-        let body = |answer: &str| body_of(answer.as_bytes());
-        assert_eq!(body("HTTP/1.0 200 OK\r\nA: b\r\n\r\n{}"), Some(Ok("{}".into())));
-        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n{\r\n1;x\r\n}\r\n";
-        assert_eq!(body(&format!("{chunked}0\r\n\r\n")), Some(Ok("{}".into())));
-        assert_eq!(body(chunked), None);
-        assert_eq!(body("HTTP/1.1 401 No\r\n\r\n"), Some(Err("HTTP/1.1 401 No".into())));
+    fn the_held_token_is_used_through_an_outage_until_it_expires() {
+        let responses =
+            [token_response("first"), status_response(503), status_response(404), token_response("next")];
+        let tokens = provider(responses.into());
+        assert_eq!(renewed(&tokens), Ok(("first".into(), false)));
+        links::wait(tokens.held.lock()).expires_ms = i64::MAX;
+        assert_eq!(renewed(&tokens), Ok(("first".into(), true)));
+        links::wait(tokens.held.lock()).expires_ms = 0;
+        assert_eq!(renewed(&tokens), Err(false));
+        assert_eq!(renewed(&tokens), Ok(("next".into(), false)));
+    }
+
+    #[test]
+    fn only_a_refused_grant_is_final_before_the_first_token() {
+        let tokens = provider([503, 429, 401].map(status_response).into());
+        assert_eq!([(); 3].map(|()| renewed(&tokens)), [Err(false), Err(false), Err(true)]);
+    }
+
+    #[test]
+    fn a_get_follows_a_redirect_and_reads_chunks() {
+        let moved = "HTTP/1.1 302 Found\r\nLocation: /keys\r\nContent-Length: 0\r\n\r\n";
+        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n";
+        let tokens = provider(vec![moved.into(), chunked.into()]);
+        assert_eq!(links::wait(tokens.endpoint.ask(None, PATIENCE)).unwrap(), "{}");
     }
 }

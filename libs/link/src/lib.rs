@@ -5,7 +5,10 @@
 
 #[cfg(feature = "zstd")]
 pub mod compressors;
+#[doc(hidden)]
+pub mod connections;
 pub mod credentials;
+mod http_client;
 pub mod identity_provider;
 mod java_options;
 pub mod link;

@@ -133,8 +133,13 @@ impl Sender {
     }
 
     async fn log_in(&mut self, source: Source) -> io::Result<()> {
-        let refused = |sentence| io::Error::other(Refused(sentence));
-        let (mut login, mut progress) = Login::begin(source.credentials().await.map_err(refused)?, &nonce()?);
+        let failed = |sentence: String, is_final| match is_final {
+            true => io::Error::other(Refused(sentence)),
+            false => io::Error::other(sentence),
+        };
+        let (credentials, is_stale) =
+            source.obtain().await.map_err(|error| failed(error.sentence, error.is_final))?;
+        let (mut login, mut progress) = Login::begin(credentials, &nonce()?);
         loop {
             match progress {
                 Progress::Send(frame) => self.write(frame).await?,
@@ -147,7 +152,7 @@ impl Sender {
                 }
             }
             let answer = self.login_answers.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?;
-            progress = login.answered(answer).map_err(refused)?;
+            progress = login.answered(answer).map_err(|sentence| failed(sentence, !is_stale))?;
         }
     }
 }

@@ -1,19 +1,20 @@
-//! Connections of a client or tool to brokers: what `core::client` asks for.
-//!
-//! A tool is a sequential program. Its own thread writes, and waits while a socket is full; one
-//! more thread opens and reads all its links.
+//! The connections of a sequential program, such as a tool or a thread of Streams. One thread of
+//! the process opens, reads and writes all of them.
 
-use std::collections::HashMap;
-use std::io;
+use std::marker::PhantomData;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
-use ottla_client::network::{LinkEffect, LinkEvent, LinkId, Target};
+use ottla_client::network::{LinkEffect, LinkEvent};
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::AbortHandle;
 
-use crate::link::{self, Dialer};
+use crate::connections::{Connections, Timing};
+use crate::link::Dialer;
+
+/// [`Links::wait_for_writes`] gives up after this time without a written frame.
+const WRITE_PATIENCE: Duration = Duration::from_secs(5);
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     let built = Builder::new_multi_thread().worker_threads(1).thread_name("links").enable_all().build();
@@ -41,16 +42,9 @@ pub fn wait<T>(future: impl Future<Output = T>) -> T {
 /// The open links of one client.
 #[derive(Debug)]
 pub struct Links<E> {
-    told: Arc<Told<E>>,
-    dialer: Dialer,
-    /// The sender is `None` until the link stands.
-    open: HashMap<LinkId, (Arc<Mutex<Option<link::Sender>>>, AbortHandle)>,
-}
-
-#[derive(Debug)]
-struct Told<E> {
-    events: Sender<E>,
-    refusal: OnceLock<String>,
+    connections: Connections,
+    refusal: Arc<OnceLock<String>>,
+    events: PhantomData<fn(E)>,
 }
 
 impl<E: From<LinkEvent> + Send + 'static> Links<E> {
@@ -61,69 +55,37 @@ impl<E: From<LinkEvent> + Send + 'static> Links<E> {
 
     /// The same, with TLS or a login.
     pub fn secured(events: Sender<E>, dialer: Dialer) -> Self {
-        Self { told: Arc::new(Told { events, refusal: OnceLock::new() }), dialer, open: HashMap::new() }
+        let refusal = Arc::new(OnceLock::new());
+        let first_refusal = Arc::clone(&refusal);
+        let tell = move |event: LinkEvent, refusal: Option<String>| {
+            if let Some(refusal) = refusal {
+                let _ = first_refusal.set(refusal);
+            }
+            let _ = events.send(event.into());
+        };
+        let connections = Connections::new(RUNTIME.handle().clone(), dialer, Timing::default(), tell);
+        Self { connections, refusal, events: PhantomData }
     }
 
     /// The first handshake or login that has failed for good.
     pub fn refusal(&self) -> Option<&str> {
-        self.told.refusal.get().map(String::as_str)
+        self.refusal.get().map(String::as_str)
     }
 
-    /// Does what the client asks for.
+    /// Does what the client asks for, without waiting.
     pub fn perform(&mut self, effect: LinkEffect) {
-        match effect {
-            LinkEffect::Open { link, target } => self.open(link, target),
-            LinkEffect::Send { link, frame } => {
-                let sent = self.open.get(&link).and_then(|(sender, _)| {
-                    Some(wait(sender.lock().unwrap_or_else(PoisonError::into_inner).as_mut()?.send(frame)))
-                });
-                if let Some(Err(error)) = sent {
-                    self.open.remove(&link);
-                    self.told.closed(link, &error);
-                }
-            }
-            LinkEffect::Close { link } => {
-                if let Some((_, reading)) = self.open.remove(&link) {
-                    reading.abort();
-                }
-            }
-        }
+        self.connections.perform(effect);
     }
 
-    fn open(&mut self, link: LinkId, target: Target) {
-        let place = Arc::new(Mutex::new(None));
-        let (opened, told, dialer) = (Arc::clone(&place), Arc::clone(&self.told), self.dialer.clone());
-        let reading = RUNTIME.spawn(async move {
-            let read = async {
-                let (sender, mut receiver) = dialer.open(&target).await?;
-                *opened.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
-                let mut event = LinkEvent::Opened(link);
-                while told.events.send(event.into()).is_ok() {
-                    let frame =
-                        receiver.next().await?.ok_or_else(|| io::Error::other("closed by the broker"))?;
-                    event = LinkEvent::Received(link, frame);
-                }
-                Ok(())
-            };
-            if let Err(error) = read.await {
-                told.closed(link, &error);
-            }
-        });
-        self.open.insert(link, (place, reading.abort_handle()));
-    }
-}
-
-impl<E> Drop for Links<E> {
-    fn drop(&mut self) {
-        self.open.values().for_each(|(_, reading)| reading.abort());
-    }
-}
-
-impl<E: From<LinkEvent>> Told<E> {
-    fn closed(&self, link: LinkId, error: &io::Error) {
-        if let Some(refusal) = link::refusal(error) {
-            let _ = self.refusal.set(refusal);
-        }
-        let _ = self.events.send(LinkEvent::Closed(link, error.to_string()).into());
+    /// Waits until at most so many bytes are unwritten, or the brokers have stopped reading. With
+    /// `acks=0` no response slows a producer down, or tells it that its last request has left.
+    pub fn wait_for_writes(&self, unwritten_max: usize) {
+        while let unwritten @ 1.. = self.connections.unwritten_bytes()
+            && unwritten > unwritten_max
+            && wait(async {
+                tokio::time::timeout(WRITE_PATIENCE, self.connections.written_until(unwritten - 1)).await
+            })
+            .is_ok()
+        {}
     }
 }

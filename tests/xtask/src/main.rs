@@ -39,6 +39,8 @@ cargo xtask <command>
   bench --before BINARY the same beside an earlier build of Ottla
   bench --coordinators | --tls | --streams [--rounds N] [--records N] [--ottla-only | --kafka-only]
                         only transactions and a large group; both brokers with TLS; Streams in Java and in Rust
+  bench --client [--rounds N] [--records N]
+                        ottla-kafka beside librdkafka: records per CPU-second, and per second over 50 ms of delay
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]
@@ -49,7 +51,7 @@ cargo xtask <command>
   scale [--partitions N]
                         what the metadata of a million partitions on a hundred brokers costs, in time, memory and,
                         with Valgrind, instructions
-  sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares] [--seeds N] [--from S] [--seed S]
+  sim [--log | --quorum | --cluster | --groups | --zookeeper | --transactions | --shares | --appends] [--seeds N] [--from S] [--seed S]
       [--seconds N] [--mutations] [--fixed] [--hashes] [--steps N] [--without BITS]
                         worlds of a broker and its clients under faults, each from one seed; --mutations
                         plants bugs, each of which must be caught; --fixed plays what every test run plays; --hashes prints what each seed did
@@ -98,13 +100,12 @@ fn main() -> ExitCode {
 /// Builds for release and measures.
 fn bench(arguments: &[&str]) -> Outcome {
     const BENCH_MAX: Duration = Duration::from_secs(2 * 60 * 60);
-    tools::kafka()?;
-    run(
-        command(
-            "cargo build --release --package ottla-server --bin ottla --example streams_bench".split(' '),
-        ),
-        BENCH_MAX,
-    )?;
+    let example = if arguments.contains(&"--client") { "client_bench" } else { "streams_bench" };
+    if example == "streams_bench" {
+        tools::kafka()?;
+    }
+    let build = format!("cargo build --release --package ottla-server --bin ottla --example {example}");
+    run(command(build.split(' ')), BENCH_MAX)?;
     run(command(format!("cargo build {} --example bench", phases::WHOLE).split(' ')), BENCH_MAX)?;
     let mut bench = command([repository::target().join("debug/examples/bench")]);
     bench.args(arguments).env("OTTLA_BIN", repository::target().join("release/ottla"));

@@ -110,10 +110,16 @@ const GATE: &[Phase] = &[
     Phase {
         name: "server",
         budget_s: 300,
-        about: "real servers with kcat, the Java client and kafka-python; key stores, logins and disks; `kill -9` in the middle of a load, a restart, `ottla check`",
+        about: "real servers with ottla-kafka, kcat, the Java client and kafka-python; key stores, logins and disks; `kill -9` in the middle of a load, a restart, `ottla check`",
         advice: "run `cargo test -p ottla-tests --test clients NAME`, or `--test kill9`; OTTLA_TEST_KEEP=1 keeps the data",
         run: |given| {
-            tools::debian(&[("kcat", "kcat"), ("openssl", "openssl"), ("curl", "curl")])?;
+            tools::debian(&[
+                ("kcat", "kcat"),
+                ("openssl", "openssl"),
+                ("curl", "curl"),
+                ("prlimit", "util-linux"),
+                ("ps", "procps"),
+            ])?;
             tools::kafka()?;
             tools::python()?;
             suites(&["clients"], given, |test| {
@@ -132,7 +138,8 @@ const GATE: &[Phase] = &[
             let without_peers =
                 ["certificates::", "entries::", "settings::", "side_doors::", "zookeeper_tools::"];
             suites(&["security"], given, |test| _ = test.arg("--").args(without_peers))?;
-            suites(&["http_server"], given, |_| ())?;
+            suites(&["disks"], given, |test| _ = test.args(["--", "starts::", "descriptors::"]))?;
+            suites(&["http_server", "rust_client"], given, |_| ())?;
             suites(&["kill9"], given, |test| _ = test.env("OTTLA_KILL9_ROUNDS", "5"))
         },
     },
@@ -195,7 +202,7 @@ const DEEP: &[Phase] = &[
             tools::npm()?;
             tools::streams()?;
             let others = ["--skip", "old::", "--skip", "tools::", "--skip", "system::"];
-            live_tests(&["peers", "clients"], &others, given)
+            live_tests(&["peers", "clients", "rust_client"], &others, given)
         },
     },
     Phase {

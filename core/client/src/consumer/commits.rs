@@ -1,13 +1,14 @@
 //! A member's offset commits: periodic, and once more before its partitions are revoked.
 
+use ottla_base::ids::grouped;
 use ottla_base::time::Instant;
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::OffsetCommitResponse;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::{ErrorCode, Str};
 
-use super::{Asked, Consumer, ConsumerEvent, TopicPartition};
+use super::{Asked, CommittedOffset, Consumer, ConsumerEvent, TopicPartition};
 use crate::network::{Failure, Reply, RequestId};
 use crate::session::Destination;
 
@@ -26,17 +27,15 @@ impl LastCommit {
     pub(super) fn by(until: Instant) -> Self {
         Self { not_before: Instant(0), asked: None, until }
     }
-
-    /// When there is something to do about it.
-    pub(super) fn deadline(&self) -> Instant {
-        if self.asked.is_some() { self.until } else { self.not_before.min(self.until) }
-    }
 }
 
 impl Consumer {
     /// Whether it commits every `auto.commit.interval.ms`; a member that joins has just done so.
     pub(super) fn commits_by_itself(&self) -> bool {
-        let is_stable = self.membership.as_ref().is_some_and(super::Membership::is_stable);
+        let is_stable = self
+            .membership
+            .as_ref()
+            .is_some_and(|member| member.is_stable() || member.is_standalone() && member.may_commit());
         self.config.enable_auto_commit && is_stable && !self.closing
     }
 
@@ -52,34 +51,42 @@ impl Consumer {
     }
 
     fn send_commit(&mut self, now: Instant, is_meant: impl Fn(&TopicPartition) -> bool) -> Option<RequestId> {
-        let membership = self.membership.as_ref()?;
+        let mut offsets = self.positions();
+        offsets.retain(|(partition, _)| is_meant(partition));
+        self.send_offsets(now, offsets)
+    }
+
+    /// The next offset to hand out of each partition that has one, as it is committed.
+    pub fn positions(&self) -> Vec<(TopicPartition, CommittedOffset)> {
+        let known = self.positions.iter().filter_map(|(partition, position)| {
+            let offset = CommittedOffset::new(position.consumed?).with_leader_epoch(position.consumed_epoch);
+            Some((partition.clone(), offset))
+        });
+        known.collect()
+    }
+
+    pub(super) fn send_offsets(
+        &mut self,
+        now: Instant,
+        committed: Vec<(TopicPartition, CommittedOffset)>,
+    ) -> Option<RequestId> {
+        let membership = self.membership.as_ref().filter(|_| !committed.is_empty())?;
         let target = membership.coordinator().cloned()?;
         let (member_id, generation_id) = membership.identity();
-        let mut offsets = Vec::new();
-        let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (partition, position) in self.positions.iter().filter(|(partition, _)| is_meant(partition)) {
-            let Some(offset) = position.consumed else { continue };
-            offsets.push((partition.clone(), offset));
-            let (topic, partition_index) = partition;
+        let offsets = committed.iter().map(|(partition, at)| (partition.clone(), at.offset)).collect();
+        let entries = committed.into_iter().map(|((topic, partition_index), at)| {
             let entry = OffsetCommitRequestPartition {
-                partition_index: *partition_index,
-                committed_offset: offset,
-                committed_leader_epoch: position.consumed_epoch,
-                committed_metadata: Some(Str::default()),
+                partition_index,
+                committed_offset: at.offset,
+                committed_leader_epoch: at.leader_epoch,
+                committed_metadata: Some(at.metadata),
                 ..OffsetCommitRequestPartition::default()
             };
-            match topics.last_mut().filter(|last| last.name == *topic) {
-                Some(last) => last.partitions.push(entry),
-                None => topics.push(OffsetCommitRequestTopic {
-                    name: topic.clone(),
-                    partitions: vec![entry],
-                    ..OffsetCommitRequestTopic::default()
-                }),
-            }
-        }
-        if offsets.is_empty() {
-            return None;
-        }
+            (topic, entry)
+        });
+        let topics = grouped(entries)
+            .map(|(name, partitions)| OffsetCommitRequestTopic { name, partitions, ..Default::default() })
+            .collect();
         let request = OffsetCommitRequest {
             group_id: membership.config().group_id.clone(),
             generation_id_or_member_epoch: generation_id,
@@ -94,11 +101,24 @@ impl Consumer {
         Some(id)
     }
 
+    /// Whether the caller, or one of its commits, has yet to finish.
+    fn last_commit_waits(&self) -> bool {
+        !self.chosen_commits.is_empty() || self.awaits_revocation() && !self.closing
+    }
+
+    pub(super) fn last_commit_deadline(&self) -> Option<Instant> {
+        let LastCommit { not_before, asked, until } = self.last_commit.as_ref()?;
+        Some(if asked.is_some() || self.last_commit_waits() { *until } else { *not_before.min(until) })
+    }
+
     /// Brings the last commit forward, and lets the member go on once it has been made.
     pub(super) fn commit_last(&mut self, now: Instant) {
         let Some(LastCommit { not_before, asked, until }) = self.last_commit.clone() else { return };
+        if until > now && self.last_commit_waits() {
+            return;
+        }
         let has_read = self.positions.values().any(|position| position.consumed.is_some());
-        if until > now && self.config.enable_auto_commit && has_read {
+        if until > now && self.config.enable_auto_commit && has_read && self.membership.is_some() {
             if asked.is_none() && not_before <= now {
                 // No commit is sent while the coordinator is still being looked up.
                 let asked = self.send_commit(now, |_| true);
@@ -108,12 +128,14 @@ impl Consumer {
             return;
         }
         if self.closing && self.commits_under_way > 0 && until > now {
+            self.last_commit = Some(LastCommit { not_before: until, asked, until });
             return;
         }
         self.last_commit = None;
         if self.closing {
             return self.leave(now);
         }
+        self.drop_revoked();
         if let Some(membership) = &mut self.membership {
             membership.join_now();
             membership.tick(now, &mut self.session);
@@ -161,6 +183,7 @@ impl Consumer {
             _ if may_succeed => self.next_auto_commit = self.next_auto_commit.min(again),
             _ => {}
         }
+        self.chosen_commits.answered(reply.id, error, again);
         self.events.push(ConsumerEvent::Committed { offsets, error });
     }
 }

@@ -22,7 +22,7 @@ impl Consumer {
     /// Asks the leaders that are new where their logs end for the epochs of the positions.
     pub(super) fn validate_positions(&mut self, now: Instant) {
         let mut by_leader: SmallMap<i32, Vec<(TopicPartition, i32)>> = SmallMap::new();
-        let (mut moved, mut is_outdated) = (Vec::new(), false);
+        let mut is_outdated = false;
         let cluster = self.session.cluster();
         for (partition, position) in &mut self.positions {
             let epoch = cluster.leader_epoch(&partition.0, partition.1);
@@ -44,8 +44,7 @@ impl Consumer {
             if position.fetch != position.consumed {
                 // The records that wait for the caller may be among those that the new leader never
                 // had.
-                (position.fetch, position.fetched_epoch) = (position.consumed, position.consumed_epoch);
-                moved.push(partition.clone());
+                position.rewind();
             }
             if position.awaited.is_none()
                 && position.not_before <= now
@@ -57,9 +56,6 @@ impl Consumer {
         if is_outdated {
             self.session.refresh_elsewhere(now);
         }
-        self.buffered.retain(|record| {
-            !moved.iter().any(|(topic, partition)| (topic, *partition) == (&record.topic, record.partition))
-        });
         for (leader, partitions) in by_leader {
             self.ask_epoch_ends(now, leader, partitions);
         }

@@ -11,6 +11,7 @@ use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
 use super::{Membership, MembershipEvent, State};
+use crate::assignor::TopicPartition;
 use crate::network::{Failure, Reply, RequestId};
 use crate::session::{Destination, Session, Topics};
 
@@ -43,6 +44,8 @@ pub(super) struct Reconciliation {
     target: Option<BTreeSet<(Uuid, i32)>>,
     /// The consumer has stopped reading in order to commit.
     is_revoking: bool,
+    /// The partitions that it was told to give up then.
+    revoking: BTreeSet<TopicPartition>,
 }
 
 impl Membership {
@@ -61,6 +64,11 @@ impl Membership {
     /// Whether it speaks the classic protocol.
     pub fn is_classic(&self) -> bool {
         self.reconciliation.is_none()
+    }
+
+    /// Whether the rebalance that has begun takes a partition away before it ends.
+    pub(crate) fn revokes(&self, partition: &TopicPartition) -> bool {
+        self.reconciliation.as_ref().map_or(!self.is_cooperative(), |way| way.revoking.contains(partition))
     }
 
     pub(super) fn send_consumer_heartbeat(
@@ -137,7 +145,12 @@ impl Membership {
     pub(super) fn reconcile(&mut self, now: Instant, session: &mut Session) {
         let Some(way) = self.reconciliation.as_mut().filter(|_| !self.is_held) else { return };
         let Some(target) = way.target.take() else { return };
-        if !way.is_revoking && way.owned.iter().flatten().any(|(partition, _)| !target.contains(partition)) {
+        let leaving = way.owned.iter().flatten().filter(|(partition, _)| !target.contains(partition));
+        let leaving = leaving.map(|((_, index), name)| (name.clone(), *index)).into_set();
+        // A later target may take more away than the caller was told.
+        let is_told = way.is_revoking && (self.held_heartbeat.is_none() || leaving.is_subset(&way.revoking));
+        if !leaving.is_empty() && !is_told {
+            way.revoking = leaving;
             (way.target, way.is_revoking, self.is_held) = (Some(target), true, true);
             return self.events.push(MembershipEvent::Rebalancing);
         }

@@ -1,67 +1,64 @@
 //! Splits a batch that is too large for its topic into smaller ones.
 
-use std::collections::VecDeque;
-
-use ottla_base::time::Instant;
 use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, batches, increment_sequence};
 
-use super::{Batch, Producer};
+use super::queue::{Batch, PartitionQueue};
 
-impl Producer {
-    /// Puts halves in the place of a partition's first batch, without taking a retry for that. A
-    /// single record cannot be split.
-    pub(super) fn split_first(
-        &mut self,
-        place: &(super::Str, i32),
-        now: Instant,
-        compressors: &Compressors,
-    ) -> bool {
-        let Some(queue) = self.queues.get_mut(place) else { return false };
-        let Some(batch) = queue.batches.front() else { return false };
-        let parts = split(batch, compressors, now);
+impl PartitionQueue {
+    /// Puts halves in the place of a batch, without taking a retry for that. A single record
+    /// cannot be split.
+    pub(super) fn split(&mut self, index: usize, compressors: &Compressors) -> bool {
+        let Some(batch) = self.batches.get(index) else { return false };
+        let size_max = batch.builder.estimated_size_in_bytes() / 2;
+        let parts = split(batch, size_max, compressors);
         if parts.len() < 2 {
             return false;
         }
-        queue.batches.pop_front();
-        parts.into_iter().rev().for_each(|part| queue.batches.push_front(part));
-        queue.in_flight = false;
+        // One oversized record among small ones says nothing of how large a batch may be.
+        if parts.iter().all(|part| part.builder.estimated_size_in_bytes() <= size_max) {
+            self.batch_bytes_max = self.batch_bytes_max.min(size_max);
+        }
+        self.batches.remove(index);
+        parts.into_iter().rev().for_each(|part| self.batches.insert(index, part));
         true
     }
 }
 
-/// The records of a batch in batches of half its size; their sequences go on where they were.
-fn split(batch: &Batch, compressors: &Compressors, now: Instant) -> VecDeque<Batch> {
-    let size_max = batch.builder.estimated_size_in_bytes() / 2;
+/// The records of a batch in smaller batches; their sequences go on where they were.
+fn split(batch: &Batch, size_max: usize, compressors: &Compressors) -> Vec<Batch> {
     let options = BatchOptions { compression: batch.builder.compression(), ..BatchOptions::default() };
     let built = batch.builder.build(compressors);
     let read = batches(&built).filter_map(Result::ok).filter_map(|batch| batch.records(compressors).ok());
-    let mut parts: VecDeque<Batch> = VecDeque::new();
+    let mut parts: Vec<Batch> = Vec::new();
     let mut sequence = batch.sequence;
     for (record, id) in read.flatten().filter_map(Result::ok).zip(&batch.ids) {
         let headers: Vec<_> =
             record.headers.iter().map(|header| (header.key.as_ref(), header.value.as_deref())).collect();
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        let fits =
-            |part: &&mut Batch| part.builder.has_room_for(size_max, record.timestamp, key, value, &headers);
-        if parts.back_mut().filter(fits).is_none() {
-            parts.push_back(Batch {
-                builder: BatchBuilder::new(options),
-                ids: Vec::new(),
-                created: batch.created,
+        let fits = |part: &Batch| part.builder.has_room_for(size_max, record.timestamp, key, value, &headers);
+        if !parts.last().is_some_and(fits) {
+            parts.push(Batch {
                 sequence,
-                not_before: now,
-                retries_left: batch.retries_left,
+                failed_attempts: 1,
+                // A broker that has the whole batch does not recognise a part as its duplicate.
+                is_in_doubt: batch.is_in_doubt,
+                is_refusal_ambiguous: batch.is_in_doubt || batch.is_refusal_ambiguous,
+                ..Batch::new(BatchBuilder::new(options), batch.created, batch.retries_left)
             });
         }
-        if let Some(part) = parts.back_mut() {
+        if let Some(part) = parts.last_mut() {
             part.builder.append(record.timestamp, key, value, &headers);
             part.ids.push(*id);
         }
-        if let Some((_, _, next)) = sequence.as_mut().filter(|(_, _, next)| *next >= 0) {
-            *next = increment_sequence(*next, 1);
+        if let Some(sequence) = &mut sequence {
+            sequence.first = increment_sequence(sequence.first, 1);
         }
+    }
+    // The memory is freed with the last part.
+    if let Some(last) = parts.last_mut() {
+        last.memory = batch.memory;
     }
     let count: usize = parts.iter().map(|part| part.ids.len()).sum();
     // Every record has to be there again, or none of it counts.
-    if count == batch.ids.len() { parts } else { VecDeque::new() }
+    if count == batch.ids.len() { parts } else { Vec::new() }
 }

@@ -9,7 +9,7 @@ use ottla_base::tree::BTreeSet;
 use ottla_protocol::{ErrorCode, Str};
 
 use self::requests::Asked;
-use super::{DeliveryError, Identity, Producer, ProducerConfig};
+use super::{BatchDelivery, DeliveryError, Identity, Producer, ProducerConfig};
 use crate::network::{RequestId, Target};
 
 /// Settings of a transactional producer, by Kafka's names.
@@ -163,6 +163,7 @@ impl Producer {
     }
 
     fn open_transaction(&mut self) -> Option<&mut Open> {
+        self.needs_tick = true;
         self.transactions.as_mut()?.open.as_mut().filter(|open| open.commits.is_none())
     }
 
@@ -171,17 +172,18 @@ impl Producer {
         let open = self.transactions.as_mut().and_then(|transactions| transactions.open.as_mut());
         let Some(open) = open.filter(|open| open.is_doomed()) else { return };
         open.offsets.clear();
-        let mut dropped: Vec<_> =
-            self.unassigned.drain(..).map(|(id, record, _)| (id, record.topic)).collect();
+        let mut batches = Vec::new();
         for ((topic, _), queue) in &mut self.queues {
-            for batch in queue.batches.drain(usize::from(queue.in_flight)..) {
+            for batch in queue.take_if(|batch| batch.request.is_none()) {
                 open.has_strays |= batch.sequence.is_some();
-                dropped.extend(batch.ids.into_iter().map(|id| (id, topic.clone())));
+                batches.push((topic.clone(), batch));
             }
         }
+        let mut dropped: Vec<_> = self.unassigned.take_all().map(|(id, topic)| (vec![id], topic)).collect();
+        dropped.extend(batches.into_iter().map(|(topic, batch)| (self.release(batch), topic)));
         let outcome = Err(DeliveryError::Refused(ErrorCode::TransactionAbortable));
         let deliveries =
-            dropped.into_iter().map(|(id, topic)| super::Delivery { id, topic, outcome: outcome.clone() });
+            dropped.into_iter().map(|(ids, topic)| BatchDelivery { ids, topic, outcome: outcome.clone() });
         self.deliveries.extend(deliveries);
     }
 }

@@ -192,6 +192,7 @@ impl Line {
             let records: Vec<_> = records.unwrap_or_else(|| {
                 // Another member may be able to read it.
                 missing = AcknowledgeType::Release;
+                inbox.events.push(ShareEvent::Fatal(ErrorCode::CorruptMessage));
                 Vec::new()
             });
             for record in records {

@@ -9,8 +9,12 @@ use ottla_protocol::messages::api_versions_response::ApiVersion;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_protocol::messages::{ApiVersionsResponse, InitProducerIdResponse, MetadataResponse};
-use ottla_protocol::{ApiKey, Decoder, Encoder, Response, decode_request_header, encode_response};
+use ottla_protocol::messages::{
+    ApiVersionsResponse, InitProducerIdResponse, MetadataRequest, MetadataResponse,
+};
+use ottla_protocol::{
+    ApiKey, Decoder, Encoder, ErrorCode, Message as _, Response, decode_request_header, encode_response,
+};
 
 use crate::{Consumer, LinkEffect, LinkEvent, LinkId, Producer, SessionConfig, Target};
 
@@ -32,7 +36,7 @@ impl Asked {
 }
 
 /// Two brokers, 1 at port 9091 and 2 at port 9092, and a topic `t` with as many partitions as have
-/// leaders.
+/// leaders. Without any it does not exist.
 pub struct Brokers {
     pub now_ms: u64,
     /// Leaders of the partitions with their epochs.
@@ -41,7 +45,11 @@ pub struct Brokers {
     pub refused: BTreeSet<u16>,
     /// The answer to InitProducerId.
     pub producer_id: InitProducerIdResponse,
-    links: Vec<(LinkId, u16)>,
+    /// As real brokers do: nothing is answered on a link behind a request without an answer.
+    pub answers_in_order: bool,
+    /// The topics of each Metadata request, and whether they may be created.
+    pub metadata_requests: Vec<(Vec<String>, bool)>,
+    silent_links: BTreeSet<LinkId>,
 }
 
 impl Brokers {
@@ -51,7 +59,9 @@ impl Brokers {
             leaders: leaders.to_vec(),
             refused: BTreeSet::new(),
             producer_id: InitProducerIdResponse { producer_id: 7, ..Default::default() },
-            links: Vec::new(),
+            answers_in_order: false,
+            metadata_requests: Vec::new(),
+            silent_links: BTreeSet::new(),
         }
     }
 
@@ -79,6 +89,7 @@ impl Brokers {
         };
         let topic = MetadataResponseTopic {
             name: Some("t".into()),
+            error_code: if self.leaders.is_empty() { ErrorCode::UnknownTopicOrPartition.code() } else { 0 },
             partitions: self.leaders.iter().enumerate().map(partition).collect(),
             ..MetadataResponseTopic::default()
         };
@@ -89,7 +100,7 @@ impl Brokers {
         }
     }
 
-    fn answer(&self, asked: &Asked) -> Option<Bytes> {
+    fn answer(&mut self, asked: &mut Asked) -> Option<Bytes> {
         match asked.api {
             ApiKey::ApiVersions => {
                 let api_keys = (0..=100).filter_map(ApiKey::from_key).filter_map(|api| {
@@ -100,8 +111,16 @@ impl Brokers {
                 let api_keys = api_keys.collect();
                 Some(asked.with(&ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() }))
             }
-            ApiKey::Metadata => Some(asked.with(&self.metadata())),
-            ApiKey::InitProducerId => Some(asked.with(&self.producer_id)),
+            ApiKey::Metadata => {
+                let request = MetadataRequest::decode(&mut asked.body, asked.version).unwrap();
+                let names = request.topics.into_iter().flatten().filter_map(|topic| Some(topic.name?.into()));
+                self.metadata_requests.push((names.collect(), request.allow_auto_topic_creation));
+                Some(asked.with(&self.metadata()))
+            }
+            ApiKey::InitProducerId => {
+                self.producer_id.producer_id += 1;
+                Some(asked.with(&self.producer_id))
+            }
             _ => None,
         }
     }
@@ -126,18 +145,20 @@ impl Brokers {
                         LinkEffect::Open { link, target } if self.refused.contains(&target.port) => {
                             Some(LinkEvent::Closed(link, "connection refused".into()))
                         }
-                        LinkEffect::Open { link, target } => {
-                            self.links.push((link, target.port));
-                            Some(LinkEvent::Opened(link))
-                        }
+                        LinkEffect::Open { link, .. } => Some(LinkEvent::Opened(link)),
                         LinkEffect::Send { link, frame } => {
                             let mut body = Decoder::new(frame.slice(4..));
                             let (api, header) = decode_request_header(&mut body).unwrap();
                             let (version, correlation_id) =
                                 (header.request_api_version, header.correlation_id);
                             let mut asked = Asked { api, version, correlation_id, body };
-                            let frame = self.answer(&asked).or_else(|| answer(&mut asked));
-                            frame.map(|frame| LinkEvent::Received(link, frame))
+                            let frame = self.answer(&mut asked).or_else(|| answer(&mut asked));
+                            if frame.is_none() && self.answers_in_order {
+                                self.silent_links.insert(link);
+                            }
+                            frame
+                                .filter(|_| !self.silent_links.contains(&link))
+                                .map(|frame| LinkEvent::Received(link, frame))
                         }
                         LinkEffect::Close { .. } => None,
                     };

@@ -20,12 +20,16 @@ use super::brokers::{Asked, Brokers};
 use crate::assignor::Assignor;
 use crate::{Consumer, ConsumerConfig, ConsumerEvent, MembershipConfig};
 
-fn consumer(read_committed: bool) -> Consumer {
+pub fn consumer(read_committed: bool) -> Consumer {
     let config = ConsumerConfig { session: Brokers::session(), read_committed, ..ConsumerConfig::default() };
     Consumer::assign(config, vec![(("t".into(), 0), Some(0))])
 }
 
 pub fn member() -> Consumer {
+    member_that_commits(true)
+}
+
+pub fn member_that_commits(enable_auto_commit: bool) -> Consumer {
     let membership = Some(MembershipConfig {
         group_id: "g".into(),
         group_instance_id: None,
@@ -34,7 +38,12 @@ pub fn member() -> Consumer {
         rebalance_timeout_ms: 3_000,
         assignors: vec![Assignor::Range],
     });
-    let config = ConsumerConfig { session: Brokers::session(), membership, ..ConsumerConfig::default() };
+    let config = ConsumerConfig {
+        session: Brokers::session(),
+        membership,
+        enable_auto_commit,
+        ..ConsumerConfig::default()
+    };
     Consumer::subscribe(config, vec!["t".into()])
 }
 
@@ -55,12 +64,12 @@ pub fn joined(asked: &Asked) -> Bytes {
 }
 
 /// The offset from which a Fetch reads.
-fn fetch_offset(asked: &mut Asked) -> i64 {
+pub fn fetch_offset(asked: &mut Asked) -> i64 {
     let request = FetchRequest::decode(&mut asked.body, asked.version).unwrap();
     request.topics[0].partitions[0].fetch_offset
 }
 
-fn fetched(asked: &Asked, records: Vec<u8>, aborted: &[(i64, i64)]) -> Bytes {
+pub fn fetched(asked: &Asked, records: Vec<u8>, aborted: &[(i64, i64)]) -> Bytes {
     let aborted = aborted.iter().map(|(producer_id, first_offset)| AbortedTransaction {
         producer_id: *producer_id,
         first_offset: *first_offset,
@@ -76,7 +85,7 @@ fn fetched(asked: &Asked, records: Vec<u8>, aborted: &[(i64, i64)]) -> Bytes {
     asked.with(&FetchResponse { responses: vec![topic], ..FetchResponse::default() })
 }
 
-fn batch(options: BatchOptions, values: &[&str]) -> Vec<u8> {
+pub fn batch(options: BatchOptions, values: &[&str]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(options);
     for value in values {
         builder.append(1_000, None, Some(value.as_bytes()), &[]);
@@ -84,7 +93,7 @@ fn batch(options: BatchOptions, values: &[&str]) -> Vec<u8> {
     builder.build(&Compressors::default()).to_vec()
 }
 
-fn read(consumer: &mut Consumer) -> Vec<String> {
+pub fn read(consumer: &mut Consumer) -> Vec<String> {
     let records = consumer.poll(100).into_iter();
     records.map(|record| String::from_utf8(record.value.unwrap().to_vec()).unwrap()).collect()
 }

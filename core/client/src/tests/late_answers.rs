@@ -71,7 +71,7 @@ fn position_after(consumer: Consumer, api: ApiKey, act: fn(&mut Consumer, Instan
 }
 
 /// The log has the offsets up to 100, its epoch 1 ends at 50, and the group has committed 30.
-fn answer(asked: &mut Asked) -> Option<Bytes> {
+pub fn answer(asked: &mut Asked) -> Option<Bytes> {
     Some(match asked.api {
         ApiKey::OffsetForLeaderEpoch => {
             let end = EpochEndOffset { leader_epoch: 1, end_offset: 50, ..Default::default() };

@@ -8,14 +8,15 @@ use ottla_protocol::messages::{ProduceRequest, ProduceResponse};
 use ottla_protocol::{ApiKey, ErrorCode, Message as _};
 
 use super::brokers::{Asked, Brokers};
-use crate::{DeliveryError, Producer, ProducerConfig, ProducerRecord};
+use super::logs::{Fault, Logs};
+use crate::{DeliveryError, Producer, ProducerConfig, ProducerRecord, SessionConfig};
 
 fn producer(retries: u32) -> Producer {
     let config = ProducerConfig { session: Brokers::session(), retries, ..ProducerConfig::default() };
     Producer::new(config, Rng::from_seed(1))
 }
 
-fn record(value: String) -> ProducerRecord {
+pub fn record(value: String) -> ProducerRecord {
     ProducerRecord { topic: "t".into(), value: Some(Bytes::from(value)), ..ProducerRecord::default() }
 }
 
@@ -129,5 +130,73 @@ fn records_fail_at_once_while_a_producer_id_is_refused() {
         brokers.pass(&mut producer, 1_000, |asked| log.append(asked));
         let errors: Vec<_> = producer.take_deliveries().into_iter().map(|it| it.outcome.err()).collect();
         assert_eq!(errors, [error.map(DeliveryError::Refused)]);
+    }
+}
+
+fn impatient_producer() -> Producer {
+    let session =
+        SessionConfig { request_timeout_ms: 200, metadata_max_age_ms: 300_000, ..Brokers::session() };
+    Producer::new(ProducerConfig { session, ..ProducerConfig::default() }, Rng::from_seed(1))
+}
+
+#[test]
+fn a_refused_retry_does_not_free_the_sequence_of_a_batch_that_was_appended() {
+    let (mut brokers, mut producer, mut logs) =
+        (Brokers::new(&[(1, 1)]), impatient_producer(), Logs::default());
+    brokers.answers_in_order = true;
+    let mut faults = [Fault::LostResponse, Fault::Refusal(ErrorCode::TopicAuthorizationFailed)].into_iter();
+    for value in ["a", "b"] {
+        producer.send(brokers.now(), record(value.into()));
+        brokers.pass(&mut producer, 1_000, |asked| logs.produce(asked, faults.next()));
+    }
+    let offsets = producer.take_deliveries().into_iter().map(|delivery| Some(delivery.outcome.ok()?.offset));
+    assert_eq!(offsets.collect::<Vec<_>>(), [None, Some(1)]);
+    assert_eq!(logs.values(0), ["a", "b"]);
+}
+
+#[test]
+fn the_parts_of_a_batch_that_was_appended_whole_are_not_appended_again() {
+    let (mut brokers, mut producer, mut logs) =
+        (Brokers::new(&[(1, 1)]), impatient_producer(), Logs::default());
+    brokers.answers_in_order = true;
+    let mut faults = [Fault::LostResponse, Fault::Refusal(ErrorCode::MessageTooLarge)].into_iter();
+    for value in ["a", "b"] {
+        producer.send(brokers.now(), record(value.into()));
+    }
+    brokers.pass(&mut producer, 2_000, |asked| logs.produce(asked, faults.next()));
+    assert_eq!(producer.take_deliveries().len(), 2);
+    assert_eq!(logs.values(0), ["a", "b"]);
+}
+
+#[test]
+fn no_request_exceeds_max_request_size() {
+    let config = ProducerConfig {
+        session: Brokers::session(),
+        max_request_size: 4_000,
+        batch_size: 1 << 20,
+        ..ProducerConfig::default()
+    };
+    let (mut brokers, mut logs) = (Brokers::new(&[(1, 1); 16]), Logs::default());
+    let mut producer = Producer::new(config, Rng::from_seed(1));
+    for index in 0..100 {
+        producer
+            .send(brokers.now(), ProducerRecord { partition: Some(index % 16), ..record("x".repeat(900)) });
+    }
+    brokers.pass(&mut producer, 500, |asked| {
+        assert!(asked.body.clone().rest().len() < 4_000);
+        logs.produce(asked, None)
+    });
+    assert_eq!(producer.take_deliveries().iter().filter(|delivery| delivery.outcome.is_ok()).count(), 100);
+}
+
+#[test]
+fn a_record_for_a_new_partition_makes_the_producer_ask_for_metadata() {
+    let (mut brokers, mut producer, mut logs) =
+        (Brokers::new(&[(1, 1)]), impatient_producer(), Logs::default());
+    for partition in [0, 1] {
+        producer.send(brokers.now(), ProducerRecord { partition: Some(partition), ..record("x".into()) });
+        brokers.pass(&mut producer, 500, |asked| logs.produce(asked, None));
+        assert_eq!(logs.values(partition), ["x"]);
+        brokers.leaders.push((1, 1));
     }
 }

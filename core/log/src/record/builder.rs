@@ -83,6 +83,13 @@ impl BatchBuilder {
         }
     }
 
+    /// Begins another batch in the memory of this one.
+    #[must_use]
+    pub fn reuse(mut self, options: BatchOptions) -> Self {
+        self.records.clear();
+        Self { records: self.records, ..Self::new(options) }
+    }
+
     /// Appends a record at the next offset and answers that offset. `timestamp` is in ms.
     pub fn append(
         &mut self,

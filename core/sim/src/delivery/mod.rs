@@ -3,6 +3,7 @@
 //! An [`Application`] is the code around clients: it looks at them every few milliseconds and keeps
 //! the books. One node is harmed at a time, so that everything acknowledged has to stay.
 
+pub mod appends;
 mod client;
 mod feeder;
 pub mod shares;

@@ -95,6 +95,11 @@ impl ConsoleConsumer {
                     cx.output.stderr.push_str(&format!("{sentence}\n"));
                     return self.end(cx, 1);
                 }
+                if let (ConsumerEvent::Corrupt(partition, _), Some(consumer)) =
+                    (&event, self.reader.consumer())
+                {
+                    consumer.skip_unreadable(partition);
+                }
             }
             let Some(consumer) = self.reader.consumer() else { return };
             let left = self.command.max_messages.map_or(u64::MAX, |max| max.saturating_sub(self.printed));
@@ -105,6 +110,9 @@ impl ConsoleConsumer {
                 Some(work) => work.go_on(consumer, cx.now.monotonic).into_iter().collect(),
                 None => consumer.poll(POLL_MAX.min(usize::try_from(left).unwrap_or(POLL_MAX))),
             };
+            if records.is_empty() && consumer.has_events() {
+                continue;
+            }
             if records.is_empty() {
                 return;
             }

@@ -106,21 +106,7 @@ fn config(options: &Options, environment: &Environment) -> Result<ShareConsumerC
         }
         (one, other) => one.or(other).unwrap_or(NAME),
     };
-    let limits_records = match properties.setting("share.acquire.mode")?.map(str::to_lowercase).as_deref() {
-        None | Some("batch_optimized") => false,
-        Some("record_limit") => true,
-        Some(other) => {
-            return Err(format!("share.acquire.mode is {other}: give batch_optimized or record_limit"));
-        }
-    };
-    let plain = properties.consumer(NAME)?;
-    Ok(ShareConsumerConfig {
-        session: plain.session,
-        group_id: group.into(),
-        max_poll_records: properties.number("max.poll.records", 500)?.max(1),
-        limits_records,
-        fetch_max_wait_ms: plain.fetch_max_wait_ms,
-    })
+    properties.share_consumer(NAME, group)
 }
 
 impl ConsoleShareConsumer {

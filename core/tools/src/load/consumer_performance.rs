@@ -3,6 +3,7 @@
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now, Timestamp};
 use ottla_client::{ConsumerEvent, LinkEffect};
+use ottla_protocol::ErrorCode;
 
 use super::date_format::DateFormat;
 use super::{bootstrap, metrics, missing_file};
@@ -210,8 +211,10 @@ impl ConsumerPerformance {
                 ConsumerEvent::Fatal(error) | ConsumerEvent::TopicError(_, error) => {
                     return Err(refusal(error, None));
                 }
-                ConsumerEvent::NoOffset(_) | ConsumerEvent::Corrupt(..) | ConsumerEvent::Committed { .. } => {
+                ConsumerEvent::Corrupt(_, reason) => {
+                    return Err(refusal(ErrorCode::CorruptMessage, Some(&reason)));
                 }
+                ConsumerEvent::NoOffset(_) | ConsumerEvent::Committed { .. } => {}
             }
         }
         while run.read.records < self.plan.records {

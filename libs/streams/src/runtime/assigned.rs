@@ -7,7 +7,7 @@ use ottla_base::time::Instant;
 use ottla_client::AutoOffsetReset;
 use ottla_protocol::Str;
 
-use super::admin::{Admin, Ask};
+use super::admin::{Admin, Call};
 use super::member::Progress;
 use super::offsets::{self, Marks};
 use super::restorer::{EARLIEST, LATEST, Restorer};
@@ -31,7 +31,7 @@ enum Phase {
     Standby,
     /// The group tells its offsets only when the last owner's transaction has ended. The ends of
     /// the changelogs are asked for after that.
-    Offsets(Ask),
+    Offsets(Call),
     Restoring(Marks),
     Running,
 }
@@ -72,7 +72,7 @@ impl Assigned {
         if let Phase::Offsets(ask) = &mut self.phase {
             let topics = inputs(task, admin)?;
             if topics.is_empty() {
-                admin.session.refresh_after_backoff(admin.now);
+                admin.refresh_after_backoff();
                 return Ok(false);
             }
             task.inputs.queues.retain(|queue| topics.contains(&queue.partition.0));
@@ -149,13 +149,13 @@ impl StreamThread {
     fn assign(&mut self, id: TaskId, role: Role, mut stores: BTreeMap<usize, Store>) {
         stores.extend(self.globals.stores.iter().map(|(id, store)| (*id, store.committed())));
         let task = Task::new(&self.plan, id, &self.plan.subtopologies[&id.subtopology], stores);
-        let phase = if role == Role::Active { Phase::Offsets(Ask::default()) } else { Phase::Standby };
+        let phase = if role == Role::Active { Phase::Offsets(Call::default()) } else { Phase::Standby };
         self.tasks
             .insert(id, Assigned { task, phase, metadata_epoch: self.admin.refresh(), idle_since: None });
     }
 
     pub(super) fn prepare_tasks(&mut self) -> Result<(), ThreadError> {
-        let epoch = self.admin.session.metadata_epoch();
+        let epoch = self.admin.session().metadata_epoch();
         let may_start = self.globals.are_loaded && self.commit.is_idle() && self.writer.has_room();
         for (id, it) in self.tasks.iter_mut().filter(|(_, it)| it.metadata_epoch < epoch) {
             if it.is_running() {

@@ -12,7 +12,7 @@ use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 
-use super::admin::{Admin, Ask};
+use super::admin::{Admin, Call};
 use super::member::Member;
 use super::{StreamThread, ThreadError, offsets};
 use crate::Result;
@@ -27,7 +27,7 @@ pub(super) enum Commit {
     Idle,
     Flushing,
     Transaction,
-    Offsets(Ask),
+    Offsets(Call),
 }
 
 impl Commit {
@@ -74,7 +74,7 @@ impl StreamThread {
                     self.writer.commit(self.offsets());
                     Commit::Transaction
                 }
-                false => Commit::Offsets(Ask::default()),
+                false => Commit::Offsets(Call::default()),
             };
         }
         let is_done = match self.commit {
@@ -154,7 +154,7 @@ impl StreamThread {
                     name,
                     partitions: vec![DeleteRecordsPartition { partition_index, offset }],
                 }];
-                self.admin.session.send(
+                self.admin.session_mut().send(
                     self.now.monotonic,
                     &leader,
                     (0, 2),
@@ -170,7 +170,7 @@ fn commit_offsets(
     all: &GroupOffsets,
     member: &Member,
     admin: &mut Admin,
-    ask: &mut Ask,
+    ask: &mut Call,
 ) -> Result<bool, ThreadError> {
     let partitions = all.offsets.iter().zip(&all.metadata).zip(&all.leader_epochs).map(
         |(((at, offset), metadata), epoch)| {

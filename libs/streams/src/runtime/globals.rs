@@ -59,7 +59,7 @@ impl Globals {
             // Tasks read only the committed contents.
             self.stores.values_mut().try_for_each(Store::commit)?;
         }
-        self.obstacle.set(missing.filter(|_| admin.session.is_ready()), events);
+        self.obstacle.set(missing.filter(|_| admin.session().is_ready()), events);
         Ok(())
     }
 }

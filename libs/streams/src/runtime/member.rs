@@ -11,7 +11,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{
 use ottla_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use ottla_protocol::{ErrorCode, Str, Uuid};
 
-use super::admin::{Admin, Ask};
+use super::admin::{Admin, Call};
 use super::events::Obstacle;
 use super::{Event, Role, ThreadError};
 use crate::topology::Plan;
@@ -53,7 +53,7 @@ pub(super) struct Member {
     reports_offsets: bool,
     /// The tasks in the last heartbeat.
     reported: Tasks,
-    ask: Ask,
+    ask: Call,
     /// When the last heartbeat left, and until when its answer vouches for the tasks.
     asked_at: Instant,
     lease_end: Instant,
@@ -169,7 +169,7 @@ impl Member {
     pub fn rejoin(&mut self) {
         if self.course == Course::Stay {
             // The answer to a heartbeat on its way is not that to the join.
-            (self.course, self.ask) = (Course::Join, Ask::default());
+            (self.course, self.ask) = (Course::Join, Call::default());
             self.target.values_mut().for_each(|role| *role = Role::Standby);
         }
     }
@@ -177,7 +177,7 @@ impl Member {
     /// One attempt: without it the session times out.
     fn say_goodbye(&mut self, admin: &mut Admin) -> Result {
         if std::mem::replace(&mut self.epoch, LEAVE_EPOCH) != LEAVE_EPOCH {
-            self.ask = Ask::default();
+            self.ask = Call::default();
         }
         let (member_id, member_epoch) = (self.id.clone(), LEAVE_EPOCH);
         let leave = |group_id| StreamsGroupHeartbeatRequest {
@@ -186,7 +186,7 @@ impl Member {
             member_epoch,
             ..Default::default()
         };
-        if admin.coordinator.is_none()
+        if admin.coordinator.target().is_none()
             || admin.poll_group(&mut self.ask, 0, leave)?.is_some()
             || !self.ask.is_under_way()
         {

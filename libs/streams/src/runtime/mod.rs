@@ -274,7 +274,7 @@ impl StreamThread {
 
     fn sessions(&mut self) -> [(u64, &mut Session); 4] {
         [
-            (0, &mut self.admin.session),
+            (0, self.admin.session_mut()),
             (1, self.consumer.session()),
             (2, self.restorer.consumer.session()),
             (PRODUCER + self.writer.generation, self.writer.producer.session()),

@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
 use ottla_protocol::{Str, Uuid};
 
-use super::admin::{Admin, Ask};
+use super::admin::{Admin, Call};
 use crate::serdes::{put_sized, take, take_sized};
 use crate::state::Store;
 use crate::task::Task;
@@ -65,7 +65,7 @@ pub(super) fn metadata(task: &Task) -> Str {
 }
 
 /// Gives a task its committed offsets and times, once the group has told them.
-pub(super) fn fetch(admin: &mut Admin, ask: &mut Ask, task: &mut Task) -> Result<Option<Marks>> {
+pub(super) fn fetch(admin: &mut Admin, ask: &mut Call, task: &mut Task) -> Result<Option<Marks>> {
     let answer = admin.poll_group(ask, 7, |group_id| {
         let partitions = task.inputs.queues.iter().map(|queue| queue.partition.clone());
         let topics =

@@ -30,7 +30,7 @@ impl StreamThread {
         let owner = self.plan.subtopologies.values().find(|it| it.stores.contains(&id));
         let sources =
             &owner.ok_or_else(|| ErrorKind::Topology.because(format!("{store} belongs to no task")))?.sources;
-        let counts = sources.keys().map(|topic| self.admin.session.cluster().partition_count(topic));
+        let counts = sources.keys().map(|topic| self.admin.session().cluster().partition_count(topic));
         let Some(count @ 1..) = counts.max() else {
             return Err(ErrorKind::Unavailable.because(format!("the topics of {store} are not known yet")));
         };

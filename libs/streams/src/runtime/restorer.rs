@@ -10,7 +10,7 @@ use ottla_protocol::messages::list_offsets_request::{
 };
 use ottla_protocol::{ErrorCode, Str};
 
-use super::admin::{Admin, Ask};
+use super::admin::{Admin, Call};
 use super::commit::PENDING_BYTES_MAX;
 use super::{Event, refused};
 use crate::state::Store;
@@ -40,7 +40,7 @@ struct Changelog {
     offset: Option<i64>,
     told: Option<i64>,
     end: Option<i64>,
-    ask: Ask,
+    ask: Call,
     short_since: Option<Instant>,
     next_commit: Option<Instant>,
 }
@@ -85,7 +85,7 @@ impl Restorer {
         if admin.partitions(&partition.0)? == 0 {
             return Ok(());
         }
-        let topic_id = admin.session.cluster().topics[&partition.0].id.as_u128();
+        let topic_id = admin.session().cluster().topics[&partition.0].id.as_u128();
         if store.checkpoint.topic_id != topic_id
             || self.changelogs.get(partition).is_some_and(|it| it.is_out_of_range)
         {
@@ -136,7 +136,7 @@ impl Restorer {
                     admin.now
                 });
                 it.end.take_if(|_| admin.now.ms_since(since) < SHORT_CHANGELOG_MS);
-                admin.session.refresh_after_backoff(admin.now);
+                admin.refresh_after_backoff();
             }
         }
         let (Some(offset), Some(end)) = (it.offset, it.end) else { return Ok(false) };
@@ -167,10 +167,10 @@ impl Restorer {
 /// Not the last stable offset: committed records may lie behind a zombie's open transaction.
 fn high_watermark(
     admin: &mut Admin,
-    ask: &mut Ask,
+    ask: &mut Call,
     partition @ (topic, index): &Partition,
 ) -> Result<Option<i64>> {
-    let current_leader_epoch = admin.session.cluster().leader_epoch(topic, *index);
+    let current_leader_epoch = admin.session().cluster().leader_epoch(topic, *index);
     let answer = admin.poll(ask, admin.leader(partition), (5, 9), || {
         let partitions = vec![ListOffsetsPartition {
             partition_index: *index,
@@ -187,7 +187,7 @@ fn high_watermark(
     let Some(found) = answer.and_then(|mut it| it.topics.pop()?.partitions.pop()) else { return Ok(None) };
     match ErrorCode::of(found.error_code) {
         ErrorCode::None => return Ok(Some(found.offset)),
-        error if error.is_retriable() => admin.session.refresh_after_backoff(admin.now),
+        error if error.is_retriable() => admin.refresh_after_backoff(),
         error => return Err(refused(topic, error)),
     }
     Ok(None)

@@ -166,10 +166,7 @@ impl Producer {
         let Some((_, asked)) = it.asked.take_if(|(id, _)| *id == reply.id) else { return false };
         match it.answered(&asked, reply) {
             Ok(None) => {}
-            Ok(Some(identity)) => {
-                self.identity = identity;
-                self.queues.values_mut().for_each(|queue| queue.next_sequence = 0);
-            }
+            Ok(Some(identity)) => self.begin_sequences(identity),
             Err(ErrorCode::ConcurrentTransactions) => it.retry_at = Some(now.plus_ms(CONCURRENT_BACKOFF_MS)),
             Err(error) => {
                 it.retry_at = Some(now.plus_ms(self.config.session.retry_backoff_ms));

@@ -1,6 +1,6 @@
 //! Cancels one order and commits two: `cargo run --example produce [HOST:PORT]`
 
-use ottla_server::client::{Config, Error, Producer, ProducerRecord};
+use ottla_kafka::{Config, Error, Producer, ProducerRecord};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {

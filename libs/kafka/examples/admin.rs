@@ -1,6 +1,6 @@
 //! Creates the topic `orders`, and lists all topics: `cargo run --example admin [HOST:PORT]`
 
-use ottla_server::client::{Admin, Config, Error, ErrorCode};
+use ottla_kafka::{Admin, Config, Error, ErrorCode};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! Reads the next two orders in a group: `cargo run --example consume [HOST:PORT]`
 
-use ottla_server::client::{Config, Consumer, Error};
+use ottla_kafka::{Config, Consumer, Error};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {

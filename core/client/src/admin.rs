@@ -1,0 +1,218 @@
+//! The loop behind administrative requests: send, await the response, and send again after a pause
+//! if it was lost. Kafka's tools, Streams and the async admin client all run on it.
+
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeMap;
+use ottla_protocol::messages::FindCoordinatorRequest;
+use ottla_protocol::{ApiKey, ErrorCode, Request, Str};
+
+use crate::network::{Failure, Reply, RequestId, Target};
+use crate::session::{Destination, Session};
+
+/// A session with the requests that its owner has under way.
+#[derive(Clone, Debug)]
+pub struct AdminLoop {
+    session: Session,
+    /// Each with its reply, once that has come.
+    requests: BTreeMap<RequestId, Option<Reply>>,
+}
+
+/// A request that is repeated, after a pause, for as long as its owner polls it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Call {
+    request: Option<RequestId>,
+    /// It is not sent before this time.
+    pub not_before: Instant,
+    /// An attempt has had no response, and may have taken effect.
+    pub was_lost: bool,
+    failures: u32,
+}
+
+impl Call {
+    /// Whether an attempt awaits its response.
+    pub fn is_under_way(&self) -> bool {
+        self.request.is_some()
+    }
+}
+
+/// The state of a [`Call`].
+#[derive(Clone, Debug)]
+pub enum Progress<T> {
+    /// It waits for its pause, its destination or its response.
+    Pending,
+    /// The response. Polling on repeats the request after a pause.
+    Answered(T),
+    /// An attempt has failed; the next one follows after a pause.
+    Lost(Failure),
+    /// The broker serves no version that the caller can send.
+    Unsupported(ApiKey),
+}
+
+/// A group's coordinator, and the search for it.
+#[derive(Clone, Debug)]
+pub struct Coordinator {
+    group_id: Str,
+    target: Option<Target>,
+    lookup: Call,
+}
+
+impl AdminLoop {
+    /// Takes the session's replies from now on.
+    pub fn new(session: Session) -> Self {
+        Self { session, requests: BTreeMap::new() }
+    }
+
+    /// The cluster's metadata, and the links.
+    pub fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// For events, ticks and effects; call [`AdminLoop::collect`] after the first two.
+    pub fn session_mut(&mut self) -> &mut Session {
+        &mut self.session
+    }
+
+    /// Keeps the replies that have come until they are taken.
+    pub fn collect(&mut self, now: Instant) {
+        for reply in self.session.take_replies(now) {
+            if let Some(place) = self.requests.get_mut(&reply.id) {
+                *place = Some(reply);
+            }
+        }
+    }
+
+    /// Drops the replies that were not taken. Their calls count as lost.
+    pub fn discard_replies(&mut self) {
+        self.requests.retain(|_, reply| reply.is_none());
+    }
+
+    /// Sends a call's request once. False if its destination is not known.
+    pub fn send<R: Request + Send + Sync + 'static>(
+        &mut self,
+        now: Instant,
+        call: &mut Call,
+        to: &Destination,
+        versions: (i16, i16),
+        request: R,
+    ) -> bool {
+        call.request = self.session.send(now, to, versions, request);
+        self.requests.extend(call.request.map(|id| (id, None)));
+        call.is_under_way()
+    }
+
+    /// Whether an attempt has ended, with a response or without.
+    pub fn has_ended(&self, call: &Call) -> bool {
+        call.request.is_some_and(|id| !matches!(self.requests.get(&id), Some(None)))
+    }
+
+    /// Ends an attempt and begins the pause before the next. The result is its reply, if that has
+    /// come; one that comes later is dropped.
+    pub fn finish(&mut self, now: Instant, call: &mut Call) -> Option<Reply> {
+        let id = call.request.take()?;
+        self.back_off(now, call);
+        self.requests.remove(&id)?
+    }
+
+    /// Delays a call's next attempt, for longer each time.
+    pub fn back_off(&self, now: Instant, call: &mut Call) {
+        call.not_before = now.plus_ms(self.session.backoff_ms(call.failures).max(1));
+        call.failures = call.failures.saturating_add(1);
+    }
+
+    /// Sends the request if it is due, or takes its response. Without a destination it asks for
+    /// metadata.
+    pub fn poll<R: Request + Send + Sync + 'static>(
+        &mut self,
+        now: Instant,
+        call: &mut Call,
+        to: Option<&Destination>,
+        versions: (i16, i16),
+        request: impl FnOnce() -> R,
+    ) -> Progress<R::Response> {
+        if !call.is_under_way() {
+            let is_due = now >= call.not_before && self.session.is_ready();
+            if is_due && !to.is_some_and(|to| self.send(now, call, to, versions, request())) {
+                self.session.refresh_after_backoff(now);
+            }
+            return Progress::Pending;
+        }
+        if !self.has_ended(call) {
+            return Progress::Pending;
+        }
+        match self.finish(now, call).map_or(Err(Failure::TimedOut), |reply| reply.decode()) {
+            Ok(response) => Progress::Answered(response),
+            Err(Failure::UnsupportedVersion { api }) => Progress::Unsupported(api),
+            Err(failure) => {
+                call.was_lost = true;
+                self.session.refresh_after_backoff(now);
+                Progress::Lost(failure)
+            }
+        }
+    }
+
+    /// The same with a group's coordinator, which is looked up first and after every lost attempt.
+    ///
+    /// # Errors
+    /// The lookup is refused for good.
+    pub fn poll_group<R: Request + Send + Sync + 'static>(
+        &mut self,
+        now: Instant,
+        (coordinator, call): (&mut Coordinator, &mut Call),
+        versions: (i16, i16),
+        request: impl FnOnce() -> R,
+    ) -> Result<Progress<R::Response>, ErrorCode> {
+        if coordinator.target.is_none() {
+            self.look_up(now, coordinator)?;
+        }
+        let to = coordinator.target.clone().map(Destination::Coordinator);
+        let progress = self.poll(now, call, to.as_ref(), versions, request);
+        if matches!(progress, Progress::Lost(_)) {
+            coordinator.target = None;
+        }
+        Ok(progress)
+    }
+
+    fn look_up(&mut self, now: Instant, coordinator: &mut Coordinator) -> Result<(), ErrorCode> {
+        let request = || FindCoordinatorRequest { key: coordinator.group_id.clone(), ..Default::default() };
+        match self.poll(now, &mut coordinator.lookup, Some(&Destination::Any), (1, 3), request) {
+            Progress::Answered(found) if coordinator.accepts(ErrorCode::of(found.error_code))? => {
+                let port = found.port.try_into().ok();
+                coordinator.target = port.map(|port| Target { host: found.host.detached(), port });
+            }
+            Progress::Unsupported(_) => return Err(ErrorCode::UnsupportedVersion),
+            Progress::Answered(_) | Progress::Pending | Progress::Lost(_) => {}
+        }
+        Ok(())
+    }
+}
+
+impl Coordinator {
+    /// Not looked up yet.
+    pub fn of(group_id: Str) -> Self {
+        Self { group_id, target: None, lookup: Call::default() }
+    }
+
+    /// Where it listens, while that is known.
+    pub fn target(&self) -> Option<&Target> {
+        self.target.as_ref()
+    }
+
+    /// The FindCoordinator request.
+    pub fn lookup(&mut self) -> &mut Call {
+        &mut self.lookup
+    }
+
+    /// Judges the error code of its response: false if the request has to be repeated.
+    ///
+    /// # Errors
+    /// Repeating the request would not help.
+    pub fn accepts(&mut self, error: ErrorCode) -> Result<bool, ErrorCode> {
+        match error {
+            ErrorCode::None => return Ok(true),
+            ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => self.target = None,
+            error if error.is_retriable() => {}
+            error => return Err(error),
+        }
+        Ok(false)
+    }
+}

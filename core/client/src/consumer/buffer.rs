@@ -1,0 +1,203 @@
+//! Fetched batches wait as they came, and become records when the caller polls. So the buffer is
+//! bounded by the bytes of fetches, whatever their compression.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_log::record::{Batch, Compressors, Records};
+
+use super::{Consumer, ConsumerEvent, ConsumerRecord, Position, TopicPartition};
+
+/// A partition gives about so many records before the next one has its turn.
+const TURN_RECORDS: usize = 500;
+/// The pause before a batch that could not be read is fetched again.
+const UNREADABLE_PAUSE_MS: i64 = 1_000;
+
+/// The batches of one partition between its `consumed` and `fetch` offsets.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Buffer {
+    batches: VecDeque<Batch>,
+    /// The rest of the first batch once it is begun, with the count of its records.
+    open: Option<(Records, i32)>,
+    pub bytes: usize,
+    pub records: usize,
+    unreadable: Option<Unreadable>,
+    /// The partition is in [`Consumer::ready`].
+    is_queued: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Unreadable {
+    /// The offset to go on at if the caller skips the batch.
+    next_offset: i64,
+    is_retry_scheduled: bool,
+}
+
+impl Buffer {
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub fn is_unreadable(&self) -> bool {
+        self.unreadable.is_some()
+    }
+
+    pub fn push(&mut self, batch: Batch) {
+        self.bytes += memory_of(&batch);
+        self.records += records_of(&batch);
+        self.batches.push_back(batch);
+    }
+
+    fn pop(&mut self) {
+        self.open = None;
+        if let Some(batch) = self.batches.pop_front() {
+            self.bytes -= memory_of(&batch);
+            self.records -= records_of(&batch);
+        }
+    }
+
+    pub fn mark_unreadable(&mut self, next_offset: i64) {
+        self.unreadable = Some(Unreadable { next_offset, is_retry_scheduled: false });
+    }
+}
+
+fn memory_of(batch: &Batch) -> usize {
+    size_of::<Batch>() + batch.bytes().len()
+}
+
+fn records_of(batch: &Batch) -> usize {
+    usize::try_from(batch.records_count).unwrap_or(0)
+}
+
+impl Position {
+    /// Offsets without records for the caller (markers, aborted transactions) count as consumed
+    /// once the records before them are.
+    pub(super) fn catch_up(&mut self) {
+        if self.buffer.is_empty() && self.fetch.is_some() {
+            (self.consumed, self.consumed_epoch) = (self.fetch, self.fetched_epoch);
+        }
+    }
+
+    /// Fetches an unreadable batch again after a pause: another leader may have a sound copy.
+    pub(super) fn retry_unreadable(&mut self, now: Instant) {
+        let Some(unreadable) = &mut self.buffer.unreadable else { return };
+        if !std::mem::replace(&mut unreadable.is_retry_scheduled, true) {
+            self.not_before = now.plus_ms(UNREADABLE_PAUSE_MS);
+        } else if self.not_before <= now {
+            self.rewind();
+        }
+    }
+
+    /// Hands out records until `room` is 0. The error says why the first batch cannot be read.
+    fn read(
+        &mut self,
+        (topic, partition): &TopicPartition,
+        compressors: &Compressors,
+        room: &mut usize,
+        take: &mut impl FnMut(ConsumerRecord),
+    ) -> Result<(), String> {
+        while let Some(batch) = self.buffer.batches.front().filter(|_| *room > 0) {
+            let (records, left) = match &mut self.buffer.open {
+                Some(open) => open,
+                closed => {
+                    batch.check_crc().map_err(|error| error.to_string())?;
+                    let records = batch.records(compressors).map_err(|error| error.to_string())?;
+                    closed.insert((records, batch.records_count))
+                }
+            };
+            // The end of a batch is read even without room, so that the position passes markers.
+            while *room > 0 || *left <= 0 {
+                let Some(record) = records.next() else { break };
+                let record = record.map_err(|error| error.to_string())?;
+                *left -= 1;
+                if self.consumed.is_none_or(|consumed| record.offset >= consumed) {
+                    self.consumed = Some(record.offset.saturating_add(1));
+                    (self.consumed_epoch, self.has_new_progress) = (batch.partition_leader_epoch, true);
+                    *room -= 1;
+                    take(ConsumerRecord::read((topic, *partition), batch.header(), record));
+                }
+            }
+            if *left > 0 {
+                break;
+            }
+            self.buffer.pop();
+            self.catch_up();
+        }
+        Ok(())
+    }
+}
+
+impl Consumer {
+    /// Up to `max` records, in the order of each partition; handing them out moves the position.
+    pub fn poll(&mut self, max: usize) -> Vec<ConsumerRecord> {
+        let first = self.ready.front().and_then(|partition| self.positions.get(partition));
+        let mut records =
+            Vec::with_capacity(first.map_or(0, |first| first.buffer.records).min(max).min(1024));
+        self.poll_each(max, |record| records.push(record));
+        records
+    }
+
+    /// The same without a list.
+    pub fn poll_each(&mut self, max: usize, mut take: impl FnMut(ConsumerRecord)) {
+        let mut room = if self.suspended { 0 } else { max };
+        while let Some(partition) = self.ready.front().filter(|_| room > 0) {
+            if let Some(position) = self.positions.get_mut(partition) {
+                let (room_before, bytes_before) = (room, position.buffer.bytes);
+                if !position.is_withheld()
+                    && let Err(reason) = position.read(partition, &self.compressors, &mut room, &mut take)
+                {
+                    let next_offset = position.buffer.batches.front().map_or(0, |batch| batch.next_offset());
+                    position.buffer.mark_unreadable(next_offset);
+                    self.events.push(ConsumerEvent::Corrupt(partition.clone(), reason));
+                    self.needs_tick = true;
+                }
+                self.needs_tick |= self.is_buffer_full && position.buffer.bytes < bytes_before;
+                if !position.buffer.is_empty() && !position.is_withheld() {
+                    self.turn_records += room_before - room;
+                    break;
+                }
+                position.buffer.is_queued = false;
+            }
+            self.ready.pop_front();
+            self.turn_records = 0;
+        }
+        if self.turn_records >= TURN_RECORDS {
+            self.turn_records = 0;
+            self.ready.rotate_left(self.ready.len().min(1));
+        }
+    }
+
+    /// Gives a partition a turn if it has records to hand out.
+    pub(super) fn queue_for_poll(&mut self, partition: &TopicPartition) {
+        let Some(Position { buffer, .. }) = self.positions.get_mut(partition) else { return };
+        if !buffer.is_empty() && !std::mem::replace(&mut buffer.is_queued, true) {
+            self.ready.push_back(partition.clone());
+        }
+    }
+
+    /// Stops or resumes a partition. Unlike [`Consumer::pause`] it also withholds the records that
+    /// are buffered. False if the partition is not assigned.
+    pub fn hold(&mut self, partition: &TopicPartition, is_held: bool) -> bool {
+        let Some(position) = self.positions.get_mut(partition) else { return false };
+        position.is_held = is_held;
+        self.queue_for_poll(partition);
+        true
+    }
+
+    /// The offset after the batch that has stopped a partition with [`ConsumerEvent::Corrupt`].
+    pub fn offset_after_unreadable(&self, partition: &TopicPartition) -> Option<i64> {
+        Some(self.positions.get(partition)?.buffer.unreadable?.next_offset)
+    }
+
+    /// Gives up the rest of that batch, and goes on behind it.
+    pub fn skip_unreadable(&mut self, partition: &TopicPartition) {
+        let Some(position) = self.positions.get_mut(partition) else { return };
+        let Some(Unreadable { next_offset, .. }) = position.buffer.unreadable.take() else { return };
+        position.buffer.pop();
+        position.consumed = position.consumed.max(Some(next_offset));
+        position.fetch = position.fetch.max(position.consumed);
+        position.not_before = Instant(0);
+        position.catch_up();
+        self.queue_for_poll(partition);
+    }
+}

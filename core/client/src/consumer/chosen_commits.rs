@@ -1,0 +1,161 @@
+//! Commits of offsets that the caller chooses. They are sent one at a time and in order, so that a
+//! retry never overwrites a later commit.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::{Consumer, TopicPartition};
+use crate::network::RequestId;
+
+/// An offset as a group keeps it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommittedOffset {
+    /// The next offset to read: that of the last processed record plus one.
+    pub offset: i64,
+    /// The leader epoch of the record before it, or −1 (KIP-320).
+    pub leader_epoch: i32,
+    /// Any text of the application's.
+    pub metadata: Str,
+}
+
+impl CommittedOffset {
+    /// Without a leader epoch and metadata.
+    pub fn new(offset: i64) -> Self {
+        Self { offset, leader_epoch: -1, metadata: Str::default() }
+    }
+
+    /// With it the next reader notices if the log was truncated below the offset.
+    #[must_use]
+    pub fn with_leader_epoch(self, leader_epoch: i32) -> Self {
+        Self { leader_epoch, ..self }
+    }
+
+    /// The broker refuses more than its `offset.metadata.max.bytes`.
+    #[must_use]
+    pub fn with_metadata(self, metadata: impl Into<Str>) -> Self {
+        Self { metadata: metadata.into(), ..self }
+    }
+}
+
+/// Names a call of [`Consumer::commit_offsets`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommitId(u64);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ChosenCommits {
+    waiting: VecDeque<ChosenCommit>,
+    /// The request of the first one.
+    request: Option<RequestId>,
+    not_before: Option<Instant>,
+    next_id: u64,
+    outcomes: Vec<(CommitId, Result<(), ErrorCode>)>,
+}
+
+#[derive(Clone, Debug)]
+struct ChosenCommit {
+    id: CommitId,
+    offsets: Vec<(TopicPartition, CommittedOffset)>,
+    /// Partitions that have gone to another member are left out, and do not fail it.
+    skips_revoked: bool,
+    give_up: Instant,
+}
+
+impl ChosenCommits {
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub fn deadline(&self) -> Option<Instant> {
+        let first = self.waiting.front().filter(|_| self.request.is_none())?;
+        Some(self.not_before.map_or(first.give_up, |at| at.min(first.give_up)))
+    }
+
+    fn push(
+        &mut self,
+        offsets: Vec<(TopicPartition, CommittedOffset)>,
+        skips_revoked: bool,
+        give_up: Instant,
+    ) -> CommitId {
+        let id = CommitId(self.next_id);
+        self.next_id += 1;
+        self.waiting.push_back(ChosenCommit { id, offsets, skips_revoked, give_up });
+        id
+    }
+
+    fn finish(&mut self, outcome: Result<(), ErrorCode>) {
+        self.outcomes.extend(self.waiting.pop_front().map(|commit| (commit.id, outcome)));
+    }
+
+    pub fn fail_unsent(&mut self, error: ErrorCode) {
+        let unsent = self.waiting.drain(usize::from(self.request.is_some())..);
+        self.outcomes.extend(unsent.map(|commit| (commit.id, Err(error))));
+    }
+
+    pub fn answered(&mut self, request: RequestId, error: Option<ErrorCode>, retry_at: Instant) {
+        if self.request.take_if(|id| *id == request).is_none() {
+            return;
+        }
+        match error {
+            None => self.finish(Ok(())),
+            Some(error @ ErrorCode::UnknownTopicOrPartition) => self.finish(Err(error)),
+            // The next heartbeat brings the member's new epoch.
+            Some(error) if error.is_retriable() || error == ErrorCode::StaleMemberEpoch => {
+                self.not_before = Some(retry_at);
+            }
+            Some(error) => self.finish(Err(error)),
+        }
+    }
+}
+
+impl Consumer {
+    /// Commits offsets, with retries until `give_up`; [`Consumer::take_commit_outcomes`] tells how
+    /// it has ended. A member's commit fails with `IllegalGeneration` if a partition is not its
+    /// own.
+    pub fn commit_offsets(
+        &mut self,
+        offsets: Vec<(TopicPartition, CommittedOffset)>,
+        give_up: Instant,
+    ) -> CommitId {
+        self.chosen_commits.push(offsets, false, give_up)
+    }
+
+    /// The same with the positions as they are now, of the partitions that it still has then.
+    pub fn commit_positions(&mut self, give_up: Instant) -> CommitId {
+        self.chosen_commits.push(self.positions(), true, give_up)
+    }
+
+    /// The commits that have ended since the last call. `RequestTimedOut` means that time is up.
+    pub fn take_commit_outcomes(&mut self) -> Vec<(CommitId, Result<(), ErrorCode>)> {
+        std::mem::take(&mut self.chosen_commits.outcomes)
+    }
+
+    pub(super) fn send_chosen_commit(&mut self, now: Instant) {
+        self.chosen_commits.not_before.take_if(|at| *at <= now);
+        while self.chosen_commits.request.is_none() {
+            let Some(commit) = self.chosen_commits.waiting.front_mut() else { return };
+            let Some(membership) = &self.membership else {
+                return self.chosen_commits.fail_unsent(ErrorCode::InvalidGroupId);
+            };
+            let count = commit.offsets.len();
+            commit.offsets.retain(|(partition, _)| {
+                membership.is_standalone() || self.positions.contains_key(partition)
+            });
+            if commit.offsets.len() < count && !commit.skips_revoked {
+                self.chosen_commits.finish(Err(ErrorCode::IllegalGeneration));
+            } else if commit.offsets.is_empty() {
+                self.chosen_commits.finish(Ok(()));
+            } else if commit.give_up <= now {
+                self.chosen_commits.finish(Err(ErrorCode::RequestTimedOut));
+            } else {
+                let offsets = commit.offsets.clone();
+                if membership.may_commit() && self.chosen_commits.not_before.is_none() {
+                    self.chosen_commits.request = self.send_offsets(now, offsets);
+                }
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Fetch requests and their responses.
+
+use std::collections::VecDeque;
+
+use ottla_base::small_map::{SmallMap, SmallSet};
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeMap;
+use ottla_log::record::{BatchError, batches};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::FetchResponse;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
+
+use super::{Asked, Consumer, ConsumerEvent, Position, TopicPartition};
+use crate::network::Reply;
+use crate::session::Destination;
+
+/// Fetch by name, without sessions of its own: a fetch names all partitions of its broker.
+const FETCH_VERSIONS: (i16, i16) = (4, 12);
+
+/// How one response was shared among its partitions.
+#[derive(Debug, Default)]
+struct Shares {
+    /// Those that got whole batches, in the order of the response.
+    served: Vec<TopicPartition>,
+    /// Those that got only the beginning of a batch.
+    cut_off: Vec<TopicPartition>,
+    /// A partition has records, and got none.
+    has_starved: bool,
+    bytes: usize,
+}
+
+impl Consumer {
+    /// One fetch to each broker that leads something this consumer can go on with.
+    pub(super) fn fetch(&mut self, now: Instant) {
+        self.is_buffer_full = !self.make_room();
+        if self.is_buffer_full {
+            return;
+        }
+        let mut by_leader: SmallMap<i32, Vec<(u64, TopicPartition, i64)>> = SmallMap::new();
+        let mut leaderless = false;
+        for (partition, position) in &self.positions {
+            let is_wanted = !position.paused && !position.is_withheld() && position.not_before <= now;
+            let Some(offset) = position.fetch.filter(|_| is_wanted) else { continue };
+            if position.validated_epoch < self.session.cluster().leader_epoch(&partition.0, partition.1) {
+                continue;
+            }
+            match self.session.cluster().leader(&partition.0, partition.1) {
+                Some((leader, _)) if self.fetching.contains(&leader) => {}
+                Some((leader, _)) => {
+                    by_leader.or_default(leader).push((position.fetch_rank, partition.clone(), offset));
+                }
+                None => leaderless = true,
+            }
+        }
+        if leaderless {
+            self.session.refresh_after_backoff(now);
+        }
+        for (leader, mut partitions) in by_leader {
+            partitions.sort_by_key(|(rank, ..)| *rank);
+            let partitions = partitions.into_iter().map(|(_, partition, offset)| (partition, offset));
+            self.send_fetch(now, leader, partitions.collect());
+        }
+    }
+
+    /// Whether the buffer takes another fetch. Withheld records give way to partitions in use.
+    fn make_room(&mut self) -> bool {
+        let bytes_max = usize::try_from(self.config.fetch_max_bytes).unwrap_or(0).max(1);
+        let has_room = |positions: &mut dyn Iterator<Item = &Position>| {
+            let (bytes, records) =
+                positions.fold((0, 0_usize), |(bytes, records), Position { buffer, .. }| {
+                    (bytes + buffer.bytes, records.saturating_add(buffer.records))
+                });
+            bytes < bytes_max && records < self.options.buffered_records_max
+        };
+        if has_room(&mut self.positions.values()) {
+            return true;
+        }
+        let mut in_use = self.positions.values().filter(|position| !position.is_held).peekable();
+        if in_use.peek().is_none() || !has_room(&mut in_use) {
+            return false;
+        }
+        self.positions.values_mut().filter(|position| position.is_held).for_each(Position::rewind);
+        true
+    }
+
+    fn send_fetch(&mut self, now: Instant, leader: i32, partitions: Vec<(TopicPartition, i64)>) {
+        let mut topics: Vec<FetchTopic> = Vec::new();
+        for ((topic, partition), fetch_offset) in &partitions {
+            let entry = FetchPartition {
+                partition: *partition,
+                current_leader_epoch: self.session.cluster().leader_epoch(topic, *partition),
+                fetch_offset: *fetch_offset,
+                partition_max_bytes: self.config.max_partition_fetch_bytes,
+                ..FetchPartition::default()
+            };
+            match topics.last_mut().filter(|last| last.topic == *topic) {
+                Some(last) => last.partitions.push(entry),
+                None => topics.push(FetchTopic {
+                    topic: topic.clone(),
+                    partitions: vec![entry],
+                    ..FetchTopic::default()
+                }),
+            }
+        }
+        let request = FetchRequest {
+            max_wait_ms: self.config.fetch_max_wait_ms,
+            min_bytes: self.config.fetch_min_bytes,
+            max_bytes: self.config.fetch_max_bytes,
+            isolation_level: i8::from(self.config.read_committed),
+            topics,
+            ..FetchRequest::default()
+        };
+        let patience = self.config.session.request_timeout_ms + i64::from(self.config.fetch_max_wait_ms);
+        let sent =
+            self.session.send_within(now, &Destination::Node(leader), FETCH_VERSIONS, request, patience);
+        if let Some(id) = sent {
+            self.fetching.insert(leader);
+            self.asked.insert(id, Asked::Fetch(leader, partitions.into_iter().collect()));
+        }
+    }
+
+    pub(super) fn fetch_answered(
+        &mut self,
+        now: Instant,
+        asked: &BTreeMap<TopicPartition, i64>,
+        reply: &Reply,
+    ) {
+        let Some(answer) = reply.decode::<FetchResponse>().ok().filter(|answer| answer.error_code == 0)
+        else {
+            return asked.keys().for_each(|partition| self.back_off(now, partition));
+        };
+        let mut shares = Shares::default();
+        for topic in &answer.responses {
+            for data in &topic.partitions {
+                let Some((partition, from)) =
+                    asked.get_key_value(&(topic.topic.clone(), data.partition_index))
+                else {
+                    continue;
+                };
+                // The position may have been moved while the fetch was under way.
+                let epoch = self.session.cluster().leader_epoch(&partition.0, partition.1);
+                let is_current =
+                    |position: &&Position| position.validated_epoch >= epoch && position.fetch == Some(*from);
+                let Some(position) = self.positions.get(partition).filter(is_current) else { continue };
+                match ErrorCode::of(data.error_code) {
+                    ErrorCode::None => self.take_batches(partition, data, &mut shares),
+                    // The buffered records are still good, and the caller has them first.
+                    ErrorCode::OffsetOutOfRange if position.buffer.is_empty() => self.out_of_range(partition),
+                    error @ ErrorCode::TopicAuthorizationFailed => {
+                        self.events.push(ConsumerEvent::TopicError(partition.0.clone(), error));
+                        self.back_off(now, partition);
+                    }
+                    _ => self.back_off(now, partition),
+                }
+            }
+        }
+        self.take_turns(now, &shares);
+    }
+
+    /// A broker fills a response in the order of the request, and lets only its first batch exceed
+    /// the limits (KIP-74). So the partitions that a full response has served go to the end.
+    fn take_turns(&mut self, now: Instant, shares: &Shares) {
+        let room = self.config.fetch_max_bytes.saturating_sub(self.config.max_partition_fetch_bytes);
+        if shares.has_starved || shares.bytes > usize::try_from(room).unwrap_or(0) {
+            for partition in &shares.served {
+                self.last_fetch_rank += 1;
+                if let Some(position) = self.positions.get_mut(partition) {
+                    position.fetch_rank = self.last_fetch_rank;
+                }
+            }
+        }
+        // Not one whole batch: the same request would get the same response at once.
+        for partition in shares.cut_off.iter().filter(|_| shares.served.is_empty()) {
+            if let Some(position) = self.positions.get_mut(partition) {
+                position.not_before = now.plus_ms(self.config.session.retry_backoff_ms);
+            }
+        }
+    }
+
+    fn take_batches(&mut self, partition: &TopicPartition, data: &PartitionData, shares: &mut Shares) {
+        let read_committed = self.config.read_committed;
+        let Some(position) = self.positions.get_mut(partition) else { return };
+        let end = if read_committed { data.last_stable_offset } else { data.high_watermark };
+        position.readable_end = Some(end);
+        let (from, bytes) = (position.fetch.unwrap_or(0), data.records.bytes().cloned().unwrap_or_default());
+        let mut aborted = AbortedTransactions::of(data);
+        let mut next = from;
+        for batch in batches(&bytes) {
+            let batch = match batch {
+                Ok(batch) => batch,
+                // The last batch may be cut off.
+                Err(BatchError::Incomplete { .. }) => break,
+                Err(error) => {
+                    // The records before it are handed out first; the next fetch begins here.
+                    if next == from && position.buffer.is_empty() {
+                        position.buffer.mark_unreadable(from.saturating_add(1));
+                        self.events.push(ConsumerEvent::Corrupt(partition.clone(), error.to_string()));
+                    }
+                    break;
+                }
+            };
+            next = next.max(batch.next_offset());
+            position.fetched_epoch = batch.partition_leader_epoch;
+            aborted.reach(batch.last_offset());
+            let is_hidden = match batch.is_control() {
+                true => {
+                    aborted.open.remove(&batch.producer_id);
+                    true
+                }
+                false => {
+                    read_committed && batch.is_transactional() && aborted.open.contains(&batch.producer_id)
+                }
+            };
+            // A damaged header may only claim that its batch has nothing for the caller.
+            if !is_hidden || batch.check_crc().is_err() {
+                position.buffer.push(batch);
+            }
+        }
+        position.fetch = Some(next);
+        position.catch_up();
+        shares.bytes += bytes.len();
+        shares.has_starved |= next == from && from < end;
+        if next > from {
+            shares.served.push(partition.clone());
+        } else if !bytes.is_empty() {
+            shares.cut_off.push(partition.clone());
+        }
+        self.queue_for_poll(partition);
+    }
+}
+
+/// The aborted transactions of one partition of a response.
+#[derive(Debug)]
+struct AbortedTransactions {
+    /// First offset and producer id of those that have not begun yet.
+    ahead: VecDeque<(i64, i64)>,
+    /// The producers of those that have begun.
+    open: SmallSet<i64>,
+}
+
+impl AbortedTransactions {
+    fn of(data: &PartitionData) -> Self {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let mut ahead: Vec<_> = aborted.map(|txn| (txn.first_offset, txn.producer_id)).collect();
+        // Brokers name them in the order in which they ended.
+        ahead.sort_unstable();
+        Self { ahead: ahead.into(), open: SmallSet::new() }
+    }
+
+    fn reach(&mut self, offset: i64) {
+        while let Some((_, producer_id)) = self.ahead.pop_front_if(|(first, _)| *first <= offset) {
+            self.open.insert(producer_id);
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! A member's partitions through rebalances, and the news of them for a caller that has to flush
+//! and commit before it loses one.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeSet;
+use ottla_protocol::ErrorCode;
+
+use super::{Consumer, ConsumerEvent, LastCommit, Position, TopicPartition};
+use crate::membership::{Membership, MembershipEvent};
+use crate::producer::GroupOffsets;
+use crate::session::Topics;
+
+/// A change of the assignment; see [`Consumer::announce_rebalances`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rebalance {
+    /// These partitions are added. Each begins at its committed offset.
+    Assigned(Vec<TopicPartition>),
+    /// These partitions are taken away after [`Consumer::finish_revocation`].
+    Revoking(Vec<TopicPartition>),
+    /// These partitions are gone already, and their offsets cannot be committed.
+    Lost(Vec<TopicPartition>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Rebalances {
+    news: VecDeque<Rebalance>,
+    awaits_caller: bool,
+}
+
+impl Consumer {
+    /// From now on changes of the assignment are told by [`Consumer::take_rebalance`], and the
+    /// member gives up no partition before the caller has finished or `max.poll.interval.ms` ends.
+    pub fn announce_rebalances(&mut self) {
+        if self.rebalances.is_none() {
+            self.rebalances = Some(Rebalances::default());
+            self.membership.iter_mut().for_each(Membership::wait_for_caller);
+            self.announce(Rebalance::Assigned(self.positions.keys().cloned().collect()));
+        }
+    }
+
+    /// The oldest change that the caller has not had. Take all of them before polling.
+    pub fn take_rebalance(&mut self) -> Option<Rebalance> {
+        self.rebalances.as_mut()?.news.pop_front()
+    }
+
+    /// Lets the rebalance go on, if the caller has taken its [`Rebalance::Revoking`].
+    pub fn finish_revocation(&mut self) {
+        let Some(Rebalances { news, awaits_caller }) = &mut self.rebalances else { return };
+        if !news.iter().any(|change| matches!(change, Rebalance::Revoking(_))) {
+            self.needs_tick |= std::mem::take(awaits_caller);
+        }
+    }
+
+    /// The positions of all partitions, for a transaction that holds the results of the records
+    /// polled since the last call. `None` without a group.
+    ///
+    /// # Errors
+    /// `IllegalGeneration` if a partition of those records has been taken away. Its next owner
+    /// reads them again, so the transaction has to be aborted.
+    pub fn take_group_offsets(&mut self) -> Option<Result<GroupOffsets, ErrorCode>> {
+        let membership = self.membership.as_ref()?;
+        if std::mem::take(&mut self.has_lost_progress) {
+            return Some(Err(ErrorCode::IllegalGeneration));
+        }
+        let (member_id, epoch) = membership.identity();
+        // Between JoinGroup and SyncGroup the partitions are still those of the last generation.
+        let generation_id = if membership.is_classic() { self.generation_id } else { epoch };
+        let positions = self.positions();
+        let offsets = GroupOffsets {
+            group_id: membership.config().group_id.clone(),
+            member: (!membership.is_standalone()).then_some((member_id, generation_id)),
+            leader_epochs: positions.iter().map(|(_, at)| at.leader_epoch).collect(),
+            metadata: Vec::new(),
+            offsets: positions
+                .into_iter()
+                .map(|((topic, partition), at)| {
+                    (ottla_base::ids::TopicPartition { topic, partition }, at.offset)
+                })
+                .collect(),
+        };
+        self.positions.values_mut().for_each(|position| position.has_new_progress = false);
+        Some(Ok(offsets))
+    }
+
+    pub(super) fn awaits_revocation(&self) -> bool {
+        self.rebalances.as_ref().is_some_and(|rebalances| rebalances.awaits_caller)
+    }
+
+    pub(super) fn announce(&mut self, change: Rebalance) {
+        let (Rebalance::Assigned(partitions) | Rebalance::Revoking(partitions) | Rebalance::Lost(partitions)) =
+            &change;
+        let Some(rebalances) = self.rebalances.as_mut().filter(|_| !partitions.is_empty()) else { return };
+        match change {
+            Rebalance::Assigned(_) => {}
+            Rebalance::Revoking(_) => rebalances.awaits_caller = true,
+            Rebalance::Lost(_) => {
+                // It is too late to commit them.
+                rebalances.news.retain(|change| !matches!(change, Rebalance::Revoking(_)));
+                rebalances.awaits_caller = false;
+            }
+        }
+        rebalances.news.push_back(change);
+    }
+
+    pub(super) fn membership_changed(&mut self, now: Instant, event: MembershipEvent) {
+        match event {
+            MembershipEvent::Rebalancing => self.rebalance_begins(now),
+            MembershipEvent::Assigned(partitions) => self.take_assignment(now, partitions),
+            MembershipEvent::Lost => {
+                (self.suspended, self.last_commit) = (false, None);
+                self.lose_all();
+            }
+            MembershipEvent::Fatal(error) => self.events.push(ConsumerEvent::Fatal(error)),
+        }
+    }
+
+    fn rebalance_begins(&mut self, now: Instant) {
+        let Some(membership) = &self.membership else { return };
+        self.suspended = !membership.is_cooperative();
+        let patience = i64::from(membership.config().rebalance_timeout_ms);
+        self.last_commit = Some(LastCommit::by(now.plus_ms(patience)));
+        if self.rebalances.is_some() {
+            let mut revoking = Vec::new();
+            for (partition, position) in &mut self.positions {
+                position.is_revoking |= membership.revokes(partition);
+                revoking.extend(position.is_revoking.then(|| partition.clone()));
+            }
+            self.announce(Rebalance::Revoking(revoking));
+        }
+    }
+
+    /// The member is about to tell the group that it has given these partitions up.
+    pub(super) fn drop_revoked(&mut self) {
+        let revoked = self.drop_positions(|_, position| position.is_revoking);
+        if self.awaits_revocation() {
+            self.announce(Rebalance::Lost(revoked));
+        }
+    }
+
+    fn take_assignment(&mut self, now: Instant, partitions: Vec<TopicPartition>) {
+        let Some(membership) = &self.membership else { return };
+        let ((_, generation_id), is_classic) = (membership.identity(), membership.is_classic());
+        // The cooperative protocol gives partitions to others only in a second rebalance.
+        let revokes_later = membership.is_cooperative() && self.rebalances.is_some();
+        if *self.session.topics() != Topics::All {
+            self.session.want_topics(now, Topics::Named(membership.metadata_topics()), true);
+        }
+        if std::mem::take(&mut self.suspended) && is_classic && generation_id > self.generation_id + 1 {
+            // Others may have read on in the generations between.
+            self.lose_all();
+        }
+        self.generation_id = generation_id;
+        self.next_auto_commit = now.plus_ms(self.config.auto_commit_interval_ms);
+        let kept: BTreeSet<&TopicPartition> = partitions.iter().collect();
+        if revokes_later {
+            for (partition, position) in &mut self.positions {
+                position.is_revoking |= !kept.contains(partition);
+            }
+        } else {
+            let lost = self.drop_positions(|partition, _| !kept.contains(partition));
+            self.announce(Rebalance::Lost(lost));
+        }
+        let added: Vec<_> =
+            partitions.iter().filter(|new| !self.positions.contains_key(*new)).cloned().collect();
+        self.positions.extend(added.iter().map(|partition| (partition.clone(), Position::new(None))));
+        self.announce(Rebalance::Assigned(added));
+        self.events.push(ConsumerEvent::Assigned(partitions));
+    }
+
+    fn lose_all(&mut self) {
+        let lost = self.drop_positions(|_, _| true);
+        if !lost.is_empty() {
+            self.chosen_commits.fail_unsent(ErrorCode::IllegalGeneration);
+        }
+        self.announce(Rebalance::Lost(lost));
+        self.events.push(ConsumerEvent::Revoked);
+    }
+
+    fn drop_positions(
+        &mut self,
+        is_meant: impl Fn(&TopicPartition, &Position) -> bool,
+    ) -> Vec<TopicPartition> {
+        let dropped = self.positions.extract_if(.., |partition, position| is_meant(partition, position));
+        let dropped = dropped.map(|(partition, position)| {
+            self.has_lost_progress |= position.has_new_progress;
+            partition
+        });
+        let dropped = dropped.collect();
+        self.ready.retain(|partition| self.positions.contains_key(partition));
+        dropped
+    }
+}

@@ -1,0 +1,295 @@
+//! A record's way into a batch: its topic's metadata, its partition, and room in `buffer.memory`.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::{Instant, Now};
+use ottla_base::tree::BTreeSet;
+use ottla_log::record::{BatchBuilder, BatchOptions, HeaderRef, estimate_size_upper_bound};
+use ottla_protocol::{ErrorCode, Str};
+
+use super::queue::{Batch, PartitionQueue};
+use super::{BorrowedRecord, DeliveryError, Producer, ProducerRecord, RecordId};
+use crate::partitioner::{Sticky, partition_for_key};
+
+/// The memory of a record besides its key, value and headers.
+const RECORD_OVERHEAD: usize = 32;
+/// Headers that are appended without an allocation.
+const INLINE_HEADERS: usize = 8;
+const SPARE_BUILDERS_MAX: usize = 8;
+
+/// Records that wait for metadata or for memory, in the order of their ids.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unassigned {
+    /// Each with the end of its `max.block.ms`.
+    records: VecDeque<(RecordId, ProducerRecord, Instant)>,
+    bytes: usize,
+    /// One of them may be able to go on. Without news they are not looked at again.
+    has_news: bool,
+    metadata_updates: u64,
+    /// The memory that the first of them with known metadata waits for.
+    needed_bytes: Option<usize>,
+}
+
+impl Unassigned {
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub fn first_id(&self) -> Option<RecordId> {
+        self.records.front().map(|(id, ..)| *id)
+    }
+
+    /// Removes all records; gives their ids and topics.
+    pub fn take_all(&mut self) -> impl Iterator<Item = (RecordId, Str)> + use<> {
+        (self.bytes, self.needed_bytes) = (0, None);
+        std::mem::take(&mut self.records).into_iter().map(|(id, record, _)| (id, record.topic))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct TopicUse {
+    sticky: Option<Sticky>,
+    used_at: Instant,
+}
+
+impl Producer {
+    /// The memory of the records that have not had their delivery.
+    pub fn buffered_bytes(&self) -> usize {
+        self.batched_bytes + self.unassigned.bytes
+    }
+
+    /// Whether `buffer.memory` has room for a record. An empty buffer has room for any.
+    pub fn has_room_for(&self, record: BorrowedRecord<'_>) -> bool {
+        self.fits(self.buffered_bytes(), memory_of(record))
+    }
+
+    fn fits(&self, used: usize, more: usize) -> bool {
+        used == 0 || self.options.buffer_memory.is_none_or(|limit| used.saturating_add(more) <= limit)
+    }
+
+    /// Copies a record into a batch, unless it has to wait for metadata, memory or other records.
+    pub fn try_append(&mut self, now: Now, record: BorrowedRecord<'_>) -> Option<RecordId> {
+        let is_next = self.unassigned.is_empty() && self.takes_records() && self.has_room_for(record);
+        let partitions = self.partitions_for(record).filter(|_| is_next)?;
+        self.topics.get_mut(record.topic)?.used_at = now.monotonic;
+        let id = self.next_id();
+        self.append(now, id, record, partitions);
+        Some(id)
+    }
+
+    pub(super) fn keep_unassigned(&mut self, now: Instant, id: RecordId, record: ProducerRecord) {
+        if let Some(topic) = self.topics.get_mut(&record.topic) {
+            topic.used_at = now;
+        } else {
+            self.topics.insert(record.topic.clone(), TopicUse { sticky: None, used_at: now });
+            self.session.want_topic(now, &record.topic);
+            if self.options.metadata_max_idle_ms.is_none() {
+                self.session.allow_auto_create(true);
+            }
+            self.needs_tick = true;
+        }
+        let has_metadata = self.session.cluster().topics.contains_key(&record.topic);
+        self.unassigned.has_news |= has_metadata;
+        self.needs_tick |=
+            self.unassigned.is_empty() || has_metadata && self.unassigned.needed_bytes.is_none();
+        self.unassigned.bytes += memory_of(record.borrowed());
+        self.unassigned.records.push_back((id, record, now.plus_ms(self.config.max_block_ms)));
+    }
+
+    /// When [`Producer::assign`] has something to do without new metadata.
+    pub(super) fn unassigned_deadline(&self) -> Option<Instant> {
+        let (.., give_up) = self.unassigned.records.front()?;
+        let has_room = self.unassigned.needed_bytes.is_some_and(|bytes| self.fits(self.batched_bytes, bytes));
+        Some(if has_room { Instant(0) } else { *give_up })
+    }
+
+    /// Moves waiting records into batches, and fails those that have waited too long.
+    pub(super) fn assign(&mut self, now: Now) {
+        let updates = self.session.metadata_updates();
+        let has_new_metadata = std::mem::replace(&mut self.unassigned.metadata_updates, updates) != updates;
+        let is_due = self.unassigned_deadline().is_some_and(|at| at <= now.monotonic);
+        if std::mem::take(&mut self.unassigned.has_news) || has_new_metadata || is_due {
+            self.assign_waiting(now);
+        }
+        if let Some(idle_ms) = self.options.metadata_max_idle_ms.filter(|_| has_new_metadata) {
+            self.forget_topics(now.monotonic, idle_ms);
+        }
+    }
+
+    fn assign_waiting(&mut self, now: Now) {
+        let mut kept = Vec::new();
+        self.unassigned.needed_bytes = None;
+        while let Some((id, record, give_up)) = self.unassigned.records.pop_front() {
+            let (memory, is_late) = (memory_of(record.borrowed()), give_up <= now.monotonic);
+            let partitions = self.partitions_for(record.borrowed());
+            let topic = self.session.cluster().topics.get(&record.topic);
+            let refusal = topic.and_then(|topic| topic.error).filter(|error| !error.is_retriable());
+            let lacks_partition =
+                partitions.is_none() && topic.is_some_and(|topic| !topic.partitions.is_empty());
+            if lacks_partition || refusal.is_some() {
+                // The topic may have grown, or an ACL been added, since the last refresh.
+                self.session.refresh_after_backoff(now.monotonic);
+            }
+            match (partitions, refusal) {
+                (Some(partitions), _) if self.fits(self.batched_bytes, memory) => {
+                    self.append(now, id, record.borrowed(), partitions);
+                }
+                (None, Some(error)) => self.fail(vec![id], record.topic, DeliveryError::Refused(error)),
+                _ if is_late => self.fail(vec![id], record.topic, DeliveryError::TimedOut),
+                (None, None) => {
+                    kept.push((id, record, give_up));
+                    continue;
+                }
+                (Some(_), _) => {
+                    // Lingering would only keep the memory from being freed.
+                    self.flushed_until = self.flushed_until.max(id);
+                    self.unassigned.needed_bytes = Some(memory);
+                    kept.push((id, record, give_up));
+                    break;
+                }
+            }
+            self.unassigned.bytes -= memory;
+        }
+        kept.into_iter().rev().for_each(|waiting| self.unassigned.records.push_front(waiting));
+    }
+
+    /// Forgets the topics without records that are idle or gone. A Metadata request lets a broker
+    /// create all of its topics or none, so that is allowed only after those have been dropped.
+    fn forget_topics(&mut self, now: Instant, idle_ms: i64) {
+        let batched = self.queues.iter().filter(|(_, queue)| !queue.batches.is_empty());
+        let mut busy: BTreeSet<&Str> = batched.map(|((topic, _), _)| topic).collect();
+        busy.extend(self.unassigned.records.iter().map(|(_, record, _)| &record.topic));
+        let error_of = |topic: &Str| self.session.cluster().topics.get(topic).and_then(|topic| topic.error);
+        let needs_creation =
+            busy.iter().any(|topic| error_of(topic) == Some(ErrorCode::UnknownTopicOrPartition));
+        let forgotten = self.topics.take_if(|topic, used| {
+            !busy.contains(topic) && (error_of(topic).is_some() || now.ms_since(used.used_at) >= idle_ms)
+        });
+        for (topic, _) in forgotten {
+            self.session.forget_topic(&topic);
+            let queues = self.queues.extract_if((topic.clone(), 0)..=(topic, i32::MAX), |_, _| true);
+            let used = queues.filter(|(_, queue)| queue.next_sequence != 0);
+            self.dormant_sequences.extend(used.map(|(place, queue)| (place, queue.next_sequence)));
+        }
+        self.session.allow_auto_create(needs_creation);
+    }
+
+    /// The count of its topic's partitions, once the record's own is known.
+    fn partitions_for(&self, record: BorrowedRecord<'_>) -> Option<i32> {
+        let count = i32::try_from(self.session.cluster().topics.get(record.topic)?.partitions.len()).ok()?;
+        (count > 0 && record.partition.is_none_or(|partition| partition < count)).then_some(count)
+    }
+
+    fn choose_partition(&mut self, record: BorrowedRecord<'_>, partitions: i32) -> i32 {
+        let own = || self.options.partitioner.as_ref()?.partition(record, partitions);
+        let by_key = || Some(partition_for_key(record.key?, partitions));
+        if let Some(partition) = record.partition.or_else(own).or_else(by_key) {
+            return partition;
+        }
+        let Some(topic) = self.topics.get_mut(record.topic) else { return 0 };
+        let sticky = topic.sticky.get_or_insert_with(|| Sticky::choose(partitions, &mut self.rng));
+        let sticky_bytes = self.options.sticky_bytes.unwrap_or(self.config.batch_size);
+        sticky.next(record.value.map_or(0, <[u8]>::len), sticky_bytes, partitions, &mut self.rng)
+    }
+
+    fn append(&mut self, now: Now, id: RecordId, record: BorrowedRecord<'_>, partitions: i32) {
+        let headers = record.headers.iter().map(|(key, value)| (key.as_ref(), value.as_deref()));
+        match record.headers.len() {
+            0 => self.append_with(now, id, record, &[], partitions),
+            count @ ..=INLINE_HEADERS => {
+                let mut inline: [HeaderRef<'_>; INLINE_HEADERS] = Default::default();
+                inline.iter_mut().zip(headers).for_each(|(place, header)| *place = header);
+                self.append_with(now, id, record, &inline[..count], partitions);
+            }
+            _ => self.append_with(now, id, record, &headers.collect::<Vec<_>>(), partitions),
+        }
+    }
+
+    fn append_with(
+        &mut self,
+        now: Now,
+        id: RecordId,
+        record: BorrowedRecord<'_>,
+        headers: &[HeaderRef<'_>],
+        partitions: i32,
+    ) {
+        let BorrowedRecord { topic, key, value, .. } = record;
+        let (bytes, max) = (estimate_size_upper_bound(key, value, headers), self.config.max_request_size);
+        if bytes > max {
+            return self.fail(vec![id], topic.clone(), DeliveryError::TooLarge { bytes, max });
+        }
+        let partition = self.choose_partition(record, partitions);
+        if !(0..partitions).contains(&partition) {
+            let error = DeliveryError::Refused(ErrorCode::UnknownTopicOrPartition);
+            return self.fail(vec![id], topic.clone(), error);
+        }
+        let place = (topic.clone(), partition);
+        let queue = match self.queues.get_mut(&place) {
+            Some(queue) => queue,
+            None => {
+                let sequence = self.dormant_sequences.remove(&place).unwrap_or(self.config.first_sequence);
+                let room = self.request_room().saturating_sub(entry_bytes(topic));
+                self.queues
+                    .entry(place)
+                    .or_insert(PartitionQueue::new(sequence, room.min(self.config.batch_size)))
+            }
+        };
+        let timestamp = record.timestamp.unwrap_or(now.wall);
+        let open = queue.batches.back().filter(|batch| batch.sequence.is_none());
+        let has_room =
+            |batch: &Batch| batch.builder.has_room_for(queue.batch_bytes_max, timestamp, key, value, headers);
+        if !open.is_some_and(has_room) {
+            let options = BatchOptions { compression: self.config.compression, ..BatchOptions::default() };
+            // Only a partition that has just filled a batch is likely to fill a spare one's memory.
+            let builder = match open.and_then(|_| self.spare_builders.pop_back()) {
+                Some(spare) => spare.reuse(options),
+                None => BatchBuilder::new(options),
+            };
+            queue.batches.push_back(Batch::new(builder, now.monotonic, self.config.retries));
+            self.needs_tick = true;
+        }
+        let Some(batch) = queue.batches.back_mut() else { return };
+        let memory = memory_of(record);
+        batch.builder.append(timestamp, key, value, headers);
+        batch.ids.push(id);
+        batch.memory += memory;
+        self.batched_bytes += memory;
+        self.needs_tick |= batch.builder.estimated_size_in_bytes() >= queue.batch_bytes_max;
+    }
+
+    /// Frees the memory of a batch that has left its queue, and gives its records.
+    pub(super) fn release(&mut self, batch: Batch) -> Vec<RecordId> {
+        self.batched_bytes -= batch.memory;
+        if self.batched_bytes == 0 {
+            self.spare_builders.clear();
+        } else if self.spare_builders.len() < SPARE_BUILDERS_MAX {
+            self.spare_builders.push_back(batch.builder);
+        }
+        batch.ids
+    }
+
+    /// The bytes that `max.request.size` leaves for the entries of partitions.
+    pub(super) fn request_room(&self) -> usize {
+        const FIXED_FIELDS: usize = 32;
+        let transactional_id =
+            self.transactions.as_ref().map(|transactions| &transactions.config.transactional_id);
+        let names = self.config.session.client_id.len() + transactional_id.map_or(0, |id| id.len());
+        self.config.max_request_size.saturating_sub(FIXED_FIELDS + names)
+    }
+}
+
+/// The most bytes that a batch's entry in a request takes besides the batch.
+pub(super) fn entry_bytes(topic: &Str) -> usize {
+    const FIXED_FIELDS: usize = 20;
+    FIXED_FIELDS + topic.len()
+}
+
+fn memory_of(record: BorrowedRecord<'_>) -> usize {
+    let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers: usize = record.headers.iter().map(|(key, value)| key.len() + len(value.as_deref())).sum();
+    RECORD_OVERHEAD + len(record.key) + len(record.value) + headers
+}

@@ -1,0 +1,118 @@
+//! The batches of one partition, and the rules for having several of them in flight.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_log::record::BatchBuilder;
+
+use super::RecordId;
+use crate::network::RequestId;
+
+/// A broker recognises a duplicate among the last five batches of a producer.
+const BATCHES_IN_FLIGHT_MAX: usize = 5;
+/// After this time without an acknowledgement a broker may have forgotten the producer.
+const CONFIRMED_FOR_MS: i64 = 60_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Batch {
+    pub builder: BatchBuilder,
+    pub ids: Vec<RecordId>,
+    /// Its share of `buffer.memory`.
+    pub memory: usize,
+    pub created: Instant,
+    /// Set when it is first sent. Retries keep it, or the batch could be appended twice.
+    pub sequence: Option<Sequence>,
+    /// The request that carries it now.
+    pub request: Option<RequestId>,
+    pub not_before: Instant,
+    pub retries_left: u32,
+    pub failed_attempts: u32,
+    /// An attempt may have been appended, or may still be.
+    pub is_in_doubt: bool,
+    /// A refusal of its sequence does not prove that no attempt is appended.
+    pub is_refusal_ambiguous: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sequence {
+    /// Producer id and epoch; `None` without idempotence.
+    pub producer: Option<(i64, i16)>,
+    pub first: i32,
+}
+
+impl Batch {
+    pub fn new(builder: BatchBuilder, created: Instant, retries_left: u32) -> Self {
+        Self {
+            builder,
+            ids: Vec::new(),
+            memory: 0,
+            created,
+            sequence: None,
+            request: None,
+            not_before: created,
+            retries_left,
+            failed_attempts: 0,
+            is_in_doubt: false,
+            is_refusal_ambiguous: false,
+        }
+    }
+
+    pub fn producer(&self) -> Option<(i64, i16)> {
+        self.sequence?.producer
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct PartitionQueue {
+    pub batches: VecDeque<Batch>,
+    pub next_sequence: i32,
+    /// The size of new batches. It shrinks when the topic refuses one as too large.
+    pub batch_bytes_max: usize,
+    /// The count of batches in flight, and the leader that has them.
+    pub in_flight: usize,
+    pub leader: i32,
+    /// The producer id and epoch of the last response, and its time, if it was a success.
+    pub confirmed: Option<((i64, i16), Instant)>,
+}
+
+impl PartitionQueue {
+    pub fn new(next_sequence: i32, batch_bytes_max: usize) -> Self {
+        let batches = VecDeque::new();
+        Self { batches, next_sequence, batch_bytes_max, in_flight: 0, leader: -1, confirmed: None }
+    }
+
+    /// Whether the next batch may leave before the responses to those in flight have come.
+    ///
+    /// A broker takes any sequence from a producer that it does not know, so the first batch goes
+    /// alone. So does a retry: later batches could push it out of the broker's last five.
+    pub fn may_pipeline(&self, producer: (i64, i16), leader: i32) -> bool {
+        let is_first_attempt = |batch: &Batch| {
+            batch.request.is_some() && batch.failed_attempts == 0 && batch.producer() == Some(producer)
+        };
+        let is_known = |next: &Batch| {
+            self.confirmed
+                .is_some_and(|(of, at)| of == producer && next.created.ms_since(at) < CONFIRMED_FOR_MS)
+        };
+        self.in_flight < BATCHES_IN_FLIGHT_MAX
+            && self.leader == leader
+            && self.batches.iter().take(self.in_flight).all(is_first_attempt)
+            && self.batches.get(self.in_flight).is_some_and(|next| next.sequence.is_none() && is_known(next))
+    }
+
+    /// Removes a batch that has failed for good. If it may still be appended, so may the attempts
+    /// of its successors that a broker has refused for the gap.
+    pub fn give_up(&mut self, index: usize) -> Option<Batch> {
+        let batch = self.batches.remove(index)?;
+        if batch.is_in_doubt {
+            let sent = self.batches.iter_mut().skip(index).take_while(|later| later.sequence.is_some());
+            sent.for_each(|later| later.is_refusal_ambiguous = true);
+        }
+        Some(batch)
+    }
+
+    pub fn take_if(&mut self, is_taken: impl Fn(&Batch) -> bool) -> VecDeque<Batch> {
+        let (taken, kept) = std::mem::take(&mut self.batches).into_iter().partition(is_taken);
+        self.batches = kept;
+        taken
+    }
+}

@@ -1,0 +1,136 @@
+//! Settles batches by the responses to Produce requests: delivered, sent again, or failed.
+//!
+//! A sequence that a broker may have seen is never given to other records, which it would take
+//! for a duplicate and report as written.
+
+use ottla_base::time::Instant;
+use ottla_base::tree::BTreeSet;
+use ottla_log::record::{Compressors, increment_sequence};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::ProduceResponse;
+
+use super::{BatchDelivery, DeliveryError, Producer, RecordMetadata};
+use crate::assignor::TopicPartition;
+use crate::network::{Failure, Reply};
+
+impl Producer {
+    pub(super) fn take_produce_reply(&mut self, now: Instant, compressors: &Compressors, reply: &Reply) {
+        let Some((leader, places)) = self.in_flight.remove(&reply.id) else { return };
+        *self.requests_by_leader.or_default(leader) -= 1;
+        for (place, outcome) in self.outcomes(now, places, reply) {
+            let Some(queue) = self.queues.get_mut(&place) else { continue };
+            let carried = queue
+                .batches
+                .iter_mut()
+                .position(|batch| batch.request.take_if(|id| *id == reply.id).is_some());
+            let Some(index) = carried else { continue };
+            queue.in_flight -= 1;
+            match outcome {
+                Ok(base_offset) => self.deliver(now, place, index, base_offset),
+                Err(DeliveryError::Refused(ErrorCode::MessageTooLarge))
+                    if queue.split(index, compressors) => {}
+                Err(error) => self.attempt_failed(now, place, index, error),
+            }
+        }
+    }
+
+    /// The base offset or the error of each partition of a request.
+    fn outcomes(
+        &mut self,
+        now: Instant,
+        places: Vec<TopicPartition>,
+        reply: &Reply,
+    ) -> Vec<(TopicPartition, Result<i64, DeliveryError>)> {
+        if self.config.acks == 0 && reply.body.is_ok() {
+            return places.into_iter().map(|place| (place, Ok(-1))).collect();
+        }
+        let (topics, failure) = match reply.decode::<ProduceResponse>() {
+            Ok(answer) => (answer.responses, Failure::Malformed("an answer without this partition".into())),
+            Err(failure) => {
+                self.session.refresh_after_backoff(now);
+                (Vec::new(), failure)
+            }
+        };
+        let mut unanswered: BTreeSet<TopicPartition> = places.into_iter().collect();
+        let mut outcomes = Vec::new();
+        for topic in &topics {
+            for partition in &topic.partition_responses {
+                let outcome = match ErrorCode::of(partition.error_code) {
+                    ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(partition.base_offset.max(-1)),
+                    error => Err(DeliveryError::Refused(error)),
+                };
+                outcomes.extend(
+                    unanswered.take(&(topic.name.clone(), partition.index)).map(|place| (place, outcome)),
+                );
+            }
+        }
+        outcomes.extend(
+            unanswered.into_iter().map(|place| (place, Err(DeliveryError::Network(failure.clone())))),
+        );
+        outcomes
+    }
+
+    fn deliver(&mut self, now: Instant, place: TopicPartition, index: usize, offset: i64) {
+        let Some(queue) = self.queues.get_mut(&place) else { return };
+        let Some(batch) = queue.batches.remove(index) else { return };
+        queue.confirmed = batch.producer().map(|producer| (producer, now));
+        let (topic, partition) = place;
+        let ids = self.release(batch);
+        self.deliveries.push(BatchDelivery { ids, topic, outcome: Ok(RecordMetadata { partition, offset }) });
+    }
+
+    fn attempt_failed(&mut self, now: Instant, place: TopicPartition, index: usize, error: DeliveryError) {
+        let Some(queue) = self.queues.get_mut(&place) else { return };
+        let Some(batch) = queue.batches.get_mut(index) else { return };
+        queue.confirmed = None;
+        let retry_at = now.plus_ms(self.session.backoff_ms(batch.failed_attempts));
+        batch.failed_attempts = batch.failed_attempts.saturating_add(1);
+        let is_out_of_sequence = matches!(
+            error,
+            DeliveryError::Refused(
+                ErrorCode::OutOfOrderSequenceNumber
+                    | ErrorCode::UnknownProducerId
+                    | ErrorCode::InvalidProducerEpoch
+            )
+        );
+        if is_out_of_sequence && index > 0 {
+            // An earlier batch has failed. This one follows its retry, and pays no retry for that.
+            return;
+        }
+        let is_transient = match &error {
+            DeliveryError::Refused(code) => code.is_retriable(),
+            DeliveryError::Network(failure) => !matches!(failure, Failure::UnsupportedVersion { .. }),
+            DeliveryError::TimedOut | DeliveryError::TooLarge { .. } => false,
+        };
+        batch.is_in_doubt |= is_transient || error == DeliveryError::Refused(ErrorCode::UnknownServerError);
+        let is_current = batch.producer().is_some() && batch.producer() == self.identity.known();
+        // The batch is not in the log, so it may go again under a new producer id.
+        let begins_anew = is_out_of_sequence
+            && self.transactions.is_none()
+            && !(batch.is_in_doubt && batch.is_refusal_ambiguous);
+        if is_transient || begins_anew {
+            self.session.refresh_after_backoff(now);
+        }
+        if (is_transient || begins_anew) && batch.retries_left > 0 {
+            (batch.retries_left, batch.not_before) = (batch.retries_left - 1, retry_at);
+            if begins_anew {
+                (batch.sequence, batch.is_in_doubt, batch.is_refusal_ambiguous) = (None, false, false);
+                if is_current {
+                    self.renew_identity(now);
+                }
+            }
+            return;
+        }
+        let Some(batch) = queue.give_up(index) else { return };
+        let is_unseen = !batch.is_in_doubt && !is_out_of_sequence;
+        let is_last = |first| queue.next_sequence == increment_sequence(first, batch.builder.records_count());
+        match batch.sequence.filter(|_| is_current) {
+            // No attempt can be in the log and no later batch has left: the next takes its place.
+            Some(sequence) if is_unseen && is_last(sequence.first) => queue.next_sequence = sequence.first,
+            Some(_) => self.renew_identity(now),
+            None => {}
+        }
+        let ids = self.release(batch);
+        self.fail(ids, place.0, error);
+    }
+}

@@ -1,0 +1,200 @@
+//! Puts the batches that are due into Produce requests, within `max.request.size`.
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_log::record::{Compressors, increment_sequence};
+use ottla_protocol::Records;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+
+use super::accumulator::entry_bytes;
+use super::queue::{PartitionQueue, Sequence};
+use super::{Identity, Producer};
+use crate::assignor::TopicPartition;
+use crate::network::{Lane, Target};
+use crate::session::Destination;
+
+/// The Produce versions that this client fills in; from 13 on topics go by id.
+const PRODUCE_VERSIONS: (i16, i16) = (3, 12);
+/// The same for a producer that adds partitions to its transactions itself (KIP-890).
+const EXPLICIT_PRODUCE_VERSIONS: (i16, i16) = (3, 11);
+
+/// The next batch of a partition, which is due.
+#[derive(Debug)]
+struct DueBatch {
+    place: TopicPartition,
+    created: Instant,
+    request_bytes: usize,
+}
+
+/// The state of the link to a leader.
+#[derive(Clone, Copy, Debug)]
+enum Reach {
+    Open,
+    Opening,
+    Failed,
+}
+
+impl Producer {
+    /// When a partition's next batch may leave. `None` if it waits for a response instead.
+    pub(super) fn next_batch_due(&self, place: &TopicPartition, queue: &PartitionQueue) -> Option<Instant> {
+        let batch = queue.batches.get(queue.in_flight)?;
+        let has_identity = matches!(self.identity, Identity::Nobody | Identity::Known { .. });
+        let is_admitted = self.transactions.as_ref().is_none_or(|transactions| transactions.admits(place));
+        if !has_identity || !is_admitted || !self.session.is_ready() || self.is_congested {
+            return None;
+        }
+        let leader = self.session.cluster().leader(&place.0, place.1).map(|(leader, _)| leader);
+        if leader.is_some_and(|leader| !self.takes_request(leader)) {
+            return None;
+        }
+        if queue.in_flight > 0
+            && (self.options.max_in_flight.is_none() || !queue.may_pipeline(self.identity.known()?, leader?))
+        {
+            return None;
+        }
+        let is_complete = self.flushing
+            || batch.ids.first().is_some_and(|first| *first < self.flushed_until)
+            || queue.batches.len() > queue.in_flight + 1
+            || batch.builder.estimated_size_in_bytes() >= queue.batch_bytes_max;
+        let linger_ms = if is_complete { 0 } else { self.config.linger_ms };
+        Some(batch.created.plus_ms(linger_ms).max(batch.not_before))
+    }
+
+    fn takes_request(&self, leader: i32) -> bool {
+        let requests = self.requests_by_leader.get(&leader).copied().unwrap_or(0);
+        self.options.max_in_flight.is_none_or(|max| requests < max)
+    }
+
+    /// Sends every batch that is due. A request has one batch of a partition at most.
+    pub(super) fn drain(&mut self, now: Instant, compressors: &Compressors) {
+        loop {
+            let requests = self.in_flight.len();
+            for (leader, batches) in self.due_batches(now) {
+                self.send_batches(now, compressors, leader, batches);
+            }
+            if self.in_flight.len() == requests {
+                return;
+            }
+        }
+    }
+
+    /// The batches that are due, by leaders whose links are open.
+    fn due_batches(&mut self, now: Instant) -> SmallMap<i32, Vec<DueBatch>> {
+        let is_due = |place, queue| self.next_batch_due(place, queue).is_some_and(|due| due <= now);
+        let due = self.queues.iter().filter(|(place, queue)| is_due(place, queue));
+        let due: Vec<TopicPartition> = due.map(|(place, _)| place.clone()).collect();
+        let mut by_leader: SmallMap<i32, Vec<DueBatch>> = SmallMap::new();
+        let mut reached: SmallMap<i32, Reach> = SmallMap::new();
+        for place in due {
+            let leader = self.session.cluster().leader(&place.0, place.1);
+            let leader = leader.map(|(leader, target)| (leader, target.clone())).map(|(leader, target)| {
+                (leader, *reached.or_insert_with(leader, || self.reach(now, leader, &target)))
+            });
+            let queue = self.queues.get_mut(&place);
+            let Some(batch) = queue.and_then(|queue| queue.batches.get_mut(queue.in_flight)) else {
+                continue;
+            };
+            match leader {
+                Some((leader, Reach::Open)) => {
+                    let request_bytes = batch.builder.estimated_size_in_bytes() + entry_bytes(&place.0);
+                    by_leader.or_default(leader).push(DueBatch {
+                        place,
+                        created: batch.created,
+                        request_bytes,
+                    });
+                }
+                Some((_, Reach::Opening)) => {}
+                // Nothing was sent, so this was no attempt: the partition may soon have another
+                // leader.
+                None | Some((_, Reach::Failed)) => {
+                    batch.not_before = now.plus_ms(self.config.session.retry_backoff_ms);
+                    self.session.refresh_after_backoff(now);
+                }
+            }
+        }
+        by_leader
+    }
+
+    /// Opens a link to a leader unless there is one, and says what has come of it.
+    fn reach(&mut self, now: Instant, leader: i32, target: &Target) -> Reach {
+        match self.session.network().is_ready(target, Lane::Data) {
+            Some(true) => {
+                self.connecting.remove(&leader);
+                Reach::Open
+            }
+            None if self.connecting.remove(&leader) => Reach::Failed,
+            None | Some(false) => {
+                self.session.network().connect(now, target, Lane::Data);
+                self.connecting.insert(leader);
+                Reach::Opening
+            }
+        }
+    }
+
+    /// Fills requests while the link takes them. The oldest batches go first, so none starves.
+    fn send_batches(&mut self, now: Instant, compressors: &Compressors, leader: i32, mut due: Vec<DueBatch>) {
+        due.sort_by_key(|batch| batch.created);
+        while !due.is_empty() && self.takes_request(leader) {
+            let (mut room, mut is_first) = (self.request_room(), true);
+            let fitting = due.extract_if(.., |batch| {
+                let fits = std::mem::take(&mut is_first) || batch.request_bytes <= room;
+                room = room.saturating_sub(if fits { batch.request_bytes } else { 0 });
+                fits
+            });
+            let mut places: Vec<TopicPartition> = fitting.map(|batch| batch.place).collect();
+            places.sort_unstable();
+            self.produce(now, compressors, leader, places);
+        }
+    }
+
+    fn produce(&mut self, now: Instant, compressors: &Compressors, leader: i32, places: Vec<TopicPartition>) {
+        let Some(target) = self.session.resolve(&Destination::Node(leader)) else { return };
+        let mut topics: Vec<TopicProduceData> = Vec::new();
+        for place @ (topic, index) in &places {
+            let Some(records) = self.build_next_batch(place, compressors) else { continue };
+            let data = PartitionProduceData { index: *index, records };
+            match topics.last_mut() {
+                Some(last) if last.name == *topic => last.partition_data.push(data),
+                _ => topics.push(TopicProduceData {
+                    name: topic.clone(),
+                    partition_data: vec![data],
+                    ..TopicProduceData::default()
+                }),
+            }
+        }
+        let (transactions, timeout_ms) = (self.transactions.as_ref(), self.config.session.request_timeout_ms);
+        let request = ProduceRequest {
+            acks: self.config.acks,
+            timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX),
+            topic_data: topics,
+            transactional_id: transactions.map(|transactions| transactions.config.transactional_id.clone()),
+        };
+        let is_explicit = transactions.is_some_and(|transactions| transactions.is_implicit != Some(true));
+        let versions = if is_explicit { EXPLICIT_PRODUCE_VERSIONS } else { PRODUCE_VERSIONS };
+        let (link, has_response) = ((&target, Lane::Data), self.config.acks != 0);
+        let id = self.session.network().send_on(now, link, versions, request, timeout_ms, has_response);
+        for place in &places {
+            let Some(queue) = self.queues.get_mut(place) else { continue };
+            let Some(batch) = queue.batches.get_mut(queue.in_flight) else { continue };
+            batch.request = Some(id);
+            (queue.in_flight, queue.leader) = (queue.in_flight + 1, leader);
+        }
+        *self.requests_by_leader.or_default(leader) += 1;
+        self.in_flight.insert(id, (leader, places));
+    }
+
+    /// The bytes of a partition's next batch, which gets its sequence if it has none.
+    fn build_next_batch(&mut self, place: &TopicPartition, compressors: &Compressors) -> Option<Records> {
+        let queue = self.queues.get_mut(place)?;
+        let batch = queue.batches.get_mut(queue.in_flight)?;
+        let sequence = *batch.sequence.get_or_insert_with(|| {
+            let first = queue.next_sequence;
+            queue.next_sequence = increment_sequence(first, batch.builder.records_count());
+            Sequence { producer: self.identity.known(), first }
+        });
+        if let Some((producer_id, epoch)) = sequence.producer {
+            batch.builder.set_producer(producer_id, epoch, sequence.first, self.transactions.is_some());
+        }
+        Some(Records::Bytes(batch.builder.build(compressors)))
+    }
+}

@@ -1,0 +1,270 @@
+//! The settings of clients, from properties with Kafka's keys. Errors are sentences that name the
+//! key, with its file and line where there are some.
+
+use ottla_auth::properties::parse_properties;
+use ottla_auth::text;
+use ottla_base::rng::Rng;
+use ottla_base::small_map::SmallMap;
+use ottla_log::record::{Compression, CompressionType};
+
+use crate::assignor::Assignor;
+use crate::share_consumer::ShareConsumerConfig;
+use crate::{
+    AutoOffsetReset, ConsumerConfig, GroupProtocol, MembershipConfig, ProducerConfig, SessionConfig,
+};
+
+const GROUP_PROTOCOL: &str = "group.protocol";
+const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
+/// In the consumer protocol the coordinator decides these.
+const OF_CLASSIC: [&str; 3] =
+    ["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms"];
+
+/// Properties by their names.
+#[derive(Clone, Debug, Default)]
+pub struct Properties(SmallMap<String, Given>);
+
+/// A value, and the file and line that it stands in, if it does.
+#[derive(Clone, Debug)]
+struct Given {
+    value: String,
+    origin: Option<String>,
+}
+
+impl From<String> for Given {
+    fn from(value: String) -> Self {
+        Self { value, origin: None }
+    }
+}
+
+impl Properties {
+    /// Adds the properties of a file, which replace those of the same names.
+    pub fn read(&mut self, path: &str, text: &str) -> Result<(), String> {
+        let read = parse_properties(text).map_err(|error| format!("{path}: {error}"))?;
+        self.0.extend(read.into_iter().map(|property| {
+            let origin = Some(format!("{path}:{}", property.line));
+            (property.key, Given { value: property.value, origin })
+        }));
+        Ok(())
+    }
+
+    /// The names, in their order.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// The value of a property as it was written, blanks included: separators may be some.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|given| given.value.as_str())
+    }
+
+    /// The value of a client's setting. Blanks around it do not count, and it has to be text.
+    pub fn setting(&self, key: &str) -> Result<Option<&str>, String> {
+        let Some(value) = self.get(key) else { return Ok(None) };
+        if text::has_stand_ins(value) {
+            let sentence = format!("the value of {key} is not UTF-8: save the file as UTF-8");
+            return Err(self.at(key, sentence));
+        }
+        Ok(Some(java_trim(value)))
+    }
+
+    /// A complaint about a property, with the file and the line where there is one.
+    pub fn at(&self, key: &str, sentence: String) -> String {
+        match self.0.get(key).and_then(|given| given.origin.as_ref()) {
+            Some(origin) => format!("{origin}: {sentence}"),
+            None => sentence,
+        }
+    }
+
+    /// Kafka's sentence for a wrong value.
+    pub fn invalid(&self, value: &str, key: &str, why: &str) -> String {
+        self.at(key, format!("Invalid value {value} for configuration {key}: {why}"))
+    }
+
+    /// Sets a property that an option stands for.
+    pub fn set(&mut self, key: &str, value: Option<&str>) {
+        if let Some(value) = value {
+            self.0.insert(key.to_owned(), value.to_owned().into());
+        }
+    }
+
+    /// Sets a property that was not set.
+    pub fn set_default(&mut self, key: &str, value: &str) {
+        self.0.or_insert_with(key.to_owned(), || value.to_owned().into());
+    }
+
+    /// A property that is a number.
+    pub fn number<N: std::str::FromStr>(&self, key: &str, default: N) -> Result<N, String> {
+        let Some(text) = self.setting(key)? else { return Ok(default) };
+        text.parse().map_err(|_| self.invalid(text, key, "Not a number of its type"))
+    }
+
+    /// A property that is true or false.
+    pub fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
+        match self.setting(key)? {
+            None => Ok(default),
+            Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
+            Some(text) if text.eq_ignore_ascii_case("false") => Ok(false),
+            Some(text) => Err(self.invalid(text, key, "Expected value to be either true or false")),
+        }
+    }
+
+    /// The session of a client; the addresses are the caller's to fill in.
+    pub fn session(&self, client_id: &str) -> Result<SessionConfig, String> {
+        let default = SessionConfig::default();
+        Ok(SessionConfig {
+            client_id: self.setting("client.id")?.unwrap_or(client_id).into(),
+            request_timeout_ms: self.number("request.timeout.ms", default.request_timeout_ms)?,
+            retry_backoff_ms: self.number("retry.backoff.ms", default.retry_backoff_ms)?,
+            metadata_max_age_ms: self.number("metadata.max.age.ms", default.metadata_max_age_ms)?,
+            ..default
+        })
+    }
+
+    /// A producer's settings; the addresses are the caller's to fill in.
+    pub fn producer(&self, client_id: &str) -> Result<ProducerConfig, String> {
+        let default = ProducerConfig::default();
+        let acks = match self.setting("acks")? {
+            None | Some("all" | "-1") => -1,
+            Some("0") => 0,
+            Some("1") => 1,
+            Some(text) => {
+                return Err(self.invalid(text, "acks", "String must be one of: all, -1, 0, 1"));
+            }
+        };
+        let compression = match self.setting("compression.type")? {
+            None => CompressionType::None,
+            Some(text) => CompressionType::from_name(text).ok_or_else(|| {
+                let names = "String must be one of: none, gzip, snappy, lz4, zstd";
+                self.invalid(text, "compression.type", names)
+            })?,
+        };
+        let retries = self.number("retries", default.retries)?;
+        Ok(ProducerConfig {
+            session: self.session(client_id)?,
+            acks,
+            retries,
+            linger_ms: self.number("linger.ms", default.linger_ms)?,
+            batch_size: self.number("batch.size", default.batch_size)?,
+            compression: Compression::from(compression),
+            // Without retries there is nothing to be idempotent about, unless that is asked for.
+            enable_idempotence: self.flag("enable.idempotence", retries > 0)?,
+            delivery_timeout_ms: self.number("delivery.timeout.ms", default.delivery_timeout_ms)?,
+            max_request_size: self.number("max.request.size", default.max_request_size)?,
+            max_block_ms: self.number("max.block.ms", default.max_block_ms)?,
+            ..default
+        })
+    }
+
+    /// A consumer's settings; the addresses are the caller's to fill in.
+    pub fn consumer(&self, client_id: &str) -> Result<ConsumerConfig, String> {
+        let default = ConsumerConfig::default();
+        let auto_offset_reset = match self.setting("auto.offset.reset")? {
+            None | Some("latest") => AutoOffsetReset::Latest,
+            Some("earliest") => AutoOffsetReset::Earliest,
+            Some("none") => AutoOffsetReset::None,
+            Some(text) => {
+                return Err(self.invalid(text, "auto.offset.reset", "it is one of earliest, latest, none"));
+            }
+        };
+        let read_committed = match self.setting("isolation.level")? {
+            None | Some("read_uncommitted") => false,
+            Some("read_committed") => true,
+            Some(text) => {
+                let names = "String must be one of: read_committed, read_uncommitted";
+                return Err(self.invalid(text, "isolation.level", names));
+            }
+        };
+        Ok(ConsumerConfig {
+            session: self.session(client_id)?,
+            membership: self.membership()?,
+            auto_offset_reset,
+            read_committed,
+            enable_auto_commit: self.flag("enable.auto.commit", true)?,
+            auto_commit_interval_ms: self
+                .number("auto.commit.interval.ms", default.auto_commit_interval_ms)?,
+            fetch_min_bytes: self.number("fetch.min.bytes", default.fetch_min_bytes)?,
+            fetch_max_bytes: self.number("fetch.max.bytes", default.fetch_max_bytes)?,
+            fetch_max_wait_ms: self.number("fetch.max.wait.ms", default.fetch_max_wait_ms)?,
+            max_partition_fetch_bytes: self
+                .number("max.partition.fetch.bytes", default.max_partition_fetch_bytes)?,
+        })
+    }
+
+    /// The protocol of a consumer. Settings of the other protocol are refused, as Kafka's does.
+    pub fn group_protocol(&self, rng: &mut Rng) -> Result<GroupProtocol, String> {
+        let given = self.setting(GROUP_PROTOCOL)?.unwrap_or("classic");
+        let name = given.to_ascii_uppercase();
+        let (protocol, foreign) = match &*name {
+            "CLASSIC" => (GroupProtocol::Classic, &[REMOTE_ASSIGNOR][..]),
+            "CONSUMER" => {
+                let remote_assignor =
+                    self.setting(REMOTE_ASSIGNOR)?.filter(|it| !it.is_empty()).map(Into::into);
+                (GroupProtocol::Consumer { member_id: rng.uuid(), remote_assignor }, &OF_CLASSIC[..])
+            }
+            _ => {
+                let why = "String must be one of (case insensitive): CLASSIC, CONSUMER";
+                return Err(format!("Invalid value {given} for configuration {GROUP_PROTOCOL}: {why}"));
+            }
+        };
+        let is_set = |key: &&str| self.get(key).is_some_and(|value| !value.trim().is_empty());
+        let set: Vec<&str> = foreign.iter().copied().filter(is_set).collect();
+        match set.first() {
+            None => Ok(protocol),
+            Some(_) => Err(format!("{} cannot be set when {GROUP_PROTOCOL}={name}", set.join(", "))),
+        }
+    }
+
+    /// A share consumer's settings; the addresses are the caller's to fill in.
+    pub fn share_consumer(&self, client_id: &str, group_id: &str) -> Result<ShareConsumerConfig, String> {
+        let limits_records = match self.setting("share.acquire.mode")?.map(str::to_lowercase).as_deref() {
+            None | Some("batch_optimized") => false,
+            Some("record_limit") => true,
+            Some(other) => {
+                return Err(format!("share.acquire.mode is {other}: give batch_optimized or record_limit"));
+            }
+        };
+        let plain = self.consumer(client_id)?;
+        Ok(ShareConsumerConfig {
+            session: plain.session,
+            group_id: group_id.into(),
+            max_poll_records: self.number("max.poll.records", 500)?.max(1),
+            limits_records,
+            fetch_max_wait_ms: plain.fetch_max_wait_ms,
+        })
+    }
+
+    fn membership(&self) -> Result<Option<MembershipConfig>, String> {
+        let Some(group_id) = self.setting("group.id")?.filter(|id| !id.is_empty()) else { return Ok(None) };
+        let default = MembershipConfig::default();
+        let assignors = match self.setting("partition.assignment.strategy")? {
+            None => default.assignors,
+            Some(list) => list.split(',').map(|name| self.assignor(name.trim())).collect::<Result<_, _>>()?,
+        };
+        Ok(Some(MembershipConfig {
+            group_id: group_id.into(),
+            group_instance_id: self.setting("group.instance.id")?.map(Into::into),
+            session_timeout_ms: self.number("session.timeout.ms", default.session_timeout_ms)?,
+            heartbeat_interval_ms: self.number("heartbeat.interval.ms", default.heartbeat_interval_ms)?,
+            rebalance_timeout_ms: self.number("max.poll.interval.ms", default.rebalance_timeout_ms)?,
+            assignors,
+        }))
+    }
+
+    /// By the name of Kafka's class, or by the one of the group protocol.
+    fn assignor(&self, name: &str) -> Result<Assignor, String> {
+        match name.rsplit('.').next().unwrap_or(name) {
+            "RangeAssignor" => Ok(Assignor::Range),
+            "RoundRobinAssignor" => Ok(Assignor::RoundRobin),
+            "StickyAssignor" => Ok(Assignor::Sticky),
+            "CooperativeStickyAssignor" => Ok(Assignor::CooperativeSticky),
+            other => Assignor::by_name(other).ok_or_else(|| {
+                self.invalid(name, "partition.assignment.strategy", "there is no assignor of this name here")
+            }),
+        }
+    }
+}
+
+/// As Java trims: everything up to the space goes.
+fn java_trim(text: &str) -> &str {
+    text.trim_matches(|letter| letter <= ' ')
+}

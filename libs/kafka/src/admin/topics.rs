@@ -1,0 +1,249 @@
+//! Topics, and the brokers that have them.
+
+use ottla_base::time::Instant;
+use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
+};
+use ottla_protocol::{ErrorCode, Str, Uuid};
+
+use super::{Admin, Route};
+use crate::Error;
+use crate::error::check;
+
+const METADATA_VERSIONS: (i16, i16) = (4, 12);
+
+/// A topic to be created.
+#[derive(Clone, Debug)]
+pub struct NewTopic(CreatableTopic);
+
+impl NewTopic {
+    /// With the broker's defaults.
+    pub fn new(name: &str) -> Self {
+        Self(CreatableTopic {
+            name: name.into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            ..Default::default()
+        })
+    }
+
+    /// Sets the count of partitions.
+    #[must_use]
+    pub fn partitions(self, num_partitions: i32) -> Self {
+        Self(CreatableTopic { num_partitions, ..self.0 })
+    }
+
+    /// Sets the count of each partition's replicas.
+    #[must_use]
+    pub fn replication_factor(self, replication_factor: i16) -> Self {
+        Self(CreatableTopic { replication_factor, ..self.0 })
+    }
+
+    /// Adds a setting, such as `cleanup.policy`.
+    #[must_use]
+    pub fn set(mut self, key: &str, value: &str) -> Self {
+        self.0.configs.push(CreatableTopicConfig { name: key.into(), value: Some(value.into()) });
+        self
+    }
+}
+
+/// A topic as a broker knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicDescription {
+    /// Its name.
+    pub name: String,
+    /// A topic that is deleted and created again has another id.
+    pub id: Uuid,
+    /// Whether it belongs to the brokers.
+    pub is_internal: bool,
+    /// In the order of their numbers.
+    pub partitions: Vec<PartitionDescription>,
+}
+
+/// A partition with the ids of its brokers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionDescription {
+    /// Its number.
+    pub partition: i32,
+    /// `None` while it has no leader.
+    pub leader: Option<i32>,
+    /// The preferred leader is the first.
+    pub replicas: Vec<i32>,
+    /// The replicas that have all committed records.
+    pub in_sync_replicas: Vec<i32>,
+}
+
+/// A cluster with its running brokers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterDescription {
+    /// `cluster.id`
+    pub cluster_id: String,
+    /// In the order of their ids.
+    pub brokers: Vec<Broker>,
+}
+
+/// A broker, at its address for this client's listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Broker {
+    /// `node.id`
+    pub id: i32,
+    /// Its name or address.
+    pub host: String,
+    /// Its port.
+    pub port: i32,
+    /// `broker.rack`
+    pub rack: Option<String>,
+}
+
+impl Admin {
+    /// Creates a topic without settings of its own; −1 stands for the broker's default.
+    ///
+    /// # Errors
+    /// Those of [`create_topic_with`](Self::create_topic_with).
+    pub async fn create_topic(
+        &mut self,
+        name: &str,
+        num_partitions: i32,
+        replication_factor: i16,
+    ) -> Result<(), Error> {
+        self.create_topic_with(
+            &NewTopic::new(name).partitions(num_partitions).replication_factor(replication_factor),
+        )
+        .await
+    }
+
+    /// Creates a topic.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with `TopicAlreadyExists`, `InvalidTopicException` for its name,
+    /// `InvalidPartitions`, `InvalidReplicationFactor` or `InvalidConfig`.
+    pub async fn create_topic_with(&self, topic: &NewTopic) -> Result<(), Error> {
+        let (topics, timeout_ms) = (vec![topic.0.clone()], self.broker_timeout_ms());
+        let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
+        self.request(Route::ANY, (2, 7), request, |response| {
+            response.topics.iter().try_for_each(|topic| check(topic.error_code, topic.error_message.as_ref()))
+        })
+        .await
+    }
+
+    /// Deletes a topic with its records.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with `UnknownTopicOrPartition` or `TopicDeletionDisabled`.
+    pub async fn delete_topic(&mut self, name: &str) -> Result<(), Error> {
+        let timeout_ms = self.broker_timeout_ms();
+        let request = DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms, topics: Vec::new() };
+        self.request(Route::ANY, (1, 5), request, |response| {
+            response
+                .responses
+                .iter()
+                .try_for_each(|topic| check(topic.error_code, topic.error_message.as_ref()))
+        })
+        .await
+    }
+
+    /// Adds partitions until the topic has `count` of them. Keys then hash to other partitions.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with `UnknownTopicOrPartition`, or `InvalidPartitions` if it has as many.
+    pub async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), Error> {
+        let topics = vec![CreatePartitionsTopic { name: topic.into(), count, assignments: None }];
+        let request =
+            CreatePartitionsRequest { topics, timeout_ms: self.broker_timeout_ms(), validate_only: false };
+        self.request(Route::ANY, (0, 3), request, |response| {
+            response
+                .results
+                .iter()
+                .try_for_each(|topic| check(topic.error_code, topic.error_message.as_ref()))
+        })
+        .await
+    }
+
+    /// Names and numbers of partitions, without internal topics.
+    ///
+    /// # Errors
+    /// Only those of [every call](Self).
+    pub async fn topics(&mut self) -> Result<Vec<(String, usize)>, Error> {
+        let topics = self.list_topics().await?.into_iter().filter(|topic| !topic.is_internal);
+        Ok(topics.map(|topic| (topic.name, topic.partitions.len())).collect())
+    }
+
+    /// All topics that the user may describe, in the order of their names.
+    ///
+    /// # Errors
+    /// Only those of [every call](Self).
+    pub async fn list_topics(&self) -> Result<Vec<TopicDescription>, Error> {
+        self.metadata(self.give_up(), None).await
+    }
+
+    /// A topic's partitions and their brokers. It never creates the topic.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with `UnknownTopicOrPartition`.
+    pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
+        let topics = self.metadata(self.give_up(), Some(vec![name.into()])).await?;
+        topics.into_iter().next().ok_or_else(|| Error::of(name, ErrorCode::UnknownTopicOrPartition))
+    }
+
+    /// The cluster's id and its brokers.
+    ///
+    /// # Errors
+    /// Only those of [every call](Self).
+    pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
+        self.request(Route::ANY, METADATA_VERSIONS, metadata_request(Some(Vec::new())), |response| {
+            let brokers = response.brokers.into_iter().map(|broker| Broker {
+                id: broker.node_id,
+                host: broker.host.into(),
+                port: broker.port,
+                rack: broker.rack.map(String::from),
+            });
+            let mut brokers: Vec<_> = brokers.collect();
+            brokers.sort_by_key(|broker| broker.id);
+            Ok(ClusterDescription { cluster_id: response.cluster_id.unwrap_or_default().into(), brokers })
+        })
+        .await
+    }
+
+    pub(super) async fn metadata(
+        &self,
+        give_up: Instant,
+        names: Option<Vec<Str>>,
+    ) -> Result<Vec<TopicDescription>, Error> {
+        self.exchange(give_up, Route::ANY, METADATA_VERSIONS, metadata_request(names), |response| {
+            let mut topics = response.topics.into_iter().map(described).collect::<Result<Vec<_>, _>>()?;
+            topics.sort_by(|one, other| one.name.cmp(&other.name));
+            Ok(topics)
+        })
+        .await
+    }
+}
+
+fn metadata_request(names: Option<Vec<Str>>) -> MetadataRequest {
+    let named = |name| MetadataRequestTopic { name: Some(name), ..Default::default() };
+    let topics = names.map(|names| names.into_iter().map(named).collect());
+    MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
+}
+
+fn described(topic: MetadataResponseTopic) -> Result<TopicDescription, Error> {
+    let name = String::from(topic.name.unwrap_or_default());
+    if topic.error_code != 0 {
+        return Err(Error::of(name, ErrorCode::of(topic.error_code)));
+    }
+    let partitions = topic.partitions.into_iter().map(|partition| PartitionDescription {
+        partition: partition.partition_index,
+        leader: (partition.leader_id >= 0).then_some(partition.leader_id),
+        replicas: partition.replica_nodes,
+        in_sync_replicas: partition.isr_nodes,
+    });
+    let mut partitions: Vec<_> = partitions.collect();
+    partitions.sort_by_key(|described| described.partition);
+    Ok(TopicDescription { name, id: topic.topic_id, is_internal: topic.is_internal, partitions })
+}

@@ -1,0 +1,420 @@
+//! The async consumer.
+
+mod offsets;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
+use std::sync::OnceLock;
+use std::task::{Context, Poll};
+
+use futures_core::Stream;
+use ottla_base::time::Instant;
+use ottla_client::assignor::TopicPartition as Place;
+use ottla_client::consumer::{self, CommitId, ConsumerOptions, Rebalance};
+use ottla_client::{ConsumerConfig, ConsumerEvent, Session};
+use ottla_link::process::rng;
+use ottla_protocol::ErrorCode;
+
+use crate::config::CLIENT_ID;
+use crate::worker::{Driven, Turn, Worker, timed_out};
+use crate::{Admin, Config, ConsumerRecord, Error, Offset, TopicPartition};
+
+/// Errors that wait for a caller that does not poll; further ones are dropped.
+const FAILURES_MAX: usize = 1_000;
+
+/// Reads records: its group's share of topics, or partitions of the application's choice.
+///
+/// [`poll`](Self::poll) gives lists of records, the [`Stream`] gives single ones, and
+/// [`next_event`](Self::next_event) also tells of rebalances. The position of a partition is the
+/// offset after the last record that one of them has returned.
+///
+/// It fetches ahead until `fetch.max.bytes` are buffered, and its partitions take turns.
+#[derive(Debug)]
+pub struct Consumer {
+    worker: Worker<Reading>,
+    config: Config,
+    is_subscribed: bool,
+    has_group: bool,
+    records_max: usize,
+    api_timeout_ms: i64,
+    /// For queries, which would otherwise queue behind a fetch that waits for records.
+    admin: OnceLock<Admin>,
+    stream_refusals: Option<u64>,
+}
+
+/// The result of [`Consumer::next_event`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// One record or more, in the order of each partition.
+    Records(Vec<ConsumerRecord>),
+    /// These partitions are added. They begin at their committed offsets, unless the application
+    /// seeks now.
+    Assigned(Vec<TopicPartition>),
+    /// These partitions are about to go. The group waits for the next call of `next_event`, for
+    /// `max.poll.interval.ms` at most: flush their work and commit now.
+    Revoking(Vec<TopicPartition>),
+    /// These partitions are gone without notice, as after a session that has timed out. Drop their
+    /// work: it cannot be committed, and their next owner does it again.
+    Lost(Vec<TopicPartition>),
+}
+
+#[derive(Debug)]
+struct Reading {
+    consumer: consumer::Consumer,
+    /// For the next polls, each with its partition if a seek mends it.
+    failures: VecDeque<(Option<Place>, Error)>,
+    /// The group will not have this consumer.
+    fatal: Option<Error>,
+    /// The outcomes of commits. Those of dropped futures stay until the next commit.
+    commits: BTreeMap<CommitId, Result<(), ErrorCode>>,
+}
+
+impl Consumer {
+    /// Reads topics: with `group.id` its share of their partitions, else all of them.
+    /// `group.protocol` is `classic` or `consumer`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if a setting is wrong.
+    pub fn subscribe(config: &Config, topics: &[&str]) -> Result<Self, Error> {
+        let protocol = config.properties.group_protocol(&mut rng()).map_err(Error::Invalid)?;
+        let topics = topics.iter().map(|topic| (*topic).into()).collect();
+        Self::start(config, true, |settings| {
+            consumer::Consumer::subscribe(settings, topics).with_protocol(protocol)
+        })
+    }
+
+    /// A consumer that joins no group, and reads nothing before [`assign`](Self::assign). With
+    /// `group.id` it can keep its offsets in that group.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if a setting is wrong.
+    pub fn new(config: &Config) -> Result<Self, Error> {
+        Self::start(config, false, consumer::Consumer::standalone)
+    }
+
+    fn start(
+        config: &Config,
+        is_subscribed: bool,
+        make: impl FnOnce(ConsumerConfig) -> consumer::Consumer,
+    ) -> Result<Self, Error> {
+        config.check()?;
+        let mut properties = config.properties.clone();
+        // The thread would commit records that the caller is still working on.
+        properties.set_default("enable.auto.commit", "false");
+        // One fetch to a broker is in flight at a time, so this is a partition's bytes per round
+        // trip.
+        properties.set_default("max.partition.fetch.bytes", "4194304");
+        let mut settings = properties.consumer(CLIENT_ID).map_err(Error::Invalid)?;
+        settings.session.bootstrap = config.bootstrap()?;
+        let mut options = ConsumerOptions::default();
+        options.buffered_records_max = usize::MAX;
+        options.coordinator_backoff_ms = settings.session.retry_backoff_ms.max(1);
+        let has_group = settings.membership.is_some();
+        let consumer = make(settings).with_options(options);
+        let reading = Reading { consumer, failures: VecDeque::new(), fatal: None, commits: BTreeMap::new() };
+        Ok(Self {
+            records_max: config.number("max.poll.records", 500)?.max(1),
+            api_timeout_ms: config.api_timeout_ms()?,
+            worker: Worker::start(config, reading)?,
+            config: config.clone(),
+            is_subscribed,
+            has_group,
+            admin: OnceLock::new(),
+            stream_refusals: None,
+        })
+    }
+
+    /// Subscribes to other topics, which makes the group rebalance.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] unless the consumer has subscribed with a `group.id`.
+    pub fn set_topics(&mut self, topics: &[&str]) -> Result<(), Error> {
+        if !self.is_subscribed || !self.has_group {
+            return Err(Error::Invalid("only a member of a group can change its topics".into()));
+        }
+        let topics = topics.iter().map(|topic| (*topic).into()).collect();
+        self.worker.change(|reading, _| reading.consumer.subscribe_to(topics))
+    }
+
+    /// Reads exactly these partitions from now on, each from its offset.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the consumer has subscribed, or a partition or offset is negative.
+    pub fn assign(&mut self, partitions: &[(TopicPartition, Offset)]) -> Result<(), Error> {
+        if self.is_subscribed {
+            return Err(Error::Invalid(
+                "a consumer that has subscribed cannot assign: use Consumer::new".into(),
+            ));
+        }
+        partitions.iter().try_for_each(|(partition, offset)| check_offset(partition, *offset))?;
+        let partitions: Vec<_> =
+            partitions.iter().map(|(partition, offset)| (place(partition), *offset)).collect();
+        self.worker.change(|reading, now| {
+            reading.failures.clear();
+            reading.consumer.reassign(now, &partitions);
+        })
+    }
+
+    /// The partitions that it reads now.
+    pub fn assignment(&self) -> Vec<TopicPartition> {
+        self.worker.access(|reading, _| named(reading.consumer.assignment().cloned())).unwrap_or_default()
+    }
+
+    /// Waits for at least one record, and gives `max.poll.records` at most. Dropping the future
+    /// loses none. It waits for as long as the cluster is away.
+    ///
+    /// # Errors
+    /// After these the other partitions go on:
+    /// - [`Error::Refused`] with `CorruptMessage` if a batch cannot be read. The partition stays
+    ///   before it, and fails again each second until the application seeks past it.
+    /// - [`Error::Refused`] if a topic is not allowed, or its name is not legal.
+    /// - [`Error::Invalid`] if a partition has no offset, or one out of range, and
+    ///   `auto.offset.reset` is `none`. The partition rests until the application seeks.
+    /// - [`Error::Unreachable`] each time that a handshake or login is refused.
+    ///
+    /// If the group refuses the consumer for good, every call fails with that [`Error::Refused`].
+    pub async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, Error> {
+        self.worker
+            .until(|reading, _| reading.without_events(|consumer| poll(consumer, self.records_max)))
+            .await
+    }
+
+    /// As [`poll`](Self::poll), with the changes of the assignment in their order among the
+    /// records. From the first call on, a rebalance waits for the application as
+    /// [`Event::Revoking`] says.
+    ///
+    /// ```no_run
+    /// # use ottla_kafka::{Consumer, Error, Event};
+    /// # async fn example(consumer: &mut Consumer, sink: &mut Vec<i64>) -> Result<(), Error> {
+    /// loop {
+    ///     match consumer.next_event().await? {
+    ///         Event::Records(records) => sink.extend(records.iter().map(|record| record.offset)),
+    ///         Event::Revoking(_) => {
+    ///             println!("{:?}", std::mem::take(sink));
+    ///             consumer.commit().await?;
+    ///         }
+    ///         _ => {}
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`poll`](Self::poll).
+    pub async fn next_event(&mut self) -> Result<Event, Error> {
+        let event = self.worker.until(|reading, _| {
+            reading.consumer.announce_rebalances();
+            reading.consumer.finish_revocation();
+            match reading.consumer.take_rebalance() {
+                Some(Rebalance::Assigned(partitions)) => Some(Ok(Event::Assigned(named(partitions)))),
+                Some(Rebalance::Revoking(partitions)) => Some(Ok(Event::Revoking(named(partitions)))),
+                Some(Rebalance::Lost(partitions)) => Some(Ok(Event::Lost(named(partitions)))),
+                None => reading.take(|consumer| poll(consumer, self.records_max).map(Event::Records)),
+            }
+        });
+        event.await
+    }
+
+    /// Reads a partition from another place; its buffered records are dropped.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned, or the offset is negative.
+    pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<(), Error> {
+        check_offset(partition, offset)?;
+        let place = place(partition);
+        let is_assigned = self.worker.change(|reading, _| {
+            reading.failures.retain(|(of, _)| of.as_ref() != Some(&place));
+            reading.consumer.seek_to(&place, offset)
+        })?;
+        is_assigned.then_some(()).ok_or_else(|| not_assigned(partition))
+    }
+
+    /// Takes every partition back to its committed offset, as is needed after an aborted
+    /// transaction.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without `group.id`.
+    pub fn seek_to_committed(&mut self) -> Result<(), Error> {
+        self.group_id()?;
+        self.worker.change(|reading, _| {
+            reading.failures.retain(|(of, _)| of.is_none());
+            reading.consumer.seek_to_committed();
+        })
+    }
+
+    /// Returns no records of these partitions until they are resumed, or assigned anew. The
+    /// consumer keeps them, and their positions.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if one is not assigned. The others are paused all the same.
+    pub fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        self.hold(partitions, true)
+    }
+
+    /// Goes on with paused partitions, at their positions.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if one is not assigned. The others are resumed all the same.
+    pub fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        self.hold(partitions, false)
+    }
+
+    fn hold(&self, partitions: &[TopicPartition], is_held: bool) -> Result<(), Error> {
+        let foreign = self.worker.change(|reading, _| {
+            partitions.iter().fold(None, |foreign, partition| {
+                let is_assigned = reading.consumer.hold(&place(partition), is_held);
+                foreign.or((!is_assigned).then_some(partition))
+            })
+        })?;
+        foreign.map_or(Ok(()), |partition| Err(not_assigned(partition)))
+    }
+
+    /// Leaves the group, after a last commit if `enable.auto.commit` is on. A consumer that is only
+    /// dropped is missed after its session has timed out.
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`] after `default.api.timeout.ms`. The consumer is closed all the same.
+    pub async fn close(self) -> Result<(), Error> {
+        self.worker.change(|reading, now| reading.consumer.close(now))?;
+        self.within_api_timeout("the group has not heard that the consumer leaves", |reading| {
+            reading.consumer.is_closed().then_some(Ok(()))
+        })
+        .await
+    }
+
+    fn give_up(&self) -> Instant {
+        self.worker.now().monotonic.plus_ms(self.api_timeout_ms)
+    }
+
+    async fn within_api_timeout<T>(
+        &self,
+        sentence: &str,
+        mut attempt: impl FnMut(&mut Reading) -> Option<Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let give_up = self.give_up();
+        let outcome = self.worker.until(|reading, clock| {
+            let outcome = attempt(reading);
+            outcome.or_else(|| clock.has_passed(give_up).then(|| Err(timed_out(reading.session(), sentence))))
+        });
+        outcome.await
+    }
+}
+
+/// Single records, with the errors of [`Consumer::poll`]. The stream never ends.
+impl Stream for Consumer {
+    type Item = Result<ConsumerRecord, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self { worker, stream_refusals, .. } = self.get_mut();
+        let next = |consumer: &mut consumer::Consumer| {
+            let mut next = None;
+            consumer.poll_each(1, |record| next = Some(record));
+            next
+        };
+        worker.poll(cx, stream_refusals, |reading, _| reading.without_events(next)).map(Some)
+    }
+}
+
+impl Reading {
+    /// An error that waits, or else records.
+    fn take<T>(
+        &mut self,
+        poll: impl FnOnce(&mut consumer::Consumer) -> Option<T>,
+    ) -> Option<Result<T, Error>> {
+        if let Some(error) = self.next_failure() {
+            return Some(Err(error));
+        }
+        poll(&mut self.consumer).map(Ok).or_else(|| self.next_failure().map(Err))
+    }
+
+    /// The same for a caller that takes no part in rebalances.
+    fn without_events<T>(
+        &mut self,
+        poll: impl FnOnce(&mut consumer::Consumer) -> Option<T>,
+    ) -> Option<Result<T, Error>> {
+        while self.consumer.take_rebalance().is_some() {}
+        self.consumer.finish_revocation();
+        self.take(poll)
+    }
+
+    fn next_failure(&mut self) -> Option<Error> {
+        self.note_events();
+        self.fatal.clone().or_else(|| self.failures.pop_front().map(|(_, error)| error))
+    }
+
+    fn note_events(&mut self) {
+        for event in self.consumer.take_events() {
+            let failure = match event {
+                ConsumerEvent::Assigned(_) | ConsumerEvent::Revoked | ConsumerEvent::Committed { .. } => {
+                    continue;
+                }
+                ConsumerEvent::Fatal(code) => {
+                    self.fatal = Some(code.into());
+                    continue;
+                }
+                ConsumerEvent::TopicError(topic, code) => (None, Error::of(topic, code)),
+                ConsumerEvent::NoOffset(place) => {
+                    let (topic, index) = &place;
+                    let sentence = format!(
+                        "{topic}-{index} has no committed offset, or one out of range: seek, or set auto.offset.reset"
+                    );
+                    (Some(place), Error::Invalid(sentence))
+                }
+                ConsumerEvent::Corrupt(place, reason) => {
+                    let ((topic, index), at) = (&place, self.consumer.position(&place).unwrap_or_default());
+                    let next = self.consumer.offset_after_unreadable(&place).unwrap_or(at + 1);
+                    let sentence =
+                        format!("{topic}-{index} at offset {at}: {reason}; seek to {next} to skip the batch");
+                    (Some(place), Error::Refused(ErrorCode::CorruptMessage, sentence))
+                }
+            };
+            if self.failures.len() < FAILURES_MAX && !self.failures.contains(&failure) {
+                self.failures.push_back(failure);
+            }
+        }
+    }
+}
+
+impl Driven for Reading {
+    fn session(&mut self) -> &mut Session {
+        self.consumer.session()
+    }
+
+    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant> {
+        self.consumer.tick(turn.now, turn.compressors);
+        self.note_events();
+        self.commits.extend(self.consumer.take_commit_outcomes());
+        self.consumer.deadline()
+    }
+
+    fn needs_tick(&mut self) -> bool {
+        self.consumer.needs_tick()
+    }
+}
+
+fn poll(consumer: &mut consumer::Consumer, records_max: usize) -> Option<Vec<ConsumerRecord>> {
+    Some(consumer.poll(records_max)).filter(|records| !records.is_empty())
+}
+
+fn place(partition: &TopicPartition) -> Place {
+    (partition.topic.clone(), partition.partition)
+}
+
+fn named(places: impl IntoIterator<Item = Place>) -> Vec<TopicPartition> {
+    places.into_iter().map(|(topic, partition)| TopicPartition { topic, partition }).collect()
+}
+
+fn check_offset(partition: &TopicPartition, offset: Offset) -> Result<(), Error> {
+    match offset {
+        _ if partition.partition < 0 => Err(Error::Invalid(format!("{partition}: partitions count from 0"))),
+        Offset::At(..0) | Offset::Timestamp(..0) => {
+            Err(Error::Invalid(format!("{partition}: {offset:?} is negative")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn not_assigned(partition: &TopicPartition) -> Error {
+    Error::Invalid(format!("{partition} is not assigned to this consumer"))
+}

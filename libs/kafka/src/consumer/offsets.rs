@@ -1,0 +1,171 @@
+//! The consumer's commits, and its questions about offsets.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_client::consumer::{self, CommitId};
+use ottla_protocol::ErrorCode;
+
+use super::{Consumer, not_assigned, place};
+use crate::admin::{ListedOffset, OffsetSpec};
+use crate::worker::timed_out;
+use crate::{Admin, CommittedOffset, Error, GroupOffsets, TopicPartition};
+
+/// The calls that wait retry for `default.api.timeout.ms`, and then fail with
+/// [`Error::Unreachable`].
+impl Consumer {
+    /// Commits the records returned so far, of the partitions that it still has. If the future is
+    /// dropped the commit goes on, with the offsets of the time of its first poll.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without `group.id`. [`Error::Refused`] if the group has moved on without
+    /// this member (`IllegalGeneration`, `UnknownMemberId`, `RebalanceInProgress`), which the next
+    /// poll mends, or if the commit is not allowed.
+    pub async fn commit(&mut self) -> Result<(), Error> {
+        let give_up = self.give_up();
+        self.commit_by(|consumer| consumer.commit_positions(give_up)).await
+    }
+
+    /// Commits offsets of the application's choice: for each partition the next one to read.
+    /// Commits take effect in the order of the calls.
+    ///
+    /// # Errors
+    /// Those of [`commit`](Self::commit). A member that names a partition which is not its own gets
+    /// `IllegalGeneration`, and nothing is committed.
+    pub async fn commit_offsets(
+        &mut self,
+        offsets: &[(TopicPartition, CommittedOffset)],
+    ) -> Result<(), Error> {
+        if let Some((partition, at)) = offsets.iter().find(|(_, at)| at.offset < 0) {
+            return Err(Error::Invalid(format!("{partition}: the offset {} is negative", at.offset)));
+        }
+        let offsets = offsets.iter().map(|(partition, at)| (place(partition), at.clone())).collect();
+        let give_up = self.give_up();
+        self.commit_by(|consumer| consumer.commit_offsets(offsets, give_up)).await
+    }
+
+    async fn commit_by(&self, commit: impl FnOnce(&mut consumer::Consumer) -> CommitId) -> Result<(), Error> {
+        const LATE: &str = "the commit has had no response within default.api.timeout.ms";
+        self.group_id()?;
+        let id = self.worker.change(|reading, _| {
+            reading.commits.clear();
+            commit(&mut reading.consumer)
+        })?;
+        self.within_api_timeout(LATE, |reading| match reading.commits.remove(&id) {
+            Some(Err(ErrorCode::RequestTimedOut)) => Some(Err(timed_out(reading.consumer.session(), LATE))),
+            Some(outcome) => Some(outcome.map_err(Error::from)),
+            None => reading.fatal.clone().map(Err),
+        })
+        .await
+    }
+
+    /// The positions of all partitions with the member's identity, for
+    /// [`Producer::send_offsets`](crate::Producer::send_offsets). Call it once for each
+    /// transaction, which has to hold the results of all records returned since the last call.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without `group.id`. [`Error::Refused`] with `IllegalGeneration` if a
+    /// partition of those records has gone meanwhile: abort the transaction, and
+    /// [`seek_to_committed`](Self::seek_to_committed).
+    pub fn group_offsets(&mut self) -> Result<GroupOffsets, Error> {
+        let offsets = self.worker.access(|reading, _| reading.consumer.take_group_offsets())?;
+        let sentence = "a partition has gone to another member since its records were polled";
+        offsets.ok_or_else(no_group)?.map_err(|code| Error::Refused(code, sentence.into()))
+    }
+
+    /// The offset of the next record of a partition. It waits while that is being looked up.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned, or has no offset to begin at.
+    pub async fn position(&self, partition: &TopicPartition) -> Result<i64, Error> {
+        let place = place(partition);
+        self.within_api_timeout(&format!("the position of {partition} is not known"), |reading| {
+            if !reading.consumer.assignment().any(|own| *own == place) {
+                return Some(Err(not_assigned(partition)));
+            }
+            let failure = reading.failures.iter().find(|(of, _)| of.as_ref() == Some(&place));
+            let failure = reading.fatal.as_ref().or(failure.map(|(_, error)| error));
+            reading.consumer.position(&place).map(Ok).or_else(|| failure.cloned().map(Err))
+        })
+        .await
+    }
+
+    /// The offsets between a partition's position and its readable end, as of the last fetch.
+    /// `None` before the first fetch, or if it is not assigned. No broker is asked.
+    pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
+        self.worker.access(|reading, _| reading.consumer.lag(&place(partition))).ok()?
+    }
+
+    /// The group's committed offsets of those of the partitions that have one. They need not be
+    /// assigned. It waits while an open transaction holds offsets of them.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without `group.id`; [`Error::Refused`] if it is not allowed.
+    pub async fn committed(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, Error> {
+        self.admin()?.fetch_offsets(self.group_id()?, Some(partitions), true).await
+    }
+
+    /// The first offset of a partition, and the offset after its last readable record: the high
+    /// watermark, or the last stable offset with `read_committed`.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the partition does not exist, or is not allowed.
+    pub async fn watermarks(&self, partition: &TopicPartition) -> Result<Range<i64>, Error> {
+        let start = self.list_offset(partition, OffsetSpec::Earliest).await?;
+        Ok(start..self.list_offset(partition, OffsetSpec::Latest).await?)
+    }
+
+    async fn list_offset(&self, partition: &TopicPartition, spec: OffsetSpec) -> Result<i64, Error> {
+        let listed = self.admin()?.list_offsets(&[(partition.clone(), spec)]).await?;
+        Ok(listed.get(partition).ok_or(ErrorCode::OffsetNotAvailable)?.offset)
+    }
+
+    /// For each partition the first record with this timestamp in ms, or a later one. A partition
+    /// without such a record is left out.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if a timestamp is negative; [`Error::Refused`] if a partition does not
+    /// exist, or is not allowed.
+    pub async fn offsets_for_times(
+        &self,
+        times: &[(TopicPartition, i64)],
+    ) -> Result<BTreeMap<TopicPartition, ListedOffset>, Error> {
+        let specs: Vec<_> =
+            times.iter().map(|(partition, ms)| (partition.clone(), OffsetSpec::Timestamp(*ms))).collect();
+        self.admin()?.list_offsets(&specs).await
+    }
+
+    /// All partitions of a topic, for [`assign`](Self::assign).
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the topic does not exist, or is not allowed.
+    pub async fn partitions_for(&self, topic: &str) -> Result<Vec<TopicPartition>, Error> {
+        let partitions = self.admin()?.describe_topic(topic).await?.partitions;
+        Ok(partitions.iter().map(|described| TopicPartition::new(topic, described.partition)).collect())
+    }
+
+    pub(super) fn group_id(&self) -> Result<&str, Error> {
+        self.config
+            .properties
+            .setting("group.id")
+            .ok()
+            .flatten()
+            .filter(|_| self.has_group)
+            .ok_or_else(no_group)
+    }
+
+    fn admin(&self) -> Result<&Admin, Error> {
+        if let Some(admin) = self.admin.get() {
+            return Ok(admin);
+        }
+        let admin = Admin::start(&self.config)?;
+        Ok(self.admin.get_or_init(|| admin))
+    }
+}
+
+fn no_group() -> Error {
+    Error::Invalid("committed offsets need a group.id".into())
+}

@@ -1,0 +1,278 @@
+//! The async producer.
+
+mod delivery;
+mod transactions;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Waker;
+
+use ottla_base::time::Instant;
+use ottla_client::producer::{self, BatchDelivery, ProducerOptions, TransactionConfig};
+use ottla_client::{DeliveryError, Failure, RecordId, Session};
+use ottla_link::process::rng;
+
+use self::delivery::Deliveries;
+pub use self::delivery::Delivery;
+use crate::config::CLIENT_ID;
+use crate::worker::{Clock, Driven, Turn, Worker, timed_out};
+use crate::{BorrowedRecord, Config, Error, Partitioner, ProducerRecord};
+
+/// Batches grow only while they wait, so a large limit costs a slow producer nothing. This one is
+/// below the default of a broker's `message.max.bytes`.
+const BATCH_SIZE: &str = "1000000";
+/// Records without a key change their partition as often as with Java's default `batch.size`.
+const STICKY_BYTES: usize = 16_384;
+
+/// Writes records, in batches and with retries. By default it is idempotent: the records of a
+/// partition are appended once each, in the order in which they were sent.
+///
+/// Clones share batches and connections. Dropping the last one fails the records that are still
+/// under way, so [`flush`](Self::flush) first.
+#[derive(Clone, Debug)]
+pub struct Producer(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    worker: Worker<Sending>,
+    max_block_ms: i64,
+    /// Callers wait for memory in the order of this lock, so that a large record is not starved.
+    line: tokio::sync::Mutex<()>,
+    callers_in_line: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Sending {
+    producer: producer::Producer,
+    deliveries: Deliveries,
+    /// With `acks=0`: the batches whose requests are not yet written.
+    unwritten: Vec<BatchDelivery>,
+    /// The end of a transaction was asked for, and no caller has had its outcome.
+    is_ending: bool,
+}
+
+impl Producer {
+    /// Starts a producer, which connects in the background. With `transactional.id` it fences the
+    /// earlier producers of that id, and sends only within transactions.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if a setting is wrong.
+    pub fn new(config: &Config) -> Result<Self, Error> {
+        Self::start(config, None)
+    }
+
+    /// The same with the application's own choice of partitions. The partitioner runs under the
+    /// producer's lock, so it has to be quick and must not call the producer.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if a setting is wrong.
+    pub fn with_partitioner(config: &Config, partitioner: impl Partitioner + 'static) -> Result<Self, Error> {
+        Self::start(config, Some(Arc::new(partitioner)))
+    }
+
+    fn start(config: &Config, partitioner: Option<Arc<dyn Partitioner>>) -> Result<Self, Error> {
+        config.check()?;
+        let mut properties = config.properties.clone();
+        properties.set_default("batch.size", BATCH_SIZE);
+        let mut settings = properties.producer(CLIENT_ID).map_err(Error::Invalid)?;
+        settings.session.bootstrap = config.bootstrap()?;
+        // A batch in flight cannot be given up before its request is.
+        settings.session.request_timeout_ms =
+            settings.session.request_timeout_ms.min(settings.delivery_timeout_ms);
+        let level = format!("compression.{}.level", settings.compression.kind.name());
+        settings.compression.level = config.get(&level).map(|_| config.number(&level, 0)).transpose()?;
+        let mut options = ProducerOptions::default();
+        options.max_in_flight = Some(config.number("max.in.flight.requests.per.connection", 10)?);
+        options.buffer_memory = Some(config.number("buffer.memory", 32 << 20)?);
+        options.metadata_max_idle_ms = Some(config.number("metadata.max.idle.ms", 300_000)?);
+        options.sticky_bytes = Some(settings.batch_size.min(STICKY_BYTES));
+        options.partitioner = partitioner;
+        let max_block_ms = settings.max_block_ms;
+        let producer = match config.get("transactional.id") {
+            None => producer::Producer::new(settings, rng()),
+            Some(id) => {
+                let timeout_ms = config.number("transaction.timeout.ms", 60_000)?;
+                let transactions =
+                    TransactionConfig { transactional_id: id.into(), timeout_ms, uses_kip_890: true };
+                producer::Producer::transactional(settings, transactions, rng())
+            }
+        };
+        let producer = producer.with_options(options);
+        let sending =
+            Sending { producer, deliveries: Deliveries::default(), unwritten: Vec::new(), is_ending: false };
+        let worker = Worker::start(config, sending)?;
+        let (line, callers_in_line) = Default::default();
+        Ok(Self(Arc::new(Shared { worker, max_block_ms, line, callers_in_line })))
+    }
+
+    /// Takes the record at once, so records keep the order of the calls. The future tells where it
+    /// was written; dropping the future does not take the record back.
+    ///
+    /// A record that finds `buffer.memory` full waits beside it, for `max.block.ms`. A loop that
+    /// does not await its deliveries should call [`enqueue`](Self::enqueue), which slows it down.
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the record exceeds `max.request.size`, or the producer is dropped.
+    /// - [`Error::Refused`] if the broker refuses it for good, or `retries` are used up; with
+    ///   `InvalidTxnState` if a transactional producer has no open transaction.
+    /// - [`Error::Unreachable`] after `max.block.ms` without its partition or without memory, after
+    ///   `delivery.timeout.ms`, or if the login is refused.
+    ///
+    /// A record that has failed may still be in the log, once, if a response was lost.
+    pub fn send(&self, record: ProducerRecord) -> Delivery {
+        let sent = self.0.worker.access(|sending, clock| {
+            let (producer, now) = (&mut sending.producer, clock.now());
+            let id =
+                producer.try_append(now, record.borrowed()).unwrap_or_else(|| producer.send(now, record));
+            sending.deliveries.expect(id)
+        });
+        sent.unwrap_or_else(Delivery::failed)
+    }
+
+    /// Waits for room in `buffer.memory`, and copies the record into its batch. This is the way to
+    /// send as fast as the cluster takes records, in bounded memory.
+    ///
+    /// If the future is dropped before it is ready, the record is not sent.
+    ///
+    /// ```no_run
+    /// # use ottla_kafka::{BorrowedRecord, Error, Producer, Str};
+    /// # async fn example(producer: &Producer, lines: &[&str]) -> Result<(), Error> {
+    /// let (topic, mut deliveries) = (Str::from("lines"), Vec::new());
+    /// for line in lines {
+    ///     deliveries.push(producer.enqueue(BorrowedRecord::new(&topic, line.as_bytes())).await?);
+    /// }
+    /// for delivery in deliveries {
+    ///     delivery.await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`] after `max.block.ms` without room, or if the login is refused. The
+    /// record is not sent then. Its other errors, those of [`send`](Self::send), come by the
+    /// [`Delivery`].
+    pub async fn enqueue(&self, record: BorrowedRecord<'_>) -> Result<Delivery, Error> {
+        if let Some(delivery) = self.try_enqueue(record) {
+            return Ok(delivery);
+        }
+        let give_up = self.give_up();
+        let _counted = InLine::enter(&self.0.callers_in_line);
+        let _first = self.0.line.lock().await;
+        let enqueued = self.0.worker.until(|sending, clock| {
+            sending.try_enqueue(clock, record).map(Ok).or_else(|| {
+                let sentence = "buffer.memory stayed full for max.block.ms";
+                clock.has_passed(give_up).then(|| Err(timed_out(sending.producer.session(), sentence)))
+            })
+        });
+        enqueued.await
+    }
+
+    /// The same without waiting: `None` if there is no room, and the record is not sent.
+    pub fn try_enqueue(&self, record: BorrowedRecord<'_>) -> Option<Delivery> {
+        if self.0.callers_in_line.load(Ordering::Relaxed) > 0 {
+            return None;
+        }
+        let sent = self.0.worker.access(|sending, clock| sending.try_enqueue(clock, record));
+        sent.unwrap_or_else(|error| Some(Delivery::failed(error)))
+    }
+
+    /// Sends the records so far without lingering, and waits until each is written or has failed.
+    /// Records that are sent meanwhile are not waited for, so it ends within `max.block.ms` and
+    /// `delivery.timeout.ms`. The outcomes are in the records' [`Delivery`].
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`] if the login is refused while records are in flight.
+    pub async fn flush(&self) -> Result<(), Error> {
+        let end = self.0.worker.change(|sending, _| sending.producer.flush_sent())?;
+        self.0.worker.until(|sending, _| sending.has_settled_until(end).then_some(Ok(()))).await
+    }
+
+    /// The memory of the records that are not yet written, as `buffer.memory` counts it.
+    pub fn buffered_bytes(&self) -> usize {
+        self.0.worker.access(|sending, _| sending.producer.buffered_bytes()).unwrap_or(0)
+    }
+
+    fn give_up(&self) -> Instant {
+        self.0.worker.now().monotonic.plus_ms(self.0.max_block_ms)
+    }
+}
+
+impl Sending {
+    fn try_enqueue(&mut self, clock: &Clock, record: BorrowedRecord<'_>) -> Option<Delivery> {
+        if !self.producer.has_room_for(record) {
+            // Lingering would only keep the memory from being freed.
+            self.producer.flush_sent();
+            return None;
+        }
+        Some(self.deliveries.expect(self.producer.send_borrowed(clock.now(), record)))
+    }
+
+    fn has_settled_until(&self, end: RecordId) -> bool {
+        self.producer.has_delivered_until(end)
+            && self.unwritten.iter().all(|batch| batch.ids.first() >= Some(&end))
+    }
+
+    fn settle(&mut self, BatchDelivery { ids, topic, outcome, .. }: BatchDelivery, wakers: &mut Vec<Waker>) {
+        let outcome = outcome.map_err(|error| match error {
+            DeliveryError::Refused(code) => Error::of(&topic, code),
+            DeliveryError::TimedOut => {
+                let session = self.producer.session();
+                let cause = session.cluster().topics.get(&topic).and_then(|known| known.error);
+                let cause = cause.map(|code| format!(": {}", code.message())).unwrap_or_default();
+                timed_out(session, &format!("{topic}: the record was not delivered in time{cause}"))
+            }
+            error => error.into(),
+        });
+        self.deliveries.settle(&ids, outcome, wakers);
+    }
+}
+
+impl Driven for Sending {
+    fn session(&mut self) -> &mut Session {
+        self.producer.session()
+    }
+
+    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant> {
+        // With acks=0 the socket's taking a request stands for the response.
+        let has_responses = self.producer.config().acks != 0;
+        let mut settled = if turn.has_unwritten { Vec::new() } else { std::mem::take(&mut self.unwritten) };
+        self.producer.set_congested(!self.unwritten.is_empty());
+        self.producer.tick(turn.now, turn.compressors);
+        for batch in self.producer.take_batch_deliveries() {
+            if has_responses || batch.outcome.is_err() { &mut settled } else { &mut self.unwritten }
+                .push(batch);
+        }
+        settled.into_iter().for_each(|batch| self.settle(batch, turn.wakers));
+        turn.awaits_writes = !self.unwritten.is_empty();
+        self.producer.deadline()
+    }
+
+    fn needs_tick(&mut self) -> bool {
+        self.producer.needs_tick()
+    }
+
+    fn refused(&mut self, now: Instant, sentence: &str) {
+        self.producer.fail_waiting(now, &DeliveryError::Network(Failure::Disconnected(sentence.to_owned())));
+    }
+
+    fn stop(&mut self, error: &Error, wakers: &mut Vec<Waker>) {
+        self.deliveries.fail_all(error.clone(), wakers);
+    }
+}
+
+/// Counts a caller for as long as it waits for memory.
+struct InLine<'a>(&'a AtomicUsize);
+
+impl<'a> InLine<'a> {
+    fn enter(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for InLine<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

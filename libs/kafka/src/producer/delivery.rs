@@ -1,0 +1,131 @@
+//! The futures of sent records. Consecutive records share a page of outcomes, so that a record
+//! needs no allocation of its own.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+use ottla_client::{RecordId, RecordMetadata};
+
+use crate::Error;
+use crate::worker::lock;
+
+const PAGE_RECORDS: u64 = 256;
+
+/// The outcome of one record: its partition and offset, or why it was not written.
+///
+/// The record is sent whether or not this is awaited. The errors are those of
+/// [`Producer::send`](crate::Producer::send).
+pub struct Delivery {
+    page: Arc<Page>,
+    index: usize,
+}
+
+type Page = Mutex<Vec<Slot>>;
+
+#[derive(Clone, Debug)]
+enum Slot {
+    Pending(Option<Waker>),
+    Written(RecordMetadata),
+    Failed(Arc<Error>),
+}
+
+impl Delivery {
+    pub(super) fn failed(error: Error) -> Self {
+        Self { page: Arc::new(Mutex::new(vec![Slot::Failed(Arc::new(error))])), index: 0 }
+    }
+
+    /// The outcome if it is known by now, without waiting.
+    pub fn outcome(&self) -> Option<Result<RecordMetadata, Error>> {
+        lock(&self.page)[self.index].outcome()
+    }
+}
+
+impl Slot {
+    fn outcome(&self) -> Option<Result<RecordMetadata, Error>> {
+        match self {
+            Self::Pending(_) => None,
+            Self::Written(place) => Some(Ok(*place)),
+            Self::Failed(error) => Some(Err(Error::clone(error))),
+        }
+    }
+
+    fn settle(&mut self, outcome: Self, wakers: &mut Vec<Waker>) {
+        if let Self::Pending(waker) = self {
+            wakers.extend(waker.take());
+            *self = outcome;
+        }
+    }
+}
+
+impl Future for Delivery {
+    type Output = Result<RecordMetadata, Error>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let slot = &mut lock(&self.page)[self.index];
+        if let Some(outcome) = slot.outcome() {
+            return Poll::Ready(outcome);
+        }
+        *slot = Slot::Pending(Some(cx.waker().clone()));
+        Poll::Pending
+    }
+}
+
+impl std::fmt::Debug for Delivery {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Delivery").field(&self.outcome()).finish()
+    }
+}
+
+/// The pages that have records without an outcome, each with the count of those.
+#[derive(Debug, Default)]
+pub(super) struct Deliveries(BTreeMap<u64, (Arc<Page>, u64)>);
+
+impl Deliveries {
+    /// Takes the ids of a producer's records in their order, without a gap.
+    pub(super) fn expect(&mut self, id: RecordId) -> Delivery {
+        let (number, index) = (id.0 / PAGE_RECORDS, (id.0 % PAGE_RECORDS) as usize);
+        if let Some((_, (page, _))) = self.0.last_key_value().filter(|(last, _)| **last == number) {
+            return Delivery { page: Arc::clone(page), index };
+        }
+        let page = Arc::new(Mutex::new(vec![Slot::Pending(None); PAGE_RECORDS as usize]));
+        self.0.insert(number, (Arc::clone(&page), PAGE_RECORDS));
+        Delivery { page, index }
+    }
+
+    /// Settles the records of a batch by the outcome of its first one.
+    pub(super) fn settle(
+        &mut self,
+        ids: &[RecordId],
+        first: Result<RecordMetadata, Error>,
+        wakers: &mut Vec<Waker>,
+    ) {
+        let (first, mut delta) = (first.map_err(Arc::new), 0);
+        for run in ids.chunk_by(|one, next| one.0 / PAGE_RECORDS == next.0 / PAGE_RECORDS) {
+            let number = run[0].0 / PAGE_RECORDS;
+            let Some((page, pending)) = self.0.get_mut(&number) else { continue };
+            let mut slots = lock(page);
+            for id in run {
+                let outcome = match &first {
+                    Ok(first) => Slot::Written(first.plus(delta)),
+                    Err(error) => Slot::Failed(Arc::clone(error)),
+                };
+                slots[(id.0 % PAGE_RECORDS) as usize].settle(outcome, wakers);
+                delta += 1;
+            }
+            drop(slots);
+            *pending -= run.len() as u64;
+            if *pending == 0 {
+                self.0.remove(&number);
+            }
+        }
+    }
+
+    pub(super) fn fail_all(&mut self, error: Error, wakers: &mut Vec<Waker>) {
+        let failed = Slot::Failed(Arc::new(error));
+        for (page, _) in std::mem::take(&mut self.0).into_values() {
+            lock(&page).iter_mut().for_each(|slot| slot.settle(failed.clone(), wakers));
+        }
+    }
+}

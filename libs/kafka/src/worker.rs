@@ -1,0 +1,310 @@
+//! The thread behind a client: it serves the links, ticks the client without IO, and wakes callers.
+//!
+//! Callers work on the client directly, under its lock. They wake the thread only if they have
+//! given it work, which is about once for each batch.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use ottla_base::time::{Instant, Now};
+use ottla_client::{LinkEvent, Session};
+use ottla_link::connections::Connections;
+use ottla_link::process;
+use ottla_log::record::Compressors;
+use tokio::sync::Notify;
+
+use crate::{Config, Error};
+
+/// The thread looks at its client at least this often.
+const SLEEP_MAX_MS: i64 = 60_000;
+const NEVER: Instant = Instant(u64::MAX);
+
+/// A client without IO, with the state of its callers.
+pub(crate) trait Driven: Send + 'static {
+    fn session(&mut self) -> &mut Session;
+
+    /// Does the work that is due, and returns when there is more.
+    fn tick(&mut self, turn: &mut Turn<'_>) -> Option<Instant>;
+
+    /// Whether a caller has given it work since its last tick.
+    fn needs_tick(&mut self) -> bool;
+
+    /// A handshake or login was refused with this sentence.
+    fn refused(&mut self, _now: Instant, _sentence: &str) {}
+
+    /// The thread has ended: no tick follows.
+    fn stop(&mut self, _error: &Error, _wakers: &mut Vec<Waker>) {}
+}
+
+/// The surroundings of one tick.
+pub(crate) struct Turn<'a> {
+    pub(crate) now: Now,
+    pub(crate) compressors: &'a Compressors,
+    /// They are woken once the lock is released.
+    pub(crate) wakers: &'a mut Vec<Waker>,
+    /// Frames of earlier ticks have not been written yet.
+    pub(crate) has_unwritten: bool,
+    /// Set by a client that wants a tick once all frames are written.
+    pub(crate) awaits_writes: bool,
+}
+
+/// A caller's clock. It is read only on demand, since most polls of a busy consumer need none.
+pub(crate) struct Clock {
+    started: std::time::Instant,
+    alarm: Instant,
+}
+
+impl Clock {
+    pub(crate) fn now(&self) -> Now {
+        process::now(self.started)
+    }
+
+    /// Has the caller polled again at this time at the latest.
+    pub(crate) fn wake_at(&mut self, at: Instant) {
+        self.alarm = self.alarm.min(at);
+    }
+
+    /// Whether a time has come; if not, the caller is polled again then.
+    pub(crate) fn has_passed(&mut self, at: Instant) -> bool {
+        let has_passed = self.now().monotonic >= at;
+        if !has_passed {
+            self.wake_at(at);
+        }
+        has_passed
+    }
+}
+
+/// The handle of a client's thread, which ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Worker<C>(Arc<Shared<C>>);
+
+#[derive(Debug)]
+struct Shared<C> {
+    state: Mutex<State<C>>,
+    started: std::time::Instant,
+    wake: Notify,
+    /// The events of links, each with its refusal if it is one.
+    events: Mutex<Vec<(LinkEvent, Option<String>)>>,
+}
+
+#[derive(Debug)]
+struct State<C> {
+    client: C,
+    /// The callers that wait. Each tick wakes them all.
+    waiting: Vec<Waker>,
+    /// The earliest time that a waiting caller has asked for.
+    alarm: Instant,
+    /// The thread ticks at this time at the latest; at 0 if it has been woken.
+    next_tick: Instant,
+    /// The count of refused handshakes and logins, and the last one.
+    refusals: (u64, String),
+    /// Why the thread has ended, or has to.
+    stopped: Option<Error>,
+}
+
+impl<C: Driven> Worker<C> {
+    pub(crate) fn start(config: &Config, mut client: C) -> Result<Self, Error> {
+        config.apply_to(client.session())?;
+        let (dialer, timing) = (config.dialer()?, config.timing(client.session())?);
+        let state = State {
+            client,
+            waiting: Vec::new(),
+            alarm: NEVER,
+            next_tick: Instant(0),
+            refusals: (0, String::new()),
+            stopped: None,
+        };
+        let (state, started) = (Mutex::new(state), std::time::Instant::now());
+        let shared = Arc::new(Shared { state, started, wake: Notify::new(), events: Mutex::default() });
+        let (of_thread, of_links) = (Arc::clone(&shared), Arc::clone(&shared));
+        let tell = move |event, refusal| {
+            lock(&of_links.events).push((event, refusal));
+            of_links.wake.notify_one();
+        };
+        let serve = move || {
+            let stopping = Stopping(&of_thread);
+            match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => {
+                    runtime.block_on(of_thread.serve(Connections::new(
+                        runtime.handle().clone(),
+                        dialer,
+                        timing,
+                        tell,
+                    )));
+                    drop(stopping);
+                    // The lookup of a name cannot be interrupted.
+                    runtime.shutdown_background();
+                }
+                Err(error) => lock(&of_thread.state).stopped = Some(cannot_start(&error)),
+            }
+        };
+        std::thread::Builder::new()
+            .name("ottla-kafka".into())
+            .spawn(serve)
+            .map_err(|error| cannot_start(&error))?;
+        Ok(Self(shared))
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        process::now(self.0.started)
+    }
+
+    /// Looks at the client or changes it. The error is that of a thread that has ended.
+    pub(crate) fn access<T>(&self, access: impl FnOnce(&mut C, &mut Clock) -> T) -> Result<T, Error> {
+        self.locked(|state, clock| match &state.stopped {
+            Some(error) => Err(error.clone()),
+            None => Ok(access(&mut state.client, clock)),
+        })
+    }
+
+    /// The same for a change that always gives the thread work.
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut C, Instant) -> T) -> Result<T, Error> {
+        self.access(|client, clock| {
+            clock.wake_at(Instant(0));
+            change(client, clock.now().monotonic)
+        })
+    }
+
+    /// Tries now, and after each tick, until the attempt gives something or a login is refused.
+    pub(crate) async fn until<T>(
+        &self,
+        mut attempt: impl FnMut(&mut C, &mut Clock) -> Option<Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let mut seen_refusals = None;
+        std::future::poll_fn(|cx| self.poll(cx, &mut seen_refusals, &mut attempt)).await
+    }
+
+    /// One attempt. Only a refusal after the first fails the wait, so a caller that tries again is
+    /// paced by the attempts to reconnect.
+    pub(crate) fn poll<T>(
+        &self,
+        cx: &Context<'_>,
+        seen_refusals: &mut Option<u64>,
+        attempt: impl FnOnce(&mut C, &mut Clock) -> Option<Result<T, Error>>,
+    ) -> Poll<Result<T, Error>> {
+        self.locked(|state, clock| {
+            let (count, sentence) = &state.refusals;
+            let is_refused = seen_refusals.replace(*count).is_some_and(|seen| seen < *count);
+            let outcome = state.stopped.clone().map(Err).or_else(|| attempt(&mut state.client, clock));
+            let outcome = outcome.or_else(|| is_refused.then(|| Err(Error::Unreachable(sentence.clone()))));
+            if outcome.is_some() {
+                *seen_refusals = None;
+            } else if !state.waiting.iter().any(|waker| waker.will_wake(cx.waker())) {
+                state.waiting.push(cx.waker().clone());
+            }
+            outcome.map_or(Poll::Pending, Poll::Ready)
+        })
+    }
+
+    fn locked<T>(&self, work: impl FnOnce(&mut State<C>, &mut Clock) -> T) -> T {
+        let (mut state, mut clock) = (lock(&self.0.state), Clock { started: self.0.started, alarm: NEVER });
+        let outcome = work(&mut state, &mut clock);
+        state.alarm = state.alarm.min(clock.alarm);
+        if state.next_tick > Instant(0) && (state.alarm < state.next_tick || state.client.needs_tick()) {
+            state.next_tick = Instant(0);
+            drop(state);
+            self.0.wake.notify_one();
+        }
+        outcome
+    }
+}
+
+impl<C> Drop for Worker<C> {
+    fn drop(&mut self) {
+        lock(&self.0.state).stopped.get_or_insert(Error::Invalid("the client was dropped".into()));
+        self.0.wake.notify_one();
+    }
+}
+
+impl<C: Driven> Shared<C> {
+    async fn serve(&self, mut connections: Connections) {
+        let (compressors, mut wakers) = (compressors(), Vec::new());
+        while let Some((next_tick, awaits_writes)) = self.tick(&mut connections, &compressors, &mut wakers) {
+            wakers.drain(..).for_each(Waker::wake);
+            // The links run in between, however often callers wake this task.
+            tokio::task::yield_now().await;
+            tokio::select! {
+                biased;
+                () = self.wake.notified() => {}
+                () = connections.written_until(0), if awaits_writes => {}
+                () = tokio::time::sleep_until((self.started + Duration::from_micros(next_tick.0)).into()) => {}
+            }
+        }
+    }
+
+    /// The time of the next tick, and whether written frames bring it forward. `None` at the end.
+    fn tick(
+        &self,
+        connections: &mut Connections,
+        compressors: &Compressors,
+        wakers: &mut Vec<Waker>,
+    ) -> Option<(Instant, bool)> {
+        let events = std::mem::take(&mut *lock(&self.events));
+        let mut state = Some(lock(&self.state)).filter(|state| state.stopped.is_none())?;
+        let now = process::now(self.started);
+        let mut refusal = None;
+        for (event, sentence) in events {
+            state.client.session().network().handle(event);
+            refusal = sentence.or(refusal);
+        }
+        if let Some(sentence) = refusal {
+            state.client.refused(now.monotonic, &sentence);
+            state.refusals = (state.refusals.0 + 1, sentence);
+        }
+        let has_unwritten = connections.unwritten_bytes() > 0;
+        let mut turn = Turn { now, compressors, wakers, has_unwritten, awaits_writes: false };
+        let (deadline, awaits_writes) = (state.client.tick(&mut turn), turn.awaits_writes);
+        if state.alarm <= now.monotonic {
+            state.alarm = NEVER;
+        }
+        // A request that no broker serves is answered without an event of a link.
+        let effects = state.client.session().take_effects();
+        let deadline =
+            if state.client.session().network().has_output() { Some(Instant(0)) } else { deadline };
+        let next_tick = deadline.unwrap_or(NEVER).min(state.alarm).min(now.monotonic.plus_ms(SLEEP_MAX_MS));
+        state.next_tick = next_tick;
+        wakers.append(&mut state.waiting);
+        drop(state);
+        effects.into_iter().for_each(|effect| connections.perform(effect));
+        Some((next_tick, awaits_writes))
+    }
+}
+
+/// Fails the callers when the thread ends, by a panic too.
+struct Stopping<'a, C: Driven>(&'a Shared<C>);
+
+impl<C: Driven> Drop for Stopping<'_, C> {
+    fn drop(&mut self) {
+        let mut state = lock(&self.0.state);
+        let panicked = || Error::Invalid("the client's thread has panicked".into());
+        let error = state.stopped.get_or_insert_with(panicked).clone();
+        let mut wakers = std::mem::take(&mut state.waiting);
+        state.client.stop(&error, &mut wakers);
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// The error of a call whose time is up. It names the reason if no broker can be reached.
+pub(crate) fn timed_out(session: &Session, sentence: &str) -> Error {
+    Error::Unreachable(match session.trouble() {
+        Some(failure) => format!("{sentence}: {failure}"),
+        None => sentence.to_owned(),
+    })
+}
+
+fn cannot_start(error: &std::io::Error) -> Error {
+    Error::Unreachable(format!("the client's thread cannot start: {error}"))
+}
+
+fn compressors() -> Compressors {
+    #[cfg(feature = "zstd")]
+    return ottla_link::compressors::compressors();
+    #[cfg(not(feature = "zstd"))]
+    Compressors::default()
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

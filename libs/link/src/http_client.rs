@@ -1,0 +1,77 @@
+//! HTTP requests by hyper, over the TCP and TLS of links.
+
+use std::io;
+
+use bytes::Bytes;
+use http::header::{HOST, LOCATION, USER_AGENT};
+use http::{HeaderValue, Method, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_util::rt::TokioIo;
+use ottla_client::network::Target;
+
+use crate::link;
+use crate::tls::Connector;
+use crate::transport::Transport;
+
+const REDIRECTS_MAX: usize = 5;
+
+/// Sends a request and reads its whole response. A GET follows redirects within its scheme; other
+/// methods do not, because their credentials are meant for one server.
+pub(crate) async fn send(
+    mut request: Request<Bytes>,
+    tls: Option<&Connector>,
+    body_bytes_max: usize,
+) -> io::Result<Response<Bytes>> {
+    for _ in 0..=REDIRECTS_MAX {
+        let response = exchange(request.clone(), tls, body_bytes_max).await?;
+        match redirect(request.uri(), &response).filter(|_| request.method() == Method::GET) {
+            Some(uri) => *request.uri_mut() = uri,
+            None => return Ok(response),
+        }
+    }
+    Err(io::Error::other("too many redirects"))
+}
+
+fn redirect(from: &Uri, response: &Response<Bytes>) -> Option<Uri> {
+    let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
+    let mut parts = Uri::try_from(location.as_bytes()).ok()?.into_parts();
+    if parts.authority.is_none() {
+        (parts.scheme, parts.authority) = (from.scheme().cloned(), from.authority().cloned());
+    }
+    Uri::from_parts(parts).ok().filter(|to| to.scheme() == from.scheme())
+}
+
+async fn exchange(
+    mut request: Request<Bytes>,
+    tls: Option<&Connector>,
+    body_bytes_max: usize,
+) -> io::Result<Response<Bytes>> {
+    let uri = request.uri().clone();
+    let host = uri.host().unwrap_or_default();
+    let authority = uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+    request.headers_mut().insert(HOST, HeaderValue::try_from(authority).map_err(io::Error::other)?);
+    request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("ottla"));
+    *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    let port = uri.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let target = Target { host: host.trim_matches(['[', ']']).into(), port };
+    let Transport { reader, writer } = link::transport(&target, tls).await?;
+    let stream = TokioIo::new(tokio::io::join(reader, writer));
+    let mut builder = hyper::client::conn::http1::Builder::new();
+    let (mut sender, connection) =
+        builder.title_case_headers(true).handshake(stream).await.map_err(io::Error::other)?;
+    let response = async {
+        let response = sender.send_request(request.map(Full::new)).await.map_err(io::Error::other)?;
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, body_bytes_max).collect().await.map_err(io::Error::other)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    };
+    let connection = async {
+        // Its failure reaches the response.
+        let _ = connection.await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        response = response => response,
+        never = connection => never,
+    }
+}
