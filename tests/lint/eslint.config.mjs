@@ -2,10 +2,10 @@
 import { createRequire } from "node:module";
 
 // The linters are installed outside of the sources, where `import` does not look.
-const require = createRequire(new URL("../../.tools/lint-node/", import.meta.url));
-const globals = require("globals");
+const load = createRequire(new URL("../../.tools/lint-node/", import.meta.url));
+const globals = load("globals");
 
 export default [
-  require("@eslint/js").configs.recommended,
+  load("@eslint/js").configs.recommended,
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
 ];

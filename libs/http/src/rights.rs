@@ -186,7 +186,7 @@ impl Cluster {
                     return Err(Refusal::NoLogin);
                 }
                 Err(error) => {
-                    warn_once(&format!("{}:{} cannot check a login: {error}", target.host, target.port))
+                    warn_once(&format!("{}:{} cannot check a login: {error}", target.host, target.port));
                 }
             }
         }
