@@ -252,7 +252,7 @@ impl Admin {
         let timeout_ms = self.requests.session().config().request_timeout_ms;
         match port.server().cloned() {
             Some(server) => {
-                self.asked_port.push((port.network.send(now, &server, versions, request, timeout_ms), None))
+                self.asked_port.push((port.network.send(now, &server, versions, request, timeout_ms), None));
             }
             None => self.unaddressed = true,
         }

@@ -184,7 +184,7 @@ impl<S: Durable> AnySession<S> {
             has_certificate: matches!(self.proof, Proof::Tls(Some(_))),
             stage: Mutex::default(),
             logged_in: Box::new(move || {
-                driver.tell(Message::ZooKeeper(ZooKeeperEvent::LoggedIn(connection)))
+                driver.tell(Message::ZooKeeper(ZooKeeperEvent::LoggedIn(connection)));
             }),
             expiry: Mutex::default(),
         }))
