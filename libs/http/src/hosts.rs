@@ -1,8 +1,8 @@
 //! The checks against pages of other sites.
 //!
 //! A browser lets any page on the internet talk to a port of this machine. So a request is answered
-//! only if its `Host` is a name that no other site can point here (DNS rebinding), and it may change
-//! something only if its `Origin` is such a host too.
+//! only if its `Host` is a name that no other site can point here (DNS rebinding), and it may
+//! change something only if its `Origin` is such a host too.
 
 use std::net::IpAddr;
 

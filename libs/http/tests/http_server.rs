@@ -1,4 +1,4 @@
-//! A part of two routes on the shared server, with curl as its client and real brokers as its judge.
+//! A part of two routes on the shared server, with curl as its client and brokers as its judge.
 
 use axum::extract::Path;
 use axum::routing::{get, post};
