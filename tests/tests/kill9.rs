@@ -29,6 +29,8 @@ const PARTITIONS: i32 = 4;
 const COMPACTED_PARTITIONS: i32 = 2;
 const KEYS: u64 = 16;
 const ROUNDS: usize = 20;
+/// Apache Kafka takes many seconds for each start, and only shows that the test is fair.
+const KAFKA_ROUNDS_MAX: usize = 5;
 /// Batches and commits that are acknowledged before the next kill.
 const LOAD: u64 = 50;
 /// The cleaner does not rest, and segments are ready for it after a moment.
@@ -47,8 +49,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_there_twice() {
     let rounds =
         std::env::var("OTTLA_KILL9_ROUNDS").map_or(ROUNDS, |rounds| rounds.parse().expect("a number"));
     for kind in chosen() {
-        // Apache Kafka takes many seconds for each start.
-        let rounds = if kind == Kind::Kafka { rounds.min(ROUNDS) } else { rounds };
+        let rounds = if kind == Kind::Kafka { rounds.min(KAFKA_ROUNDS_MAX) } else { rounds };
         let mut peer = Peer::start(kind, CLEANER);
         let mut client = Client::new(peer.address());
         client.create_topic(TOPIC, PARTITIONS, &[]);
