@@ -10,7 +10,8 @@ use crate::repository::{root, target, target_aside};
 use crate::shell::{Failure, Outcome, command, run};
 use crate::tools;
 
-const BUILD_MAX: Duration = Duration::from_secs(20 * 60);
+/// `cargo xtask up` builds the page at low priority, so a busy machine takes several times as long.
+const BUILD_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
 /// What a first visit may load, compressed.
 const FIRST_LOAD_BYTES_MAX: u64 = 2_500_000;
@@ -76,7 +77,7 @@ impl Quality {
 /// Builds the page: what `www/index.html` tells Trunk to build, which takes minutes to be
 /// installed.
 pub fn build(quality: Quality) -> Outcome {
-    let (www, dist) = (root().join("www"), quality.folder());
+    let dist = quality.folder();
     let say = |step: &str| {
         println!("the page: {step}");
         // A server that has no page yet shows this in its place.
@@ -85,6 +86,11 @@ pub fn build(quality: Quality) -> Outcome {
             false => fs::create_dir_all(&dist).and_then(|()| fs::write(dist.join("building.txt"), step)),
         }
     };
+    build_in_steps(quality, say).inspect_err(|_| _ = say("the build has failed: `cargo xtask page` says why"))
+}
+
+fn build_in_steps(quality: Quality, say: impl Fn(&str) -> std::io::Result<()>) -> Outcome {
+    let (www, dist) = (root().join("www"), quality.folder());
     say("1 of 4: installing what builds it")?;
     tools::page()?;
     // A server may hand out the last one meanwhile.
