@@ -68,7 +68,7 @@ impl Given {
 
 /// A cold run compiles everything and installs tools: the hard limit leaves room for that.
 const LIMIT_FACTOR: u32 = 6;
-const LIMIT_MIN: Duration = Duration::from_secs(15 * 60);
+const LIMIT_MIN: Duration = Duration::from_secs(45 * 60);
 const LIMIT_LONG: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Phase {
