@@ -11,7 +11,7 @@ use subtle::ConstantTimeEq as _;
 /// The rounds of PBKDF2 that Kafka takes.
 pub const ITERATIONS: RangeInclusive<i32> = 4_096..=16_384;
 
-/// What a server needs to know of a password.
+/// The salt and keys that a server stores in place of a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// The salt.
@@ -53,7 +53,7 @@ impl Scram {
         (self.hash(&self.hmac(salted, b"Client Key")).into(), self.hmac(salted, b"Server Key").into())
     }
 
-    /// What a server keeps of a password.
+    /// Derives the stored credential from a password.
     pub fn credential(self, password: &[u8], salt: &[u8], iterations: i32) -> ScramCredential {
         let (stored_key, server_key) = self.keys(&self.salted(password, salt, iterations));
         ScramCredential { salt: Bytes::copy_from_slice(salt), stored_key, server_key, iterations }

@@ -264,7 +264,7 @@ pub struct Consumer {
     /// Fetching waits for the caller to take records.
     is_buffer_full: bool,
     needs_tick: bool,
-    /// Those of the last tick: batches are decompressed when they are polled.
+    /// The codecs of the last tick: batches are decompressed when they are polled.
     compressors: Compressors,
     rebalances: Option<Rebalances>,
     chosen_commits: ChosenCommits,

@@ -21,9 +21,9 @@ const FETCH_VERSIONS: (i16, i16) = (4, 12);
 /// How one response was shared among its partitions.
 #[derive(Debug, Default)]
 struct Shares {
-    /// Those that got whole batches, in the order of the response.
+    /// The partitions that got whole batches, in the order of the response.
     served: Vec<TopicPartition>,
-    /// Those that got only the beginning of a batch.
+    /// The partitions that got only the beginning of a batch.
     cut_off: Vec<TopicPartition>,
     /// A partition has records, and got none.
     has_starved: bool,

@@ -5,7 +5,7 @@ use ottla_auth::{Keys, NodeSettings};
 use crate::config::{Settings, is_of_security};
 
 impl NodeSettings for Settings {
-    /// Those set at run time count over those of the file.
+    /// Keys that are set at run time override the file's.
     fn security_keys(&self) -> Keys {
         let mut keys = Keys::default();
         for (key, setting) in self.fixed.iter().filter(|(key, _)| is_of_security(key)) {

@@ -1,4 +1,4 @@
-//! What a log directory holds, read without changing it.
+//! The contents of a log directory, read without changing it.
 
 use ottla_log::file_names::{self, DirName, LOG_SUFFIX};
 use ottla_log::meta_properties::{META_PROPERTIES, MetaProperties};

@@ -14,7 +14,7 @@ use crate::quorum::{SnapshotId, Voter, join, records};
 #[derive(Debug)]
 pub(super) struct StoredMetadata {
     pub image: MetadataImage,
-    /// Those of the snapshot; `None` in a static quorum.
+    /// The voters in the snapshot; `None` in a static quorum.
     pub voters: Option<Vec<Voter>>,
     /// Where the snapshot ends.
     pub snapshot_end: i64,
