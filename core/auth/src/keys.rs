@@ -1,4 +1,4 @@
-//! The security settings of one client, or of one listener.
+//! The settings of a part, and the security settings of one client or of one listener.
 
 use std::ops::Deref;
 
@@ -65,6 +65,40 @@ impl Keys {
             }
         }
         keys
+    }
+
+    /// Only the keys that begin with `prefix`, without it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn below(&self, prefix: &str) -> Self {
+        let mut keys = Self::default();
+        for (key, given) in &self.0 {
+            if let Some(key) = key.strip_prefix(prefix) {
+                keys.0.insert(key.to_owned(), given.clone());
+            }
+        }
+        keys
+    }
+
+    /// Sets a key that has no value yet.
+    #[doc(hidden)]
+    pub fn set_default(&mut self, key: &str, value: &str) {
+        if self.get(key).is_none() {
+            self.set(key, value, "the default");
+        }
+    }
+
+    /// The file and line, or the option, that has set a key.
+    #[doc(hidden)]
+    pub fn origin(&self, key: &str) -> Option<&str> {
+        Some(self.0.get(key)?.place.rsplit_once(": ")?.0)
+    }
+
+    /// `true` or `false` in any case, or the default.
+    #[doc(hidden)]
+    pub fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
+        let parse = |text: &str| text.to_ascii_lowercase().parse();
+        self.get(key).map_or(Ok(default), parse).map_err(|_| self.blame(key, "it is true or false"))
     }
 
     /// The same keys but one.

@@ -13,6 +13,8 @@ pub mod oauth;
 pub mod properties;
 pub mod scram;
 mod security_protocol;
+#[doc(hidden)]
+pub mod spelling;
 pub mod text;
 mod user;
 

@@ -2,7 +2,7 @@
 //! key, with its file and line where there are some.
 
 use ottla_auth::properties::parse_properties;
-use ottla_auth::text;
+use ottla_auth::{Keys, text};
 use ottla_base::rng::Rng;
 use ottla_base::small_map::SmallMap;
 use ottla_log::record::{Compression, CompressionType};
@@ -33,6 +33,16 @@ struct Given {
 impl From<String> for Given {
     fn from(value: String) -> Self {
         Self { value, origin: None }
+    }
+}
+
+impl From<&Keys> for Properties {
+    fn from(keys: &Keys) -> Self {
+        let mut properties = Self::default();
+        properties.0.extend(keys.iter().map(|(key, value)| {
+            (key.to_owned(), Given { value: value.to_owned(), origin: keys.origin(key).map(str::to_owned) })
+        }));
+        properties
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_auth::Keys;
+use ottla_auth::spelling::nearest;
 use ottla_client::properties::Properties;
 use ottla_client::{Session, Target};
 use ottla_link::connections::Timing;
@@ -105,6 +106,8 @@ const OTHERS: &[&str] = &[
 pub struct Config {
     pub(crate) properties: Properties,
     security: Keys,
+    /// Takes the place of the keys of security.
+    dialer: Option<Dialer>,
     is_strict: bool,
 }
 
@@ -130,6 +133,27 @@ impl Config {
         Ok(config)
     }
 
+    /// The keys that a client reads, out of a part's.
+    #[doc(hidden)]
+    pub fn from_keys(keys: &Keys) -> Self {
+        let others = keys.iter().map(|(key, _)| key).filter(|key| !Self::reads(key));
+        let read = others.fold(keys.clone(), |keys, other| keys.without(other));
+        Self { properties: Properties::from(&read), security: keys.clone(), ..Self::default() }
+    }
+
+    /// Whether some client reads this key.
+    #[doc(hidden)]
+    pub fn reads(key: &str) -> bool {
+        known_keys().any(|known| known == key) || key.starts_with("config.providers")
+    }
+
+    /// Connects as the caller of a part.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_dialer(self, dialer: Dialer) -> Self {
+        Self { dialer: Some(dialer), ..self }
+    }
+
     /// Sets a key, in the place of an earlier value.
     #[must_use]
     pub fn set(mut self, key: &str, value: &str) -> Self {
@@ -152,12 +176,9 @@ impl Config {
 
     /// One sentence for each key that no client reads, and for settings that undo each other.
     pub fn warnings(&self) -> Vec<String> {
-        let known = || NUMBERS.iter().map(|(key, _)| *key).chain(OTHERS.iter().copied());
-        let is_read = |key: &str| known().any(|known| known == key) || key.starts_with("config.providers");
-        let unknown = self.properties.keys().filter(|key| !is_read(key)).map(|key| {
-            let nearest = known().map(|known| (edit_distance(&key.to_lowercase(), known), known)).min();
-            let advice = nearest.filter(|(distance, _)| *distance <= 1 + key.len() / 8);
-            let advice = advice.map(|(_, known)| format!(": did you mean {known}?")).unwrap_or_default();
+        let unknown = self.properties.keys().filter(|key| !Self::reads(key)).map(|key| {
+            let advice = nearest(key, known_keys()).map(|known| format!(": did you mean {known}?"));
+            let advice = advice.unwrap_or_default();
             self.properties.at(key, format!("{key} is not a setting of this client{advice}"))
         });
         let is_idempotent = self.properties.flag("enable.idempotence", false) == Ok(true)
@@ -203,7 +224,7 @@ impl Config {
     }
 
     pub(crate) fn dialer(&self) -> Result<Dialer, Error> {
-        Dialer::of_program(&self.security).map_err(Error::Invalid)
+        self.dialer.clone().map_or_else(|| Dialer::of_program(&self.security), Ok).map_err(Error::Invalid)
     }
 
     pub(crate) fn timing(&self, session: &Session) -> Result<Timing, Error> {
@@ -233,19 +254,8 @@ impl fmt::Debug for Config {
     }
 }
 
-/// Levenshtein's distance, in bytes.
-fn edit_distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for letter in one.bytes() {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (index, other_letter) in other.bytes().enumerate() {
-            let replaced = diagonal + usize::from(letter != other_letter);
-            diagonal = row[index + 1];
-            row[index + 1] = replaced.min(diagonal + 1).min(row[index] + 1);
-        }
-    }
-    row[other.len()]
+fn known_keys() -> impl Iterator<Item = &'static str> {
+    NUMBERS.iter().map(|(key, _)| *key).chain(OTHERS.iter().copied())
 }
 
 #[cfg(test)]
@@ -287,8 +297,7 @@ mod tests {
     #[test]
     fn the_manual_names_every_key_besides_those_of_security() {
         let manual = include_str!("../../../docs/rust-clients.md");
-        let keys = NUMBERS.iter().map(|(key, _)| *key).chain(OTHERS.iter().copied());
-        for key in keys.filter(|key| !key.starts_with("ssl.") && !key.starts_with("sasl.")) {
+        for key in known_keys().filter(|key| !key.starts_with("ssl.") && !key.starts_with("sasl.")) {
             assert!(manual.contains(&format!("`{key}`")), "{key}");
         }
     }

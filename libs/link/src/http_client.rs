@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::header::{HOST, LOCATION, USER_AGENT};
 use http::{HeaderValue, Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use ottla_client::network::Target;
 
@@ -17,13 +18,18 @@ const REDIRECTS_MAX: usize = 5;
 
 /// Sends a request and reads its whole response. A GET follows redirects within its scheme; other
 /// methods do not, because their credentials are meant for one server.
-pub(crate) async fn send(
+pub async fn send(
     mut request: Request<Bytes>,
     tls: Option<&Connector>,
     body_bytes_max: usize,
 ) -> io::Result<Response<Bytes>> {
     for _ in 0..=REDIRECTS_MAX {
-        let response = exchange(request.clone(), tls, body_bytes_max).await?;
+        let response = exchange(request.clone(), tls, |response| async move {
+            let (head, body) = response.into_parts();
+            let body = Limited::new(body, body_bytes_max).collect().await.map_err(io::Error::other)?;
+            Ok(Response::from_parts(head, body.to_bytes()))
+        })
+        .await?;
         match redirect(request.uri(), &response).filter(|_| request.method() == Method::GET) {
             Some(uri) => *request.uri_mut() = uri,
             None => return Ok(response),
@@ -41,11 +47,12 @@ fn redirect(from: &Uri, response: &Response<Bytes>) -> Option<Uri> {
     Uri::from_parts(parts).ok().filter(|to| to.scheme() == from.scheme())
 }
 
-async fn exchange(
+/// Sends a request on a connection of its own, which is open until `read` has ended.
+pub async fn exchange<T, Read: Future<Output = io::Result<T>>>(
     mut request: Request<Bytes>,
     tls: Option<&Connector>,
-    body_bytes_max: usize,
-) -> io::Result<Response<Bytes>> {
+    read: impl FnOnce(Response<Incoming>) -> Read,
+) -> io::Result<T> {
     let uri = request.uri().clone();
     let host = uri.host().unwrap_or_default();
     let authority = uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
@@ -59,12 +66,8 @@ async fn exchange(
     let mut builder = hyper::client::conn::http1::Builder::new();
     let (mut sender, connection) =
         builder.title_case_headers(true).handshake(stream).await.map_err(io::Error::other)?;
-    let response = async {
-        let response = sender.send_request(request.map(Full::new)).await.map_err(io::Error::other)?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, body_bytes_max).collect().await.map_err(io::Error::other)?;
-        Ok(Response::from_parts(head, body.to_bytes()))
-    };
+    let response =
+        async { read(sender.send_request(request.map(Full::new)).await.map_err(io::Error::other)?).await };
     let connection = async {
         // Its failure reaches the response.
         let _ = connection.await;

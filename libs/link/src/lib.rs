@@ -3,12 +3,15 @@
 //! Nodes, tools and stream applications all open theirs here. [`links::Links`] carries out the
 //! effects of a client without IO.
 
+#[doc(hidden)]
+pub mod command;
 #[cfg(feature = "zstd")]
 pub mod compressors;
 #[doc(hidden)]
 pub mod connections;
 pub mod credentials;
-mod http_client;
+#[doc(hidden)]
+pub mod http_client;
 pub mod identity_provider;
 mod java_options;
 pub mod link;

@@ -66,6 +66,17 @@ pub fn wait_for_interrupts(mut goes_on: impl FnMut() -> bool) {
     });
 }
 
+/// Ends at the first Ctrl-C or SIGTERM after its first poll.
+#[doc(hidden)]
+pub async fn interrupted() {
+    use tokio::signal::unix::{SignalKind, signal};
+    let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
+    tokio::select! {
+        _ = tokio::signal::ctrl_c() => {}
+        _ = terminate.recv() => {}
+    }
+}
+
 /// Warns, at most once a minute of the same thing.
 pub fn warn_once(sentence: &str) {
     if is_news(sentence) {

@@ -85,6 +85,21 @@ impl Acceptor {
         Ok(Self { config: Arc::new(config), rules, needs_certificate })
     }
 
+    /// Offers these protocols by ALPN, the first one by preference.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_protocols(mut self, protocols: &[&str]) -> Self {
+        Arc::make_mut(&mut self.config).alpn_protocols =
+            protocols.iter().map(|name| (*name).into()).collect();
+        self
+    }
+
+    /// For a library that shakes hands by itself.
+    #[doc(hidden)]
+    pub fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.config)
+    }
+
     /// Shakes hands with a client: the connection, and the user that its certificate names.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<(Transport, Option<User>)> {
         let tls = ServerConnection::new(Arc::clone(&self.config)).map_err(io::Error::other)?;
@@ -107,6 +122,12 @@ impl Acceptor {
 }
 
 impl Connector {
+    /// For a library that shakes hands by itself.
+    #[doc(hidden)]
+    pub fn config(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.0)
+    }
+
     /// By the keys of a client, or of the listener that a node speaks to.
     pub fn new(keys: &Keys) -> Result<Self, String> {
         Self::with(keys, settings::identities(keys, false)?.unwrap_or_default())
