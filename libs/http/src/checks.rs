@@ -5,54 +5,72 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::{Body, HttpBody as _, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::{Response, StatusCode};
+use axum::http::{Response, StatusCode, header};
 use axum::middleware::Next;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::listener::{Client, READ_TIMEOUT};
 use crate::rights::Cluster;
-use crate::{hosts, plain};
+use crate::{ErrorFormat, hosts, plain_error};
 
+/// Further names by which clients may call the server, beside those of `listeners`.
+pub(crate) const HOST_NAMES: &str = "ottla.http.host.names";
 const BODY_BYTES_MAX: u32 = 8 << 20;
 /// The bodies of all requests that are being answered; further ones wait.
 const BODIES_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Checks {
-    own_names: Vec<String>,
-    cluster: Arc<Cluster>,
+    pub(crate) own_names: Vec<String>,
+    /// Paths whose routes read and bound the body themselves.
+    pub(crate) streamed: &'static [&'static str],
+    pub(crate) error_format: ErrorFormat,
     body_bytes: Semaphore,
 }
 
 impl Checks {
-    pub(crate) fn new(own_names: Vec<String>, cluster: Cluster) -> Self {
-        Self { own_names, cluster: Arc::new(cluster), body_bytes: Semaphore::new(BODIES_BYTES_MAX) }
+    pub(crate) fn new(own_names: Vec<String>) -> Self {
+        Self {
+            own_names,
+            streamed: &[],
+            error_format: plain_error,
+            body_bytes: Semaphore::new(BODIES_BYTES_MAX),
+        }
     }
 }
 
 pub(crate) async fn check(
-    State(checks): State<Arc<Checks>>,
+    State((checks, cluster)): State<(Arc<Checks>, Arc<Cluster>)>,
     Extension(Client(client)): Extension<Client>,
     request: Request,
     next: Next,
 ) -> Result<Response<Body>, Response<Body>> {
-    let (mut head, body) = request.into_parts();
+    let ((mut head, body), refuse) = (request.into_parts(), checks.error_format);
+    // HTTP/2 has the host in the address.
+    if let Some(host) = head.uri.authority().and_then(|authority| authority.as_str().parse().ok()) {
+        head.headers.insert(header::HOST, host);
+    }
     if !hosts::is_own(&head.headers, &checks.own_names) {
-        return Err(plain(StatusCode::MISDIRECTED_REQUEST, "not a name of this server\n"));
+        let sentence = format!("not a name of this server: add it to {HOST_NAMES}");
+        return Err(refuse(StatusCode::MISDIRECTED_REQUEST, &sentence));
     }
     if !hosts::allows_origin(&head.headers, &checks.own_names) {
-        return Err(plain(StatusCode::FORBIDDEN, "a page of another origin\n"));
+        return Err(refuse(StatusCode::FORBIDDEN, "a page of another origin"));
     }
-    head.extensions.insert(checks.cluster.log_in(client, &head.headers).await?);
+    let caller = cluster.log_in(client, &head.headers).await;
+    head.extensions.insert(caller.map_err(|refusal| refusal.response(refuse))?);
+    if checks.streamed.contains(&head.uri.path()) {
+        return Ok(next.run(Request::from_parts(head, body)).await);
+    }
 
     let too_large =
-        || plain(StatusCode::PAYLOAD_TOO_LARGE, format!("a body has at most {BODY_BYTES_MAX} bytes\n"));
+        || refuse(StatusCode::PAYLOAD_TOO_LARGE, &format!("a body has at most {BODY_BYTES_MAX} bytes"));
     // A chunked body may turn out as large as any.
     let bytes = body.size_hint().exact().map_or(Ok(BODY_BYTES_MAX), u32::try_from);
     let bytes = bytes.ok().filter(|bytes| *bytes <= BODY_BYTES_MAX).ok_or_else(too_large)?;
     let _share = if bytes > 0 { checks.body_bytes.acquire_many(bytes).await.ok() } else { None };
     let body = timeout(READ_TIMEOUT, to_bytes(body, bytes as usize)).await;
-    let body = body.map_err(|_| plain(StatusCode::REQUEST_TIMEOUT, "the body did not come in time\n"))?;
+    let body = body.map_err(|_| refuse(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"))?;
     Ok(next.run(Request::from_parts(head, body.map_err(|_| too_large())?.into())).await)
 }

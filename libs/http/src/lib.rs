@@ -13,6 +13,7 @@
 mod checks;
 pub mod hosts;
 mod listener;
+pub mod logging;
 mod rights;
 mod server;
 
@@ -22,6 +23,9 @@ use axum::http::{HeaderValue, Response, StatusCode, header};
 pub use self::rights::{Caller, Cluster, Operation, Refusal};
 pub use self::server::Server;
 
+/// Makes a part's response of a status and a sentence.
+pub type ErrorFormat = fn(StatusCode, &str) -> Response<Body>;
+
 /// A response that no browser takes for anything but text.
 pub fn plain(status: StatusCode, text: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(text.into());
@@ -30,4 +34,8 @@ pub fn plain(status: StatusCode, text: impl Into<Body>) -> Response<Body> {
         .headers_mut()
         .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
+}
+
+fn plain_error(status: StatusCode, sentence: &str) -> Response<Body> {
+    plain(status, format!("{sentence}\n"))
 }

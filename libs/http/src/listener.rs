@@ -12,6 +12,7 @@ use ottla_auth::Keys;
 use ottla_link::process::warn_once;
 use ottla_link::tls::Acceptor;
 use ottla_link::transport::Transport;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -25,6 +26,10 @@ const CONNECTIONS_MAX: usize = 1_024;
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The pause after a failed `accept`, which mostly lacks a descriptor.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+const PROTOCOLS: &[&str] = if cfg!(feature = "http2") { &["h2", "http/1.1"] } else { &["http/1.1"] };
+/// Requests at one time on a connection of HTTP/2.
+#[cfg(feature = "http2")]
+const STREAMS_MAX: u32 = 100;
 
 /// The address of a connection's client.
 #[derive(Clone, Copy)]
@@ -49,7 +54,9 @@ impl Listener {
         let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|_| malformed())?);
         let tls = match scheme.to_ascii_lowercase().as_str() {
             "http" => None,
-            "https" => Some(Arc::new(Acceptor::new(&keys.within("listeners.https"))?)),
+            "https" => {
+                Some(Arc::new(Acceptor::new(&keys.within("listeners.https"))?.with_protocols(PROTOCOLS)))
+            }
             _ => return Err(malformed()),
         };
         let failed = |error| keys.blame(LISTENERS, format!("{url}: {error}"));
@@ -96,8 +103,23 @@ async fn serve_connection(stream: TcpStream, tls: Option<Arc<Acceptor>>, routes:
             accepted.inspect_err(|error| tracing::debug!(%error, "a TLS handshake has failed")).ok()?.0
         }
     };
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
-    let socket = TokioIo::new(tokio::io::join(reader, writer));
-    http.serve_connection(socket, TowerToHyperService::new(routes)).with_upgrades().await.ok()
+    let mut reader = BufReader::new(reader);
+    // A client that knows HTTP/2 in advance begins with `PRI * HTTP/2.0`.
+    let is_http2 = timeout(READ_TIMEOUT, reader.fill_buf()).await.ok()?.ok()?.starts_with(b"PRI ");
+    let (socket, service) = (TokioIo::new(tokio::io::join(reader, writer)), TowerToHyperService::new(routes));
+    match is_http2 {
+        #[cfg(feature = "http2")]
+        true => {
+            let mut http = hyper::server::conn::http2::Builder::new(hyper_util::rt::TokioExecutor::new());
+            http.timer(TokioTimer::new())
+                .keep_alive_interval(READ_TIMEOUT)
+                .max_concurrent_streams(STREAMS_MAX);
+            http.serve_connection(socket, service).await.ok()
+        }
+        _ => {
+            let mut http = http1::Builder::new();
+            http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+            http.serve_connection(socket, service).with_upgrades().await.ok()
+        }
+    }
 }

@@ -27,7 +27,7 @@ use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::{hosts, plain};
+use crate::{ErrorFormat, hosts, plain_error};
 
 /// How long a right that was taken away may still be used here.
 const VERDICT_LIFETIME: Duration = Duration::from_secs(60);
@@ -116,17 +116,38 @@ impl Cluster {
         })
     }
 
+    /// Whether callers have to log in.
+    pub fn has_logins(&self) -> bool {
+        self.has_logins
+    }
+
+    /// Checks the login of a client that speaks another protocol than HTTP.
+    pub async fn log_in_by_password(
+        self: &Arc<Self>,
+        client: IpAddr,
+        name: &str,
+        password: &str,
+    ) -> Result<Caller, Refusal> {
+        self.admit(by_password(name, password), client.is_loopback()).await
+    }
+
     pub(crate) async fn log_in(
         self: &Arc<Self>,
         client: IpAddr,
         headers: &HeaderMap,
     ) -> Result<Caller, Refusal> {
-        let is_on_this_machine = hosts::is_on_this_machine(client, headers);
+        self.admit(credentials(headers), hosts::is_on_this_machine(client, headers)).await
+    }
+
+    async fn admit(
+        self: &Arc<Self>,
+        given: Option<Credentials>,
+        is_on_this_machine: bool,
+    ) -> Result<Caller, Refusal> {
         let mut caller = Caller { cluster: Arc::clone(self), credentials: None, is_on_this_machine };
         if self.has_logins {
             // A listener that knows users only by their certificates cannot judge a password.
-            let given =
-                credentials(headers).filter(|_| self.dialer.login.is_some()).ok_or(Refusal::NoLogin)?;
+            let given = given.filter(|_| self.dialer.login.is_some()).ok_or(Refusal::NoLogin)?;
             let mechanism = self.verdict(&given, None).await?.mechanism;
             caller.credentials = Some(Credentials { mechanism, ..given });
         }
@@ -239,16 +260,20 @@ impl Caller {
     }
 }
 
-/// A password counts as one of PLAIN until the cluster has been asked.
 fn credentials(headers: &HeaderMap) -> Option<Credentials> {
     let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
         return Some(bearer(value.to_owned()));
     }
     let pair = BASE64_STANDARD.decode(value).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let (name, secret) = str::from_utf8(&pair).ok()?.split_once(':')?;
+    by_password(name, secret)
+}
+
+/// A password counts as one of PLAIN until the cluster has been asked.
+fn by_password(name: &str, secret: &str) -> Option<Credentials> {
     // A zero byte would add a field to PLAIN's message.
-    let (name, secret) = str::from_utf8(&pair).ok().filter(|pair| !pair.contains('\0'))?.split_once(':')?;
-    Some(Credentials {
+    (!name.contains('\0') && !secret.contains('\0')).then(|| Credentials {
         mechanism: Mechanism::Plain,
         name: name.to_owned(),
         secret: secret.to_owned(),
@@ -302,15 +327,16 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
-impl From<Refusal> for Response<Body> {
-    fn from(refusal: Refusal) -> Self {
-        let status = match refusal {
-            Refusal::NoLogin => StatusCode::UNAUTHORIZED,
-            Refusal::Lacks(_) => StatusCode::FORBIDDEN,
-            Refusal::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+impl Refusal {
+    /// The response, with the body that `format` makes of its status and its sentence.
+    pub fn response(&self, format: ErrorFormat) -> Response<Body> {
+        let status = match self {
+            Self::NoLogin => StatusCode::UNAUTHORIZED,
+            Self::Lacks(_) => StatusCode::FORBIDDEN,
+            Self::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
         };
-        let mut response = plain(status, format!("{refusal}\n"));
-        if refusal == Refusal::NoLogin {
+        let mut response = format(status, &self.to_string());
+        if *self == Self::NoLogin {
             let challenge = HeaderValue::from_static(r#"Basic realm="Ottla", charset="UTF-8""#);
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
@@ -320,6 +346,6 @@ impl From<Refusal> for Response<Body> {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response<Body> {
-        self.into()
+        self.response(plain_error)
     }
 }

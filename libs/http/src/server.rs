@@ -4,28 +4,30 @@ use std::sync::Arc;
 
 use axum::extract::DefaultBodyLimit;
 use axum::http::header;
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use axum::{Extension, Router, middleware};
 use ottla_auth::Keys;
 use tokio::task::JoinSet;
 
-use crate::checks::{self, Checks};
-use crate::hosts;
+use crate::checks::{self, Checks, HOST_NAMES};
 use crate::listener::{LISTENERS, Listener};
 use crate::rights::{Caller, Cluster, Operation, Refusal};
+use crate::{ErrorFormat, hosts};
 
-/// Further names by which clients may call the server, beside those of `listeners`.
-const HOST_NAMES: &str = "ottla.http.host.names";
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Listeners that are bound.
 #[derive(Debug)]
 pub struct Server {
     listeners: Vec<Listener>,
-    own_names: Vec<String>,
+    checks: Checks,
+    health: MethodRouter,
 }
 
 impl Server {
+    /// The keys that [`Server::bind`] reads; one that ends in a dot is a prefix.
+    pub const KEYS: &[&str] = &[LISTENERS, HOST_NAMES, "listeners.https.", "ssl."];
+
     /// Binds the key `listeners`, or else `default_port` on loopback. An `https://` listener takes
     /// `listeners.https.ssl.*`, or else `ssl.*`.
     ///
@@ -39,7 +41,34 @@ impl Server {
         }
         let named = listeners.iter().map(|listener| listener.host.as_str()).chain(keys.list(HOST_NAMES));
         let own_names = named.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase).collect();
-        Ok(Self { listeners, own_names })
+        Ok(Self { listeners, checks: Checks::new(own_names), health: get(async || "ok\n") })
+    }
+
+    /// Answers to a further host name, as the one that a part advertises.
+    #[must_use]
+    pub fn with_name(mut self, name: &str) -> Self {
+        self.checks.own_names.push(name.to_ascii_lowercase());
+        self
+    }
+
+    /// Answers `/health` by this route, which gets no [`Caller`].
+    #[must_use]
+    pub fn with_health(self, health: MethodRouter) -> Self {
+        Self { health, ..self }
+    }
+
+    /// Words the server's own refusals as the part's clients expect an error.
+    #[must_use]
+    pub fn with_error_format(mut self, format: ErrorFormat) -> Self {
+        self.checks.error_format = format;
+        self
+    }
+
+    /// Leaves the bodies of these paths unread: their routes bound them.
+    #[must_use]
+    pub fn with_streamed_bodies(mut self, paths: &'static [&'static str]) -> Self {
+        self.checks.streamed = paths;
+        self
     }
 
     /// The address of each listener, with the port that the system chose for 0.
@@ -52,7 +81,7 @@ impl Server {
     /// `metrics` gives the text of `/metrics`, which needs Describe on the cluster.
     pub async fn serve(
         self,
-        cluster: Cluster,
+        cluster: impl Into<Arc<Cluster>>,
         routes: Router,
         metrics: impl Fn() -> String + Clone + Send + Sync + 'static,
     ) {
@@ -60,14 +89,14 @@ impl Server {
             caller.need_on_cluster(Operation::Describe).await?;
             Ok::<_, Refusal>(([(header::CONTENT_TYPE, PROMETHEUS)], metrics()))
         };
-        let checks = Arc::new(Checks::new(self.own_names, cluster));
+        let checks = (Arc::new(self.checks), cluster.into());
         let routes = routes
             .route("/metrics", get(scrape))
             // The checks have bounded the body already.
             .layer(DefaultBodyLimit::disable())
             .layer(middleware::from_fn_with_state(checks, checks::check))
             // Probes come by whatever name, and without a login.
-            .route("/health", get(async || "ok\n"))
+            .route("/health", self.health)
             .layer(middleware::map_response(hosts::protect));
         let listeners = self.listeners.into_iter().map(|listener| listener.serve(routes.clone()));
         listeners.collect::<JoinSet<_>>().join_all().await;

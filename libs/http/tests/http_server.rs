@@ -51,7 +51,10 @@ fn without_a_file_it_serves_this_machine_and_no_other_site() {
     assert_eq!(curl(&topic, &[]), "200 records");
     assert_eq!(curl(&topic, &["-H", "Host: registry:8081"]), "200 records");
     assert_eq!(curl(&format!("{url}/metrics"), &[]), "200 up 1");
-    assert_eq!(curl(&topic, &["-H", "Host: rebound.example"]), "421 not a name of this server");
+    assert_eq!(
+        curl(&topic, &["-H", "Host: rebound.example"]),
+        "421 not a name of this server: add it to ottla.http.host.names"
+    );
     assert_eq!(curl(&topic, &["-H", "Origin: https://other.example"]), "403 a page of another origin");
     assert_eq!(curl(&format!("{url}/health"), &["-H", "Host: probe.example"]), "200 ok");
     assert!(curl(&format!("{url}/nowhere"), &["--include"]).contains("x-frame-options: DENY"));

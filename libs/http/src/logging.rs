@@ -1,0 +1,42 @@
+//! A part's log, to standard error.
+
+use std::io::{IsTerminal as _, stderr};
+use std::sync::OnceLock;
+
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{Registry, fmt, reload};
+
+/// Libraries that tell of their own routine at the level `info`.
+const QUIET: [&str; 3] = ["fjall", "lsm_tree", "tokio_postgres"];
+
+static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+
+/// Starts logging as `RUST_LOG` says, or else at `info`.
+pub fn start() -> Result<(), String> {
+    let directives = std::env::var("RUST_LOG").ok().filter(|directives| !directives.is_empty());
+    let directives = directives.as_deref().unwrap_or("info");
+    let given: Targets = directives.parse().map_err(|error| format!("RUST_LOG={directives}: {error}"))?;
+    let targets = Targets::new()
+        .with_default(given.default_level().unwrap_or(LevelFilter::INFO))
+        .with_targets(QUIET.map(|library| (library, LevelFilter::WARN)))
+        .with_targets(given);
+    let (filter, handle) = reload::Layer::new(targets);
+    FILTER.get_or_init(|| handle);
+    let log = fmt::layer().with_writer(stderr).with_ansi(stderr().is_terminal());
+    tracing_subscriber::registry().with(filter).with(log).try_init().map_err(|error| error.to_string())
+}
+
+/// Changes the level of all targets that begin with `target`; `None` is the root.
+pub fn set_level(target: Option<&str>, level: LevelFilter) {
+    let Some(filter) = FILTER.get() else { return };
+    // This fails only if the subscriber is gone, and the global one never is.
+    _ = filter.modify(|targets| {
+        *targets = match target {
+            Some(target) => targets.clone().with_target(target, level),
+            None => targets.clone().with_default(level),
+        };
+    });
+}
