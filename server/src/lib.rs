@@ -12,6 +12,7 @@ pub mod install;
 mod java_options;
 pub mod keys;
 mod output;
+mod parts;
 mod released;
 pub mod scripts;
 mod serve;

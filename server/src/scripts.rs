@@ -13,7 +13,7 @@ use ottla_tools::ZOOKEEPER_SHELL;
 
 use crate::output::{refuse, say};
 use crate::serve;
-use crate::{classes, tools};
+use crate::{classes, parts, tools};
 
 /// Starts a broker as a `server.properties` says.
 pub const KAFKA_START: &str = "kafka-server-start";
@@ -45,6 +45,9 @@ pub(crate) const SECURITY_MIGRATION: &str = "zookeeper-security-migration";
 
 /// Runs a script, if there is one of this name.
 pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
+    if let Some(ended) = parts::run(name, arguments) {
+        return Some(ended);
+    }
     Some(match name {
         KAFKA_START | ZOOKEEPER_START => start(name, arguments),
         KAFKA_STOP => stop(Kind::Kafka, arguments),

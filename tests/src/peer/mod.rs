@@ -239,7 +239,7 @@ impl Drop for Peer {
 }
 
 /// Keeps the directory of a test that has failed: a rare failure may not come again.
-fn discard(directory: &Path) {
+pub(crate) fn discard(directory: &Path) {
     if thread::panicking() || env::var_os("OTTLA_TEST_KEEP").is_some() {
         eprintln!("kept {}", directory.display());
     } else {
@@ -281,7 +281,7 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
     [(); N].map(|()| std::iter::repeat_with(next).find(is_free).expect("a free port"))
 }
 
-fn new_directory() -> PathBuf {
+pub(crate) fn new_directory() -> PathBuf {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let directory = env::temp_dir().join(format!("ottla-test-{}-{number}", std::process::id()));

@@ -28,7 +28,7 @@ pub fn dist(arguments: &[&str]) -> Outcome {
     let mut build = cargo_for(triple, &host)?;
     page::build_if_stale()?;
     // Named, so that build scripts are not linked statically as well.
-    build.args(["--release", "--package", "ottla-server", "--target", triple]);
+    build.args(["--profile", "distribution", "--package", "ottla-server", "--target", triple]);
     if triple.contains("linux") {
         build.env("RUSTFLAGS", "-C target-feature=+crt-static");
     }
@@ -40,7 +40,7 @@ pub fn dist(arguments: &[&str]) -> Outcome {
         fs::remove_dir_all(&place)?;
     }
     fs::create_dir_all(&folder)?;
-    fs::copy(target().join(triple).join("release").join(BINARY), folder.join(BINARY))?;
+    fs::copy(target().join(triple).join("distribution").join(BINARY), folder.join(BINARY))?;
     for file in ["LICENSE", "README.md"] {
         fs::copy(root().join(file), folder.join(file))?;
     }

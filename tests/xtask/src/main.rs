@@ -5,6 +5,7 @@ mod dist;
 mod fuzz;
 mod lint;
 mod page;
+mod parts;
 mod phase;
 mod phases;
 mod pure;
@@ -100,6 +101,9 @@ fn main() -> ExitCode {
 /// Builds for release and measures.
 fn bench(arguments: &[&str]) -> Outcome {
     const BENCH_MAX: Duration = Duration::from_secs(2 * 60 * 60);
+    if let Some(measured) = parts::bench(arguments) {
+        return measured;
+    }
     let example = if arguments.contains(&"--client") { "client_bench" } else { "streams_bench" };
     if example == "streams_bench" {
         tools::kafka()?;

@@ -8,7 +8,7 @@ use crate::page::Quality;
 use crate::phase::{Depth, Given, Phase, Run};
 use crate::repository::{target, target_aside};
 use crate::shell::{Failure, Outcome, command, run};
-use crate::{fuzz, lint, page, pure, sim, tools};
+use crate::{fuzz, lint, page, parts, pure, sim, tools};
 
 /// Suites that need no Java: what Apache Kafka answers them is recorded.
 const RECORDED: &[&str] = &[
@@ -464,7 +464,7 @@ fn build(suites: &[&str], given: &Given) -> Outcome {
 }
 
 /// Runs end-to-end suites against a server built before them.
-fn suites(names: &[&str], given: &Given, more: impl FnOnce(&mut Command)) -> Outcome {
+pub fn suites(names: &[&str], given: &Given, more: impl FnOnce(&mut Command)) -> Outcome {
     build(names, given)?;
     let mut test = command(format!("cargo test {WHOLE} --no-fail-fast").split(' '));
     names.iter().for_each(|name| {
@@ -476,12 +476,12 @@ fn suites(names: &[&str], given: &Given, more: impl FnOnce(&mut Command)) -> Out
 }
 
 /// The same with Apache Kafka itself, and deeply if that is asked for.
-fn live(names: &[&str], given: &Given) -> Outcome {
+pub fn live(names: &[&str], given: &Given) -> Outcome {
     live_tests(names, &[], given)
 }
 
 /// The tests of those suites that a filter selects.
-fn live_tests(names: &[&str], filter: &[&str], given: &Given) -> Outcome {
+pub fn live_tests(names: &[&str], filter: &[&str], given: &Given) -> Outcome {
     /// The sizes of `--full` and of `--long`.
     const SIZES: [(&str, &str, &str); 7] = [
         ("OTTLA_TEST_PEERS", "kafka,ottla", "kafka,ottla"),
@@ -527,9 +527,9 @@ pub fn test(arguments: &[&str]) -> Outcome {
             }
             "--list" => {
                 println!("every run:");
-                GATE.iter().for_each(|phase| println!("  {:<20} {}", phase.name, phase.about));
+                gate().for_each(|phase| println!("  {:<20} {}", phase.name, phase.about));
                 println!("with --full, or by name:");
-                DEEP.iter().for_each(|phase| println!("  {:<20} {}", phase.name, phase.about));
+                deep().for_each(|phase| println!("  {:<20} {}", phase.name, phase.about));
                 return Ok(());
             }
             other => return Err(Failure::usage(format!("test: no option `{other}`"))),
@@ -543,18 +543,18 @@ pub fn test(arguments: &[&str]) -> Outcome {
         _ if !only.is_empty() => only,
         Some(first) => {
             let after = all().skip_while(|phase| phase.name != first.name);
-            let ends_early = !full && GATE.iter().any(|phase| phase.name == first.name);
+            let ends_early = !full && gate().any(|phase| phase.name == first.name);
             after.take_while(|phase| !ends_early || phase.name != DEEP[0].name).collect()
         }
         None if full => all().collect(),
-        None => GATE.iter().collect(),
+        None => gate().collect(),
     };
     if full {
         println!("what is drawn is drawn from seed {seed}: `--seed {seed}` draws it again");
     }
     let mut run = Run::new(Given { limit: Duration::ZERO, started: Instant::now(), depth, record, seed });
     let is_among = |phase: &Phase, phases: &[&Phase]| phases.iter().any(|it| it.name == phase.name);
-    let gate: Vec<&Phase> = GATE.iter().collect();
+    let gate: Vec<&Phase> = gate().collect();
     if gate.iter().all(|phase| is_among(phase, &chosen)) {
         chosen.retain(|phase| !is_among(phase, &gate));
         let (aside, here): (Vec<_>, Vec<_>) = gate.iter().partition(|phase| ASIDE.contains(&phase.name));
@@ -571,7 +571,15 @@ pub fn test(arguments: &[&str]) -> Outcome {
 }
 
 fn all() -> impl Iterator<Item = &'static Phase> {
-    GATE.iter().chain(DEEP)
+    gate().chain(deep())
+}
+
+fn gate() -> impl Iterator<Item = &'static Phase> {
+    GATE.iter().chain(parts::GATE)
+}
+
+fn deep() -> impl Iterator<Item = &'static Phase> {
+    DEEP.iter().chain(parts::DEEP)
 }
 
 fn named(name: Option<&str>) -> Outcome<&'static Phase> {

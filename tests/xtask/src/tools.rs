@@ -160,7 +160,7 @@ pub fn path() -> String {
     format!("{ours}:{}", env::var("PATH").unwrap_or_default())
 }
 
-fn on_path(program: &str) -> Option<PathBuf> {
+pub fn on_path(program: &str) -> Option<PathBuf> {
     path().split(':').map(|folder| Path::new(folder).join(program)).find(|path| path.is_file())
 }
 
@@ -259,7 +259,7 @@ pub fn franz_go() -> Outcome {
     in_go("tests/tests/security/programs/franz.go", &["github.com/twmb/franz-go v1.22.3"])
 }
 
-fn in_go(path: &str, libraries: &[&str]) -> Outcome {
+pub fn in_go(path: &str, libraries: &[&str]) -> Outcome {
     debian(&[("go", "golang-go")])?;
     let module = format!("module client\ngo 1.19\nrequire (\n{}\n)\n", libraries.join("\n"));
     compiled(path, ("go.mod", &module), "go build -mod=mod -buildvcs=false -o debug/client")
@@ -277,7 +277,7 @@ fn compiled(path: &str, (file, manifest): (&str, &str), build: &str) -> Outcome 
     })
 }
 
-fn jars(name: &str, pom: &str) -> Outcome {
+pub fn jars(name: &str, pom: &str) -> Outcome {
     jars_with(name, pom, &[])
 }
 
@@ -295,7 +295,7 @@ pub fn python() -> Outcome {
     python_packages("python", &PYTHON_PACKAGES)
 }
 
-fn python_packages(name: &str, packages: &[&str]) -> Outcome {
+pub fn python_packages(name: &str, packages: &[&str]) -> Outcome {
     debian(&[("python3", "python3")])?;
     // The scripts of an environment name its path. `.tools` may be a link in a clone that is
     // deleted while others still use the folder.
@@ -342,7 +342,7 @@ pub fn lighthouse() -> Outcome {
     npm_packages("lighthouse", &[LIGHTHOUSE])
 }
 
-fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
+pub fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
     debian(&[("node", "nodejs"), ("npm", "npm")])?;
     installed(name, &packages.join("\n"), |place| {
         let mut npm = command(["npm", "install", "--no-audit", "--no-fund", "--loglevel=error", "--prefix"]);
@@ -353,7 +353,7 @@ fn npm_packages(name: &str, packages: &[&str]) -> Outcome {
 
 /// Runs `install` for a folder below `.tools`, unless it already holds the `wanted` version. A
 /// partial installation counts as none.
-fn installed(name: &str, wanted: &str, install: impl FnOnce(&Path) -> Outcome) -> Outcome {
+pub fn installed(name: &str, wanted: &str, install: impl FnOnce(&Path) -> Outcome) -> Outcome {
     let place = folder().join(name);
     // Phases run side by side, and may want the same tool.
     fs::create_dir_all(folder())?;

@@ -1,0 +1,1 @@
+//! A worker of Connect, and its REST API.

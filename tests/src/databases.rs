@@ -1,0 +1,1 @@
+//! PostgreSQL, MariaDB and an S3 server on loopback.

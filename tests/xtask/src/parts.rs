@@ -1,0 +1,66 @@
+//! The phases of the parts: for each a short one that every run has, and a deep one.
+
+pub mod connectors;
+pub mod plugins;
+pub mod registry;
+pub mod sql;
+pub mod sql_server;
+pub mod worker;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::phase::{Given, Phase};
+use crate::repository::target;
+use crate::shell::{Outcome, command, run};
+
+pub const GATE: &[Phase] = &[
+    phase("parts-registry", 90, "the schema registry", registry::gate),
+    phase("parts-worker", 90, "Connect's workers", worker::gate),
+    phase("parts-plugins", 90, "Connect's converters, transforms and plugin hosts", plugins::gate),
+    phase("parts-connectors", 90, "the connectors in the box", connectors::gate),
+    phase("parts-sql", 90, "SQL's language", sql::gate),
+    phase("parts-sql-server", 90, "SQL's server and tools", sql_server::gate),
+];
+
+pub const DEEP: &[Phase] = &[
+    phase("registry", 600, "the schema registry, with peers and under faults", registry::deep),
+    phase("worker", 600, "Connect's workers, with peers and under faults", worker::deep),
+    phase(
+        "plugins",
+        600,
+        "Connect's converters, transforms and plugin hosts, with peers and under faults",
+        plugins::deep,
+    ),
+    phase("connectors", 600, "the connectors in the box, with peers and under faults", connectors::deep),
+    phase("sql", 600, "SQL's language, with peers and under faults", sql::deep),
+    phase("sql-server", 600, "SQL's server and tools, with peers and under faults", sql_server::deep),
+];
+
+const fn phase(name: &'static str, budget_s: u64, about: &'static str, run: fn(&Given) -> Outcome) -> Phase {
+    let advice = "run the last `cargo test` above with the name of the test that failed; OTTLA_TEST_KEEP=1 keeps the data";
+    Phase { name, budget_s, about, advice, run }
+}
+
+/// `cargo xtask bench --PART …`, if the arguments name a part. `OTTLA_BIN` spares the build.
+pub fn bench(arguments: &[&str]) -> Option<Outcome> {
+    let (part, rest) = arguments.split_first()?;
+    let benches: &[fn(&Path, &[&str]) -> Outcome] = match *part {
+        "--registry" => &[registry::bench],
+        "--connect" => &[worker::bench, connectors::bench],
+        "--worker" => &[worker::bench],
+        "--connectors" => &[connectors::bench],
+        "--sql" => &[sql_server::bench],
+        _ => return None,
+    };
+    Some(optimised().and_then(|binary| benches.iter().try_for_each(|bench| bench(&binary, rest))))
+}
+
+fn optimised() -> Outcome<PathBuf> {
+    const BUILD_MAX: Duration = Duration::from_secs(60 * 60);
+    if let Some(binary) = std::env::var_os("OTTLA_BIN") {
+        return Ok(binary.into());
+    }
+    run(command("cargo build --release --package ottla-server".split(' ')), BUILD_MAX)?;
+    Ok(target().join("release/ottla"))
+}
