@@ -3,5 +3,13 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod data_error;
 #[doc(hidden)]
 pub mod fuzz;
+mod schema;
+mod value;
+
+pub use bigdecimal::{self, BigDecimal};
+pub use data_error::DataError;
+pub use schema::{Field, Logical, Schema, Type};
+pub use value::{SchemaAndValue, Value};

@@ -1,0 +1,64 @@
+//! The error of a value that does not fit its schema, and of bytes that are no value.
+
+use std::fmt;
+
+use crate::{Schema, Value};
+
+/// A value could not be read, written or converted. Trying again does not help.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataError(Box<Inner>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Inner {
+    message: String,
+    path: String,
+}
+
+impl DataError {
+    /// An error of the value as a whole.
+    pub fn new(message: impl fmt::Display) -> Self {
+        Self(Box::new(Inner { message: message.to_string(), path: String::new() }))
+    }
+
+    /// `value` is not of `schema`.
+    pub fn mismatch(schema: &Schema, value: &Value) -> Self {
+        let expected = schema.type_name();
+        match value {
+            Value::Null => Self::new(format_args!("a required {expected} is null, and has no default")),
+            Value::Struct(values) if expected == value.kind() => Self::new(format_args!(
+                "a struct has {} values for the {} fields of its schema",
+                values.len(),
+                schema.fields().len()
+            )),
+            _ => Self::new(format_args!("the schema says {expected}, but the value is {}", value.kind())),
+        }
+    }
+
+    /// The same error, as seen from the struct that has this field.
+    pub fn within(mut self, field: &str) -> Self {
+        let dot = if self.0.path.is_empty() { "" } else { "." };
+        self.0.path = format!("{field}{dot}{}", self.0.path);
+        self
+    }
+
+    /// The reason, without the path.
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    /// The fields that lead to the value, joined by dots. Empty for the value as a whole.
+    pub fn path(&self) -> &str {
+        &self.0.path
+    }
+}
+
+impl fmt::Display for DataError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.path() {
+            "" => f.write_str(self.message()),
+            path => write!(f, "field {path}: {}", self.message()),
+        }
+    }
+}
+
+impl std::error::Error for DataError {}

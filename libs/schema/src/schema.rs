@@ -1,0 +1,479 @@
+//! The schemas of Kafka Connect's data model, which SQL uses as well.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use crate::{DataError, Value};
+
+/// The type of a [`Value`]. A clone shares the original; each `with_` method gives a changed copy.
+///
+/// ```
+/// use ottla_schema::Schema;
+///
+/// let order = Schema::structure([("id", Schema::int64()), ("price", Schema::decimal(2).optional())])
+///     .with_name("shop.Order");
+/// assert_eq!(order.field("price").map(|field| field.index()), Some(1));
+/// ```
+#[derive(Clone, Eq)]
+pub struct Schema(Arc<Inner>);
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Inner {
+    kind: Type,
+    logical: Option<Logical>,
+    optional: bool,
+    name: Option<Arc<str>>,
+    version: Option<i32>,
+    doc: Option<Arc<str>>,
+    default: Option<Value>,
+    parameters: Vec<(String, String)>,
+    fields: Vec<Field>,
+    key: Option<Schema>,
+    value: Option<Schema>,
+}
+
+/// The physical type of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[allow(missing_docs)]
+pub enum Type {
+    Int8,
+    Int16,
+    Int32,
+    Int64,
+    Float32,
+    Float64,
+    Boolean,
+    String,
+    Bytes,
+    Array,
+    Map,
+    Struct,
+}
+
+/// The four logical types that have a variant of [`Value`]. A schema has one by its name and type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Logical {
+    /// `BYTES`, with the parameter `scale`.
+    Decimal,
+    /// `INT32`
+    Date,
+    /// `INT32`
+    Time,
+    /// `INT64`
+    Timestamp,
+}
+
+/// A field of a struct.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Field {
+    name: Arc<str>,
+    index: usize,
+    schema: Schema,
+}
+
+macro_rules! primitives {
+    ($($name:ident => $kind:ident),*) => {$(
+        #[doc = concat!("A required [`Type::", stringify!($kind), "`].")]
+        pub fn $name() -> Self {
+            Self::of(Type::$kind)
+        }
+    )*};
+}
+
+impl Schema {
+    /// The parameter of a decimal that holds its scale.
+    pub const SCALE: &str = "scale";
+    /// The parameter of a decimal that holds its precision, if that is known.
+    pub const PRECISION: &str = "connect.decimal.precision";
+
+    primitives!(int8 => Int8, int16 => Int16, int32 => Int32, int64 => Int64, float32 => Float32,
+        float64 => Float64, boolean => Boolean, string => String, bytes => Bytes);
+
+    /// A required schema of a type. Arrays and maps made so do not say what they hold.
+    pub fn of(kind: Type) -> Self {
+        Self(Arc::new(Inner {
+            kind,
+            logical: None,
+            optional: false,
+            name: None,
+            version: None,
+            doc: None,
+            default: None,
+            parameters: Vec::new(),
+            fields: Vec::new(),
+            key: None,
+            value: None,
+        }))
+    }
+
+    /// A decimal with `scale` digits after the point.
+    pub fn decimal(scale: i32) -> Self {
+        Logical::Decimal.schema().with_parameter(Self::SCALE, scale.to_string())
+    }
+
+    /// A day without a time.
+    pub fn date() -> Self {
+        Logical::Date.schema()
+    }
+
+    /// A time of day.
+    pub fn time() -> Self {
+        Logical::Time.schema()
+    }
+
+    /// An instant.
+    pub fn timestamp() -> Self {
+        Logical::Timestamp.schema()
+    }
+
+    /// A required array.
+    pub fn array(element: Schema) -> Self {
+        Self::of(Type::Array).change(|inner| inner.value = Some(element))
+    }
+
+    /// A required map.
+    pub fn map(key: Schema, value: Schema) -> Self {
+        Self::of(Type::Map).change(|inner| (inner.key, inner.value) = (Some(key), Some(value)))
+    }
+
+    /// A required struct. The names are to be distinct; [`Schema::repeated_field`] checks that.
+    pub fn structure<N: Into<Arc<str>>>(fields: impl IntoIterator<Item = (N, Schema)>) -> Self {
+        Self::of(Type::Struct).with_fields(fields)
+    }
+
+    /// The schema that Connect infers for a value that is no null, array, map or struct.
+    pub fn of_value(value: &Value) -> Option<Self> {
+        Some(match value {
+            Value::Boolean(_) => Self::boolean(),
+            Value::Int8(_) => Self::int8(),
+            Value::Int16(_) => Self::int16(),
+            Value::Int32(_) => Self::int32(),
+            Value::Int64(_) => Self::int64(),
+            Value::Float32(_) => Self::float32(),
+            Value::Float64(_) => Self::float64(),
+            Value::String(_) => Self::string(),
+            Value::Bytes(_) => Self::bytes(),
+            Value::Decimal(value) => Self::decimal(value.fractional_digit_count().try_into().ok()?),
+            Value::Date(_) => Self::date(),
+            Value::Time(_) => Self::time(),
+            Value::Timestamp(_) => Self::timestamp(),
+            Value::Null | Value::Array(_) | Value::Map(_) | Value::Struct(_) => return None,
+        })
+    }
+
+    /// The same, and null is a value of it.
+    pub fn optional(self) -> Self {
+        self.with_optional(true)
+    }
+
+    /// The same, optional or required.
+    pub fn with_optional(self, optional: bool) -> Self {
+        if self.0.optional == optional { self } else { self.change(|inner| inner.optional = optional) }
+    }
+
+    /// The same, with a name. The name of a logical type makes it one.
+    pub fn with_name(self, name: impl Into<Arc<str>>) -> Self {
+        let name = name.into();
+        self.change(|inner| {
+            inner.logical = Logical::named(&name).filter(|logical| logical.kind() == inner.kind);
+            inner.name = Some(name);
+        })
+    }
+
+    /// The same, with a version or without.
+    pub fn with_version(self, version: impl Into<Option<i32>>) -> Self {
+        self.change(|inner| inner.version = version.into())
+    }
+
+    /// The same, with documentation.
+    pub fn with_doc(self, doc: impl Into<Arc<str>>) -> Self {
+        self.change(|inner| inner.doc = Some(doc.into()))
+    }
+
+    /// The same, with a default. [`Value::Null`] removes the default.
+    pub fn with_default(self, default: impl Into<Value>) -> Self {
+        self.change(|inner| inner.default = Some(default.into()).filter(|value| !value.is_null()))
+    }
+
+    /// The same, with a parameter added or replaced.
+    pub fn with_parameter(self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        let (key, value) = (key.into(), value.into());
+        self.change(|inner| match inner.parameters.iter_mut().find(|(name, _)| *name == key) {
+            Some(parameter) => parameter.1 = value,
+            None => inner.parameters.push((key, value)),
+        })
+    }
+
+    /// The same struct, with one more field.
+    pub fn with_field(self, name: impl Into<Arc<str>>, schema: Schema) -> Self {
+        self.change(|inner| inner.fields.push(Field { name: name.into(), index: inner.fields.len(), schema }))
+    }
+
+    /// The same struct, with other fields. Its default goes, since that had the old ones.
+    pub fn with_fields<N: Into<Arc<str>>>(self, fields: impl IntoIterator<Item = (N, Schema)>) -> Self {
+        let field =
+            |(index, (name, schema)): (usize, (N, Schema))| Field { name: name.into(), index, schema };
+        self.change(|inner| {
+            inner.fields = fields.into_iter().enumerate().map(field).collect();
+            inner.default = None;
+        })
+    }
+
+    /// The same, with the name, version, documentation and parameters that `other` has.
+    pub fn with_basics_of(self, other: &Schema) -> Self {
+        let named = match &other.0.name {
+            Some(name) => self.with_name(name.clone()),
+            None => self,
+        };
+        let schema =
+            named.change(|inner| (inner.version, inner.doc) = (other.0.version, other.0.doc.clone()));
+        other.parameters().iter().fold(schema, |schema, (key, value)| schema.with_parameter(key, value))
+    }
+
+    fn change(mut self, change: impl FnOnce(&mut Inner)) -> Self {
+        change(Arc::make_mut(&mut self.0));
+        self
+    }
+
+    /// The physical type.
+    pub fn kind(&self) -> Type {
+        self.0.kind
+    }
+
+    /// The logical type, if the name is that of one.
+    pub fn logical(&self) -> Option<Logical> {
+        self.0.logical
+    }
+
+    /// Whether null is a value of this schema.
+    pub fn is_optional(&self) -> bool {
+        self.0.optional
+    }
+
+    /// The full name, such as `shop.Order`.
+    pub fn name(&self) -> Option<&str> {
+        self.0.name.as_deref()
+    }
+
+    /// The version, of which a newer schema has a greater one.
+    pub fn version(&self) -> Option<i32> {
+        self.0.version
+    }
+
+    /// The documentation.
+    pub fn doc(&self) -> Option<&str> {
+        self.0.doc.as_deref()
+    }
+
+    /// The default, which is never [`Value::Null`].
+    pub fn default_value(&self) -> Option<&Value> {
+        self.0.default.as_ref()
+    }
+
+    /// The parameters, in the order in which they were added.
+    pub fn parameters(&self) -> &[(String, String)] {
+        &self.0.parameters
+    }
+
+    /// One of the parameters.
+    pub fn parameter(&self, key: &str) -> Option<&str> {
+        self.0.parameters.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
+    }
+
+    /// The scale of a decimal.
+    pub fn scale(&self) -> Option<i32> {
+        self.parameter(Self::SCALE)?.parse().ok()
+    }
+
+    /// The precision of a decimal, if it is stated.
+    pub fn precision(&self) -> Option<u32> {
+        self.parameter(Self::PRECISION)?.parse().ok()
+    }
+
+    /// The fields of a struct; none for other types.
+    pub fn fields(&self) -> &[Field] {
+        &self.0.fields
+    }
+
+    /// The field with exactly this name.
+    pub fn field(&self, name: &str) -> Option<&Field> {
+        self.0.fields.iter().find(|field| field.name() == name)
+    }
+
+    /// A name that two fields of this struct have.
+    pub fn repeated_field(&self) -> Option<&str> {
+        let mut seen = BTreeSet::new();
+        self.fields().iter().map(Field::name).find(|name| !seen.insert(*name))
+    }
+
+    /// The schema of a map's keys.
+    pub fn key_schema(&self) -> Option<&Schema> {
+        self.0.key.as_ref()
+    }
+
+    /// The schema of an array's elements or of a map's values.
+    pub fn value_schema(&self) -> Option<&Schema> {
+        self.0.value.as_ref()
+    }
+
+    /// `value`, or the default in place of a null.
+    pub fn or_default<'a>(&'a self, value: &'a Value) -> &'a Value {
+        if value.is_null() { self.default_value().unwrap_or(value) } else { value }
+    }
+
+    /// Checks that `value` is of this schema. A null field counts as its default.
+    pub fn validate(&self, value: &Value) -> Result<(), DataError> {
+        let inside = |schema: Option<&Schema>, value| schema.map_or(Ok(()), |schema| schema.validate(value));
+        match (self.kind(), value) {
+            (_, Value::Null) if self.is_optional() => Ok(()),
+            (Type::Array, Value::Array(values)) => {
+                values.iter().try_for_each(|value| inside(self.value_schema(), value))
+            }
+            (Type::Map, Value::Map(entries)) => entries.iter().try_for_each(|(key, value)| {
+                inside(self.key_schema(), key).and_then(|()| inside(self.value_schema(), value))
+            }),
+            (Type::Struct, Value::Struct(values)) if values.len() == self.fields().len() => {
+                self.fields().iter().zip(values).try_for_each(|(Field { name, schema, .. }, value)| {
+                    schema.validate(schema.or_default(value)).map_err(|error| error.within(name))
+                })
+            }
+            (Type::Struct, _) => Err(DataError::mismatch(self, value)),
+            _ if value.kind() == self.type_name() => Ok(()),
+            _ => Err(DataError::mismatch(self, value)),
+        }
+    }
+
+    /// The name of the logical type, or else of the physical one, as [`Value::kind`] gives it.
+    pub fn type_name(&self) -> &'static str {
+        match self.logical() {
+            Some(Logical::Decimal) => "Decimal",
+            Some(Logical::Date) => "Date",
+            Some(Logical::Time) => "Time",
+            Some(Logical::Timestamp) => "Timestamp",
+            None => self.kind().name(),
+        }
+    }
+}
+
+impl PartialEq for Schema {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl Hash for Schema {
+    /// Shallow, since converters look a schema up for every record.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.0.kind, self.0.optional, &self.0.name, self.0.version, self.0.fields.len()).hash(state);
+    }
+}
+
+/// As Java prints it: `Schema{shop.Order:STRUCT}`.
+impl fmt::Display for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.name() {
+            Some(name) => write!(f, "Schema{{{name}:{}}}", self.kind()),
+            None => write!(f, "Schema{{{}}}", self.kind()),
+        }
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Inner { kind, optional, name, version, doc, default, parameters, fields, key, value, .. } =
+            &*self.0;
+        let mut out = f.debug_struct(&format!("{kind}{}", if *optional { "?" } else { "" }));
+        name.as_ref().map(|name| out.field("name", name));
+        version.as_ref().map(|version| out.field("version", version));
+        doc.as_ref().map(|doc| out.field("doc", doc));
+        default.as_ref().map(|default| out.field("default", default));
+        key.as_ref().map(|key| out.field("keys", key));
+        value.as_ref().map(|value| out.field("values", value));
+        for (name, value) in parameters {
+            out.field(name, value);
+        }
+        for field in fields {
+            out.field(&field.name, &field.schema);
+        }
+        out.finish()
+    }
+}
+
+impl Field {
+    /// The name, as it was given.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The position in [`Value::Struct`].
+    pub fn index(&self) -> usize {
+        self.index
+    }
+
+    /// The schema of the field's values.
+    pub fn schema(&self) -> &Schema {
+        &self.schema
+    }
+}
+
+impl Type {
+    /// Connect's name, such as `INT32`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Int8 => "INT8",
+            Self::Int16 => "INT16",
+            Self::Int32 => "INT32",
+            Self::Int64 => "INT64",
+            Self::Float32 => "FLOAT32",
+            Self::Float64 => "FLOAT64",
+            Self::Boolean => "BOOLEAN",
+            Self::String => "STRING",
+            Self::Bytes => "BYTES",
+            Self::Array => "ARRAY",
+            Self::Map => "MAP",
+            Self::Struct => "STRUCT",
+        }
+    }
+
+    /// Whether this is no array, map or struct.
+    pub fn is_primitive(self) -> bool {
+        !matches!(self, Self::Array | Self::Map | Self::Struct)
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl Logical {
+    /// The name that a schema of this type has.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Decimal => "org.apache.kafka.connect.data.Decimal",
+            Self::Date => "org.apache.kafka.connect.data.Date",
+            Self::Time => "org.apache.kafka.connect.data.Time",
+            Self::Timestamp => "org.apache.kafka.connect.data.Timestamp",
+        }
+    }
+
+    /// The physical type.
+    pub fn kind(self) -> Type {
+        match self {
+            Self::Decimal => Type::Bytes,
+            Self::Date | Self::Time => Type::Int32,
+            Self::Timestamp => Type::Int64,
+        }
+    }
+
+    fn named(name: &str) -> Option<Self> {
+        [Self::Decimal, Self::Date, Self::Time, Self::Timestamp].into_iter().find(|it| it.name() == name)
+    }
+
+    fn schema(self) -> Schema {
+        Schema::of(self.kind()).with_name(self.name()).with_version(1)
+    }
+}
