@@ -56,6 +56,18 @@ impl JavaPattern {
         Ok(spans)
     }
 
+    /// As `Matcher.groupCount`.
+    pub fn group_count(&self) -> usize {
+        self.group_names.len()
+    }
+
+    /// As `Matcher.group(number)` after each `Matcher.find`: `None` if the group took no part.
+    pub fn find_group(&self, text: &str, number: usize) -> Result<Vec<Option<Range<usize>>>, TooManySteps> {
+        let mut spans = Vec::new();
+        self.each_match(text, |_, groups| spans.push(groups.get(number).map(|group| group.range())))?;
+        Ok(spans)
+    }
+
     /// As `Matcher.replaceAll`: `$1` and `${name}` are groups, and a backslash quotes. A `$` that
     /// names no group stays as it is, where Java throws.
     pub fn replace_all(&self, text: &str, replacement: &str) -> Result<String, TooManySteps> {
