@@ -4,8 +4,12 @@
 #![warn(missing_docs, unreachable_pub)]
 
 mod data_error;
+pub mod decimal;
 #[doc(hidden)]
 pub mod fuzz;
+#[doc(hidden)]
+pub mod java;
+pub mod json;
 mod schema;
 mod value;
 

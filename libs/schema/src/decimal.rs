@@ -1,0 +1,67 @@
+//! Decimals as text and as the bytes that Connect, Avro and Protobuf all use.
+
+use bigdecimal::num_bigint::BigInt;
+use bigdecimal::{BigDecimal, RoundingMode};
+
+use crate::DataError;
+
+/// The largest scale, or exponent, of a decimal that is read. PostgreSQL's is 16,383.
+pub const MAX_SCALE: i64 = 20_000;
+/// The longest decimal that is read, in bytes or characters.
+pub const MAX_BYTES: usize = 1 << 16;
+
+/// Reads what Java's `new BigDecimal(text)` reads, and keeps its scale.
+pub fn parse(text: &str) -> Result<BigDecimal, DataError> {
+    let invalid = || DataError::new(format_args!("{} is not a decimal number", crate::java::quoted(text)));
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let exponent: i32 = exponent.parse().map_err(|_| invalid())?;
+    let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let digits = [whole, fraction].concat();
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(invalid());
+    }
+    let scale = check(digits.len(), fraction.len() as i64 - i64::from(exponent))?;
+    let unscaled =
+        digits.parse::<u64>().map(BigInt::from).or_else(|_| digits.parse()).map_err(|_| invalid())?;
+    Ok(BigDecimal::new(if mantissa.starts_with('-') { -unscaled } else { unscaled }, scale))
+}
+
+/// Reads an unscaled value in big-endian two's complement.
+pub fn from_bytes(bytes: &[u8], scale: i64) -> Result<BigDecimal, DataError> {
+    if bytes.is_empty() {
+        return Err(DataError::new("a decimal has no bytes"));
+    }
+    let scale = check(bytes.len(), scale)?;
+    Ok(BigDecimal::new(BigInt::from_signed_bytes_be(bytes), scale))
+}
+
+/// The unscaled value in big-endian two's complement, in as few bytes as possible.
+pub fn to_bytes(value: &BigDecimal) -> Vec<u8> {
+    value.as_bigint_and_scale().0.to_signed_bytes_be()
+}
+
+/// The same number with another scale, if no digit is lost.
+pub fn rescale(value: &BigDecimal, scale: i64) -> Result<BigDecimal, DataError> {
+    let own = value.fractional_digit_count();
+    if own == scale {
+        return Ok(value.clone());
+    }
+    check(0, own)?;
+    let rescaled = value.with_scale_round(check(0, scale)?, RoundingMode::Down);
+    if rescaled != *value {
+        let value = crate::java::quoted(&crate::java::decimal(value));
+        return Err(DataError::new(format_args!("{value} does not fit a decimal of scale {scale}")));
+    }
+    Ok(rescaled)
+}
+
+fn check(length: usize, scale: i64) -> Result<i64, DataError> {
+    if length > MAX_BYTES {
+        return Err(DataError::new(format_args!("a decimal is longer than {MAX_BYTES} bytes")));
+    }
+    if !(-MAX_SCALE..=MAX_SCALE).contains(&scale) {
+        return Err(DataError::new(format_args!("a decimal's scale of {scale} is beyond ±{MAX_SCALE}")));
+    }
+    Ok(scale)
+}

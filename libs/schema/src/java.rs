@@ -1,0 +1,213 @@
+//! Java's texts of numbers and values, and the order of its hash maps. Records carry both.
+
+use bigdecimal::BigDecimal;
+
+use crate::{Schema, Value};
+
+/// `Double.toString`, as of Java 19: `1.0`, `1.0E7`, `NaN`.
+pub fn double(value: f64) -> String {
+    if value.is_finite() {
+        shortest(zmij::Buffer::new().format_finite(value), value)
+    } else {
+        not_finite(value)
+    }
+}
+
+/// `Float.toString`, as of Java 19.
+pub fn float(value: f32) -> String {
+    let wide = f64::from(value);
+    if value.is_finite() {
+        shortest(zmij::Buffer::new().format_finite(value), wide)
+    } else {
+        not_finite(wide)
+    }
+}
+
+fn not_finite(value: f64) -> String {
+    let infinity = if value > 0.0 { "Infinity" } else { "-Infinity" };
+    if value.is_nan() { "NaN" } else { infinity }.into()
+}
+
+/// Lays out the shortest digits of `value`.
+fn shortest(text: &str, value: f64) -> String {
+    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+        return text.into();
+    }
+    let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
+    let (whole, fraction) =
+        mantissa.trim_start_matches('-').split_once('.').unwrap_or((mantissa.trim_start_matches('-'), ""));
+    let all = [whole, fraction].concat();
+    let digits = all.trim_start_matches('0');
+    let exponent = exponent.parse().unwrap_or(0) + digits.len() as i32 - fraction.len() as i32 - 1;
+    match digits.trim_end_matches('0').split_at(1) {
+        // Java prints two digits at least, and picks the nearest two: 4.9E-324.
+        (_, "") => format!("{value:.1E}"),
+        (first, rest) => format!("{}{first}.{rest}E{exponent}", if value < 0.0 { "-" } else { "" }),
+    }
+}
+
+/// `Double.parseDouble`, without hexadecimal numbers.
+pub fn parse_double(text: &str) -> Option<f64> {
+    float_literal(text)?.parse().ok()
+}
+
+/// `Float.parseFloat`, without hexadecimal numbers.
+pub fn parse_float(text: &str) -> Option<f32> {
+    float_literal(text)?.parse().ok()
+}
+
+fn float_literal(text: &str) -> Option<&str> {
+    let text = text.trim_matches(|character| character <= ' ');
+    if matches!(text.strip_prefix(['-', '+']).unwrap_or(text), "NaN" | "Infinity") {
+        return Some(text);
+    }
+    let number = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
+    number.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte)).then_some(number)
+}
+
+/// `BigDecimal.toString`: with an exponent if the scale is negative or the number is very small.
+pub fn decimal(value: &BigDecimal) -> String {
+    let (sign, digits, scale) = parts(value);
+    let exponent = (digits.len() as i64 - 1).saturating_sub(scale);
+    if scale >= 0 && exponent >= -6 {
+        return with_point(sign, &digits, scale as usize);
+    }
+    let (first, rest) = digits.split_at(1);
+    format!("{sign}{first}{}{rest}E{exponent:+}", if rest.is_empty() { "" } else { "." })
+}
+
+/// `BigDecimal.toPlainString`. A scale beyond [`MAX_SCALE`](crate::decimal::MAX_SCALE) keeps its exponent.
+pub fn plain_decimal(value: &BigDecimal) -> String {
+    let (sign, digits, scale) = parts(value);
+    match scale {
+        _ if scale.unsigned_abs() > crate::decimal::MAX_SCALE.unsigned_abs() => decimal(value),
+        0.. => with_point(sign, &digits, scale as usize),
+        _ if digits == "0" => digits,
+        _ => format!("{sign}{digits}{}", "0".repeat(scale.unsigned_abs() as usize)),
+    }
+}
+
+fn parts(value: &BigDecimal) -> (&'static str, String, i64) {
+    let (unscaled, scale) = value.as_bigint_and_scale();
+    let sign = if unscaled.sign() == bigdecimal::num_bigint::Sign::Minus { "-" } else { "" };
+    (sign, unscaled.magnitude().to_string(), scale)
+}
+
+fn with_point(sign: &str, digits: &str, scale: usize) -> String {
+    match digits.len().checked_sub(scale) {
+        _ if scale == 0 => format!("{sign}{digits}"),
+        Some(whole @ 1..) => format!("{sign}{}.{}", &digits[..whole], &digits[whole..]),
+        _ => format!("{sign}0.{}{digits}", "0".repeat(scale - digits.len())),
+    }
+}
+
+/// `String.valueOf` of the object that Connect has for a value: `Struct{id=1,tags=[a, b]}`.
+///
+/// Dates are in UTC. Bytes, for which Java prints an address, are in base64.
+pub fn to_string(schema: Option<&Schema>, value: &Value) -> String {
+    let element = |value| to_string(schema.and_then(Schema::value_schema), value);
+    match value {
+        Value::Null => "null".into(),
+        Value::Boolean(value) => value.to_string(),
+        Value::Int8(value) => value.to_string(),
+        Value::Int16(value) => value.to_string(),
+        Value::Int32(value) => value.to_string(),
+        Value::Int64(value) => value.to_string(),
+        Value::Float32(value) => float(*value),
+        Value::Float64(value) => double(*value),
+        Value::String(text) => text.to_string(),
+        Value::Bytes(bytes) => base64::Engine::encode(&base64::prelude::BASE64_STANDARD, bytes),
+        Value::Decimal(value) => decimal(value),
+        Value::Date(days) => date(i64::from(*days) * 86_400_000),
+        Value::Time(ms) => date((*ms).into()),
+        Value::Timestamp(ms) => date(*ms),
+        Value::Array(values) => format!("[{}]", values.iter().map(element).collect::<Vec<_>>().join(", ")),
+        Value::Map(entries) => {
+            let keys = schema.and_then(Schema::key_schema);
+            let entries =
+                entries.iter().map(|(key, value)| format!("{}={}", to_string(keys, key), element(value)));
+            format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
+        }
+        Value::Struct(values) => {
+            let fields = schema.map_or(&[][..], Schema::fields).iter().zip(values);
+            let fields = fields
+                .filter(|(_, value)| !value.is_null())
+                .map(|(field, value)| format!("{}={}", field.name(), to_string(Some(field.schema()), value)));
+            format!("Struct{{{}}}", fields.collect::<Vec<_>>().join(","))
+        }
+    }
+}
+
+fn date(ms: i64) -> String {
+    match jiff::Timestamp::from_millisecond(ms) {
+        Ok(time) => time.strftime("%a %b %d %H:%M:%S UTC %-Y").to_string(),
+        Err(_) => ms.to_string(),
+    }
+}
+
+/// `String.hashCode`
+pub fn string_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
+}
+
+/// `hashCode` of the object that Connect has for a value. Bytes and structs, whose hashes differ
+/// from run to run in Java, give 0.
+pub fn hash(value: &Value) -> i32 {
+    let long = |value: i64| (value ^ (value >> 32)) as i32;
+    match value {
+        Value::Null | Value::Bytes(_) | Value::Struct(_) => 0,
+        Value::Boolean(true) => 1231,
+        Value::Boolean(false) => 1237,
+        Value::Int8(value) => (*value).into(),
+        Value::Int16(value) => (*value).into(),
+        Value::Int32(value) => *value,
+        Value::Int64(value) | Value::Timestamp(value) => long(*value),
+        Value::Date(days) => long(i64::from(*days) * 86_400_000),
+        Value::Time(ms) => long((*ms).into()),
+        Value::Float32(value) => value.to_bits() as i32,
+        Value::Float64(value) => long(value.to_bits() as i64),
+        Value::String(text) => string_hash(text),
+        Value::Decimal(value) => {
+            let (unscaled, scale) = value.as_bigint_and_scale();
+            let words = unscaled.iter_u32_digits().rev();
+            let hash = words.fold(0, |hash: i32, word| hash.wrapping_mul(31).wrapping_add(word as i32));
+            let sign = if unscaled.sign() == bigdecimal::num_bigint::Sign::Minus { -31 } else { 31 };
+            hash.wrapping_mul(sign).wrapping_add(scale as i32)
+        }
+        Value::Array(values) => {
+            values.iter().fold(1, |sum: i32, it| sum.wrapping_mul(31).wrapping_add(hash(it)))
+        }
+        Value::Map(entries) => entries.iter().fold(0, |sum: i32, (k, v)| sum.wrapping_add(hash(k) ^ hash(v))),
+    }
+}
+
+/// The entries as a `new HashMap<>()` gives them back after they were put in this order.
+/// A repeated key keeps its last value.
+pub fn hash_map(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
+    let repeats = |at: usize| entries[..at].iter().any(|(key, _)| *key == entries[at].0);
+    let mut entries = if entries.len() > 16 || (1..entries.len()).any(repeats) {
+        entries.into_iter().collect::<indexmap::IndexMap<_, _>>().into_iter().collect()
+    } else {
+        entries
+    };
+    sort_as_hash_map(&mut entries, 16, |(key, _)| hash(key));
+    entries
+}
+
+/// Sorts distinct items, given in the order of their insertion, as a `new HashMap<>(capacity)` holds them.
+pub fn sort_as_hash_map<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
+    let buckets = capacity.max((items.len() * 4).div_ceil(3)).next_power_of_two();
+    items.sort_by_cached_key(|item| {
+        let hash = hash(item) as u32;
+        (hash ^ (hash >> 16)) as usize & (buckets - 1)
+    });
+}
+
+/// The start of a user's text in quotes, with control characters escaped, for a message.
+pub fn quoted(text: &str) -> String {
+    const MAX_CHARACTERS: usize = 60;
+    match text.char_indices().nth(MAX_CHARACTERS) {
+        Some((end, _)) => format!("{:?}…", &text[..end]),
+        None => format!("{text:?}"),
+    }
+}

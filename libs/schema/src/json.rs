@@ -1,0 +1,12 @@
+//! JSON that keeps the order of fields and the text of numbers, read and written as Jackson does.
+//!
+//! [`Json`] is a tree, [`Reader`] and [`Writer`] work without one. [`Decoder`] reads a record
+//! straight into a [`Value`](crate::Value) by SQL's rules, and [`Mapping`] is Connect's mapping.
+
+mod reader;
+mod tree;
+mod writer;
+
+pub use reader::{JsonError, MAX_DEPTH, MAX_NUMBER_BYTES, Reader, Token};
+pub use tree::{Json, Number, Object};
+pub use writer::Writer;
