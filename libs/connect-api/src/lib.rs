@@ -3,5 +3,39 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod config;
+mod connector;
+mod context;
+mod converters;
+mod error;
+mod files;
 #[doc(hidden)]
 pub mod fuzz;
+#[doc(hidden)]
+pub mod host;
+mod plugin;
+mod record;
+mod validation;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use config::{Config, ConfigDef, ConfigKey, ConfigType, Importance, Properties, properties};
+pub use connector::{Connector, ConnectorKind, SinkOffsets, SinkTask, SourceTask, Task, Written};
+pub use context::{Clock, Context, Environment};
+pub use error::{Error, ErrorKind, Result};
+pub use files::{Files, MemoryFiles};
+pub use ottla_schema::{Schema, Value};
+pub use plugin::{
+    Converter, ConverterPlugin, KAFKA_VERSION, Plugin, Predicate, PredicatePlugin, Role, Transform,
+    TransformPlugin,
+};
+pub use record::{
+    Boundary, Data, Fields, Header, Record, SinkRecord, SourceOffset, SourceRecord, TopicPartition,
+};
+pub use serde_json::json;
+pub use validation::{ConfigInfo, ConfigValue, Validation};
+
+/// No lock of this crate guards an invariant that a panic could break.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

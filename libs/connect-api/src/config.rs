@@ -1,0 +1,195 @@
+//! Definitions of keys, and configurations that were parsed by them: Java's `ConfigDef`.
+
+mod key;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use key::{ConfigKey, ConfigType, Importance};
+pub(crate) use key::Parsed;
+
+use crate::{Error, Result};
+
+/// Keys and their values, as a user has written them.
+pub type Properties = BTreeMap<String, String>;
+
+/// The keys of a plugin, in the order of their definition.
+///
+/// ```
+/// use ottla_connect_api::{ConfigDef, ConfigKey, properties};
+///
+/// let definition = ConfigDef::new()
+///     .define(ConfigKey::string("topic").high().doc("Where the records go."))
+///     .define(ConfigKey::int("batch.size").default(2000).at_least(1));
+/// let config = definition.parse(&properties([("topic", "lines")]))?;
+/// assert_eq!((config.string("topic"), config.int("batch.size")), ("lines", 2000));
+/// # Ok::<(), ottla_connect_api::Error>(())
+/// ```
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ConfigDef {
+    keys: Vec<ConfigKey>,
+    /// Keys of the original that are refused, each with the one value that is harmless, if any.
+    not_built: Vec<(String, Option<String>)>,
+}
+
+impl ConfigDef {
+    /// No keys yet.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds a key, in the place of an earlier one of that name.
+    #[must_use]
+    pub fn define(mut self, key: ConfigKey) -> Self {
+        match self.keys.iter_mut().find(|known| known.name == key.name) {
+            Some(known) => *known = key,
+            None => self.keys.push(key),
+        }
+        self
+    }
+
+    /// Adds keys that a form shows together, in this order.
+    #[must_use]
+    pub fn group(self, group: &str, keys: impl IntoIterator<Item = ConfigKey>) -> Self {
+        keys.into_iter().zip(1..).fold(self, |all, (key, order)| all.define(key.in_group(group, order)))
+    }
+
+    /// Refuses keys of the original that are not built, unless they are empty. A name that ends
+    /// with a dot stands for all keys that begin with it.
+    #[must_use]
+    pub fn not_built(mut self, names: &[&str]) -> Self {
+        self.not_built.extend(names.iter().map(|&name| (name.to_owned(), None)));
+        self
+    }
+
+    /// Refuses a key of the original for all values but one, which is usually its default.
+    #[must_use]
+    pub fn only(mut self, name: &str, value: &str) -> Self {
+        self.not_built.push((name.to_owned(), Some(value.to_owned())));
+        self
+    }
+
+    /// In the order of their definition.
+    pub fn keys(&self) -> &[ConfigKey] {
+        &self.keys
+    }
+
+    /// The key of this name.
+    pub fn key(&self, name: &str) -> Option<&ConfigKey> {
+        self.keys.iter().find(|key| key.name == name)
+    }
+
+    /// Fails with the first key that is missing, wrong or not built. Unknown keys are kept.
+    pub fn parse(&self, properties: &Properties) -> Result<Config> {
+        if let Some(error) = self.refusals(properties).next() {
+            return Err(error);
+        }
+        let parse = |key: &ConfigKey| Ok((key.name.clone(), key.parse(properties.get(&key.name))?));
+        let values = self.keys.iter().map(parse).collect::<Result<_>>()?;
+        Ok(Config { values, originals: properties.clone() })
+    }
+
+    /// An error for each key that is set and not built.
+    pub(crate) fn refusals<'a>(&'a self, properties: &'a Properties) -> impl Iterator<Item = Error> + 'a {
+        properties.iter().filter(|(name, _)| self.key(name).is_none()).filter_map(|(name, value)| {
+            let covers = |known: &str| known == name || known.ends_with('.') && name.starts_with(known);
+            let (_, harmless) = self.not_built.iter().find(|(known, _)| covers(known))?;
+            let message = match harmless {
+                _ if value.trim().is_empty() => return None,
+                Some(only) if only.eq_ignore_ascii_case(value.trim()) => return None,
+                Some(only) => format!("Ottla's built-in plugin supports only {name}={only}."),
+                None => format!("Ottla's built-in plugin does not support {name}. Remove the key."),
+            };
+            Some(Error::setting(name, message))
+        })
+    }
+}
+
+/// Properties from pairs of texts.
+pub fn properties<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Properties {
+    pairs.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+/// The properties whose keys begin with `prefix`, without it.
+pub(crate) fn below(properties: &Properties, prefix: &str) -> Properties {
+    let strip = |(key, value): (&String, &String)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()));
+    properties.iter().filter_map(strip).collect()
+}
+
+/// A configuration that its definition has accepted, with the defaults filled in.
+///
+/// A key that has no value, or is not defined with the type that is asked for, reads as empty,
+/// zero or false.
+#[derive(Clone)]
+pub struct Config {
+    values: BTreeMap<String, Parsed>,
+    originals: Properties,
+}
+
+impl Config {
+    /// Whether the key has a value, of its own or by default.
+    pub fn has(&self, key: &str) -> bool {
+        !matches!(self.value(key), Parsed::Null)
+    }
+
+    /// A string, a password or a class.
+    pub fn string(&self, key: &str) -> &str {
+        self.optional(key).unwrap_or_default()
+    }
+
+    /// A string, a password or a class; `None` if it has no value or an empty one.
+    pub fn optional(&self, key: &str) -> Option<&str> {
+        match self.value(key) {
+            Parsed::Text(text) if !text.is_empty() => Some(text),
+            _ => None,
+        }
+    }
+
+    /// A short or an int.
+    pub fn int(&self, key: &str) -> i32 {
+        i32::try_from(self.long(key)).unwrap_or_default()
+    }
+
+    /// A short, an int or a long.
+    pub fn long(&self, key: &str) -> i64 {
+        if let Parsed::Integer(number) = self.value(key) { *number } else { 0 }
+    }
+
+    /// A double.
+    pub fn double(&self, key: &str) -> f64 {
+        if let Parsed::Double(number) = self.value(key) { *number } else { 0.0 }
+    }
+
+    /// A boolean.
+    pub fn boolean(&self, key: &str) -> bool {
+        matches!(self.value(key), Parsed::Boolean(true))
+    }
+
+    /// The items of a list, trimmed.
+    pub fn list(&self, key: &str) -> &[String] {
+        if let Parsed::List(items) = self.value(key) { items } else { &[] }
+    }
+
+    /// All that the user has written, defined or not.
+    pub fn originals(&self) -> &Properties {
+        &self.originals
+    }
+
+    /// The originals whose keys begin with `prefix`, without it.
+    pub fn below(&self, prefix: &str) -> Properties {
+        below(&self.originals, prefix)
+    }
+
+    fn value(&self, key: &str) -> &Parsed {
+        self.values.get(key).unwrap_or(&Parsed::Null)
+    }
+}
+
+/// Shows no values: some are passwords.
+impl fmt::Debug for Config {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.originals.keys()).finish()
+    }
+}

@@ -1,0 +1,299 @@
+//! One key of a definition, and the parsing of its value with Java's rules and sentences.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Error, Result};
+
+/// What REST shows in the place of a password.
+const HIDDEN: &str = "[hidden]";
+
+/// The type of a key's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "Java's names")]
+pub enum ConfigType {
+    Boolean,
+    String,
+    Int,
+    Short,
+    Long,
+    Double,
+    List,
+    Class,
+    Password,
+}
+
+/// How likely it is that a user has to set a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[expect(missing_docs, reason = "Java's names")]
+pub enum Importance {
+    High,
+    Medium,
+    Low,
+}
+
+/// A key. It is required until it has a [`default`](Self::default) or is made
+/// [`optional`](Self::optional). It serializes as REST shows it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ConfigKey {
+    /// Without the prefix of a transform or a converter.
+    pub name: String,
+    /// The type of its value.
+    #[serde(rename = "type")]
+    pub kind: ConfigType,
+    required: bool,
+    default_value: Option<String>,
+    importance: Importance,
+    documentation: Option<String>,
+    pub(crate) group: Option<String>,
+    width: String,
+    display_name: String,
+    dependents: Vec<String>,
+    order: i32,
+    #[serde(skip)]
+    pub(crate) recommended: Vec<String>,
+    #[serde(skip)]
+    pub(crate) is_path: bool,
+    #[serde(skip)]
+    validators: Vec<Validator>,
+}
+
+#[derive(Clone)]
+struct Validator(Arc<dyn Fn(&Parsed) -> Result<(), String> + Send + Sync>);
+
+impl PartialEq for Validator {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl fmt::Debug for Validator {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Validator")
+    }
+}
+
+macro_rules! constructors {
+    ($($(#[$doc:meta])* $name:ident => $kind:ident,)*) => {$(
+        $(#[$doc])*
+        pub fn $name(name: impl Into<String>) -> Self {
+            Self::new(name.into(), ConfigType::$kind)
+        }
+    )*};
+}
+
+impl ConfigKey {
+    constructors! {
+        /// `true` or `false`, in any case.
+        boolean => Boolean,
+        /// A text, trimmed.
+        string => String,
+        /// An integer of 16 bits.
+        short => Short,
+        /// An integer of 32 bits.
+        int => Int,
+        /// An integer of 64 bits.
+        long => Long,
+        /// A floating-point number.
+        double => Double,
+        /// Texts between commas.
+        list => List,
+        /// The name of a class.
+        class => Class,
+        /// A text that REST and errors never show.
+        password => Password,
+    }
+
+    fn new(name: String, kind: ConfigType) -> Self {
+        Self {
+            display_name: name.clone(),
+            name,
+            kind,
+            required: true,
+            default_value: None,
+            importance: Importance::Medium,
+            documentation: None,
+            group: None,
+            width: "NONE".to_owned(),
+            dependents: Vec::new(),
+            order: -1,
+            recommended: Vec::new(),
+            is_path: false,
+            validators: Vec::new(),
+        }
+    }
+
+    /// The value when the key is not set, as a user would write it.
+    #[must_use]
+    pub fn default(self, value: impl ToString) -> Self {
+        Self { required: false, default_value: Some(value.to_string()), ..self }
+    }
+
+    /// The key may have no value: Java's default of `null`.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        Self { required: false, ..self }
+    }
+
+    /// [`Importance::High`]; a key is of medium importance otherwise.
+    #[must_use]
+    pub fn high(self) -> Self {
+        Self { importance: Importance::High, ..self }
+    }
+
+    /// [`Importance::Low`].
+    #[must_use]
+    pub fn low(self) -> Self {
+        Self { importance: Importance::Low, ..self }
+    }
+
+    /// What the key does, for forms and REST.
+    #[must_use]
+    pub fn doc(self, documentation: impl Into<String>) -> Self {
+        Self { documentation: Some(documentation.into()), ..self }
+    }
+
+    /// The label of the key in a form.
+    #[must_use]
+    pub fn display_name(self, name: impl Into<String>) -> Self {
+        Self { display_name: name.into(), ..self }
+    }
+
+    /// The value names a file, so `ottla.connect.file.roots` applies. Of a URL `jdbc:sqlite:PATH`
+    /// or `file:PATH` the path counts; other URLs name no file.
+    #[must_use]
+    pub fn path(self) -> Self {
+        Self { is_path: true, ..self }
+    }
+
+    /// Values that a form offers. Others are accepted too.
+    #[must_use]
+    pub fn recommend(self, values: &[&str]) -> Self {
+        Self { recommended: values.iter().map(|&value| value.to_owned()).collect(), ..self }
+    }
+
+    /// Accepts and offers only these values, in any case; [`Config`](crate::Config) gives them as
+    /// they are spelt here. For a list, this holds for each item.
+    #[must_use]
+    pub fn one_of(self, values: &[&str]) -> Self {
+        let key = self.recommend(values);
+        let values = key.recommended.clone();
+        key.check(move |value| match values.iter().any(|known| known == value) {
+            true => Ok(()),
+            false => Err(format!("String must be one of: {}", values.join(", "))),
+        })
+    }
+
+    /// Refuses a smaller integer.
+    #[must_use]
+    pub fn at_least(self, min: i64) -> Self {
+        self.between(min, i64::MAX)
+    }
+
+    /// Refuses an integer outside of `min..=max`.
+    #[must_use]
+    pub fn between(self, min: i64, max: i64) -> Self {
+        self.validator(move |value| match value {
+            Parsed::Integer(number) if *number < min => Err(format!("Value must be at least {min}")),
+            Parsed::Integer(number) if *number > max => Err(format!("Value must be no more than {max}")),
+            _ => Ok(()),
+        })
+    }
+
+    /// Refuses an empty string or list.
+    #[must_use]
+    pub fn non_empty(self) -> Self {
+        self.validator(|value| match value {
+            Parsed::Text(text) if text.is_empty() => Err("String must be non-empty".to_owned()),
+            Parsed::List(items) if items.is_empty() => Err("Empty list".to_owned()),
+            _ => Ok(()),
+        })
+    }
+
+    /// Refuses a text that is no regular expression of Java.
+    #[must_use]
+    pub fn pattern(self) -> Self {
+        self.check(|text| match ottla_pattern::JavaPattern::new(text) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(format!("Invalid regex: {error}")),
+        })
+    }
+
+    /// Refuses a text, or an item of a list, for which `check` gives a reason.
+    #[must_use]
+    pub fn check(self, check: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static) -> Self {
+        self.validator(move |value| match value {
+            Parsed::Text(text) => check(text),
+            Parsed::List(items) => items.iter().try_for_each(|item| check(item)),
+            _ => Ok(()),
+        })
+    }
+
+    fn validator(mut self, check: impl Fn(&Parsed) -> Result<(), String> + Send + Sync + 'static) -> Self {
+        self.validators.push(Validator(Arc::new(check)));
+        self
+    }
+
+    pub(crate) fn in_group(self, group: &str, order: i32) -> Self {
+        Self { group: Some(group.to_owned()), order, ..self }
+    }
+
+    pub(crate) fn parse(&self, written: Option<&String>) -> Result<Parsed> {
+        let name = &self.name;
+        let Some(text) = written.or(self.default_value.as_ref()) else {
+            let missing = format!("Missing required configuration \"{name}\" which has no default value.");
+            return if self.required { Err(Error::setting(name, missing)) } else { Ok(Parsed::Null) };
+        };
+        let checked = self.typed(text.trim()).and_then(|value| {
+            self.validators.iter().try_for_each(|validator| validator.0(&value))?;
+            Ok(value)
+        });
+        checked.map_err(|reason| {
+            let shown = if self.kind == ConfigType::Password { HIDDEN } else { text };
+            Error::setting(name, format!("Invalid value {shown} for configuration {name}: {reason}"))
+        })
+    }
+
+    fn typed(&self, text: &str) -> Result<Parsed, String> {
+        let integer = |number: Option<i64>, name: &str| {
+            number.map(Parsed::Integer).ok_or_else(|| format!("Not a number of type {name}"))
+        };
+        match self.kind {
+            ConfigType::Boolean => match text.to_ascii_lowercase().parse() {
+                Ok(flag) => Ok(Parsed::Boolean(flag)),
+                Err(_) => Err("Expected value to be either true or false".to_owned()),
+            },
+            ConfigType::Short => integer(text.parse::<i16>().ok().map(i64::from), "SHORT"),
+            ConfigType::Int => integer(text.parse::<i32>().ok().map(i64::from), "INT"),
+            ConfigType::Long => integer(text.parse().ok(), "LONG"),
+            ConfigType::Double => {
+                text.parse().map(Parsed::Double).map_err(|_| "Not a number of type DOUBLE".to_owned())
+            }
+            ConfigType::List if text.is_empty() => Ok(Parsed::List(Vec::new())),
+            ConfigType::List => Ok(Parsed::List(text.split(',').map(|item| self.spelt(item.trim())).collect())),
+            ConfigType::String | ConfigType::Class | ConfigType::Password => Ok(Parsed::Text(self.spelt(text))),
+        }
+    }
+
+    fn spelt(&self, text: &str) -> String {
+        let known = self.recommended.iter().find(|known| known.eq_ignore_ascii_case(text));
+        known.map_or(text, String::as_str).to_owned()
+    }
+}
+
+/// A value of one of the [`ConfigType`]s.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Parsed {
+    Null,
+    Boolean(bool),
+    Integer(i64),
+    Double(f64),
+    Text(String),
+    List(Vec<String>),
+}

@@ -1,0 +1,190 @@
+//! What a plugin may know of its surroundings, and ask of the worker.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Boundary, Error, Fields, Files, Properties, Result, SinkRecord, SourceOffset, TopicPartition, locked};
+
+/// The time of day.
+pub trait Clock: Debug + Send + Sync {
+    /// Milliseconds since 1970.
+    fn now_ms(&self) -> i64;
+}
+
+/// A clock that its owner sets.
+impl Clock for AtomicI64 {
+    fn now_ms(&self) -> i64 {
+        self.load(Ordering::Relaxed)
+    }
+}
+
+/// What all plugins of a worker share.
+#[derive(Clone, Debug)]
+pub struct Environment {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) worker: Arc<Properties>,
+}
+
+impl Environment {
+    /// `worker` is the worker's file, whose converters serve the connectors that name none.
+    pub fn new(clock: Arc<dyn Clock>, files: Arc<dyn Files>, worker: Properties) -> Self {
+        Self { clock, files, worker: Arc::new(worker) }
+    }
+}
+
+/// The surroundings of one connector or task. Clones share them, also across threads.
+#[derive(Clone, Debug)]
+pub struct Context(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    environment: Environment,
+    connector: String,
+    task: usize,
+    stopping: AtomicBool,
+    tolerates_errors: AtomicBool,
+    /// By the text of the partition, in which the keys are sorted.
+    offsets: Mutex<BTreeMap<String, SourceOffset>>,
+    requests: Mutex<Vec<Request>>,
+}
+
+/// What a task has asked for during a call. The pipeline acts on it when the call returns.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Request {
+    EndTransaction(Boundary),
+    Seek(TopicPartition, i64),
+    Pause(TopicPartition),
+    Resume(TopicPartition),
+    Commit,
+    Report(TopicPartition, i64, Error),
+}
+
+impl Context {
+    /// The context of the task `task` of `connector`, which has these stored offsets.
+    pub fn new(environment: Environment, connector: &str, task: usize, offsets: &[SourceOffset]) -> Self {
+        let context = Self(Arc::new(Shared {
+            environment,
+            connector: connector.to_owned(),
+            task,
+            stopping: AtomicBool::new(false),
+            tolerates_errors: AtomicBool::new(false),
+            offsets: Mutex::default(),
+            requests: Mutex::default(),
+        }));
+        context.store(offsets);
+        context
+    }
+
+    /// The connector's name.
+    pub fn connector(&self) -> &str {
+        &self.0.connector
+    }
+
+    /// The task's number, from 0.
+    pub fn task(&self) -> usize {
+        self.0.task
+    }
+
+    /// Milliseconds since 1970.
+    pub fn now_ms(&self) -> i64 {
+        self.0.environment.clock.now_ms()
+    }
+
+    /// The worker's files.
+    pub fn files(&self) -> &dyn Files {
+        &*self.0.environment.files
+    }
+
+    /// The worker's own settings.
+    pub fn worker(&self) -> &Properties {
+        &self.0.environment.worker
+    }
+
+    /// Whether the worker waits for the current call to return, to stop the task.
+    pub fn is_stopping(&self) -> bool {
+        self.0.stopping.load(Ordering::Relaxed)
+    }
+
+    /// For a source: the saved offset of a partition, which is an object written with
+    /// [`json!`](crate::json).
+    pub fn offset(&self, partition: &serde_json::Value) -> Option<Fields> {
+        locked(&self.0.offsets).get(&partition.to_string())?.offset.clone()
+    }
+
+    /// For a source: all saved offsets of the connector.
+    pub fn offsets(&self) -> Vec<SourceOffset> {
+        locked(&self.0.offsets).values().cloned().collect()
+    }
+
+    /// For a source: ends the transaction after the records of the current poll, even if it has
+    /// none. It counts only where `transaction.boundary=connector`.
+    pub fn end_transaction(&self, boundary: Boundary) {
+        self.request(Request::EndTransaction(boundary));
+    }
+
+    /// For a sink: the next record of `partition` is to be that at `offset`.
+    pub fn seek(&self, partition: &TopicPartition, offset: i64) {
+        self.request(Request::Seek(partition.clone(), offset));
+    }
+
+    /// For a sink: no more is fetched of `partition` until it is resumed.
+    pub fn pause(&self, partition: &TopicPartition) {
+        self.request(Request::Pause(partition.clone()));
+    }
+
+    /// For a sink: undoes [`pause`](Self::pause).
+    pub fn resume(&self, partition: &TopicPartition) {
+        self.request(Request::Resume(partition.clone()));
+    }
+
+    /// For a sink: offsets are to be committed now, not at the next interval.
+    pub fn request_commit(&self) {
+        self.request(Request::Commit);
+    }
+
+    /// For a sink: a record cannot be written. With `errors.tolerance=all` it is skipped, and goes
+    /// to the dead letter queue if there is one. Otherwise this fails with the record's place, and
+    /// the task is to return that error.
+    pub fn report(&self, record: &SinkRecord, error: Error) -> Result<()> {
+        let (partition, offset) = (record.original_partition.clone(), record.original_offset);
+        self.request(Request::Report(partition, offset, error.clone()));
+        if self.tolerates_errors() { Ok(()) } else { Err(error) }
+    }
+
+    /// Whether `errors.tolerance=all`.
+    pub fn tolerates_errors(&self) -> bool {
+        self.0.tolerates_errors.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_tolerates_errors(&self, tolerates: bool) {
+        self.0.tolerates_errors.store(tolerates, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_stopping(&self) {
+        self.0.stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn store(&self, offsets: &[SourceOffset]) {
+        let mut stored = locked(&self.0.offsets);
+        for offset in offsets {
+            let partition = serde_json::Value::Object(offset.partition.clone()).to_string();
+            match offset.offset {
+                Some(_) => stored.insert(partition, offset.clone()),
+                None => stored.remove(&partition),
+            };
+        }
+    }
+
+    pub(crate) fn request(&self, request: Request) {
+        locked(&self.0.requests).push(request);
+    }
+
+    pub(crate) fn take_requests(&self) -> Vec<Request> {
+        std::mem::take(&mut locked(&self.0.requests))
+    }
+}

@@ -1,0 +1,95 @@
+//! Files behind a trait, so that the file connectors also run in the simulator and in a browser.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::io::{self, Read, Write};
+use std::sync::{Arc, Mutex};
+
+use crate::locked;
+
+/// A file system.
+pub trait Files: Debug + Send + Sync {
+    /// Reads from the byte `position` on. At the end a read gives 0 bytes, and later what has been
+    /// appended since.
+    fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>>;
+
+    /// The length in bytes.
+    fn size(&self, path: &str) -> io::Result<u64>;
+
+    /// Writes at the end of a file, which is created if need be. A flush makes it durable.
+    fn append(&self, path: &str) -> io::Result<Box<dyn Write>>;
+
+    /// Standard input. A read gives 0 bytes while nothing is there.
+    fn standard_input(&self) -> io::Result<Box<dyn Read>> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "there is no standard input"))
+    }
+
+    /// Standard output.
+    fn standard_output(&self) -> io::Result<Box<dyn Write>> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "there is no standard output"))
+    }
+}
+
+/// Files in memory. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryFiles(Arc<Mutex<BTreeMap<String, Vec<u8>>>>);
+
+impl MemoryFiles {
+    /// Appends to a file, which is created if need be.
+    pub fn push(&self, path: &str, bytes: &[u8]) {
+        locked(&self.0).entry(path.to_owned()).or_default().extend_from_slice(bytes);
+    }
+
+    /// All of a file.
+    pub fn read(&self, path: &str) -> Option<Vec<u8>> {
+        locked(&self.0).get(path).cloned()
+    }
+
+    fn file(&self, path: &str, position: u64) -> Box<MemoryFile> {
+        let position = usize::try_from(position).unwrap_or(usize::MAX);
+        Box::new(MemoryFile { files: self.clone(), path: path.to_owned(), position })
+    }
+}
+
+impl Files for MemoryFiles {
+    fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
+        self.size(path)?;
+        Ok(self.file(path, position))
+    }
+
+    fn size(&self, path: &str) -> io::Result<u64> {
+        locked(&self.0).get(path).map(|bytes| bytes.len() as u64).ok_or(io::ErrorKind::NotFound.into())
+    }
+
+    fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {
+        self.push(path, &[]);
+        Ok(self.file(path, 0))
+    }
+}
+
+struct MemoryFile {
+    files: MemoryFiles,
+    path: String,
+    position: usize,
+}
+
+impl Read for MemoryFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let files = locked(&self.files.0);
+        let mut rest = files.get(&self.path).and_then(|bytes| bytes.get(self.position..)).unwrap_or_default();
+        let count = rest.read(buffer)?;
+        self.position += count;
+        Ok(count)
+    }
+}
+
+impl Write for MemoryFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.files.push(&self.path, bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
