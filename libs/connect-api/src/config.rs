@@ -7,8 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use key::{ConfigKey, ConfigType, Importance};
 pub(crate) use key::Parsed;
+pub use key::{ConfigKey, ConfigType, Importance};
 
 use crate::{Error, Result};
 
@@ -114,7 +114,8 @@ pub fn properties<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Pr
 
 /// The properties whose keys begin with `prefix`, without it.
 pub(crate) fn below(properties: &Properties, prefix: &str) -> Properties {
-    let strip = |(key, value): (&String, &String)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()));
+    let strip =
+        |(key, value): (&String, &String)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()));
     properties.iter().filter_map(strip).collect()
 }
 

@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Boundary, Error, Fields, Files, Properties, Result, SinkRecord, SourceOffset, TopicPartition, locked};
+use crate::{
+    Boundary, Error, Fields, Files, Properties, Result, SinkRecord, SourceOffset, TopicPartition, locked,
+};
 
 /// The time of day.
 pub trait Clock: Debug + Send + Sync {

@@ -91,3 +91,9 @@ impl From<std::io::Error> for Error {
         Self::failed(error)
     }
 }
+
+impl From<ottla_schema::DataError> for Error {
+    fn from(error: ottla_schema::DataError) -> Self {
+        Self::record(error)
+    }
+}

@@ -24,14 +24,12 @@ pub use connector::{Connector, ConnectorKind, SinkOffsets, SinkTask, SourceTask,
 pub use context::{Clock, Context, Environment};
 pub use error::{Error, ErrorKind, Result};
 pub use files::{Files, MemoryFiles};
-pub use ottla_schema::{Schema, Value};
+pub use ottla_schema::{Schema, SchemaAndValue, Value};
 pub use plugin::{
     Converter, ConverterPlugin, KAFKA_VERSION, Plugin, Predicate, PredicatePlugin, Role, Transform,
     TransformPlugin,
 };
-pub use record::{
-    Boundary, Data, Fields, Header, Record, SinkRecord, SourceOffset, SourceRecord, TopicPartition,
-};
+pub use record::{Boundary, Fields, Header, Record, SinkRecord, SourceOffset, SourceRecord, TopicPartition};
 pub use serde_json::json;
 pub use validation::{ConfigInfo, ConfigValue, Validation};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{Config, ConfigDef, Context, Data, Record, Result};
+use crate::{Config, ConfigDef, Context, Record, Result, SchemaAndValue};
 
 /// Changes or drops single records.
 pub trait Transform {
@@ -26,10 +26,10 @@ pub trait Predicate {
 /// the record's place, the key's prefix and what the bytes look like.
 pub trait Converter {
     /// For a source: Java's `fromConnectData`.
-    fn encode(&mut self, topic: &str, data: &Data) -> Result<Option<Bytes>>;
+    fn encode(&mut self, topic: &str, data: &SchemaAndValue) -> Result<Option<Bytes>>;
 
     /// For a sink: Java's `toConnectData`.
-    fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<Data>;
+    fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue>;
 }
 
 /// The part of a record that a converter is made for.
@@ -138,7 +138,12 @@ impl ConverterPlugin {
     }
 
     /// A converter with these settings, whose keys have no prefix.
-    pub fn create(&self, settings: &crate::Properties, role: Role, context: &Context) -> Result<Box<dyn Converter>> {
+    pub fn create(
+        &self,
+        settings: &crate::Properties,
+        role: Role,
+        context: &Context,
+    ) -> Result<Box<dyn Converter>> {
         (self.create)(&self.definition.parse(settings)?, role, context)
     }
 }

@@ -4,38 +4,8 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use ottla_schema::{Schema, Value};
+use ottla_schema::SchemaAndValue;
 use serde::{Deserialize, Serialize};
-
-/// A key, a value or a header's value: Java's `SchemaAndValue`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Data {
-    /// `None` for data without a schema.
-    pub schema: Option<Schema>,
-    /// [`Value::Null`] for a missing key or a tombstone.
-    pub value: Value,
-}
-
-impl Data {
-    /// No schema and no value.
-    pub const NULL: Self = Self { schema: None, value: Value::Null };
-
-    /// A value with its schema.
-    pub fn new(schema: Schema, value: impl Into<Value>) -> Self {
-        Self { schema: Some(schema), value: value.into() }
-    }
-
-    /// A value without a schema.
-    pub fn schemaless(value: impl Into<Value>) -> Self {
-        Self { schema: None, value: value.into() }
-    }
-}
-
-impl Default for Data {
-    fn default() -> Self {
-        Self::NULL
-    }
-}
 
 /// A header. Several may have the same key.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,7 +13,7 @@ pub struct Header {
     /// The header's name.
     pub key: String,
     /// Converted by `header.converter`.
-    pub data: Data,
+    pub data: SchemaAndValue,
 }
 
 /// What transforms work on, in sources and in sinks.
@@ -57,9 +27,9 @@ pub struct Record {
     /// The record's offset in Kafka; `None` in a source.
     pub offset: Option<i64>,
     /// Converted by `key.converter`.
-    pub key: Data,
+    pub key: SchemaAndValue,
     /// Converted by `value.converter`.
-    pub value: Data,
+    pub value: SchemaAndValue,
     /// Milliseconds since 1970. In a source, `None` leaves it to the producer.
     pub timestamp: Option<i64>,
     /// In order.
@@ -68,14 +38,14 @@ pub struct Record {
 
 impl Record {
     /// A record with nothing but a topic and a value.
-    pub fn new(topic: impl Into<Arc<str>>, value: Data) -> Self {
-        let (topic, key, headers) = (topic.into(), Data::NULL, Vec::new());
+    pub fn new(topic: impl Into<Arc<str>>, value: SchemaAndValue) -> Self {
+        let (topic, key, headers) = (topic.into(), SchemaAndValue::NULL, Vec::new());
         Self { topic, partition: None, offset: None, key, value, timestamp: None, headers }
     }
 
     /// The same record with this key.
     #[must_use]
-    pub fn with_key(self, key: Data) -> Self {
+    pub fn with_key(self, key: SchemaAndValue) -> Self {
         Self { key, ..self }
     }
 }

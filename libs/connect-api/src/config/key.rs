@@ -276,8 +276,12 @@ impl ConfigKey {
                 text.parse().map(Parsed::Double).map_err(|_| "Not a number of type DOUBLE".to_owned())
             }
             ConfigType::List if text.is_empty() => Ok(Parsed::List(Vec::new())),
-            ConfigType::List => Ok(Parsed::List(text.split(',').map(|item| self.spelt(item.trim())).collect())),
-            ConfigType::String | ConfigType::Class | ConfigType::Password => Ok(Parsed::Text(self.spelt(text))),
+            ConfigType::List => {
+                Ok(Parsed::List(text.split(',').map(|item| self.spelt(item.trim())).collect()))
+            }
+            ConfigType::String | ConfigType::Class | ConfigType::Password => {
+                Ok(Parsed::Text(self.spelt(text)))
+            }
         }
     }
 
