@@ -56,6 +56,11 @@ pub fn rescale(value: &BigDecimal, scale: i64) -> Result<BigDecimal, DataError> 
     Ok(rescaled)
 }
 
+/// The value of a whole number that fits.
+pub fn to_i64(value: &BigDecimal) -> Option<i64> {
+    rescale(value, 0).ok()?.into_bigint_and_scale().0.try_into().ok()
+}
+
 fn check(length: usize, scale: i64) -> Result<i64, DataError> {
     if length > MAX_BYTES {
         return Err(DataError::new(format_args!("a decimal is longer than {MAX_BYTES} bytes")));

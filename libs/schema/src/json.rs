@@ -3,10 +3,14 @@
 //! [`Json`] is a tree, [`Reader`] and [`Writer`] work without one. [`Decoder`] reads a record
 //! straight into a [`Value`](crate::Value) by SQL's rules, and [`Mapping`] is Connect's mapping.
 
+mod decoder;
+pub(crate) mod mapping;
 mod reader;
 mod tree;
 mod writer;
 
+pub use decoder::Decoder;
+pub use mapping::Mapping;
 pub use reader::{JsonError, MAX_DEPTH, MAX_NUMBER_BYTES, Reader, Token};
 pub use tree::{Json, Number, Object};
 pub use writer::Writer;

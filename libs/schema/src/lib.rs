@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod budget;
 mod data_error;
 pub mod decimal;
 #[doc(hidden)]
@@ -14,6 +15,7 @@ mod schema;
 mod value;
 
 pub use bigdecimal::{self, BigDecimal};
+pub use budget::{MAX_SPARE_VALUES, MAX_VALUE_DEPTH};
 pub use data_error::DataError;
 pub use schema::{Field, Logical, Schema, Type};
 pub use value::{SchemaAndValue, Value};

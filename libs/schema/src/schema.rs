@@ -326,22 +326,50 @@ impl Schema {
     /// Checks that `value` is of this schema. A null field counts as its default.
     pub fn validate(&self, value: &Value) -> Result<(), DataError> {
         let inside = |schema: Option<&Schema>, value| schema.map_or(Ok(()), |schema| schema.validate(value));
-        match (self.kind(), value) {
-            (_, Value::Null) if self.is_optional() => Ok(()),
-            (Type::Array, Value::Array(values)) => {
-                values.iter().try_for_each(|value| inside(self.value_schema(), value))
-            }
-            (Type::Map, Value::Map(entries)) => entries.iter().try_for_each(|(key, value)| {
+        self.validate_outermost(value)?;
+        match value {
+            Value::Array(values) => values.iter().try_for_each(|value| inside(self.value_schema(), value)),
+            Value::Map(entries) => entries.iter().try_for_each(|(key, value)| {
                 inside(self.key_schema(), key).and_then(|()| inside(self.value_schema(), value))
             }),
-            (Type::Struct, Value::Struct(values)) if values.len() == self.fields().len() => {
+            Value::Struct(values) => {
                 self.fields().iter().zip(values).try_for_each(|(Field { name, schema, .. }, value)| {
                     schema.validate(schema.or_default(value)).map_err(|error| error.within(name))
                 })
             }
-            (Type::Struct, _) => Err(DataError::mismatch(self, value)),
-            _ if value.kind() == self.type_name() => Ok(()),
-            _ => Err(DataError::mismatch(self, value)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn validate_outermost(&self, value: &Value) -> Result<(), DataError> {
+        let fits = match value {
+            Value::Null => self.is_optional(),
+            Value::Struct(values) => self.kind() == Type::Struct && values.len() == self.fields().len(),
+            _ => value.kind() == self.type_name(),
+        };
+        if fits { Ok(()) } else { Err(DataError::mismatch(self, value)) }
+    }
+
+    /// The same struct, if its fields have distinct names.
+    pub(crate) fn distinct(self) -> Result<Self, DataError> {
+        match self.repeated_field() {
+            Some(name) => Err(DataError::new("two fields have this name").within(name)),
+            None => Ok(self),
+        }
+    }
+
+    /// `number` as a value of this schema, if that is an integer, a date or a time that holds it.
+    #[inline]
+    pub fn integer(&self, number: i64) -> Option<Value> {
+        match (self.kind(), self.logical()) {
+            (Type::Int64, None) => Some(Value::Int64(number)),
+            (Type::Int32, None) => number.try_into().ok().map(Value::Int32),
+            (Type::Int16, _) => number.try_into().ok().map(Value::Int16),
+            (Type::Int8, _) => number.try_into().ok().map(Value::Int8),
+            (_, Some(Logical::Timestamp)) => Some(Value::Timestamp(number)),
+            (_, Some(Logical::Date)) => number.try_into().ok().map(Value::Date),
+            (_, Some(Logical::Time)) => (0..=86_400_000).contains(&number).then_some(Value::Time(number as i32)),
+            _ => None,
         }
     }
 

@@ -30,6 +30,7 @@ pub struct Reader<'a> {
     /// An array or object has just begun, so no comma is due.
     first: bool,
     comments: bool,
+    leading_zeros: bool,
 }
 
 /// The kind of the next value.
@@ -61,7 +62,13 @@ impl<'a> Reader<'a> {
     /// Begins at the start of UTF-8, after its byte order mark if it has one.
     pub fn new(bytes: &'a [u8]) -> Self {
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        Self { bytes, position: 0, depth: 0, first: false, comments: false }
+        Self { bytes, position: 0, depth: 0, first: false, comments: false, leading_zeros: false }
+    }
+
+    /// Begins at the start of a record. As in Kafka's `JsonConverter`, a number may have leading
+    /// zeros, and the NUL with which a program in C ends its text is ignored.
+    pub fn of_record(bytes: &'a [u8]) -> Self {
+        Self { leading_zeros: true, ..Self::new(bytes.strip_suffix(&[0]).unwrap_or(bytes)) }
     }
 
     /// Takes `//` and `/* */` comments for white space, as Avro's parser does.
@@ -134,9 +141,9 @@ impl<'a> Reader<'a> {
     pub fn skip(&mut self) -> Result<(), JsonError> {
         match self.peek()? {
             Token::Null => self.null()?,
-            Token::Bool => drop(self.boolean()?),
-            Token::Number => drop(self.number_bytes()?),
-            Token::String => drop(self.string_bytes("a string")?),
+            Token::Bool => _ = self.boolean()?,
+            Token::Number => _ = self.number_bytes()?,
+            Token::String => _ = self.string_bytes("a string")?,
             Token::Array => {
                 self.begin_array()?;
                 while self.next_element()? {
@@ -199,7 +206,7 @@ impl<'a> Reader<'a> {
         self.next_byte();
         let start = self.position;
         self.eat(b'-');
-        if !self.eat(b'0') {
+        if self.leading_zeros || !self.eat(b'0') {
             self.digits()?;
         }
         if self.eat(b'.') {
@@ -213,7 +220,6 @@ impl<'a> Reader<'a> {
             self.position = start;
             return Err(self.error(format_args!("a number is longer than {MAX_NUMBER_BYTES} characters")));
         }
-        if self.depth == 0 { self.end_of_word() } else { Ok(()) }?;
         Ok(&self.bytes[start..self.position])
     }
 
@@ -222,14 +228,6 @@ impl<'a> Reader<'a> {
         let count = self.bytes[self.position..].iter().take_while(|byte| byte.is_ascii_digit()).count();
         self.position += count;
         if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
-    }
-
-    /// Callers may ignore what follows a document, but `2024-01-01` is no number.
-    fn end_of_word(&self) -> Result<(), JsonError> {
-        match self.bytes.get(self.position) {
-            Some(byte) if !byte.is_ascii_whitespace() => Err(self.expected("the end of the value")),
-            _ => Ok(()),
-        }
     }
 
     #[inline]

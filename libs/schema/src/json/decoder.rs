@@ -1,0 +1,246 @@
+//! Reads a JSON record straight into the columns of a query, by ksqlDB's rules.
+
+use std::collections::HashMap;
+
+use bigdecimal::RoundingMode;
+
+use super::mapping::{from_string, misfit};
+use super::{Json, Reader, Token};
+use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
+
+/// Structs with more fields than this find them by a hash table.
+const MAX_SCANNED_FIELDS: usize = 16;
+
+/// Reads records of one schema, in which every value may be null or absent.
+///
+/// A field takes the member of its name, or else one whose name in upper case is that. Numbers may
+/// be quoted, a fraction is cut off for an integer, and a `STRING` takes the text of anything.
+///
+/// ```
+/// use ottla_schema::{Schema, Value, json::Decoder};
+///
+/// let schema = Schema::structure([("ID", Schema::int64()), ("CITY", Schema::string())]);
+/// let row = Decoder::new(&schema).only([1]).decode(br#"{"id": 7, "city": "Seoul"}"#)?;
+/// assert_eq!(row, Value::Struct(vec![Value::Null, "Seoul".into()]));
+/// # Ok::<(), ottla_schema::DataError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Decoder {
+    root: Node,
+    lenient: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Node {
+    schema: Schema,
+    /// The element of an array, the value of a map, or the fields of a struct.
+    children: Vec<Node>,
+    /// The fields that are read, with their positions.
+    wanted: Vec<(Box<[u8]>, usize)>,
+    by_name: HashMap<Box<[u8]>, usize>,
+}
+
+impl Decoder {
+    /// Reads all of `schema`, and refuses a record with a value that does not fit.
+    pub fn new(schema: &Schema) -> Self {
+        Self { root: Node::new(schema), lenient: false }
+    }
+
+    /// Reads only the outermost fields at these positions. The others are null.
+    pub fn only(mut self, fields: impl IntoIterator<Item = usize>) -> Self {
+        self.root.want(fields);
+        self
+    }
+
+    /// Gives null for a value that does not fit, and for an integer that has a fraction.
+    pub fn lenient(self) -> Self {
+        Self { lenient: true, ..self }
+    }
+
+    /// Reads a record.
+    pub fn decode(&self, bytes: &[u8]) -> Result<Value, DataError> {
+        self.decode_counting(bytes, &mut 0)
+    }
+
+    /// Reads a record, and adds to `misfits` the values that [`Decoder::lenient`] made null.
+    pub fn decode_counting(&self, bytes: &[u8], misfits: &mut u64) -> Result<Value, DataError> {
+        let mut reading = Reading { json: Reader::of_record(bytes), lenient: self.lenient, misfits };
+        let value = reading.value(&self.root)?;
+        reading.json.end()?;
+        Ok(value)
+    }
+}
+
+impl Node {
+    fn new(schema: &Schema) -> Self {
+        let fields = schema.fields().iter().map(|field| field.schema());
+        let children = fields.chain(schema.value_schema()).map(Self::new).collect();
+        let mut node = Self { schema: schema.clone(), children, wanted: Vec::new(), by_name: HashMap::new() };
+        node.want(0..schema.fields().len());
+        node
+    }
+
+    fn want(&mut self, positions: impl IntoIterator<Item = usize>) {
+        let fields = positions.into_iter().filter_map(|position| self.schema.fields().get(position));
+        self.wanted = fields.map(|field| (field.name().as_bytes().into(), field.index())).collect();
+        self.by_name = self.wanted.iter().cloned().collect();
+    }
+
+    /// The fields that have this name, and this name in upper case if that is another.
+    #[inline]
+    fn find(&self, key: &[u8]) -> (Option<usize>, Option<usize>) {
+        if self.wanted.len() > MAX_SCANNED_FIELDS || !key.is_ascii() {
+            let upper = String::from_utf8_lossy(key).to_uppercase();
+            let folded = self.by_name.get(upper.as_bytes()).filter(|_| upper.as_bytes() != key);
+            return (self.by_name.get(key).copied(), folded.copied());
+        }
+        let mut found = (None, None);
+        for (name, position) in self.wanted.iter().filter(|(name, _)| name.len() == key.len()) {
+            if **name == *key {
+                found.0 = Some(*position);
+            } else if name.iter().zip(key).all(|(a, b)| *a == b.to_ascii_uppercase()) {
+                found.1 = Some(*position);
+            }
+        }
+        found
+    }
+}
+
+struct Reading<'a, 'b> {
+    json: Reader<'a>,
+    lenient: bool,
+    misfits: &'b mut u64,
+}
+
+impl Reading<'_, '_> {
+    fn value(&mut self, node: &Node) -> Result<Value, DataError> {
+        let schema = &node.schema;
+        let fitted = match (self.json.peek()?, schema.kind(), node.children.first()) {
+            (Token::Null, ..) => return Ok(self.json.null().map(|()| Value::Null)?),
+            (Token::String, Type::String, _) => return Ok(self.json.string()?.as_ref().into()),
+            (Token::Bool, Type::Boolean, _) => return Ok(self.json.boolean()?.into()),
+            (Token::Object, Type::Struct, _) => return self.structure(node),
+            (Token::Object, Type::Map, Some(values)) => return self.map(values),
+            (Token::Array, Type::Array, Some(element)) => return self.array(element),
+            (_, Type::String, _) => return Ok(text(Json::read(&mut self.json)?).into()),
+            (Token::Number, ..) => number(schema, self.json.number()?, !self.lenient),
+            (Token::String, ..) => quoted(schema, &self.json.string()?),
+            (token, ..) => self.json.skip().map(|()| Err(misfit(schema.type_name(), token)))?,
+        };
+        if self.lenient && fitted.is_err() {
+            *self.misfits += 1;
+            return Ok(Value::Null);
+        }
+        fitted
+    }
+
+    fn array(&mut self, element: &Node) -> Result<Value, DataError> {
+        let mut values = Vec::new();
+        self.json.begin_array()?;
+        while self.json.next_element()? {
+            values.push(self.value(element)?);
+        }
+        Ok(Value::Array(values))
+    }
+
+    fn map(&mut self, values: &Node) -> Result<Value, DataError> {
+        let mut entries = Vec::new();
+        self.json.begin_object()?;
+        while let Some(key) = self.json.next_key()? {
+            entries.push((key.as_ref().into(), self.value(values).map_err(|error| error.within(&key))?));
+        }
+        Ok(Value::Map(java::hash_map(entries)))
+    }
+
+    fn structure(&mut self, node: &Node) -> Result<Value, DataError> {
+        let mut values = Vec::new();
+        values.resize_with(node.children.len(), || Value::Null);
+        let mut exact = Positions::default();
+        self.json.begin_object()?;
+        while let Some(key) = self.json.next_key_bytes()? {
+            let (same, folded) = node.find(&key);
+            let folded = folded.filter(|position| !exact.contains(*position));
+            if let (Some(_), Some(position)) = (same, folded) {
+                let start = self.json.clone();
+                values[position] = self.field(node, position)?;
+                self.json = start;
+            }
+            match same.inspect(|position| exact.insert(*position)).or(folded) {
+                Some(position) => values[position] = self.field(node, position)?,
+                None => self.json.skip()?,
+            }
+        }
+        Ok(Value::Struct(values))
+    }
+
+    #[inline]
+    fn field(&mut self, node: &Node, position: usize) -> Result<Value, DataError> {
+        self.value(&node.children[position]).map_err(|error| error.within(node.schema.fields()[position].name()))
+    }
+}
+
+/// A set that allocates only for positions from 128.
+#[derive(Default)]
+struct Positions(u128, std::collections::BTreeSet<usize>);
+
+impl Positions {
+    fn insert(&mut self, position: usize) {
+        if position < 128 { self.0 |= 1 << position } else { self.1.extend([position]) }
+    }
+
+    fn contains(&self, position: usize) -> bool {
+        if position < 128 { self.0 & (1 << position) != 0 } else { self.1.contains(&position) }
+    }
+}
+
+#[inline]
+fn number(schema: &Schema, text: &str, cut_fraction: bool) -> Result<Value, DataError> {
+    let value = match schema.kind() {
+        Type::Float64 => text.parse().ok().map(Value::Float64),
+        Type::Float32 => text.parse().ok().map(Value::Float32),
+        Type::Bytes if schema.logical().is_some() => return fitted_decimal(schema, text),
+        _ => text.parse().ok().or_else(|| whole(text, cut_fraction)).and_then(|it| schema.integer(it)),
+    };
+    value.ok_or_else(|| misfit(schema.type_name(), format_args!("the number {text}")))
+}
+
+fn whole(text: &str, cut_fraction: bool) -> Option<i64> {
+    let number = decimal::parse(text).ok()?;
+    decimal::to_i64(&if cut_fraction { number.with_scale_round(0, RoundingMode::Down) } else { number })
+}
+
+fn quoted(schema: &Schema, text: &str) -> Result<Value, DataError> {
+    let value = match (schema.kind(), schema.logical()) {
+        (_, Some(Logical::Decimal)) => return fitted_decimal(schema, text),
+        (Type::Bytes, _) => return from_string(schema, text),
+        (Type::Float64, _) => java::parse_double(text).map(Value::Float64),
+        (Type::Float32, _) => java::parse_float(text).map(Value::Float32),
+        _ => text.parse().ok().and_then(|integer| schema.integer(integer)),
+    };
+    value.ok_or_else(|| misfit(schema.type_name(), format_args!("the string {}", java::quoted(text))))
+}
+
+fn fitted_decimal(schema: &Schema, text: &str) -> Result<Value, DataError> {
+    let number = decimal::parse(text)?;
+    let Some(scale) = schema.scale() else { return Ok(number.into()) };
+    let number = decimal::rescale(&number, scale.into())?;
+    match schema.precision() {
+        Some(precision) if number.digits() > precision.into() => {
+            Err(misfit(&format!("DECIMAL({precision}, {scale})"), format_args!("the number {text}")))
+        }
+        _ => Ok(number.into()),
+    }
+}
+
+/// The text that a `STRING` takes from JSON of any kind.
+fn text(mut json: Json) -> String {
+    match json {
+        Json::String(text) => text,
+        Json::Array(elements) => format!("[{}]", elements.into_iter().map(text).collect::<Vec<_>>().join(", ")),
+        Json::Number(number) => number.to_decimal().map_or_else(|| number.to_string(), |it| java::decimal(&it)),
+        _ => {
+            json.sort_keys();
+            json.to_string()
+        }
+    }
+}
