@@ -20,7 +20,8 @@ impl Budget {
     }
 
     pub(crate) fn spend(&mut self, values: usize) -> Result<(), DataError> {
-        let refusal = || DataError::new(format_args!("the record has over {MAX_SPARE_VALUES} values without bytes"));
+        let refusal =
+            || DataError::new(format_args!("the record has over {MAX_SPARE_VALUES} values without bytes"));
         self.values = self.values.checked_sub(values).ok_or_else(refusal)?;
         Ok(())
     }

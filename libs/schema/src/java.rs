@@ -182,16 +182,19 @@ pub fn hash(value: &Value) -> i32 {
 }
 
 /// The entries as a `new HashMap<>()` gives them back after they were put in this order.
-/// A repeated key keeps its last value.
 pub fn hash_map(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
-    let repeats = |at: usize| entries[..at].iter().any(|(key, _)| *key == entries[at].0);
-    let mut entries = if entries.len() > 16 || (1..entries.len()).any(repeats) {
-        entries.into_iter().collect::<indexmap::IndexMap<_, _>>().into_iter().collect()
-    } else {
-        entries
-    };
+    let mut entries = linked_hash_map(entries);
     sort_as_hash_map(&mut entries, 16, |(key, _)| hash(key));
     entries
+}
+
+/// The entries with distinct keys. A repeated key keeps its first place and its last value.
+pub fn linked_hash_map(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
+    let repeats = |at: usize| entries[..at].iter().any(|(key, _)| *key == entries[at].0);
+    if entries.len() <= 16 && !(1..entries.len()).any(repeats) {
+        return entries;
+    }
+    entries.into_iter().collect::<indexmap::IndexMap<_, _>>().into_iter().collect()
 }
 
 /// Sorts distinct items, given in the order of their insertion, as a `new HashMap<>(capacity)` holds them.

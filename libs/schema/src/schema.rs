@@ -135,7 +135,13 @@ impl Schema {
 
     /// A required map.
     pub fn map(key: Schema, value: Schema) -> Self {
-        Self::of(Type::Map).change(|inner| (inner.key, inner.value) = (Some(key), Some(value)))
+        Self::partial_map(Some(key), Some(value))
+    }
+
+    /// A required map whose keys or values may be of mixed types, as in a header that was parsed.
+    #[doc(hidden)]
+    pub fn partial_map(key: Option<Schema>, value: Option<Schema>) -> Self {
+        Self::of(Type::Map).change(|inner| (inner.key, inner.value) = (key, value))
     }
 
     /// A required struct. The names are to be distinct; [`Schema::repeated_field`] checks that.
@@ -368,7 +374,9 @@ impl Schema {
             (Type::Int8, _) => number.try_into().ok().map(Value::Int8),
             (_, Some(Logical::Timestamp)) => Some(Value::Timestamp(number)),
             (_, Some(Logical::Date)) => number.try_into().ok().map(Value::Date),
-            (_, Some(Logical::Time)) => (0..=86_400_000).contains(&number).then_some(Value::Time(number as i32)),
+            (_, Some(Logical::Time)) => {
+                (0..=86_400_000).contains(&number).then_some(Value::Time(number as i32))
+            }
             _ => None,
         }
     }

@@ -175,7 +175,8 @@ impl Reading<'_, '_> {
 
     #[inline]
     fn field(&mut self, node: &Node, position: usize) -> Result<Value, DataError> {
-        self.value(&node.children[position]).map_err(|error| error.within(node.schema.fields()[position].name()))
+        self.value(&node.children[position])
+            .map_err(|error| error.within(node.schema.fields()[position].name()))
     }
 }
 
@@ -236,8 +237,12 @@ fn fitted_decimal(schema: &Schema, text: &str) -> Result<Value, DataError> {
 fn text(mut json: Json) -> String {
     match json {
         Json::String(text) => text,
-        Json::Array(elements) => format!("[{}]", elements.into_iter().map(text).collect::<Vec<_>>().join(", ")),
-        Json::Number(number) => number.to_decimal().map_or_else(|| number.to_string(), |it| java::decimal(&it)),
+        Json::Array(elements) => {
+            format!("[{}]", elements.into_iter().map(text).collect::<Vec<_>>().join(", "))
+        }
+        Json::Number(number) => {
+            number.to_decimal().map_or_else(|| number.to_string(), |it| java::decimal(&it))
+        }
         _ => {
             json.sort_keys();
             json.to_string()

@@ -57,7 +57,8 @@ impl Mapping {
     /// of Java's `HashMap`, and a number an `INT64`, a `FLOAT64`, or a decimal if it is an integer
     /// too large for those.
     pub fn decode(self, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
-        let mut reading = Reading { mapping: self, json: Reader::of_record(bytes), budget: Budget::new(bytes.len()) };
+        let mut reading =
+            Reading { mapping: self, json: Reader::of_record(bytes), budget: Budget::new(bytes.len()) };
         let value = if reading.json.at_end() { reading.null(schema)? } else { reading.value(schema)? };
         reading.json.end()?;
         Ok(value)
@@ -98,7 +99,8 @@ impl Mapping {
                 out.begin_object();
                 for (field, value) in schema.map_or(&[][..], Schema::fields).iter().zip(values) {
                     out.key(field.name());
-                    self.write(out, Some(field.schema()), value).map_err(|error| error.within(field.name()))?;
+                    self.write(out, Some(field.schema()), value)
+                        .map_err(|error| error.within(field.name()))?;
                 }
                 out.end_object();
             }
@@ -107,7 +109,12 @@ impl Mapping {
     }
 
     /// A map is an object if its keys are strings, and otherwise an array of pairs.
-    fn write_map(self, out: &mut Writer, schema: Option<&Schema>, entries: &[(Value, Value)]) -> Result<(), DataError> {
+    fn write_map(
+        self,
+        out: &mut Writer,
+        schema: Option<&Schema>,
+        entries: &[(Value, Value)],
+    ) -> Result<(), DataError> {
         let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
         let by_name = match keys {
             Some(keys) => keys.kind() == Type::String,
@@ -154,7 +161,8 @@ impl Mapping {
             }
             Type::Struct => {
                 let fields = schema.fields().iter().map(|field| {
-                    let mut object = self.describe(field.schema()).map_err(|error| error.within(field.name()))?;
+                    let mut object =
+                        self.describe(field.schema()).map_err(|error| error.within(field.name()))?;
                     object.insert("field".into(), field.name().into());
                     Ok(Json::Object(object))
                 });
@@ -163,10 +171,20 @@ impl Mapping {
             _ => {}
         }
         put("optional", schema.is_optional().into());
-        let basics = [("name", schema.name().into()), ("version", schema.version().into()), ("doc", schema.doc().into())];
-        basics.into_iter().filter(|(_, json): &(_, Json)| !json.is_null()).for_each(|(key, json)| put(key, json));
+        let basics = [
+            ("name", schema.name().into()),
+            ("version", schema.version().into()),
+            ("doc", schema.doc().into()),
+        ];
+        basics
+            .into_iter()
+            .filter(|(_, json): &(_, Json)| !json.is_null())
+            .for_each(|(key, json)| put(key, json));
         if !schema.parameters().is_empty() {
-            put("parameters", Json::object(schema.parameters().iter().map(|(key, value)| (key, value.into()))));
+            put(
+                "parameters",
+                Json::object(schema.parameters().iter().map(|(key, value)| (key, value.into()))),
+            );
         }
         if let Some(default) = schema.default_value() {
             put("default", Json::parse(self.encode(Some(schema), default)?)?);
@@ -176,16 +194,19 @@ impl Mapping {
 
     /// The schema that the field `schema` of a record describes.
     pub fn schema_from_json(self, json: &Json) -> Result<Schema, DataError> {
-        let mut schema = self.structure_from_json(json)?.with_optional(json["optional"].as_bool() == Some(true));
+        let mut schema =
+            self.structure_from_json(json)?.with_optional(json["optional"].as_bool() == Some(true));
         if let Some(name) = json["name"].as_str() {
             schema = schema.with_name(name);
         }
-        schema = schema.with_version(json["version"].as_i64().and_then(|version| i32::try_from(version).ok()));
+        schema =
+            schema.with_version(json["version"].as_i64().and_then(|version| i32::try_from(version).ok()));
         if let Some(doc) = json["doc"].as_str() {
             schema = schema.with_doc(doc);
         }
         for (key, value) in json["parameters"].as_object().into_iter().flatten() {
-            let not_text = || DataError::new(format_args!("the parameter {} is not a string", java::quoted(key)));
+            let not_text =
+                || DataError::new(format_args!("the parameter {} is not a string", java::quoted(key)));
             schema = schema.with_parameter(key, value.as_str().ok_or_else(not_text)?);
         }
         if let Some(default) = json.get("default") {
@@ -229,7 +250,10 @@ fn check(schema: Option<&Schema>, value: &Value) -> Result<(), DataError> {
 }
 
 fn scale(schema: &Schema) -> Result<i64, DataError> {
-    schema.scale().map(i64::from).ok_or_else(|| DataError::new("a Decimal's schema lacks the parameter scale"))
+    schema
+        .scale()
+        .map(i64::from)
+        .ok_or_else(|| DataError::new("a Decimal's schema lacks the parameter scale"))
 }
 
 struct Reading<'a> {
@@ -326,7 +350,9 @@ fn inferred_number(text: &str) -> Result<Value, DataError> {
     match text.parse() {
         Ok(integer) => Ok(Value::Int64(integer)),
         // Java reads a decimal first, which has no negative zero.
-        Err(_) if text.contains(['.', 'e', 'E']) => Ok(Value::Float64(text.parse().unwrap_or(f64::NAN) + 0.0)),
+        Err(_) if text.contains(['.', 'e', 'E']) => {
+            Ok(Value::Float64(text.parse().unwrap_or(f64::NAN) + 0.0))
+        }
         Err(_) => decimal::parse(text).map(Value::Decimal),
     }
 }
@@ -337,7 +363,11 @@ pub(crate) fn from_number(schema: &Schema, text: &str) -> Result<Value, DataErro
         Type::Bytes if schema.logical().is_some() => return decimal::parse(text).map(Value::Decimal),
         Type::Float32 => text.parse().ok().map(Value::Float32),
         Type::Float64 => text.parse().ok().map(Value::Float64),
-        _ => text.parse().ok().or_else(|| decimal::to_i64(&decimal::parse(text).ok()?)).and_then(|it| schema.integer(it)),
+        _ => text
+            .parse()
+            .ok()
+            .or_else(|| decimal::to_i64(&decimal::parse(text).ok()?))
+            .and_then(|it| schema.integer(it)),
     };
     value.ok_or_else(|| misfit(schema.type_name(), format_args!("the number {text}")))
 }
@@ -351,7 +381,8 @@ pub(crate) fn from_string(schema: &Schema, text: &str) -> Result<Value, DataErro
         Type::Float64 => not_finite.map(Value::Float64).ok_or_else(refusal),
         Type::Bytes => {
             let bytes = BASE64_STANDARD.decode(text.replace(['\n', '\r', ' '], ""));
-            let bytes = bytes.map_err(|_| DataError::new(format_args!("{}, which is not base64", refusal())))?;
+            let bytes =
+                bytes.map_err(|_| DataError::new(format_args!("{}, which is not base64", refusal())))?;
             match schema.logical() {
                 Some(Logical::Decimal) => decimal::from_bytes(&bytes, scale(schema)?).map(Value::Decimal),
                 _ => Ok(bytes.into()),

@@ -242,7 +242,8 @@ from! {
     f32 => |value| float(java::float(value), value.is_finite());
     f64 => |value| float(java::double(value), value.is_finite());
     &BigDecimal => |value| Self::Number(Number(java::decimal(value).into()));
-    &str, &String, String => |value| Self::String(value.into());
+    &str, &String => |value| Self::String(value.into());
+    String => |value| Self::String(value);
     Vec<Json> => |value| Self::Array(value);
     Object => |value| Self::Object(value);
 }
