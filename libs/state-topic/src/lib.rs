@@ -1,4 +1,106 @@
 //! State in one partition of a topic, which any number of instances write in turn.
+//!
+//! There is no leader. An instance reads the topic to its end, decides, and appends its records in
+//! a transaction that commits only if nothing was appended in between. All instances share one
+//! transactional id, so a writer that has died or stands still holds nobody up.
+//!
+//! [`StateTopic`] does this without IO, and [`SharedState`] runs one on tokio.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
+
+mod barriers;
+mod error;
+#[cfg(feature = "native")]
+mod native;
+mod preparation;
+mod topic;
+mod writer;
+
+use bytes::Bytes;
+use ottla_auth::Keys;
+pub use ottla_client::ConsumerRecord;
+use ottla_client::properties::Properties;
+use ottla_client::{SessionConfig, Target};
+use ottla_protocol::Str;
+
+pub use self::barriers::Barrier;
+pub use self::error::Error;
+#[cfg(feature = "native")]
+pub use self::native::SharedState;
+pub use self::topic::StateTopic;
+
+/// The state that the committed records of the topic add up to.
+pub trait State {
+    /// Takes each record once, in the order of the topic.
+    fn apply(&mut self, record: ConsumerRecord);
+}
+
+/// A record to be appended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record {
+    /// A compacted topic keeps the last record of each key.
+    pub key: Bytes,
+    /// `None` is a tombstone.
+    pub value: Option<Bytes>,
+}
+
+impl Record {
+    /// A record with a value.
+    pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        Self { key: key.into(), value: Some(value.into()) }
+    }
+
+    /// A record that lets compaction delete its key.
+    pub fn tombstone(key: impl Into<Bytes>) -> Self {
+        Self { key: key.into(), value: None }
+    }
+}
+
+/// The topic, and the way to its cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Config {
+    /// The brokers to begin with, and the time-outs of requests.
+    pub session: SessionConfig,
+    /// The topic's name.
+    pub topic: Str,
+    /// The same for all instances. By default `ottla-` and the topic's name.
+    pub transactional_id: Str,
+    /// A new topic gets these settings, and one that has other values is refused.
+    pub settings: Vec<(Str, Str)>,
+    /// The replicas of a new topic, or as many as there are brokers.
+    pub replication_factor: i16,
+    /// The topic is neither created, checked nor written. If it is missing: [`Error::Missing`].
+    pub is_read_only: bool,
+    /// The longest wait for the brokers, for an append or for the end of the topic, in ms.
+    pub timeout_ms: i64,
+}
+
+impl Config {
+    /// A topic that has to have these settings, such as `cleanup.policy=compact`.
+    pub fn new(session: SessionConfig, topic: &str, settings: &[(&str, &str)]) -> Self {
+        Self {
+            session,
+            topic: topic.into(),
+            transactional_id: format!("ottla-{topic}").as_str().into(),
+            settings: settings.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+            replication_factor: 3,
+            is_read_only: false,
+            timeout_ms: 30_000,
+        }
+    }
+
+    /// The same by the keys of a client: `bootstrap.servers`, `client.id`, `request.timeout.ms`.
+    ///
+    /// # Errors
+    /// The sentence names the file, line and key at fault.
+    pub fn from_keys(keys: &Keys, topic: &str, settings: &[(&str, &str)]) -> Result<Self, String> {
+        const KEY: &str = "bootstrap.servers";
+        let mut session = Properties::from(keys).session("ottla-state")?;
+        session.bootstrap = Target::parse_list(keys.get(KEY).unwrap_or_default())
+            .map_err(|sentence| keys.blame(KEY, sentence))?;
+        Ok(Self::new(session, topic, settings))
+    }
+}

@@ -1,0 +1,84 @@
+//! Finds out whether the reader has all that was committed before some moment.
+
+use ottla_base::time::Instant;
+use ottla_client::admin::{AdminLoop, Call, Progress};
+use ottla_client::Destination;
+use ottla_protocol::Str;
+use ottla_protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+};
+
+const LATEST: i64 = -1;
+const READ_COMMITTED: i8 = 1;
+
+/// A moment. It has passed once the state has every record that was committed before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Barrier(u64);
+
+/// All barriers that are set while one request is under way share the next request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Barriers {
+    latest: Barrier,
+    /// The latest barrier when the last request was sent.
+    asked: Barrier,
+    passed: Barrier,
+    call: Call,
+    /// The last stable offset at `asked`, until the reader is there.
+    end: Option<i64>,
+}
+
+impl Barriers {
+    pub(crate) fn set(&mut self) -> Barrier {
+        self.latest = Barrier(self.asked.0 + 1);
+        self.latest
+    }
+
+    pub(crate) fn has_passed(&self, barrier: Barrier) -> bool {
+        barrier <= self.passed
+    }
+
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
+        Some(self.call.not_before).filter(|at| self.passed < self.latest && *at > now)
+    }
+
+    /// `position` is the reader's next offset.
+    pub(crate) fn tick(&mut self, now: Instant, admin: &mut AdminLoop, topic: &Str, position: Option<i64>) {
+        loop {
+            if self.end.take_if(|end| position >= Some(*end)).is_some() {
+                self.passed = self.asked;
+            }
+            if self.passed == self.latest || self.end.is_some() || !self.ask(now, admin, topic) {
+                return;
+            }
+        }
+    }
+
+    /// True once the end is known.
+    fn ask(&mut self, now: Instant, admin: &mut AdminLoop, topic: &Str) -> bool {
+        let cluster = admin.session().cluster();
+        let leader = cluster.leader(topic, 0).map(|(leader, _)| Destination::Node(leader));
+        let current_leader_epoch = cluster.leader_epoch(topic, 0);
+        let request = || {
+            self.asked = self.latest;
+            let partition =
+                ListOffsetsPartition { current_leader_epoch, timestamp: LATEST, ..Default::default() };
+            ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: READ_COMMITTED,
+                topics: vec![ListOffsetsTopic { name: topic.clone(), partitions: vec![partition] }],
+                ..Default::default()
+            }
+        };
+        let Progress::Answered(answer) = admin.poll(now, &mut self.call, leader.as_ref(), (2, 10), request)
+        else {
+            return false;
+        };
+        let mut found = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        self.end = found.find(|found| found.error_code == 0).map(|found| found.offset);
+        match self.end {
+            Some(_) => self.call = Call::default(),
+            None => admin.session_mut().refresh_soon(now),
+        }
+        self.end.is_some()
+    }
+}

@@ -1,0 +1,39 @@
+//! The failures of reading and writing the topic.
+
+use std::fmt;
+
+/// The reason why the topic cannot be read or written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Error {
+    /// Another writer came first, and nothing was appended: catch up and decide again.
+    Conflict,
+    /// The brokers did not answer in time. An append may still take effect.
+    TimedOut,
+    /// The records are larger than the topic takes.
+    TooLarge,
+    /// The topic of a reader does not exist.
+    Missing,
+    /// Trying again will not help. The sentence names the ACL or the setting at fault.
+    Refused(String),
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Conflict => "another instance has written meanwhile",
+            Self::TimedOut => "the Kafka cluster did not answer in time",
+            Self::TooLarge => "the record is larger than max.message.bytes of the topic",
+            Self::Missing => "the topic does not exist",
+            Self::Refused(sentence) => sentence,
+        })
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl Error {
+    pub(crate) fn lacks(operation: &str, resource: &str, name: &str) -> Self {
+        Self::Refused(format!("its Kafka user lacks the permission {operation} on the {resource} {name}"))
+    }
+}

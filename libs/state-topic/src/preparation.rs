@@ -1,0 +1,218 @@
+//! Creates the topic or checks it, and finds out early what would keep an instance from writing.
+
+use ottla_base::time::Instant;
+use ottla_client::Destination;
+use ottla_client::admin::{AdminLoop, Call, Progress};
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{
+    CreateTopicsRequest, DescribeConfigsRequest, FindCoordinatorRequest, MetadataRequest,
+};
+use ottla_protocol::{ErrorCode, Request};
+
+use crate::{Config, Error};
+
+/// The bits of ACL operations in a Metadata response.
+const READ: i32 = 1 << 3;
+const WRITE: i32 = 1 << 4;
+const TOPIC_RESOURCE: i8 = 2;
+const TRANSACTION_KEY: i8 = 1;
+/// A cluster creates its transaction log at the first request for it, which takes some seconds.
+const COORDINATOR_PATIENCE_MS: i64 = 15_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Step {
+    #[default]
+    Describe,
+    Create,
+    CheckSettings,
+    /// Reading has begun. The lookup also spares the first append the wait for the transaction log.
+    FindCoordinator { warn_at: Instant },
+    Done,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Preparation {
+    step: Step,
+    call: Call,
+    /// This instance has created the topic, so its settings are right.
+    has_created: bool,
+}
+
+/// The surroundings of one tick.
+pub(crate) struct Tick<'a> {
+    pub(crate) now: Instant,
+    pub(crate) config: &'a Config,
+    pub(crate) admin: &'a mut AdminLoop,
+    pub(crate) warnings: &'a mut Vec<String>,
+}
+
+impl Preparation {
+    pub(crate) fn allows_reading(&self) -> bool {
+        matches!(self.step, Step::FindCoordinator { .. } | Step::Done)
+    }
+
+    pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
+        Some(self.call.not_before).filter(|at| self.step != Step::Done && *at > now)
+    }
+
+    pub(crate) fn tick(&mut self, mut tick: Tick<'_>) -> Result<(), Error> {
+        loop {
+            let next = match self.step {
+                Step::Describe => self.describe(&mut tick)?,
+                Step::Create => self.create(&mut tick)?,
+                Step::CheckSettings => self.check_settings(&mut tick)?,
+                Step::FindCoordinator { warn_at } => self.find_coordinator(&mut tick, warn_at),
+                Step::Done => None,
+            };
+            let Some(next) = next else { return Ok(()) };
+            (self.step, self.call) = (next, Call::default());
+        }
+    }
+
+    fn describe(&mut self, tick: &mut Tick<'_>) -> Result<Option<Step>, Error> {
+        let Config { topic: name, is_read_only, .. } = tick.config;
+        let request = || MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic { name: Some(name.clone()), ..Default::default() }]),
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+        let answer = self.ask(tick, (8, 12), request)?;
+        let Some(topic) = answer.and_then(|answer| answer.topics.into_iter().next()) else { return Ok(None) };
+        match ErrorCode::of(topic.error_code) {
+            ErrorCode::None => {}
+            ErrorCode::UnknownTopicOrPartition if *is_read_only => return Err(Error::Missing),
+            ErrorCode::UnknownTopicOrPartition if !self.has_created => return Ok(Some(Step::Create)),
+            error => return retry_or_refuse(error, "Describe", name),
+        }
+        if topic.partitions.len() != 1 {
+            let count = topic.partitions.len();
+            return Err(Error::Refused(format!(
+                "the topic {name} has {count} partitions, and its records have an order only in one"
+            )));
+        }
+        if topic.topic_authorized_operations & READ == 0 {
+            return Err(Error::lacks("Read", "topic", name));
+        }
+        if *is_read_only {
+            return Ok(Some(Step::Done));
+        }
+        if topic.topic_authorized_operations & WRITE == 0 {
+            tick.warnings.push(format!("changes will fail: {}", Error::lacks("Write", "topic", name)));
+        }
+        Ok(Some(if self.has_created { finding_coordinator(tick.now) } else { Step::CheckSettings }))
+    }
+
+    fn create(&mut self, tick: &mut Tick<'_>) -> Result<Option<Step>, Error> {
+        let Config { topic: name, settings, replication_factor: wanted, .. } = tick.config;
+        let brokers = tick.admin.session().cluster().brokers.len();
+        let replication_factor = i16::try_from(brokers).map_or(*wanted, |brokers| brokers.min(*wanted));
+        let request = || {
+            let configs = settings
+                .iter()
+                .map(|(name, value)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) });
+            let topic = CreatableTopic {
+                name: name.clone(),
+                num_partitions: 1,
+                replication_factor,
+                configs: configs.collect(),
+                ..Default::default()
+            };
+            CreateTopicsRequest { topics: vec![topic], ..Default::default() }
+        };
+        let answer = self.ask(tick, (2, 7), request)?;
+        let Some(topic) = answer.and_then(|answer| answer.topics.into_iter().next()) else { return Ok(None) };
+        match ErrorCode::of(topic.error_code) {
+            ErrorCode::None => self.has_created = true,
+            ErrorCode::TopicAlreadyExists => return Ok(Some(Step::Describe)),
+            // A broker has left since the last Metadata response.
+            ErrorCode::InvalidReplicationFactor if replication_factor > 1 => {
+                tick.admin.session_mut().refresh_soon(tick.now);
+                return Ok(None);
+            }
+            error => return retry_or_refuse(error, "Create", name),
+        }
+        // One broker is a choice; several that are too few may be a cluster that is still starting.
+        if (2..*wanted).contains(&replication_factor) {
+            tick.warnings.push(format!(
+                "the topic {name} was created with {replication_factor} replicas instead of {wanted}, \
+                 since there are no more brokers"
+            ));
+        }
+        Ok(Some(Step::Describe))
+    }
+
+    fn check_settings(&mut self, tick: &mut Tick<'_>) -> Result<Option<Step>, Error> {
+        let Config { topic: name, settings, .. } = tick.config;
+        let request = || {
+            let resource = DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: name.clone(),
+                configuration_keys: Some(settings.iter().map(|(key, _)| key.clone()).collect()),
+            };
+            DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
+        };
+        let answer = self.ask(tick, (1, 4), request)?;
+        let Some(topic) = answer.and_then(|answer| answer.results.into_iter().next()) else { return Ok(None) };
+        if topic.error_code != 0 {
+            return retry_or_refuse(ErrorCode::of(topic.error_code), "DescribeConfigs", name);
+        }
+        for (key, wanted) in settings {
+            let found = topic.configs.iter().find(|config| config.name == *key);
+            if let Some(value) = found.and_then(|found| found.value.as_ref()).filter(|value| *value != wanted) {
+                return Err(Error::Refused(format!(
+                    "the topic {name} has {key}={value} and would lose records: run kafka-configs --alter \
+                     --topic {name} --add-config {key}={wanted}"
+                )));
+            }
+        }
+        Ok(Some(finding_coordinator(tick.now)))
+    }
+
+    fn find_coordinator(&mut self, tick: &mut Tick<'_>, warn_at: Instant) -> Option<Step> {
+        let id = &tick.config.transactional_id;
+        let request =
+            || FindCoordinatorRequest { key: id.clone(), key_type: TRANSACTION_KEY, ..Default::default() };
+        let trouble = match ErrorCode::of(self.ask(tick, (1, 3), request).ok()??.error_code) {
+            ErrorCode::None => return Some(Step::Done),
+            ErrorCode::TransactionalIdAuthorizationFailed => {
+                Error::lacks("Write", "transactional id", id).to_string()
+            }
+            _ if warn_at > tick.now => return None,
+            _ => "the cluster has no transaction log; with fewer than three brokers, lower their \
+                  transaction.state.log.replication.factor and transaction.state.log.min.isr"
+                .to_owned(),
+        };
+        tick.warnings.push(format!("changes will fail: {trouble}"));
+        Some(Step::Done)
+    }
+
+    fn ask<R: Request + Send + Sync + 'static>(
+        &mut self,
+        tick: &mut Tick<'_>,
+        versions: (i16, i16),
+        request: impl FnOnce() -> R,
+    ) -> Result<Option<R::Response>, Error> {
+        match tick.admin.poll(tick.now, &mut self.call, Some(&Destination::Any), versions, request) {
+            Progress::Answered(response) => Ok(Some(response)),
+            Progress::Pending | Progress::Lost(_) => Ok(None),
+            Progress::Unsupported(api) => Err(Error::Refused(format!("the brokers' {api:?} is too old"))),
+        }
+    }
+}
+
+fn finding_coordinator(now: Instant) -> Step {
+    Step::FindCoordinator { warn_at: now.plus_ms(COORDINATOR_PATIENCE_MS) }
+}
+
+fn retry_or_refuse(error: ErrorCode, operation: &str, topic: &str) -> Result<Option<Step>, Error> {
+    match error {
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+            Err(Error::lacks(operation, "topic", topic))
+        }
+        error if error.is_retriable() => Ok(None),
+        error => Err(Error::Refused(format!("the brokers refuse the topic {topic}: {error:?}"))),
+    }
+}

@@ -1,0 +1,267 @@
+//! Appends records in a transaction that commits only if they follow the state that they were
+//! decided on.
+//!
+//! Fencing alone would not do: a deposed leader may name an old end of the topic, and another
+//! program may write without transactions. So the writer reads up to its own first record before
+//! it commits, and learns the outcome from the topic, not from the coordinator.
+
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::producer::{TransactionConfig, TransactionStatus};
+use ottla_client::{DeliveryError, LinkEffect, Producer, ProducerConfig, ProducerRecord};
+use ottla_log::record::Compressors;
+use ottla_protocol::ErrorCode;
+
+use crate::{Config, Error, Record};
+
+/// A writer that dies leaves its transaction open for no longer than this.
+const TRANSACTION_TIMEOUT_MS: i32 = 5_000;
+/// A fenced writer pauses for a random time up to this, which doubles with each further attempt.
+const BACKOFF_MS: u64 = 10;
+const BACKOFF_MAX_MS: u64 = 640;
+/// The topic's own `max.message.bytes` is the limit that counts.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
+
+/// How far the state has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Read {
+    /// The reader's next offset, behind markers and aborted records.
+    pub(crate) position: i64,
+    /// The offset after the last record that was applied.
+    pub(crate) version: i64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Writer {
+    rng: Rng,
+    /// It is kept between appends, so that they share one epoch until another instance fences it.
+    producer: Option<Producer>,
+    /// Counts the producers, whose links must not be mistaken for each other's.
+    generation: u64,
+    append: Option<Append>,
+    outcome: Option<Result<(), Error>>,
+    /// Attempts in a row that were fenced.
+    failures: u32,
+    /// A producer that has failed, until its links are closed.
+    retired: Option<Producer>,
+}
+
+#[derive(Clone, Debug)]
+struct Append {
+    version: i64,
+    records: Vec<Record>,
+    step: Step,
+    deadline: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Paused { until: Instant },
+    Fencing,
+    /// With the offsets of the first and the last record that are delivered so far.
+    Sending { offsets: Option<(i64, i64)> },
+    Checking { first: i64, last: i64 },
+    Committing { first: i64, last: i64, is_seen: bool },
+}
+
+impl Writer {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self { rng, producer: None, generation: 0, append: None, outcome: None, failures: 0, retired: None }
+    }
+
+    pub(crate) fn begin(&mut self, deadline: Instant, version: i64, records: Vec<Record>) {
+        self.append = Some(Append { version, records, step: Step::Fencing, deadline });
+        self.outcome = None;
+    }
+
+    pub(crate) fn is_appending(&self) -> bool {
+        self.append.is_some()
+    }
+
+    pub(crate) fn take_outcome(&mut self) -> Option<Result<(), Error>> {
+        self.outcome.take()
+    }
+
+    pub(crate) fn producer(&mut self, generation: u64) -> Option<&mut Producer> {
+        self.producer.as_mut().filter(|_| generation == self.generation)
+    }
+
+    /// The effects of the producers, each with its generation.
+    pub(crate) fn take_effects(&mut self) -> impl Iterator<Item = (u64, LinkEffect)> + use<> {
+        let closing = self.retired.take().map(|mut producer| {
+            producer.session().network().close();
+            (self.generation - 1, producer.session().take_effects())
+        });
+        let current = self.producer.as_mut().map(|it| (self.generation, it.session().take_effects()));
+        let all = closing.into_iter().chain(current);
+        all.flat_map(|(generation, effects)| effects.into_iter().map(move |effect| (generation, effect)))
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let append = self.append.as_ref().map(|append| match append.step {
+            Step::Paused { until } => until.min(append.deadline),
+            _ => append.deadline,
+        });
+        append.into_iter().chain(self.producer.as_ref().and_then(Producer::deadline)).min()
+    }
+
+    /// Takes the offset of each record that is applied.
+    pub(crate) fn see(&mut self, offset: i64) {
+        if let Some(Append { step: Step::Committing { first, is_seen, .. }, .. }) = &mut self.append {
+            *is_seen |= offset == *first;
+        }
+    }
+
+    pub(crate) fn tick(&mut self, now: Now, compressors: &Compressors, config: &Config, read: Read) {
+        loop {
+            if let Some(producer) = &mut self.producer {
+                producer.tick(now, compressors);
+            }
+            let Some(mut append) = self.append.take() else { return };
+            match self.advance(now, config, read, &mut append) {
+                Ok(has_advanced) if now.monotonic < append.deadline => {
+                    self.append = Some(append);
+                    if !has_advanced {
+                        return;
+                    }
+                }
+                Ok(_) => {
+                    self.retire();
+                    self.outcome = Some(Err(Error::TimedOut));
+                }
+                Err(Ended(outcome)) => self.outcome = Some(outcome),
+            }
+        }
+    }
+
+    /// Takes one step. False if it has to wait.
+    fn advance(&mut self, now: Now, config: &Config, read: Read, append: &mut Append) -> Result<bool, Ended> {
+        let is_outdated = read.version != append.version;
+        append.step = match append.step {
+            Step::Committing { last, .. } if read.position <= last => return Ok(false),
+            Step::Committing { is_seen: true, .. } => {
+                self.failures = 0;
+                return Err(Ended(Ok(())));
+            }
+            Step::Paused { until } if now.monotonic < until => return Ok(false),
+            // The epoch is kept for the next decision, or a busy instance would starve this one.
+            Step::Paused { .. } | Step::Fencing if is_outdated => return Err(Ended(Err(Error::Conflict))),
+            Step::Paused { .. } => Step::Fencing,
+            Step::Committing { .. } => self.pause(now.monotonic),
+            _ if is_outdated => self.pause(now.monotonic),
+            Step::Fencing if self.producer.is_none() => {
+                self.producer = Some(self.new_producer(config));
+                Step::Fencing
+            }
+            step => match self.drive_transaction(now, config, read, step, &append.records) {
+                Ok(Some(step)) => step,
+                Ok(None) => return Ok(false),
+                Err(error) => {
+                    let paused = self.pause(now.monotonic);
+                    refusal(&error, config).map_or(Ok(paused), |refusal| Err(Ended(Err(refusal))))?
+                }
+            },
+        };
+        Ok(true)
+    }
+
+    /// The next step, once the producer is ready for it.
+    fn drive_transaction(
+        &mut self,
+        now: Now,
+        config: &Config,
+        read: Read,
+        step: Step,
+        records: &[Record],
+    ) -> Result<Option<Step>, DeliveryError> {
+        let Some(producer) = &mut self.producer else { return Ok(None) };
+        if let Some(TransactionStatus::Failed(error)) = producer.transaction_status() {
+            return Err(DeliveryError::Refused(error));
+        }
+        Ok(match step {
+            Step::Fencing if producer.begin_transaction() => {
+                for Record { key, value } in records.iter().cloned() {
+                    let (topic, partition, key) = (config.topic.clone(), Some(0), Some(key));
+                    producer.send(now, ProducerRecord { topic, partition, key, value, ..Default::default() });
+                }
+                producer.flush();
+                Some(Step::Sending { offsets: None })
+            }
+            Step::Sending { offsets: before } => {
+                let mut offsets = before;
+                for delivery in producer.take_deliveries() {
+                    // A broker that no longer knows the offset of a duplicate says -1.
+                    let offset = Some(delivery.outcome?.offset).filter(|offset| *offset >= 0);
+                    let offset = offset.ok_or(DeliveryError::TimedOut)?;
+                    offsets = Some((offsets.map_or(offset, |(first, _)| first), offset));
+                }
+                match offsets.filter(|_| producer.is_idle()) {
+                    Some((first, last)) => Some(Step::Checking { first, last }),
+                    None => (offsets != before).then_some(Step::Sending { offsets }),
+                }
+            }
+            // The open transaction keeps the reader from going further than its first record.
+            Step::Checking { first, last } if read.position >= first => {
+                producer.commit_transaction();
+                Some(Step::Committing { first, last, is_seen: false })
+            }
+            _ => None,
+        })
+    }
+
+    fn new_producer(&mut self, config: &Config) -> Producer {
+        let transactions = TransactionConfig {
+            transactional_id: config.transactional_id.clone(),
+            timeout_ms: TRANSACTION_TIMEOUT_MS,
+            uses_kip_890: true,
+        };
+        let settings = ProducerConfig {
+            session: config.session.clone(),
+            max_request_size: REQUEST_BYTES_MAX,
+            ..Default::default()
+        };
+        let mut producer = Producer::transactional(settings, transactions, self.rng.fork());
+        producer.session().forbid_topic_creation();
+        producer
+    }
+
+    /// Gives the epoch up. The first failure is mostly an old epoch, which needs no pause.
+    fn pause(&mut self, now: Instant) -> Step {
+        self.retire();
+        let longest = (BACKOFF_MS * ((1 << self.failures.min(10)) - 1)).min(BACKOFF_MAX_MS);
+        self.failures += 1;
+        Step::Paused { until: now.plus_ms(self.rng.below(longest + 1).cast_signed()) }
+    }
+
+    /// The next producer aborts a transaction that this one leaves open.
+    fn retire(&mut self) {
+        if let Some(producer) = self.producer.take() {
+            // A second one in the same tick has opened no link yet.
+            if self.retired.is_none() {
+                self.retired = Some(producer);
+                self.generation += 1;
+            }
+        }
+    }
+}
+
+/// The append is over.
+struct Ended(Result<(), Error>);
+
+/// The failures that another epoch does not mend.
+fn refusal(error: &DeliveryError, config: &Config) -> Option<Error> {
+    Some(match error {
+        DeliveryError::TooLarge { .. }
+        | DeliveryError::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => Error::TooLarge,
+        DeliveryError::Refused(ErrorCode::TopicAuthorizationFailed) => {
+            Error::lacks("Write", "topic", &config.topic)
+        }
+        DeliveryError::Refused(ErrorCode::TransactionalIdAuthorizationFailed) => {
+            Error::lacks("Write", "transactional id", &config.transactional_id)
+        }
+        DeliveryError::Refused(error @ (ErrorCode::InvalidTransactionTimeout | ErrorCode::UnsupportedVersion)) => {
+            Error::Refused(format!("the brokers refuse a transaction: {error:?}"))
+        }
+        _ => return None,
+    })
+}
