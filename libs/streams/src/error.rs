@@ -25,7 +25,8 @@ pub enum ErrorKind {
     Production,
     /// A store cannot be read or written.
     State,
-    /// A store is being restored or is at another instance. A later query may succeed.
+    /// A store is being restored or is at another instance, or an input cannot be read yet. A later
+    /// attempt may succeed.
     Unavailable,
     /// The cluster has refused the application for good.
     Cluster,

@@ -52,6 +52,8 @@ pub use self::state::StoreBuilder;
 pub use self::task::{Punctuation, PunctuationType, TaskId};
 pub use self::testing::TopologyTest;
 pub use self::topology::{Consumed, Node, Produced, Topology};
+#[doc(hidden)]
+pub use self::topology::{Decoder, Encoder};
 
 /// A function that all threads of an application may call.
 pub trait Shared: Send + Sync + 'static {}

@@ -22,11 +22,19 @@ pub trait Serde: Data {
         Ok(self.serialize()?.map(|own| bytes.extend_from_slice(&own)).is_some())
     }
 
+    /// An [`ErrorKind::Unavailable`] makes the task wait and read the record again, as for a schema
+    /// whose registry is away.
     fn deserialize(bytes: Option<&[u8]>) -> Result<Self>;
 
     /// Whether it is written as null. Joins and aggregations skip null keys and values.
     fn is_null(&self) -> bool {
         false
+    }
+
+    /// The number that chooses this key's partition, modulo their count, in place of the hash of
+    /// its bytes. A key in one format can so meet the same key of a topic in another.
+    fn partition_number(&self) -> Option<u32> {
+        None
     }
 
     /// Completes a key that was just read: the bytes of a time window lack its end.
@@ -98,6 +106,10 @@ impl<T: Serde> Serde for Option<T> {
 
     fn is_null(&self) -> bool {
         self.as_ref().is_none_or(T::is_null)
+    }
+
+    fn partition_number(&self) -> Option<u32> {
+        self.as_ref()?.partition_number()
     }
 
     fn with_window_size(self, size_ms: i64) -> Self {

@@ -1,6 +1,7 @@
 //! [`TopologyTest`]: a topology without a cluster, for unit tests.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use ottla_client::{ConsumerRecord, ProducerRecord};
 use ottla_protocol::Str;
 
 use crate::runtime::update_global;
-use crate::state::{Memory, Store, Stores};
+use crate::state::{Depth, Memory, Store, Stores};
 use crate::task::Task;
 use crate::topology::Plan;
 use crate::{ErrorKind, PunctuationType, Record, Result, Serde, StreamsConfig, TaskId, Topology, millis};
@@ -61,6 +62,33 @@ impl TopologyTest {
             return Err(ErrorKind::Topology.because(format!("the topology does not read {topic}")));
         }
         self.settle()
+    }
+
+    /// Processes a record with the partition and offset that it has; false if its topic is not
+    /// read. After an [`ErrorKind::Unavailable`] it stays queued for [`Self::settle`].
+    #[doc(hidden)]
+    pub fn pipe_consumed(&mut self, record: ConsumerRecord) -> Result<bool> {
+        let is_read = self.task.enqueue(record);
+        self.settle().map(|()| is_read)
+    }
+
+    /// The unread records of all topics.
+    #[doc(hidden)]
+    pub fn take_unread(&mut self) -> BTreeMap<Str, Vec<ProducerRecord>> {
+        std::mem::take(&mut self.unread)
+    }
+
+    /// The bytes of all keys and values in the stores. It reads them all.
+    #[doc(hidden)]
+    pub fn stored_bytes(&self) -> usize {
+        let stores = self.task.stores.values();
+        let entries = stores.flat_map(|store| store.range((Unbounded, Unbounded), Depth::Cache));
+        entries.flatten().map(|(key, value)| key.len() + value.0.len()).sum()
+    }
+
+    /// The highest timestamp so far; −1 before the first record.
+    pub fn stream_time(&self) -> i64 {
+        self.task.inputs.stream_time()
     }
 
     /// Moves the wall clock, and runs the punctuations that become due.
@@ -119,7 +147,9 @@ impl TopologyTest {
         }
     }
 
-    fn settle(&mut self) -> Result {
+    /// Processes all that is queued.
+    #[doc(hidden)]
+    pub fn settle(&mut self) -> Result {
         loop {
             self.task.flush(|_| Result::<()>::Ok(()))?;
             self.task.stores.values_mut().try_for_each(Store::commit)?;
@@ -129,7 +159,7 @@ impl TopologyTest {
                 self.append(record)?;
             }
             if !self.task.process_next()? {
-                return Ok(());
+                return self.task.obstacle.take().map_or(Ok(()), |(cause, _)| Err(cause));
             }
         }
     }

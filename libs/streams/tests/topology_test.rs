@@ -1,5 +1,7 @@
 //! Behaviour that the comparison with Java does not reach: queries, refusals, the quickstart.
 
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ottla_streams::*;
@@ -67,5 +69,46 @@ fn the_page_view_demos_count_by_region() -> Result {
         assert_eq!(read.len(), 2);
         assert!(read.iter().all(|(key, value)| key.contains(r#""region":"eu""#) && value == count));
     }
+    Ok(())
+}
+
+#[test]
+fn an_eager_join_does_not_wait_for_partners() -> Result {
+    let builder = StreamsBuilder::new();
+    let windows = JoinWindows::of_time_difference(Duration::from_millis(10)).eager();
+    let (left, right) = (builder.stream::<i32, i32>("left"), builder.stream::<i32, i32>("right"));
+    left.left_join(&right, windows, |left, right| left + right.unwrap_or(&0)).to("out");
+    let mut test = TopologyTest::new(builder.build())?;
+    test.pipe("left", 1, 20)?;
+    test.pipe("right", 1, 3)?;
+    test.pipe("right", 2, 4)?;
+    assert_eq!(test.read("out")?, [(1, 20), (1, 23)]);
+    Ok(())
+}
+
+#[test]
+fn an_input_that_cannot_be_read_yet_keeps_its_turn() -> Result {
+    static IS_READABLE: AtomicBool = AtomicBool::new(false);
+    #[derive(Clone)]
+    struct Late(i32);
+    impl Serde for Late {
+        fn serialize(&self) -> Result<Option<Bytes>> {
+            self.0.serialize()
+        }
+
+        fn deserialize(bytes: Option<&[u8]>) -> Result<Self> {
+            match IS_READABLE.load(Relaxed) {
+                true => i32::deserialize(bytes).map(Self),
+                false => Err(ErrorKind::Unavailable.because("no schema")),
+            }
+        }
+    }
+    let builder = StreamsBuilder::new();
+    builder.stream::<(), Late>("in").to("out");
+    let mut test = TopologyTest::new(builder.build())?;
+    assert_eq!(test.pipe("in", (), 1).unwrap_err().to_string(), "in-0 at offset 0: the value: no schema");
+    IS_READABLE.store(true, Relaxed);
+    test.pipe("in", (), 2)?;
+    assert_eq!(test.read("out")?, [((), 1), ((), 2)]);
     Ok(())
 }

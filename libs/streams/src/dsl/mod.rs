@@ -74,7 +74,9 @@ impl StreamsBuilder {
         let (window_size_ms, source) = (from.window_size_ms, from.into_source());
         let is_same = |other: &Source| {
             let is_plain = !(source.has_extractor || other.has_extractor || other.skips_null_keys);
-            is_plain && (other.types, &other.topics) == (source.types, &source.topics)
+            is_plain
+                && source.types.is_some()
+                && (other.types, &other.topics) == (source.types, &source.topics)
         };
         let known = self.0.topology().nodes.iter().position(|node| node.source().is_some_and(is_same));
         let node = known.unwrap_or_else(|| self.0.add(&name, NodeKind::Source(source), &[]));

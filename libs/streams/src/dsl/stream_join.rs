@@ -93,7 +93,7 @@ fn declare(
                 naming.numbered(&format!("KSTREAM-{word}{}", side.to_uppercase())),
             )
         });
-    let unmatched = (kind != JoinKind::Inner).then(|| {
+    let unmatched = (kind != JoinKind::Inner && !windows.is_eager).then(|| {
         let number = sides[0].1.rsplit('-').next().unwrap_or_default();
         let suffix = if kind == JoinKind::Outer { "-outer-shared-join" } else { "-left-shared-join" };
         let store = naming.topology().declare(store(suffix, &format!("KSTREAM-OUTERSHARED-{number}")));
@@ -184,9 +184,11 @@ impl<V: Serde, V2: Serde, R: Data> Side<V, V2, R> {
             unmatched.map_or(Ok(()), |it| it.remove(cx.task, *start, !self.is_left, &key))?;
             emit(cx, &record.key, Some(&record.value), Some(partner), timestamp.max(*start))?;
         }
-        match unmatched.filter(|_| partners.is_empty() && (self.is_left || kind == JoinKind::Outer)) {
-            None => Ok(()),
-            Some(_) if to < stream_time => emit(cx, &record.key, Some(&record.value), None, timestamp),
+        if !partners.is_empty() || kind == JoinKind::Inner || (kind == JoinKind::Left && !self.is_left) {
+            return Ok(());
+        }
+        match unmatched.filter(|_| to >= stream_time) {
+            None => emit(cx, &record.key, Some(&record.value), None, timestamp),
             Some(unmatched) => unmatched.add(cx.task, timestamp, self.is_left, &key, &record.value),
         }
     }

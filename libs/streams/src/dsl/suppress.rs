@@ -59,6 +59,12 @@ impl<K> Suppressed<K> {
         Self { window_end: None, wait_ms: millis(limit), records_max: usize::MAX }
     }
 
+    /// Lets each change go this much later.
+    #[must_use]
+    pub fn later_by(self, delay: Duration) -> Self {
+        Self { wait_ms: self.wait_ms.saturating_add(millis(delay)), ..self }
+    }
+
     /// With more keys in a task, the oldest leaves early. A final result cannot: the task fails.
     #[must_use]
     pub fn max_records(self, records_max: usize) -> Self {
@@ -75,7 +81,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let place = &self.place;
         match (rule.window_end, place.grace_ms) {
             (None, _) => {}
-            (Some(_), Some(grace_ms)) => rule.wait_ms = grace_ms,
+            (Some(_), Some(grace_ms)) => rule.wait_ms = rule.wait_ms.saturating_add(grace_ms),
             (Some(_), None) => {
                 place.topology().refuse("until_window_closes needs a windowed aggregation upstream.");
             }

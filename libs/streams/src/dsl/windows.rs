@@ -76,12 +76,13 @@ pub struct JoinWindows {
     pub(super) before_ms: i64,
     pub(super) after_ms: i64,
     pub(super) grace_ms: i64,
+    pub(super) is_eager: bool,
 }
 
 impl JoinWindows {
     /// Partners are at most this much earlier or later.
     pub fn of_time_difference(difference: Duration) -> Self {
-        Self { before_ms: millis(difference), after_ms: millis(difference), grace_ms: 0 }
+        Self { before_ms: millis(difference), after_ms: millis(difference), grace_ms: 0, is_eager: false }
     }
 
     /// Partners are at most this much earlier than the left record.
@@ -100,6 +101,13 @@ impl JoinWindows {
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace_ms: millis(grace), ..self }
+    }
+
+    /// A left or outer join gives a record without a partner its result at once, and another one
+    /// if a partner follows: Java's deprecated `JoinWindows.of`.
+    #[must_use]
+    pub fn eager(self) -> Self {
+        Self { is_eager: true, ..self }
     }
 
     /// The time after a record of one side in which partners may follow.

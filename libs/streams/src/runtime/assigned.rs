@@ -198,8 +198,11 @@ fn inputs(task: &Task, admin: &Admin) -> Result<Vec<Str>> {
 
 /// The place to begin in an input without a valid offset.
 pub(super) fn reset_offset(plan: &Plan, (topic, partition): &(Str, i32)) -> Result<i64> {
+    let mut sources = plan.topology.nodes.iter().filter_map(|node| node.source());
+    let is_read_from_start =
+        sources.any(|it| it.is_read_from_start && it.topics.iter().any(|its| **its == **topic));
     match plan.settings.auto_offset_reset {
-        _ if plan.repartition_topics.contains_key(topic) => Ok(EARLIEST),
+        _ if is_read_from_start || plan.repartition_topics.contains_key(topic) => Ok(EARLIEST),
         AutoOffsetReset::Earliest => Ok(EARLIEST),
         AutoOffsetReset::Latest => Ok(LATEST),
         AutoOffsetReset::None => Err(ErrorKind::Config

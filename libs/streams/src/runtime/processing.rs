@@ -16,6 +16,8 @@ const QUEUED_MAX: usize = 1_000;
 /// The most records that a task takes, and about the most that it gives, in one tick.
 const TURN_MAX: usize = 2_048;
 const TICK_MS_MAX: i64 = 100;
+/// The pause before an input that could not be read yet is tried again.
+const REREAD_MS: u64 = 1_000;
 
 /// The records for each task in a tick: so few that slow processors do not hold up heartbeats.
 #[derive(Clone, Default)]
@@ -51,12 +53,18 @@ impl StreamThread {
         for it in self.tasks.values_mut().filter(|it| it.is_running()) {
             it.task.wall_clock = self.now.wall;
             let mut left = self.pace.turn;
-            while it.is_processable(&self.consumer, self.now.monotonic) {
+            let tried = it.task.obstacle.as_ref().map(|(_, at)| *at);
+            let is_due = tried.is_none_or(|at| at.abs_diff(self.now.wall) >= REREAD_MS);
+            while is_due && it.is_processable(&self.consumer, self.now.monotonic) {
                 if left == 0 || it.task.output.records().len() >= TURN_MAX {
                     (self.pace.is_busy, self.pace.has_backlog, self.has_work) = (true, true, true);
                     break;
                 }
-                it.task.process_next()?;
+                if !it.task.process_next()? {
+                    let news = it.task.obstacle.as_ref().filter(|_| tried.is_none());
+                    self.events.extend(news.map(|(cause, _)| Event::Waiting(cause.to_string())));
+                    break;
+                }
                 left -= 1;
             }
             it.task.punctuate(PunctuationType::WallClockTime)?;

@@ -32,6 +32,11 @@ impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
 
     /// The first `count` entries of a range, for stores that do not fit into memory.
     pub fn page(&self, keys: impl RangeBounds<K>, count: usize) -> Result<Vec<(K, V)>> {
+        self.page_timestamped(keys, count).map(pairs)
+    }
+
+    /// The same with the timestamps of the values' records.
+    pub fn page_timestamped(&self, keys: impl RangeBounds<K>, count: usize) -> Result<Vec<(K, V, i64)>> {
         let serialized = |bound: Bound<&K>| match bound {
             Bound::Included(key) => bytes_of(key).map(Bound::Included),
             Bound::Excluded(key) => bytes_of(key).map(Bound::Excluded),
@@ -43,7 +48,7 @@ impl<K: Serde, V: Serde, A: Access> KeyValueStore<K, V, A> {
             .reader()
             .entries(|store, depth| store.range(range.clone(), depth).take(count).collect())?;
         entries.truncate(count);
-        Ok(pairs(entries))
+        Ok(entries)
     }
 }
 
@@ -71,14 +76,21 @@ impl<K: Serde, V: Serde, A: Access> WindowStore<K, V, A> {
 
     /// The windows of a key that start within these times, oldest first.
     pub fn fetch(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
-        let (from, to) = inclusive(&starts);
-        self.0.reader().windows(key, from, to).map(pairs)
+        self.fetch_timestamped(Some(key), starts).map(pairs)
     }
 
     /// The same for all keys.
     pub fn fetch_all(&self, starts: impl RangeBounds<i64>) -> Result<Vec<(Windowed<K>, V)>> {
-        let (from, to) = inclusive(&starts);
-        self.0.reader().entries(|store, depth| store.windows(None, from, to, depth)).map(pairs)
+        self.fetch_timestamped(None, starts).map(pairs)
+    }
+
+    /// The same for one key or all, with the timestamps of the values' records.
+    pub fn fetch_timestamped(
+        &self,
+        key: Option<&K>,
+        starts: impl RangeBounds<i64>,
+    ) -> Result<Vec<(Windowed<K>, V, i64)>> {
+        windows(&self.0, key, &starts)
     }
 }
 
@@ -107,6 +119,16 @@ impl<K: Serde, V: Serde, A: Access> SessionStore<K, V, A> {
         sessions.retain(|(session, ..)| session.start <= to);
         Ok(pairs(sessions))
     }
+
+    /// The sessions of one key or all that end within these times, with the timestamps of the
+    /// values' records.
+    pub fn fetch_timestamped(
+        &self,
+        key: Option<&K>,
+        ends: impl RangeBounds<i64>,
+    ) -> Result<Vec<(Session<K>, V, i64)>> {
+        windows(&self.0, key, &ends)
+    }
 }
 
 impl<K: Serde, V: Serde> SessionStore<K, V, Writable<'_>> {
@@ -124,6 +146,18 @@ fn of_kind<A: Access>(access: A, kind: &str, fits: fn(Layout) -> bool) -> Result
     match fits(declared.layout) {
         true => Ok(access),
         false => Err(ErrorKind::Topology.because(format!("{} is no {kind} store", declared.name))),
+    }
+}
+
+fn windows<W: Serde, V: Serde>(
+    access: &impl Access,
+    key: Option<&impl Serde>,
+    times: &impl RangeBounds<i64>,
+) -> Result<Vec<(W, V, i64)>> {
+    let (from, to) = inclusive(times);
+    match key {
+        Some(key) => access.reader().windows(key, from, to),
+        None => access.reader().entries(|store, depth| store.windows(None, from, to, depth)),
     }
 }
 

@@ -36,6 +36,7 @@ impl Task {
             output: self.output.clone(),
             buffer: Vec::new(),
             skipped: self.skipped.clone(),
+            obstacle: self.obstacle.clone(),
             ..*self
         })
     }

@@ -73,6 +73,15 @@ impl Inputs {
         Some((self.queues[queue].source, record))
     }
 
+    /// Undoes the last [`Self::pop`].
+    pub fn put_back(&mut self, record: ConsumerRecord) {
+        if let Some(queue) = self.queues.iter_mut().find(|queue| queue.partition.0 == record.topic) {
+            queue.records.push_front(record);
+        }
+        self.heap.clear();
+        (0..self.queues.len()).for_each(|queue| self.offer(queue));
+    }
+
     fn offer(&mut self, queue: usize) {
         let Some(first) = self.queues[queue].records.front() else { return };
         let mut at = self.heap.len();

@@ -65,6 +65,8 @@ pub(crate) struct Task {
     /// The errors that a rule has skipped.
     pub skipped: Vec<Error>,
     pub wants_commit: bool,
+    /// Why the next input could not be read, and the wall clock's time then.
+    pub obstacle: Option<(Error, i64)>,
 }
 
 impl Task {
@@ -92,6 +94,7 @@ impl Task {
             buffer: Vec::new(),
             skipped: Vec::new(),
             wants_commit: false,
+            obstacle: None,
         }
     }
 
@@ -130,8 +133,10 @@ impl Task {
         true
     }
 
-    /// Processes the queued record with the lowest timestamp; false if there is none.
+    /// Processes the queued record with the lowest timestamp; false if there is none, or if it
+    /// cannot be read yet.
     pub fn process_next(&mut self) -> Result<bool> {
+        self.obstacle = None;
         let Some((node, record)) = self.inputs.pop() else { return Ok(false) };
         let plan = self.plan.clone();
         let (has_key, timestamp) = (record.key.is_some(), record.timestamp);
@@ -148,7 +153,15 @@ impl Task {
         self.apply_rule(outcome).map_err(|error| self.located(error))?;
         (self.input, self.metadata) = (None, None);
         self.punctuate(PunctuationType::StreamTime)?;
-        Ok(true)
+        Ok(self.obstacle.is_none())
+    }
+
+    /// Puts the current input back, to be read again.
+    pub fn wait(&mut self, cause: Error) {
+        self.obstacle = Some((self.located(cause), self.wall_clock));
+        if let Some(record) = self.input.take() {
+            self.inputs.put_back(record);
+        }
     }
 
     /// Runs the punctuations that are due.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use ottla_client::producer::BorrowedRecord;
 use ottla_protocol::Str;
 
-use crate::{Headers, Result, Serde};
+use crate::{Headers, Result};
 
 const BURST_BYTES: usize = 512 << 10;
 
@@ -55,9 +55,10 @@ impl Output {
         Part(bytes.map(|_| start..self.bytes.len()))
     }
 
-    pub fn serialize(&mut self, value: &impl Serde) -> Result<Part> {
+    /// `append` returns false for a null.
+    pub fn write(&mut self, append: impl FnOnce(&mut Vec<u8>) -> Result<bool>) -> Result<Part> {
         let start = self.bytes.len();
-        Ok(Part(value.serialize_into(&mut self.bytes)?.then_some(start..self.bytes.len())))
+        Ok(Part(append(&mut self.bytes)?.then_some(start..self.bytes.len())))
     }
 
     pub fn bytes(&self, part: &Part) -> Option<&[u8]> {

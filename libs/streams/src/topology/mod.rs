@@ -10,9 +10,9 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 pub(crate) use self::plan::{Global, Plan, Subtopology};
-pub use self::sink::Produced;
-pub use self::source::Consumed;
+pub use self::sink::{Encoder, Produced};
 pub(crate) use self::source::Source;
+pub use self::source::{Consumed, Decoder};
 use crate::config::{LEGAL_NAME, is_legal_name};
 use crate::processor::{Instance, Step, instance};
 use crate::state::StoreBuilder;

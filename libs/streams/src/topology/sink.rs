@@ -15,6 +15,20 @@ pub struct Produced<K, V> {
     pub(crate) partitioner: Option<Box<dyn Fn(&K, &V) -> Option<u32> + Send + Sync>>,
     /// Bytes at the end of a key that do not count for its partition.
     pub(crate) window_bytes: usize,
+    encoder: Option<Box<dyn Encoder<K, V>>>,
+}
+
+/// Writes records by a schema that is known only at run time.
+#[doc(hidden)]
+pub trait Encoder<K, V>: Shared {
+    /// As [`Serde::WINDOW_BYTES`].
+    fn window_bytes(&self) -> usize;
+
+    /// Appends a key; false for a null.
+    fn key(&self, key: &K, bytes: &mut Vec<u8>) -> Result<bool>;
+
+    /// Appends a value; false for a null.
+    fn value(&self, value: &V, bytes: &mut Vec<u8>) -> Result<bool>;
 }
 
 enum Topic<K, V> {
@@ -25,7 +39,18 @@ enum Topic<K, V> {
 impl<K: Serde, V: Serde> Produced<K, V> {
     /// Chooses a topic for each record.
     pub fn chosen_by(topic: impl Fn(&Record<K, V>) -> String + Shared) -> Self {
-        Self { topic: Topic::Chosen(Box::new(topic)), partitioner: None, window_bytes: K::WINDOW_BYTES }
+        Self::new(Topic::Chosen(Box::new(topic)))
+    }
+
+    fn new(topic: Topic<K, V>) -> Self {
+        Self { topic, partitioner: None, window_bytes: K::WINDOW_BYTES, encoder: None }
+    }
+
+    /// Writes by `encoder`, in place of the types' own formats.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encoder(self, encoder: impl Encoder<K, V>) -> Self {
+        Self { window_bytes: encoder.window_bytes(), encoder: Some(Box::new(encoder)), ..self }
     }
 
     /// Sends each record to the partition of this number, modulo the topic's count of partitions.
@@ -45,15 +70,25 @@ impl<K: Serde, V: Serde> Produced<K, V> {
             Topic::Chosen(choose) => choose(&record).into(),
         };
         let unwritable = |cause| ErrorKind::Production.because(cause);
-        let key = cx.task.output.serialize(&record.key).map_err(unwritable)?;
-        let value = cx.task.output.serialize(&record.value).map_err(unwritable)?;
+        let output = &mut cx.task.output;
+        let (key, value) = match &self.encoder {
+            Some(encoder) => (
+                output.write(|bytes| encoder.key(&record.key, bytes)),
+                output.write(|bytes| encoder.value(&record.value, bytes)),
+            ),
+            None => (
+                output.write(|bytes| record.key.serialize_into(bytes)),
+                output.write(|bytes| record.value.serialize_into(bytes)),
+            ),
+        };
+        let (key, value) = (key.map_err(unwritable)?, value.map_err(unwritable)?);
         let spread = match (&self.partitioner, cx.task.output.bytes(&key)) {
             (Some(number), _) => number(&record.key, &record.value),
             (None, Some(key)) if self.window_bytes > 0 => {
                 let inner = &key[..key.len().saturating_sub(self.window_bytes)];
                 Some((murmur2(inner) & i32::MAX).cast_unsigned())
             }
-            (None, _) => None,
+            (None, _) => record.key.partition_number().filter(|_| self.encoder.is_none()),
         };
         let (route, timestamp) = (spread.map_or(Route::Any, Route::Spread), Some(record.timestamp));
         cx.task.send(Outgoing { topic, route, timestamp, key, value, headers: record.headers })
@@ -62,6 +97,6 @@ impl<K: Serde, V: Serde> Produced<K, V> {
 
 impl<K: Serde, V: Serde> From<&str> for Produced<K, V> {
     fn from(topic: &str) -> Self {
-        Self { topic: Topic::Fixed(topic.to_owned()), partitioner: None, window_bytes: K::WINDOW_BYTES }
+        Self::new(Topic::Fixed(topic.to_owned()))
     }
 }

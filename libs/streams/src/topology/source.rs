@@ -8,20 +8,48 @@ use ottla_client::ConsumerRecord;
 
 use super::NodeId;
 use crate::task::Task;
-use crate::{Context, Record, Result, Serde, Shared, millis};
+use crate::{Context, ErrorKind, Record, Result, Serde, Shared, millis};
 
 /// The topics of a source, and how they are read. A topic's name converts into it.
 pub struct Consumed<K, V> {
     topics: Vec<String>,
     timestamps: Option<Box<dyn Fn(&Record<K, V>) -> i64 + Send + Sync>>,
+    decoder: Option<Box<dyn Decoder<K, V>>>,
+    is_read_from_start: bool,
     pub(crate) window_size_ms: i64,
+}
+
+/// Reads records by a schema that is known only at run time.
+#[doc(hidden)]
+pub trait Decoder<K, V>: Shared {
+    /// Whether a record's time is in its contents, so that [`Self::timestamp`] is asked.
+    fn has_timestamps(&self) -> bool;
+
+    /// Orders the record among those of other partitions. After an error it keeps its own time.
+    fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64>;
+
+    /// `None` skips the record.
+    fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<K, V>>>;
 }
 
 impl<K: Serde, V: Serde> Consumed<K, V> {
     /// Several topics as one source. An empty list is a mistake of the topology.
     pub fn topics(topics: &[&str]) -> Self {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
-        Self { topics, timestamps: None, window_size_ms: 0 }
+        Self { topics, timestamps: None, decoder: None, is_read_from_start: false, window_size_ms: 0 }
+    }
+
+    /// Reads by `decoder`, in place of the types' own formats.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decoder(self, decoder: impl Decoder<K, V>) -> Self {
+        Self { decoder: Some(Box::new(decoder)), ..self }
+    }
+
+    /// Without a committed offset, reads from the start whatever `auto.offset.reset` says.
+    #[must_use]
+    pub fn earliest(self) -> Self {
+        Self { is_read_from_start: true, ..self }
     }
 
     /// Takes each record's time from its contents. A record with a negative time is skipped.
@@ -37,12 +65,14 @@ impl<K: Serde, V: Serde> Consumed<K, V> {
     }
 
     pub(crate) fn into_source(self) -> Source {
-        let (has_extractor, types) = (self.timestamps.is_some(), TypeId::of::<(K, V)>());
+        let has_extractor =
+            self.timestamps.is_some() || self.decoder.as_ref().is_some_and(|it| it.has_timestamps());
         Source {
             topics: self.topics.clone(),
             has_extractor,
             skips_null_keys: false,
-            types,
+            is_read_from_start: self.is_read_from_start,
+            types: self.decoder.is_none().then(TypeId::of::<(K, V)>),
             reader: Arc::new(self),
         }
     }
@@ -70,7 +100,9 @@ pub(crate) struct Source {
     pub has_extractor: bool,
     /// The source of a table, which has no row for a null key.
     pub skips_null_keys: bool,
-    pub types: TypeId,
+    pub is_read_from_start: bool,
+    /// Unless a decoder reads it.
+    pub types: Option<TypeId>,
     pub reader: Arc<dyn Reader>,
 }
 
@@ -84,13 +116,29 @@ pub(crate) trait Reader: Send + Sync {
 
 impl<K: Serde, V: Serde> Reader for Consumed<K, V> {
     fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64> {
+        if let Some(decoder) = &self.decoder {
+            return decoder.timestamp(raw);
+        }
         let record = self.typed(raw)?;
         Ok(self.timestamps.as_ref().map_or(raw.timestamp, |extract| extract(&record)))
     }
 
     fn forward(&self, task: &mut Task, node: NodeId) -> Result {
         let Some(raw) = &task.input else { return Ok(()) };
-        let record = self.typed(raw)?;
+        let read = match &self.decoder {
+            Some(decoder) => decoder.decode(raw),
+            None => self.typed(raw).map(Some),
+        };
+        let record = match read {
+            Ok(Some(record)) => record,
+            Ok(None) => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::Unavailable => {
+                task.wait(error);
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        };
+        task.timestamp = record.timestamp;
         task.inputs.advance(record.timestamp);
         Context::new(task, node).forward(record)
     }
