@@ -3,7 +3,7 @@
 //! A part keeps no users. It connects with the caller's password or token, and asks a broker for
 //! the operations that this user may do (KIP-430).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -35,6 +35,8 @@ const VERDICTS_MAX: usize = 10_000;
 /// Connections that ask the cluster at one time.
 const QUESTIONS_MAX: usize = 16;
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// Topics that one Metadata request asks about.
+const TOPICS_PER_QUESTION_MAX: usize = 1_000;
 /// A longer name is no topic's.
 const TOPIC_NAME_MAX: usize = 249;
 
@@ -155,29 +157,32 @@ impl Cluster {
     }
 
     async fn verdict(&self, credentials: &Credentials, topic: Option<&str>) -> Result<Verdict, Refusal> {
-        let is_token = credentials.mechanism == Mechanism::OAuthBearer;
-        let login = format!("{is_token}:{}:{}", credentials.name, credentials.secret);
-        let key = (digest(&SHA256, login.as_bytes()).as_ref().to_vec(), topic.map(str::to_owned));
+        self.verdicts_on(credentials, &[topic]).await?.pop().ok_or(Refusal::Unreachable)
+    }
+
+    /// One for each resource. They are all topics, or only the cluster, which is `None`.
+    async fn verdicts_on(&self, given: &Credentials, resources: &[Option<&str>]) -> Result<Vec<Verdict>, Refusal> {
+        let is_token = given.mechanism == Mechanism::OAuthBearer;
+        let login = digest(&SHA256, format!("{is_token}:{}:{}", given.name, given.secret).as_bytes());
+        let key = |resource: &Option<&str>| (login.as_ref().to_vec(), resource.map(str::to_owned));
         let is_fresh = |verdict: &Verdict| verdict.given.elapsed() < VERDICT_LIFETIME;
-        if let Some(known) = self.verdicts().get(&key).copied().filter(is_fresh) {
+        let known = resources.iter().map(|it| self.verdicts().get(&key(it)).copied().filter(is_fresh));
+        if let Some(known) = known.collect() {
             return Ok(known);
         }
-        let asked = timeout(QUESTION_TIMEOUT, self.ask_by_any_mechanism(credentials, topic));
-        let verdict = asked.await.map_err(|_| Refusal::Unreachable)??;
+        let topics: Vec<&str> = resources.iter().flatten().copied().collect();
+        let asked = timeout(QUESTION_TIMEOUT, self.ask_by_any_mechanism(given, &topics));
+        let asked = asked.await.map_err(|_| Refusal::Unreachable)??;
         let mut verdicts = self.verdicts();
         if verdicts.len() >= VERDICTS_MAX {
             verdicts.clear();
         }
-        verdicts.insert(key, verdict);
-        Ok(verdict)
+        verdicts.extend(resources.iter().map(key).zip(asked.iter().copied()));
+        Ok(asked)
     }
 
     /// HTTP does not say whether a password is one of PLAIN or of SCRAM.
-    async fn ask_by_any_mechanism(
-        &self,
-        given: &Credentials,
-        topic: Option<&str>,
-    ) -> Result<Verdict, Refusal> {
+    async fn ask_by_any_mechanism(&self, given: &Credentials, topics: &[&str]) -> Result<Vec<Verdict>, Refusal> {
         let _turn = self.questions.acquire().await;
         let of_passwords =
             [Mechanism::Plain, Mechanism::Scram(Scram::Sha512), Mechanism::Scram(Scram::Sha256)];
@@ -187,10 +192,14 @@ impl Cluster {
         let mechanisms: Vec<Mechanism> = [given.mechanism].into_iter().chain(others).collect();
         for mechanism in mechanisms {
             match self
-                .ask_any_broker(&self.dialer_of(Credentials { mechanism, ..given.clone() }), topic)
+                .ask_any_broker(&self.dialer_of(Credentials { mechanism, ..given.clone() }), topics)
                 .await
             {
-                Ok(operations) => return Ok(Verdict { operations, mechanism, given: Instant::now() }),
+                Ok(all) => {
+                    // The least number says that the broker has not looked.
+                    let verdict = |bits: i32| Verdict { operations: bits.max(0), mechanism, given: Instant::now() };
+                    return Ok(all.into_iter().map(verdict).collect());
+                }
                 Err(Refusal::NoLogin) => {}
                 Err(refusal) => return Err(refusal),
             }
@@ -198,11 +207,10 @@ impl Cluster {
         Err(Refusal::NoLogin)
     }
 
-    async fn ask_any_broker(&self, dialer: &Dialer, topic: Option<&str>) -> Result<i32, Refusal> {
+    async fn ask_any_broker(&self, dialer: &Dialer, topics: &[&str]) -> Result<Vec<i32>, Refusal> {
         for target in &self.bootstrap {
-            match operations(dialer, target, topic).await {
-                // The least number says that the broker has not looked.
-                Ok(operations) => return Ok(operations.max(0)),
+            match operations(dialer, target, topics).await {
+                Ok(operations) => return Ok(operations),
                 Err(error) if refusal(&error).is_some_and(|said| said.contains("SaslAuthentication")) => {
                     return Err(Refusal::NoLogin);
                 }
@@ -234,6 +242,23 @@ impl Caller {
         self.need(operation, Some(topic)).await
     }
 
+    /// Those of the topics on which the caller may do this, for a listing.
+    pub async fn topics_allowing<'a>(
+        &self,
+        operation: Operation,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Result<HashSet<&'a str>, Refusal> {
+        let topics: HashSet<&str> = topics.collect();
+        let Some(credentials) = &self.credentials else { return Ok(topics) };
+        let names: Vec<_> = topics.into_iter().filter(|topic| topic.len() <= TOPIC_NAME_MAX).map(Some).collect();
+        let mut allowed = HashSet::new();
+        for names in names.chunks(TOPICS_PER_QUESTION_MAX) {
+            let verdicts = self.cluster.verdicts_on(credentials, names).await?;
+            allowed.extend(names.iter().zip(verdicts).filter_map(|(name, it)| name.filter(|_| it.allows(operation))));
+        }
+        Ok(allowed)
+    }
+
     /// Whether the request comes from this machine, and not through a proxy.
     pub fn is_on_this_machine(&self) -> bool {
         self.is_on_this_machine
@@ -249,14 +274,18 @@ impl Caller {
     async fn need(&self, operation: Operation, topic: Option<&str>) -> Result<(), Refusal> {
         let Some(credentials) = &self.credentials else { return Ok(()) };
         let is_name = topic.is_none_or(|topic| topic.len() <= TOPIC_NAME_MAX);
-        if is_name
-            && self.cluster.verdict(credentials, topic).await?.operations & (1 << operation as i32) != 0
-        {
+        if is_name && self.cluster.verdict(credentials, topic).await?.allows(operation) {
             return Ok(());
         }
         let resource =
             topic.map_or_else(|| "the cluster".to_owned(), |topic| format!("the topic {topic:.249}"));
         Err(Refusal::Lacks(format!("{operation:?} on {resource}")))
+    }
+}
+
+impl Verdict {
+    fn allows(self, operation: Operation) -> bool {
+        self.operations & (1 << operation as i32) != 0
     }
 }
 
@@ -281,21 +310,24 @@ fn by_password(name: &str, secret: &str) -> Option<Credentials> {
     })
 }
 
-/// The bits of the operations that a link's user may do on a topic, or on the cluster.
-async fn operations(dialer: &Dialer, target: &Target, topic: Option<&str>) -> io::Result<i32> {
-    let Some(topic) = topic else {
+/// The bits of the operations that a link's user may do on each topic; without any, on the cluster.
+async fn operations(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Result<Vec<i32>> {
+    if topics.is_empty() {
         let request =
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        return Ok(call(dialer, target, &request, 0).await?.cluster_authorized_operations);
-    };
+        return Ok(vec![call(dialer, target, &request, 0).await?.cluster_authorized_operations]);
+    }
+    let named = topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
     let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
+        topics: Some(named.collect()),
         allow_auto_topic_creation: false,
         include_topic_authorized_operations: true,
         ..Default::default()
     };
-    let topics = call(dialer, target, &request, 9).await?.topics;
-    Ok(topics.first().map_or(0, |topic| topic.topic_authorized_operations))
+    // The response has an order of its own.
+    let answered = call(dialer, target, &request, 9).await?.topics;
+    let by_name: HashMap<_, _> = answered.iter().map(|it| (it.name.as_deref(), it.topic_authorized_operations)).collect();
+    Ok(topics.iter().map(|name| by_name.get(&Some(*name)).copied().unwrap_or(0)).collect())
 }
 
 async fn call<R: Request>(
