@@ -161,7 +161,11 @@ impl Cluster {
     }
 
     /// One for each resource. They are all topics, or only the cluster, which is `None`.
-    async fn verdicts_on(&self, given: &Credentials, resources: &[Option<&str>]) -> Result<Vec<Verdict>, Refusal> {
+    async fn verdicts_on(
+        &self,
+        given: &Credentials,
+        resources: &[Option<&str>],
+    ) -> Result<Vec<Verdict>, Refusal> {
         let is_token = given.mechanism == Mechanism::OAuthBearer;
         let login = digest(&SHA256, format!("{is_token}:{}:{}", given.name, given.secret).as_bytes());
         let key = |resource: &Option<&str>| (login.as_ref().to_vec(), resource.map(str::to_owned));
@@ -182,7 +186,11 @@ impl Cluster {
     }
 
     /// HTTP does not say whether a password is one of PLAIN or of SCRAM.
-    async fn ask_by_any_mechanism(&self, given: &Credentials, topics: &[&str]) -> Result<Vec<Verdict>, Refusal> {
+    async fn ask_by_any_mechanism(
+        &self,
+        given: &Credentials,
+        topics: &[&str],
+    ) -> Result<Vec<Verdict>, Refusal> {
         let _turn = self.questions.acquire().await;
         let of_passwords =
             [Mechanism::Plain, Mechanism::Scram(Scram::Sha512), Mechanism::Scram(Scram::Sha256)];
@@ -197,7 +205,8 @@ impl Cluster {
             {
                 Ok(all) => {
                     // The least number says that the broker has not looked.
-                    let verdict = |bits: i32| Verdict { operations: bits.max(0), mechanism, given: Instant::now() };
+                    let verdict =
+                        |bits: i32| Verdict { operations: bits.max(0), mechanism, given: Instant::now() };
                     return Ok(all.into_iter().map(verdict).collect());
                 }
                 Err(Refusal::NoLogin) => {}
@@ -250,11 +259,14 @@ impl Caller {
     ) -> Result<HashSet<&'a str>, Refusal> {
         let topics: HashSet<&str> = topics.collect();
         let Some(credentials) = &self.credentials else { return Ok(topics) };
-        let names: Vec<_> = topics.into_iter().filter(|topic| topic.len() <= TOPIC_NAME_MAX).map(Some).collect();
+        let names: Vec<_> =
+            topics.into_iter().filter(|topic| topic.len() <= TOPIC_NAME_MAX).map(Some).collect();
         let mut allowed = HashSet::new();
         for names in names.chunks(TOPICS_PER_QUESTION_MAX) {
             let verdicts = self.cluster.verdicts_on(credentials, names).await?;
-            allowed.extend(names.iter().zip(verdicts).filter_map(|(name, it)| name.filter(|_| it.allows(operation))));
+            allowed.extend(
+                names.iter().zip(verdicts).filter_map(|(name, it)| name.filter(|_| it.allows(operation))),
+            );
         }
         Ok(allowed)
     }
@@ -317,7 +329,8 @@ async fn operations(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Re
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
         return Ok(vec![call(dialer, target, &request, 0).await?.cluster_authorized_operations]);
     }
-    let named = topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
+    let named =
+        topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
     let request = MetadataRequest {
         topics: Some(named.collect()),
         allow_auto_topic_creation: false,
@@ -326,7 +339,8 @@ async fn operations(dialer: &Dialer, target: &Target, topics: &[&str]) -> io::Re
     };
     // The response has an order of its own.
     let answered = call(dialer, target, &request, 9).await?.topics;
-    let by_name: HashMap<_, _> = answered.iter().map(|it| (it.name.as_deref(), it.topic_authorized_operations)).collect();
+    let by_name: HashMap<_, _> =
+        answered.iter().map(|it| (it.name.as_deref(), it.topic_authorized_operations)).collect();
     Ok(topics.iter().map(|name| by_name.get(&Some(*name)).copied().unwrap_or(0)).collect())
 }
 

@@ -1,8 +1,8 @@
 //! Finds out whether the reader has all that was committed before some moment.
 
 use ottla_base::time::Instant;
-use ottla_client::admin::{AdminLoop, Call, Progress};
 use ottla_client::Destination;
+use ottla_client::admin::{AdminLoop, Call, Progress};
 use ottla_protocol::Str;
 use ottla_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,

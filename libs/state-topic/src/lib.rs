@@ -68,8 +68,10 @@ pub struct Config {
     pub topic: Str,
     /// The same for all instances. By default `ottla-` and the topic's name.
     pub transactional_id: Str,
-    /// A new topic gets these settings, and one that has other values is refused.
+    /// The settings of a new topic.
     pub settings: Vec<(Str, Str)>,
+    /// A topic that has other values of these settings is refused.
+    pub is_checked: bool,
     /// The replicas of a new topic, or as many as there are brokers.
     pub replication_factor: i16,
     /// The topic is neither created, checked nor written. If it is missing: [`Error::Missing`].
@@ -86,6 +88,7 @@ impl Config {
             topic: topic.into(),
             transactional_id: format!("ottla-{topic}").as_str().into(),
             settings: settings.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+            is_checked: true,
             replication_factor: 3,
             is_read_only: false,
             timeout_ms: 30_000,

@@ -88,7 +88,10 @@ impl<S: State + Send + Sync + 'static> SharedState<S> {
     ///
     /// # Errors
     /// That of `decide`, or any [`Error`] but a conflict.
-    pub async fn write<T, E: From<Error>, Decision>(&self, mut decide: impl FnMut() -> Decision) -> Result<T, E>
+    pub async fn write<T, E: From<Error>, Decision>(
+        &self,
+        mut decide: impl FnMut() -> Decision,
+    ) -> Result<T, E>
     where
         Decision: Future<Output = Result<(Vec<Record>, T), E>>,
     {
@@ -140,7 +143,9 @@ impl<S: State + Send + Sync + 'static> SharedState<S> {
             let ticked = self.shared.ticked.notified();
             {
                 let mut topic = lock(&self.shared.topic);
-                if let Some(outcome) = topic.failure().cloned().map(Err).or_else(|| attempt(&mut topic).map(Ok)) {
+                if let Some(outcome) =
+                    topic.failure().cloned().map(Err).or_else(|| attempt(&mut topic).map(Ok))
+                {
                     return outcome;
                 }
             }

@@ -28,7 +28,9 @@ enum Step {
     Create,
     CheckSettings,
     /// Reading has begun. The lookup also spares the first append the wait for the transaction log.
-    FindCoordinator { warn_at: Instant },
+    FindCoordinator {
+        warn_at: Instant,
+    },
     Done,
 }
 
@@ -102,7 +104,8 @@ impl Preparation {
         if topic.topic_authorized_operations & WRITE == 0 {
             tick.warnings.push(format!("changes will fail: {}", Error::lacks("Write", "topic", name)));
         }
-        Ok(Some(if self.has_created { finding_coordinator(tick.now) } else { Step::CheckSettings }))
+        let is_checked = tick.config.is_checked && !self.has_created;
+        Ok(Some(if is_checked { Step::CheckSettings } else { finding_coordinator(tick.now) }))
     }
 
     fn create(&mut self, tick: &mut Tick<'_>) -> Result<Option<Step>, Error> {
@@ -155,13 +158,16 @@ impl Preparation {
             DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
         };
         let answer = self.ask(tick, (1, 4), request)?;
-        let Some(topic) = answer.and_then(|answer| answer.results.into_iter().next()) else { return Ok(None) };
+        let Some(topic) = answer.and_then(|answer| answer.results.into_iter().next()) else {
+            return Ok(None);
+        };
         if topic.error_code != 0 {
             return retry_or_refuse(ErrorCode::of(topic.error_code), "DescribeConfigs", name);
         }
         for (key, wanted) in settings {
             let found = topic.configs.iter().find(|config| config.name == *key);
-            if let Some(value) = found.and_then(|found| found.value.as_ref()).filter(|value| *value != wanted) {
+            if let Some(value) = found.and_then(|found| found.value.as_ref()).filter(|value| *value != wanted)
+            {
                 return Err(Error::Refused(format!(
                     "the topic {name} has {key}={value} and would lose records: run kafka-configs --alter \
                      --topic {name} --add-config {key}={wanted}"

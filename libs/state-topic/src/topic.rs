@@ -4,8 +4,8 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::admin::AdminLoop;
 use ottla_client::{
-    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, Failure, LinkEffect, LinkEvent, LinkId, Session,
-    Topics,
+    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, Failure, LinkEffect, LinkEvent, LinkId,
+    Session, Topics,
 };
 use ottla_log::record::Compressors;
 use ottla_protocol::ErrorCode;
@@ -115,7 +115,8 @@ impl StateTopic {
 
     /// Takes an event of a link. A tick has to follow.
     pub fn receive(&mut self, mut event: LinkEvent) {
-        let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) = &mut event;
+        let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
+            &mut event;
         let client = link.0 >> CLIENT_SHIFT;
         *link = LinkId(link.0 - (client << CLIENT_SHIFT));
         let session = match client {
@@ -152,7 +153,8 @@ impl StateTopic {
     pub fn take_effects(&mut self) -> Vec<LinkEffect> {
         let admin = self.admin.session_mut().take_effects().into_iter().map(|effect| (ADMIN, effect));
         let reader = self.reader.iter_mut().flat_map(|reader| reader.session().take_effects());
-        let writer = self.writer.take_effects().map(|(generation, effect)| (FIRST_PRODUCER + generation, effect));
+        let writer =
+            self.writer.take_effects().map(|(generation, effect)| (FIRST_PRODUCER + generation, effect));
         let all = admin.chain(reader.map(|effect| (READER, effect))).chain(writer);
         all.map(|(client, mut effect)| {
             let (LinkEffect::Open { link, .. } | LinkEffect::Send { link, .. } | LinkEffect::Close { link }) =
@@ -216,7 +218,9 @@ impl StateTopic {
         for event in reader.take_events() {
             match event {
                 ConsumerEvent::NoOffset(_) => {
-                    return Err(Error::Refused(format!("the topic {topic} was replaced, or has lost records")));
+                    return Err(Error::Refused(format!(
+                        "the topic {topic} was replaced, or has lost records"
+                    )));
                 }
                 ConsumerEvent::TopicError(_, ErrorCode::TopicAuthorizationFailed) => {
                     self.warnings.push(Error::lacks("Read", "topic", topic).to_string());

@@ -56,12 +56,23 @@ struct Append {
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    Paused { until: Instant },
+    Paused {
+        until: Instant,
+    },
     Fencing,
     /// With the offsets of the first and the last record that are delivered so far.
-    Sending { offsets: Option<(i64, i64)> },
-    Checking { first: i64, last: i64 },
-    Committing { first: i64, last: i64, is_seen: bool },
+    Sending {
+        offsets: Option<(i64, i64)>,
+    },
+    Checking {
+        first: i64,
+        last: i64,
+    },
+    Committing {
+        first: i64,
+        last: i64,
+        is_seen: bool,
+    },
 }
 
 impl Writer {
@@ -252,16 +263,18 @@ struct Ended(Result<(), Error>);
 fn refusal(error: &DeliveryError, config: &Config) -> Option<Error> {
     Some(match error {
         DeliveryError::TooLarge { .. }
-        | DeliveryError::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => Error::TooLarge,
+        | DeliveryError::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+            Error::TooLarge
+        }
         DeliveryError::Refused(ErrorCode::TopicAuthorizationFailed) => {
             Error::lacks("Write", "topic", &config.topic)
         }
         DeliveryError::Refused(ErrorCode::TransactionalIdAuthorizationFailed) => {
             Error::lacks("Write", "transactional id", &config.transactional_id)
         }
-        DeliveryError::Refused(error @ (ErrorCode::InvalidTransactionTimeout | ErrorCode::UnsupportedVersion)) => {
-            Error::Refused(format!("the brokers refuse a transaction: {error:?}"))
-        }
+        DeliveryError::Refused(
+            error @ (ErrorCode::InvalidTransactionTimeout | ErrorCode::UnsupportedVersion),
+        ) => Error::Refused(format!("the brokers refuse a transaction: {error:?}")),
         _ => return None,
     })
 }
