@@ -2,9 +2,12 @@
 //! it also joins, syncs and leaves.
 
 mod consumer_protocol;
+mod embedded;
 
 use bytes::Bytes;
 pub use consumer_protocol::GroupProtocol;
+#[doc(hidden)]
+pub use embedded::EmbeddedStep;
 use ottla_base::small_map::SmallMap;
 use ottla_base::time::Instant;
 use ottla_base::tree::BTreeMap;
@@ -25,6 +28,7 @@ use ottla_protocol::records::embedded::consumer_protocol_subscription::{
 use ottla_protocol::{Decoder, Encoder, ErrorCode, Str};
 
 use self::consumer_protocol::Reconciliation;
+use self::embedded::Embedded;
 use super::assignor::{Assignor, Subscription, TopicPartition};
 use super::session::{Destination, Session, Topics};
 use crate::network::{Reply, RequestId, Target};
@@ -96,6 +100,8 @@ enum State {
         protocol: Option<Assignor>,
         epoch: u64,
     },
+    /// This member leads a group of another protocol type, whose assignments the caller makes.
+    AwaitingCaller,
     SyncSent(RequestId),
     Stable {
         next_heartbeat: Instant,
@@ -136,6 +142,8 @@ pub struct Membership {
     events: Vec<MembershipEvent>,
     /// Set in the consumer protocol, where `generation_id` is the member epoch.
     reconciliation: Option<Reconciliation>,
+    /// Set if the protocol type is not `consumer`.
+    embedded: Option<Embedded>,
     is_standalone: bool,
     coordinator_backoff_ms: i64,
     /// Set if the caller may hold a rebalance for long: the next heartbeat while it does.
@@ -160,6 +168,7 @@ impl Membership {
             protocol: None,
             events: Vec::new(),
             reconciliation: None,
+            embedded: None,
             is_standalone: false,
             coordinator_backoff_ms: 0,
             held_heartbeat: None,
@@ -377,8 +386,8 @@ impl Membership {
             rebalance_timeout_ms: self.config.rebalance_timeout_ms,
             member_id: self.member_id.clone(),
             group_instance_id: self.config.group_instance_id.clone(),
-            protocol_type: PROTOCOL_TYPE.into(),
-            protocols: protocols.collect(),
+            protocol_type: self.protocol_type(),
+            protocols: self.embedded.as_ref().map_or_else(|| protocols.collect(), |it| it.protocols.clone()),
             ..JoinGroupRequest::default()
         };
         // The answer comes when the rebalance has ended.
@@ -390,6 +399,10 @@ impl Membership {
             Some(id) => self.state = State::JoinSent(id),
             None => self.back_off(now, session),
         }
+    }
+
+    fn protocol_type(&self) -> Str {
+        self.embedded.as_ref().map_or_else(|| PROTOCOL_TYPE.into(), |it| it.protocol_type.clone())
     }
 
     fn subscription(&self) -> Bytes {
@@ -509,6 +522,9 @@ impl Membership {
         }
         self.member_id = answer.member_id.detached();
         self.generation_id = answer.generation_id;
+        if self.embedded.is_some() {
+            return self.joined_embedded(now, session, answer);
+        }
         let protocol = answer.protocol_name.as_deref().and_then(Assignor::by_name);
         self.protocol = protocol;
         if answer.leader != self.member_id {
@@ -562,8 +578,8 @@ impl Membership {
             generation_id: self.generation_id,
             member_id: self.member_id.clone(),
             group_instance_id: self.config.group_instance_id.clone(),
-            protocol_type: Some(PROTOCOL_TYPE.into()),
-            protocol_name: self.protocol.map(|protocol| protocol.name().into()),
+            protocol_type: Some(self.protocol_type()),
+            protocol_name: self.embedded_protocol().or(self.protocol.map(|it| it.name())).map(Str::from),
             assignments,
         };
         match session.send(now, &Destination::Coordinator(target), (0, 5), request) {
@@ -578,7 +594,13 @@ impl Membership {
             ErrorCode::None => {}
             error => return self.refused(now, session, error),
         }
-        let assigned = assigned_partitions(&answer.assignment);
+        let assigned = match &mut self.embedded {
+            Some(embedded) => {
+                embedded.step = Some(EmbeddedStep::Assigned(answer.assignment));
+                Vec::new()
+            }
+            None => assigned_partitions(&answer.assignment),
+        };
         let gave_up = self.owned.iter().any(|owned| !assigned.contains(owned));
         self.owned.clone_from(&assigned);
         self.events.push(MembershipEvent::Assigned(assigned));

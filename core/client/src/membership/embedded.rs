@@ -1,0 +1,84 @@
+//! A member of a group of another protocol type than `consumer`, such as Connect's. The caller
+//! writes and reads the metadata and the assignments that the classic protocol carries.
+
+use bytes::Bytes;
+use ottla_base::time::Instant;
+use ottla_protocol::Str;
+use ottla_protocol::messages::JoinGroupResponse;
+use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+
+use super::{Membership, MembershipConfig, State};
+use crate::session::Session;
+
+/// A step of a rebalance that is the caller's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EmbeddedStep {
+    /// This member leads these members, each with its metadata: call [`Membership::assign`].
+    Lead(Vec<(Str, Bytes)>),
+    /// The leader has given this member its assignment.
+    Assigned(Bytes),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Embedded {
+    pub protocol_type: Str,
+    pub protocols: Vec<JoinGroupRequestProtocol>,
+    /// The protocol that the coordinator has chosen.
+    pub protocol_name: Option<Str>,
+    pub step: Option<EmbeddedStep>,
+}
+
+#[doc(hidden)]
+impl Membership {
+    /// Not a member yet. It keeps its session while a rebalance waits for [`Membership::join_now`].
+    pub fn embedded(config: MembershipConfig, protocol_type: Str) -> Self {
+        let embedded = Embedded { protocol_type, protocols: Vec::new(), protocol_name: None, step: None };
+        Self { embedded: Some(embedded), held_heartbeat: Some(Instant(0)), ..Self::new(config, Vec::new()) }
+    }
+
+    /// The names and the metadata of the next JoinGroup, the preferred first.
+    pub fn offer(&mut self, protocols: impl IntoIterator<Item = (Str, Bytes)>) {
+        if let Some(embedded) = &mut self.embedded {
+            let offered =
+                protocols.into_iter().map(|(name, metadata)| JoinGroupRequestProtocol { name, metadata });
+            embedded.protocols = offered.collect();
+        }
+    }
+
+    /// The protocol of this generation.
+    pub fn embedded_protocol(&self) -> Option<&str> {
+        self.embedded.as_ref()?.protocol_name.as_deref()
+    }
+
+    /// The step that the last response has brought.
+    pub fn take_embedded_step(&mut self) -> Option<EmbeddedStep> {
+        self.embedded.as_mut()?.step.take()
+    }
+
+    /// Ends [`EmbeddedStep::Lead`].
+    pub fn assign(&mut self, now: Instant, session: &mut Session, assignments: Vec<(Str, Bytes)>) {
+        if matches!(self.state, State::AwaitingCaller) {
+            let each = |(member_id, assignment)| SyncGroupRequestAssignment { member_id, assignment };
+            self.sync(now, session, assignments.into_iter().map(each).collect());
+        }
+    }
+
+    /// Begins a rebalance, if the member is at rest.
+    pub fn request_rebalance(&mut self, now: Instant) {
+        if self.is_stable() {
+            self.rejoin(now);
+        }
+    }
+
+    pub(super) fn joined_embedded(&mut self, now: Instant, session: &mut Session, answer: JoinGroupResponse) {
+        let Some(embedded) = &mut self.embedded else { return };
+        embedded.protocol_name = answer.protocol_name.as_ref().map(Str::detached);
+        if answer.leader != self.member_id {
+            return self.sync(now, session, Vec::new());
+        }
+        let members = answer.members.into_iter().map(|member| (member.member_id.detached(), member.metadata));
+        embedded.step = Some(EmbeddedStep::Lead(members.collect()));
+        self.state = State::AwaitingCaller;
+    }
+}
