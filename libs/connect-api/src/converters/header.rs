@@ -1,0 +1,220 @@
+//! Kafka's `SimpleHeaderConverter`, and the texts of Connect's `Values` that it reads and writes.
+
+use bytes::Bytes;
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::Offset;
+use ottla_schema::{MAX_VALUE_DEPTH, Type, decimal, java};
+
+use crate::{ConfigDef, Converter, ConverterPlugin, Result, Schema, SchemaAndValue, Value};
+
+const DAY_MS: i64 = 86_400_000;
+
+pub(super) fn plugin() -> ConverterPlugin {
+    let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
+    ConverterPlugin::new(class, ConfigDef::new(), |_, _, _| Ok(Box::new(SimpleHeaderConverter)))
+}
+
+struct SimpleHeaderConverter;
+
+impl Converter for SimpleHeaderConverter {
+    fn encode(&mut self, _: &str, data: &SchemaAndValue) -> Result<Option<Bytes>> {
+        Ok((!data.value.is_null()).then(|| convert_to_string(data.schema.as_ref(), &data.value).into()))
+    }
+
+    fn decode(&mut self, _: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
+        Ok(bytes.map_or(SchemaAndValue::NULL, |bytes| parse_string(&String::from_utf8_lossy(bytes))))
+    }
+}
+
+/// Java's `Values.convertToString`, with times in UTC.
+pub(crate) fn convert_to_string(schema: Option<&Schema>, value: &Value) -> String {
+    let element = |value| embedded(schema.and_then(Schema::value_schema), value);
+    match value {
+        Value::Date(days) => time_text(i64::from(*days) * DAY_MS),
+        Value::Time(ms) => time_text((*ms).into()),
+        Value::Timestamp(ms) => time_text(*ms),
+        Value::Array(values) => format!("[{}]", values.iter().map(element).collect::<Vec<_>>().join(",")),
+        Value::Map(entries) => {
+            let keys = schema.and_then(Schema::key_schema);
+            object(entries.iter().map(|(key, value)| (embedded(keys, key), element(value))))
+        }
+        Value::Struct(values) => {
+            object(schema.map_or(&[][..], Schema::fields).iter().zip(values).map(|(field, value)| {
+                (quote(field.name()), embedded(Some(field.schema()), field.schema().or_default(value)))
+            }))
+        }
+        _ => java::to_string(schema, value),
+    }
+}
+
+fn object(entries: impl Iterator<Item = (String, String)>) -> String {
+    format!("{{{}}}", entries.map(|(key, value)| format!("{key}:{value}")).collect::<Vec<_>>().join(","))
+}
+
+fn embedded(schema: Option<&Schema>, value: &Value) -> String {
+    let text = convert_to_string(schema, value);
+    if matches!(value, Value::String(_) | Value::Bytes(_)) { quote(&text) } else { text }
+}
+
+fn quote(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+/// Java has one class for dates, times and timestamps, and picks the layout by the value.
+fn time_text(ms: i64) -> String {
+    let (ms, layout) = match ms {
+        ..DAY_MS => (ms.rem_euclid(DAY_MS), "%H:%M:%S%.3fZ"),
+        _ if ms % DAY_MS == 0 => (ms, "%Y-%m-%d"),
+        _ => (ms, "%Y-%m-%dT%H:%M:%S%.3fZ"),
+    };
+    jiff::Timestamp::from_millisecond(ms)
+        .map_or_else(|_| ms.to_string(), |time| time.strftime(layout).to_string())
+}
+
+/// Java's `Values.parseString`: the narrowest type that the text can be.
+///
+/// Java reads `12:30` as 12 and drops the rest. Here a text that is not one value is a string.
+pub(crate) fn parse_string(text: &str) -> SchemaAndValue {
+    let mut parser = Parser { rest: text };
+    let parsed = parser.value(0).filter(|_| parser.rest.trim_ascii().is_empty());
+    parsed.unwrap_or_else(|| SchemaAndValue::new(Schema::string(), text))
+}
+
+struct Parser<'a> {
+    rest: &'a str,
+}
+
+impl Parser<'_> {
+    fn value(&mut self, depth: usize) -> Option<SchemaAndValue> {
+        if depth > MAX_VALUE_DEPTH {
+            None
+        } else if depth > 0 && self.eat('"') {
+            self.quoted()
+        } else if self.eat('[') {
+            self.array(depth + 1)
+        } else if self.eat('{') {
+            self.map(depth + 1)
+        } else {
+            self.word()
+        }
+    }
+
+    fn eat(&mut self, punctuation: char) -> bool {
+        self.rest.trim_ascii_start().strip_prefix(punctuation).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// Java leaves the backslashes in the string.
+    fn quoted(&mut self) -> Option<SchemaAndValue> {
+        let mut escaped = false;
+        let (text, rest) = self.rest.split_once(|character| {
+            let ends = character == '"' && !escaped;
+            escaped = character == '\\' && !escaped;
+            ends
+        })?;
+        self.rest = rest;
+        Some(typed(time(&text.replace("\\:", ":")).unwrap_or_else(|| text.into())))
+    }
+
+    fn word(&mut self) -> Option<SchemaAndValue> {
+        let rest = self.rest.trim_ascii_start();
+        // Timestamps and times have colons of their own.
+        let timed = [24, 13].into_iter().find_map(|length| Some((time(rest.get(..length)?)?, length)));
+        let length = rest.find([':', ',', '{', '}', '[', ']', '"']).unwrap_or(rest.len());
+        let (value, length) = match (timed, rest[..length].trim_ascii()) {
+            (Some(timed), _) => timed,
+            (None, "null") => (Value::Null, length),
+            (None, word @ ("true" | "false")) => ((word == "true").into(), length),
+            (None, word) => (time(&word.replace("\\:", ":")).or_else(|| number(word))?, length),
+        };
+        self.rest = &rest[length..];
+        Some(typed(value))
+    }
+
+    fn array(&mut self, depth: usize) -> Option<SchemaAndValue> {
+        let mut elements = Vec::new();
+        while !self.eat(']') {
+            elements.push(self.value(depth)?);
+            if !self.eat(',') && !self.rest.trim_ascii_start().starts_with(']') {
+                return None;
+            }
+        }
+        let (element, values) = align(elements)?;
+        Some(SchemaAndValue::new(element.map_or_else(|| Schema::of(Type::Array), Schema::array), values))
+    }
+
+    fn map(&mut self, depth: usize) -> Option<SchemaAndValue> {
+        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        while !self.eat('}') {
+            keys.push(self.value(depth).filter(|key| !key.value.is_null() && self.eat(':'))?);
+            values.push(self.value(depth)?);
+            self.eat(',');
+        }
+        let (key, keys) = align(keys)?;
+        let (value, values) = match key {
+            Some(_) => align(values)?,
+            None => (None, values.into_iter().map(|data| data.value).collect()),
+        };
+        let entries = java::linked_hash_map(keys.into_iter().zip(values).collect());
+        Some(SchemaAndValue::new(Schema::partial_map(key, value), entries))
+    }
+}
+
+fn typed(value: Value) -> SchemaAndValue {
+    SchemaAndValue { schema: Schema::of_value(&value), value }
+}
+
+fn time(text: &str) -> Option<Value> {
+    let shaped = |shape: &str| {
+        let fits =
+            |(byte, wanted): (u8, u8)| if wanted == b'0' { byte.is_ascii_digit() } else { byte == wanted };
+        text.len() == shape.len() && text.bytes().zip(shape.bytes()).all(fits)
+    };
+    let ms = |time: DateTime| Some(Offset::UTC.to_timestamp(time).ok()?.as_millisecond());
+    if shaped("0000-00-00") {
+        Some(Value::Date((ms(text.parse::<Date>().ok()?.into())? / DAY_MS) as i32))
+    } else if shaped("00:00:00.000Z") {
+        Some(
+            Value::Time(text[..12].parse::<Time>().ok()?.duration_since(Time::midnight()).as_millis() as i32),
+        )
+    } else if shaped("0000-00-00T00:00:00.000Z") {
+        ms(text[..23].parse().ok()?).map(Value::Timestamp)
+    } else {
+        None
+    }
+}
+
+fn number(text: &str) -> Option<Value> {
+    let number = decimal::parse(text).ok().filter(|_| !text.starts_with('.'))?;
+    if let Some(whole) = decimal::to_i64(&number) {
+        let narrow = i8::try_from(whole).map(Value::Int8).or_else(|_| whole.try_into().map(Value::Int16));
+        return Some(narrow.or_else(|_| whole.try_into().map(Value::Int32)).unwrap_or(Value::Int64(whole)));
+    }
+    let float = text.parse().ok().filter(|it: &f32| it.is_finite()).map(Value::Float32);
+    let float = float.or_else(|| text.parse().ok().filter(|it: &f64| it.is_finite()).map(Value::Float64));
+    Some(float.filter(|_| number.fractional_digit_count() != 0).unwrap_or(Value::Decimal(number)))
+}
+
+/// The schema that all items share, if there is one, and their values as values of it.
+/// That schema is required, so a null among them is an error.
+fn align(items: Vec<SchemaAndValue>) -> Option<(Option<Schema>, Vec<Value>)> {
+    let mut schemas = items.iter().filter_map(|item| item.schema.as_ref());
+    let common = schemas.next().and_then(|first| schemas.try_fold(first, wider)).cloned();
+    let values = items.into_iter().map(|item| match common.as_ref().map(Schema::kind) {
+        Some(_) if item.value.is_null() => None,
+        Some(Type::Float32) => Some(item.value.as_i64().map_or(item.value, |it| Value::Float32(it as f32))),
+        Some(Type::Float64) => {
+            item.value.as_f64().or(item.value.as_i64().map(|it| it as f64)).map(Value::Float64)
+        }
+        _ => Some(item.value.as_i64().and_then(|it| common.as_ref()?.integer(it)).unwrap_or(item.value)),
+    });
+    let values = values.collect::<Option<_>>()?;
+    Some((common, values))
+}
+
+fn wider<'a>(a: &'a Schema, b: &'a Schema) -> Option<&'a Schema> {
+    let is_number = |schema: &Schema| schema.kind() <= Type::Float64 && schema.logical().is_none();
+    match is_number(a) && is_number(b) {
+        true => Some(if a.kind() > b.kind() { a } else { b }),
+        false => (a.type_name() == b.type_name()).then_some(b),
+    }
+}

@@ -1,0 +1,192 @@
+//! Kafka's `JsonConverter`: JSON alone, or in an envelope with its schema.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use ottla_schema::DataError;
+use ottla_schema::json::{Json, Mapping, Reader, Token, Writer};
+
+use super::{common_keys, or_mix_up};
+use crate::{Config, ConfigKey, Converter, ConverterPlugin, Error, Result, Schema, SchemaAndValue};
+
+pub(super) const CLASS: &str = "org.apache.kafka.connect.json.JsonConverter";
+const SCHEMAS_ENABLE: &str = "schemas.enable";
+const SCHEMA_CONTENT: &str = "schema.content";
+/// The bytes of schema texts that one converter keeps in each direction.
+const MAX_CACHED_BYTES: usize = 4 << 20;
+
+pub(super) fn plugin() -> ConverterPlugin {
+    let schemas =
+        [
+            ConfigKey::boolean(SCHEMAS_ENABLE).default(true).high().display_name("Enable Schemas").doc(
+                "Whether each record is {\"schema\": …, \"payload\": …}. Set it to false for plain JSON.",
+            ),
+            ConfigKey::int("schemas.cache.size")
+                .default(1000)
+                .high()
+                .display_name("Schema Cache Size")
+                .doc("How many schemas the converter keeps, so as not to translate them for every record."),
+            ConfigKey::string(SCHEMA_CONTENT).optional().high().display_name("Schema Content").doc(
+                "The schema of all records that a sink reads, which are then plain JSON. \
+             It needs schemas.enable=true.",
+            ),
+        ];
+    let serialization = [
+        ConfigKey::string("decimal.format")
+            .default("BASE64")
+            .one_of(&["BASE64", "NUMERIC"])
+            .low()
+            .display_name("Decimal Format")
+            .doc(
+                "Whether a decimal is written as its bytes in BASE64, or as a NUMERIC value. Both are read.",
+            ),
+        ConfigKey::boolean("replace.null.with.default")
+            .default(true)
+            .low()
+            .display_name("Replace null with default")
+            .doc("Whether a null becomes the default of its field, if that has one."),
+    ];
+    let definition = common_keys().group("Schemas", schemas).group("Serialization", serialization);
+    ConverterPlugin::new(CLASS, definition, |config, _, _| Ok(Box::new(JsonConverter::new(config)?)))
+}
+
+struct JsonConverter {
+    mapping: Mapping,
+    envelopes: bool,
+    /// The schema of `schema.content`.
+    content: Option<Schema>,
+    texts: Cache<Schema, String>,
+    schemas: Cache<Vec<u8>, Option<Schema>>,
+}
+
+impl JsonConverter {
+    fn new(config: &Config) -> Result<Self> {
+        let mapping = Mapping::default()
+            .numeric_decimals(config.string("decimal.format") == "NUMERIC")
+            .replace_null_with_default(config.boolean("replace.null.with.default"));
+        let content = parse_schema(mapping, config.optional(SCHEMA_CONTENT).unwrap_or("null").as_bytes())
+            .map_err(|error| Error::setting(SCHEMA_CONTENT, format_args!("This is no schema: {error}")))?;
+        let capacity = usize::try_from(config.int("schemas.cache.size")).unwrap_or(0);
+        let envelopes = config.boolean(SCHEMAS_ENABLE);
+        Ok(Self { mapping, envelopes, content, texts: Cache::new(capacity), schemas: Cache::new(capacity) })
+    }
+
+    fn write_schema(&mut self, out: &mut Writer, schema: &Schema) -> Result<(), DataError> {
+        if let Some(text) = self.texts.entries.get(schema) {
+            out.raw(text);
+            return Ok(());
+        }
+        let mut text = Writer::record();
+        text.json(&self.mapping.schema_to_json(schema)?);
+        let text = text.finish();
+        out.raw(&text);
+        self.texts.insert(text.len(), schema.clone(), text);
+        Ok(())
+    }
+
+    fn read_schema(&mut self, text: &[u8]) -> Result<Option<Schema>, DataError> {
+        if let Some(schema) = self.schemas.entries.get(text) {
+            return Ok(schema.clone());
+        }
+        let schema = parse_schema(self.mapping, text)?;
+        self.schemas.insert(text.len(), text.to_vec(), schema.clone());
+        Ok(schema)
+    }
+
+    fn read(&mut self, bytes: &[u8]) -> Result<SchemaAndValue> {
+        let (schema, payload) = match (self.envelopes, self.content.clone()) {
+            (false, _) => (None, bytes),
+            (true, Some(schema)) => (Some(schema), bytes),
+            (true, None) => {
+                let (schema, payload) = open_envelope(bytes)?.ok_or_else(no_envelope)?;
+                (self.read_schema(schema)?, payload)
+            }
+        };
+        let value = self.mapping.decode(schema.as_ref(), payload)?;
+        Ok(SchemaAndValue { schema, value })
+    }
+}
+
+impl Converter for JsonConverter {
+    fn encode(&mut self, _: &str, data: &SchemaAndValue) -> Result<Option<Bytes>> {
+        if data.schema.is_none() && data.value.is_null() {
+            return Ok(None);
+        }
+        let mut out = Writer::record();
+        if self.envelopes {
+            out.begin_object();
+            out.key("schema");
+            match &data.schema {
+                Some(schema) => self.write_schema(&mut out, schema)?,
+                None => out.null(),
+            }
+            out.key("payload");
+        }
+        self.mapping.write(&mut out, data.schema.as_ref(), &data.value)?;
+        if self.envelopes {
+            out.end_object();
+        }
+        Ok(Some(out.finish().into()))
+    }
+
+    fn decode(&mut self, _: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
+        let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
+        self.read(bytes).map_err(|error| or_mix_up(error, bytes, CLASS))
+    }
+}
+
+fn parse_schema(mapping: Mapping, text: &[u8]) -> Result<Option<Schema>, DataError> {
+    let json = Json::parse(text)?;
+    (!json.is_null()).then(|| mapping.schema_from_json(&json)).transpose()
+}
+
+/// The texts of the schema and the payload, if the record is an object of just those two.
+fn open_envelope(bytes: &[u8]) -> Result<Option<(&[u8], &[u8])>, DataError> {
+    let mut json = Reader::of_record(bytes);
+    let (mut schema, mut payload, mut others) = (None, None, false);
+    if json.peek()? == Token::Object {
+        json.begin_object()?;
+        while let Some(key) = json.next_key()? {
+            let text = Some(json.raw()?);
+            match &*key {
+                "schema" => schema = text,
+                "payload" => payload = text,
+                _ => others = true,
+            }
+        }
+    } else {
+        json.skip()?;
+    }
+    json.end()?;
+    Ok(schema.zip(payload).filter(|_| !others))
+}
+
+/// The first sentence is Java's, since people search for it.
+fn no_envelope() -> Error {
+    Error::record(
+        "JsonConverter with schemas.enable requires \"schema\" and \"payload\" fields and may not contain \
+         additional fields. For plain JSON, set schemas.enable=false, or give its schema in schema.content.",
+    )
+    .with_key(SCHEMAS_ENABLE)
+}
+
+/// A table that starts anew when it is full.
+struct Cache<K, V> {
+    entries: HashMap<K, V>,
+    capacity: usize,
+    bytes: usize,
+}
+
+impl<K: Eq + std::hash::Hash, V> Cache<K, V> {
+    fn new(capacity: usize) -> Self {
+        Self { entries: HashMap::new(), capacity, bytes: 0 }
+    }
+
+    fn insert(&mut self, bytes: usize, key: K, value: V) {
+        if self.entries.len() >= self.capacity || self.bytes + bytes > MAX_CACHED_BYTES {
+            *self = Self::new(self.capacity);
+        }
+        self.bytes += bytes;
+        self.entries.insert(key, value);
+    }
+}
