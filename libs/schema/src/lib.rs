@@ -4,6 +4,8 @@
 #![warn(missing_docs, unreachable_pub)]
 
 mod budget;
+#[cfg(feature = "formats")]
+mod compatibility;
 mod data_error;
 pub mod decimal;
 #[doc(hidden)]
@@ -11,11 +13,17 @@ pub mod fuzz;
 #[doc(hidden)]
 pub mod java;
 pub mod json;
+#[cfg(feature = "formats")]
+pub mod parsed;
 mod schema;
 mod value;
 
 pub use bigdecimal::{self, BigDecimal};
 pub use budget::{MAX_SPARE_VALUES, MAX_VALUE_DEPTH};
+#[cfg(feature = "formats")]
+pub use compatibility::{Compatibility, Incompatibility, JsonPolicy};
 pub use data_error::DataError;
+#[cfg(feature = "formats")]
+pub use parsed::{Format, ParsedSchema, Reference, SchemaError};
 pub use schema::{Field, Logical, Schema, Type};
 pub use value::{SchemaAndValue, Value};

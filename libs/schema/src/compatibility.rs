@@ -1,0 +1,274 @@
+//! Levels of compatibility, and the messages of a change that breaks one.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::parsed::{Format, MAX_DEPTH, ParsedSchema, UnknownName, shortened};
+
+/// The most incompatibilities that are told of one pair of schemas.
+pub(crate) const MAX_INCOMPATIBILITIES: usize = 50;
+/// The work for one pair of schemas: a step is about one comparison of two names.
+const MAX_STEPS: usize = 20_000_000;
+/// The most of an old schema that a refusal repeats, as Confluent's.
+const MAX_OLD_SCHEMA_BYTES: usize = 10 << 10;
+
+/// The versions that a new schema must read, or be read by.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+#[non_exhaustive]
+pub enum Compatibility {
+    /// Every change is taken.
+    None,
+    /// The new schema reads what the latest wrote.
+    #[default]
+    Backward,
+    /// The new schema reads what every earlier one wrote.
+    BackwardTransitive,
+    /// The latest schema reads what the new one writes.
+    Forward,
+    /// Every earlier schema reads what the new one writes.
+    ForwardTransitive,
+    /// Backward and forward.
+    Full,
+    /// Backward and forward, with every earlier schema.
+    FullTransitive,
+}
+
+/// How JSON Schemas are compared: a registry's `compatibilityPolicy`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+pub enum JsonPolicy {
+    /// A writer may have written any property that its schema allows.
+    #[default]
+    Strict,
+    /// Optional properties may come and go, whether the object is open or closed.
+    Lenient,
+}
+
+/// One reason why a reader cannot read all that a writer writes. Its `Display` is a registry's
+/// message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Incompatibility {
+    /// The rule that is broken, by Confluent's name: `READER_FIELD_MISSING_DEFAULT_VALUE`.
+    pub rule: &'static str,
+    /// The place in the schema, as Confluent writes it for the format.
+    pub path: String,
+    /// A sentence that names the field and what has changed.
+    pub description: String,
+    /// A change of the new schema that would pass.
+    pub fix: String,
+    /// The message of Java's Avro.
+    pub(crate) additional_info: String,
+    format: Option<Format>,
+}
+
+impl Compatibility {
+    /// The seven levels.
+    pub const ALL: [Self; 7] = [
+        Self::None,
+        Self::Backward,
+        Self::BackwardTransitive,
+        Self::Forward,
+        Self::ForwardTransitive,
+        Self::Full,
+        Self::FullTransitive,
+    ];
+
+    /// The name in a registry's configuration.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::None => "NONE",
+            Self::Backward => "BACKWARD",
+            Self::BackwardTransitive => "BACKWARD_TRANSITIVE",
+            Self::Forward => "FORWARD",
+            Self::ForwardTransitive => "FORWARD_TRANSITIVE",
+            Self::Full => "FULL",
+            Self::FullTransitive => "FULL_TRANSITIVE",
+        }
+    }
+
+    /// Whether versions before the latest count.
+    pub fn is_transitive(self) -> bool {
+        matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
+    }
+
+    /// The messages that refuse `new`, or none if it may follow `earlier`: versions with their
+    /// schemas, the oldest first. They tell of the latest version that it does not fit.
+    pub fn check(
+        self,
+        new: &ParsedSchema,
+        earlier: &[(i32, ParsedSchema)],
+        policy: JsonPolicy,
+    ) -> Vec<String> {
+        let directions: &[Direction] = match self {
+            Self::None => &[],
+            Self::Backward | Self::BackwardTransitive => &[Direction::Backward],
+            Self::Forward | Self::ForwardTransitive => &[Direction::Forward],
+            Self::Full | Self::FullTransitive => &[Direction::Forward, Direction::Backward],
+        };
+        for (version, old) in earlier.iter().rev().take(if self.is_transitive() { usize::MAX } else { 1 }) {
+            let found = directions.iter().flat_map(|&direction| {
+                let (reader, writer) = direction.pick((new, old), (old, new));
+                reader.compare(writer, &mut Comparison::new(direction, policy))
+            });
+            let mut messages: Vec<String> = found.map(|found| found.to_string()).collect();
+            messages.dedup();
+            if !messages.is_empty() {
+                if new.format() == old.format() {
+                    messages
+                        .extend([format!("{{oldSchemaVersion: {version}}}"), old_schema(old.canonical())]);
+                }
+                return messages;
+            }
+        }
+        Vec::new()
+    }
+}
+
+fn old_schema(text: &str) -> String {
+    match &text[..text.floor_char_boundary(MAX_OLD_SCHEMA_BYTES)] {
+        start if start.len() < text.len() => format!("{{oldSchema: <truncated> '{start}...'}}"),
+        _ => format!("{{oldSchema: '{text}'}}"),
+    }
+}
+
+impl JsonPolicy {
+    /// `STRICT` or `LENIENT`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Strict => "STRICT",
+            Self::Lenient => "LENIENT",
+        }
+    }
+}
+
+impl fmt::Display for Compatibility {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl fmt::Display for JsonPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Compatibility {
+    type Err = UnknownName;
+
+    fn from_str(name: &str) -> Result<Self, UnknownName> {
+        UnknownName::find(name, &Self::ALL, Self::name)
+    }
+}
+
+impl FromStr for JsonPolicy {
+    type Err = UnknownName;
+
+    fn from_str(name: &str) -> Result<Self, UnknownName> {
+        UnknownName::find(name, &[Self::Strict, Self::Lenient], Self::name)
+    }
+}
+
+impl Incompatibility {
+    pub(crate) fn new(
+        format: Format,
+        rule: &'static str,
+        path: impl Into<String>,
+        description: String,
+        fix: impl Into<String>,
+    ) -> Self {
+        let (path, description, fix) = (shortened(path), shortened(description), shortened(fix));
+        Self { rule, path, description, fix, additional_info: String::new(), format: Some(format) }
+    }
+
+    pub(crate) fn other_format(reader: Format, writer: Format) -> Self {
+        let description = format!("A schema of type {reader} cannot read one of type {writer}");
+        let fix = "Use another subject, or set this one's compatibility to NONE";
+        Self { format: None, ..Self::new(reader, "SCHEMA_TYPE_CHANGED", "", description, fix) }
+    }
+}
+
+impl fmt::Display for Incompatibility {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { rule, description, fix, additional_info: info, .. } = self;
+        match self.format {
+            None => f.write_str("Incompatible because of different schema type"),
+            Some(Format::Avro) => {
+                write!(
+                    f,
+                    "{{errorType:'{rule}', description:'{description}. {fix}', additionalInfo:'{info}'}}"
+                )
+            }
+            Some(_) => write!(f, "{{errorType:\"{rule}\", description:\"{description}. {fix}\"}}"),
+        }
+    }
+}
+
+/// Says which of the two schemas is the new one, since only that one can still be changed.
+#[derive(Clone, Copy)]
+pub(crate) enum Direction {
+    /// The new schema reads.
+    Backward,
+    /// The new schema writes.
+    Forward,
+}
+
+impl Direction {
+    pub(crate) fn pick<T>(self, backward: T, forward: T) -> T {
+        match self {
+            Self::Backward => backward,
+            Self::Forward => forward,
+        }
+    }
+
+    /// The words for the reader's and the writer's schema.
+    pub(crate) fn roles(self) -> (&'static str, &'static str) {
+        self.pick(("new", "old"), ("old", "new"))
+    }
+}
+
+/// The settings of one comparison, and the work that it may still do.
+pub(crate) struct Comparison {
+    pub(crate) direction: Direction,
+    pub(crate) policy: JsonPolicy,
+    steps_left: usize,
+    depth: usize,
+}
+
+/// A comparison was given up.
+pub(crate) struct TooComplex;
+
+impl Comparison {
+    pub(crate) fn new(direction: Direction, policy: JsonPolicy) -> Self {
+        Self { direction, policy, steps_left: MAX_STEPS, depth: 0 }
+    }
+
+    pub(crate) fn spend(&mut self, steps: usize) -> Result<(), TooComplex> {
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or(TooComplex)?;
+        Ok(())
+    }
+
+    /// Goes one level down, until `leave`.
+    pub(crate) fn enter(&mut self) -> Result<(), TooComplex> {
+        self.depth += 1;
+        // A union that is read by a union takes two levels.
+        if self.depth > 2 * MAX_DEPTH { Err(TooComplex) } else { self.spend(1) }
+    }
+
+    pub(crate) fn leave(&mut self) {
+        self.depth -= 1;
+    }
+}
+
+impl TooComplex {
+    pub(crate) fn incompatibility(self, format: Format) -> Incompatibility {
+        let description = "The two schemas are too deep or have too many alternatives to be compared";
+        let fix = "Use fewer levels and smaller unions, or set the subject's compatibility to NONE";
+        Incompatibility::new(format, "SCHEMA_TOO_COMPLEX", "", description.to_owned(), fix)
+    }
+}

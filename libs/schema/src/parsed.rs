@@ -1,0 +1,360 @@
+//! Schemas as a registry sees them: parsed, printed in the form that is stored, and compared.
+//!
+//! A schema comes from anybody, so parsing, printing and comparing are bounded in memory, stack and
+//! steps. Nothing is fetched or read from a file: a schema sees its references and nothing else.
+
+pub mod avro;
+pub mod json;
+mod protobuf;
+
+use std::collections::HashSet;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use prost_reflect::FileDescriptor;
+use serde::{Deserialize, Serialize};
+
+use self::avro::AvroSchema;
+use self::json::JsonSchema;
+use self::protobuf::ProtobufSchema;
+use crate::compatibility::{Comparison, Direction, Incompatibility, JsonPolicy};
+use crate::json::{Json, JsonError, Number};
+
+/// The longest text of one schema.
+pub const MAX_SCHEMA_BYTES: usize = 4 << 20;
+/// The most references of a schema, with those of its references.
+pub const MAX_REFERENCES: usize = 500;
+/// The most text of a schema and all its references together.
+pub const MAX_BYTES_WITH_REFERENCES: usize = 16 << 20;
+/// How deep types may lie in one another, also by way of names and references.
+pub const MAX_DEPTH: usize = 256;
+/// The longest full name of a type, and the longest `$id`. Each type inside repeats it.
+pub const MAX_NAME_BYTES: usize = 1024;
+/// The longest piece of a schema that a message repeats.
+const MAX_QUOTED_BYTES: usize = 600;
+
+/// The language of a schema: a registry's `schemaType`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+pub enum Format {
+    /// Apache Avro.
+    #[default]
+    Avro,
+    /// Protocol Buffers 2 and 3.
+    Protobuf,
+    /// JSON Schema, drafts 4 to 2020-12.
+    Json,
+}
+
+/// A version of a subject that a schema uses under a name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Reference {
+    /// The name of an Avro type, the path of a Protobuf import, or the address in a `$ref`.
+    pub name: String,
+    /// The subject that holds the schema.
+    pub subject: String,
+    /// The version in that subject.
+    pub version: i32,
+}
+
+/// The reason why a text is no schema.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{place}{}{message}", if place.is_empty() { "" } else { ": " })]
+#[non_exhaustive]
+pub struct SchemaError {
+    /// A line and a column, or a path in the JSON. Empty if the whole schema is meant.
+    pub place: String,
+    /// The fault, and where possible the way to mend it.
+    pub message: String,
+}
+
+/// A valid schema with its references. Clones share it.
+#[derive(Clone)]
+pub struct ParsedSchema(Arc<Parsed>);
+
+struct Parsed {
+    body: Body,
+    canonical: String,
+    references: Vec<(String, ParsedSchema)>,
+}
+
+enum Body {
+    Avro(AvroSchema),
+    Protobuf(ProtobufSchema),
+    Json(JsonSchema),
+}
+
+/// A registry may hold schemas from the time before some check, and they must stay usable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    New,
+    Stored,
+}
+
+impl ParsedSchema {
+    /// Parses a schema that is about to be registered. `references` are its direct ones, by name.
+    pub fn parse(format: Format, text: &str, references: &[(&str, &Self)]) -> Result<Self, SchemaError> {
+        Self::parse_from(Origin::New, format, text, references)
+    }
+
+    /// Parses a schema that a registry holds already. Avro's names and defaults are not checked
+    /// again, and a Protobuf import that nothing needs may be missing.
+    pub fn parse_stored(
+        format: Format,
+        text: &str,
+        references: &[(&str, &Self)],
+    ) -> Result<Self, SchemaError> {
+        Self::parse_from(Origin::Stored, format, text, references)
+    }
+
+    fn parse_from(
+        origin: Origin,
+        format: Format,
+        text: &str,
+        references: &[(&str, &Self)],
+    ) -> Result<Self, SchemaError> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        check_size("the schema", text.len(), MAX_SCHEMA_BYTES)?;
+        if text.trim().is_empty() {
+            return Err(SchemaError::new("", "the schema is empty"));
+        }
+        let references = transitive(format, references)?;
+        let referenced: usize = references.iter().map(|(_, schema)| schema.canonical().len()).sum();
+        check_size("the schema with its references", text.len() + referenced, MAX_BYTES_WITH_REFERENCES)?;
+        let (body, canonical) = match format {
+            Format::Avro => avro::parse(text, &references, origin).map(|(it, text)| (Body::Avro(it), text)),
+            Format::Protobuf => {
+                protobuf::parse(text, &references, origin).map(|(it, text)| (Body::Protobuf(it), text))
+            }
+            Format::Json => json::parse(text, &references).map(|(it, text)| (Body::Json(it), text)),
+        }?;
+        // The canonical text is stored, and parsed again.
+        check_size("the schema in its canonical form", canonical.len(), MAX_SCHEMA_BYTES)?;
+        Ok(Self(Arc::new(Parsed { body, canonical, references })))
+    }
+
+    /// The language of the schema.
+    pub fn format(&self) -> Format {
+        match self.0.body {
+            Body::Avro(_) => Format::Avro,
+            Body::Protobuf(_) => Format::Protobuf,
+            Body::Json(_) => Format::Json,
+        }
+    }
+
+    /// The text that a registry stores and serves: without the author's spacing and comments.
+    pub fn canonical(&self) -> &str {
+        &self.0.canonical
+    }
+
+    /// The text for `normalize=true`: names are qualified, and all that has no order is sorted.
+    pub fn normalized(&self) -> String {
+        let normalized = match &self.0.body {
+            Body::Avro(schema) => schema.normalized(),
+            Body::Protobuf(schema) => schema.normalized(),
+            Body::Json(schema) => Some(schema.normalized()),
+        };
+        normalized.unwrap_or_else(|| self.0.canonical.clone())
+    }
+
+    /// The text for a request's `format`: `resolved` for Avro, `serialized` or `ignore_extensions`
+    /// for Protobuf. `None` if the schema has no such form; a registry then serves the stored text.
+    pub fn formatted(&self, form: &str) -> Option<String> {
+        match (&self.0.body, form.to_ascii_lowercase().as_str()) {
+            (Body::Avro(schema), "resolved") => schema.resolved(),
+            (Body::Protobuf(schema), "serialized") => Some(schema.serialized()),
+            (Body::Protobuf(schema), "ignore_extensions") => schema.without_extensions(),
+            _ => None,
+        }
+    }
+
+    /// The name that record name strategies use: the record's, the first message's, or the `title`.
+    pub fn name(&self) -> Option<&str> {
+        match &self.0.body {
+            Body::Avro(schema) => schema.record_name(),
+            Body::Protobuf(schema) => schema.name(),
+            Body::Json(schema) => schema.tree().get("title")?.as_str(),
+        }
+    }
+
+    /// The references and theirs, each name once, and each after those that it uses.
+    pub fn references(&self) -> &[(String, Self)] {
+        &self.0.references
+    }
+
+    /// The types of an Avro schema.
+    pub fn avro(&self) -> Option<&AvroSchema> {
+        if let Body::Avro(schema) = &self.0.body { Some(schema) } else { None }
+    }
+
+    /// The file of a Protobuf schema. Its pool holds what it imports.
+    pub fn protobuf(&self) -> Option<&FileDescriptor> {
+        if let Body::Protobuf(schema) = &self.0.body { Some(&schema.linked) } else { None }
+    }
+
+    /// A JSON Schema.
+    pub fn json(&self) -> Option<&JsonSchema> {
+        if let Body::Json(schema) = &self.0.body { Some(schema) } else { None }
+    }
+
+    /// The reasons why this schema cannot read all that `writer` writes. None if it can.
+    pub fn incompatibilities(&self, writer: &Self, policy: JsonPolicy) -> Vec<Incompatibility> {
+        self.compare(writer, &mut Comparison::new(Direction::Backward, policy))
+    }
+
+    pub(crate) fn compare(&self, writer: &Self, comparison: &mut Comparison) -> Vec<Incompatibility> {
+        let found = match (&self.0.body, &writer.0.body) {
+            (Body::Avro(reader), Body::Avro(writer)) => avro::compare(reader, writer, comparison),
+            (Body::Json(reader), Body::Json(writer)) => json::compare(reader, writer, comparison),
+            (Body::Protobuf(reader), Body::Protobuf(writer)) => {
+                Ok(protobuf::compare(&reader.linked, &writer.linked, comparison.direction))
+            }
+            _ => Ok(vec![Incompatibility::other_format(self.format(), writer.format())]),
+        };
+        found.unwrap_or_else(|too_complex| vec![too_complex.incompatibility(self.format())])
+    }
+}
+
+impl fmt::Debug for ParsedSchema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ParsedSchema").field(&self.format()).field(&self.canonical()).finish()
+    }
+}
+
+/// If one name is used for two schemas, the direct reference wins, and else the first.
+fn transitive(
+    format: Format,
+    direct: &[(&str, &ParsedSchema)],
+) -> Result<Vec<(String, ParsedSchema)>, SchemaError> {
+    let mut all = Vec::new();
+    let mut seen = HashSet::new();
+    for &(name, schema) in direct {
+        if schema.format() != format {
+            let message = format!("it is of type {}, and the schema of type {format}", schema.format());
+            return Err(SchemaError::new(format!("reference '{name}'"), message));
+        }
+        let indirect = schema.references().iter().map(|(name, schema)| (name.as_str(), schema));
+        for (name, schema) in indirect.chain([(name, schema)]) {
+            if seen.insert(name) {
+                let schema = direct.iter().find(|direct| direct.0 == name).map_or(schema, |direct| direct.1);
+                all.push((name.to_owned(), schema.clone()));
+            }
+        }
+        if all.len().max(direct.len()) > MAX_REFERENCES {
+            let message = format!("the schema has more than {MAX_REFERENCES} references, theirs included");
+            return Err(SchemaError::new("", message));
+        }
+    }
+    Ok(all)
+}
+
+/// Java reads a number with a point into a type that has its own way to print it: `reprint`.
+fn parse_json(read: Result<Json, JsonError>, reprint: fn(&Number) -> Json) -> Result<Json, SchemaError> {
+    let place = |error: &JsonError| format!("line {}, column {}", error.line, error.column);
+    let mut json = read.map_err(|error| SchemaError::new(place(&error), error.message))?;
+    let mut values = vec![&mut json];
+    while let Some(value) = values.pop() {
+        match value {
+            Json::Array(elements) => values.extend(elements),
+            Json::Object(fields) => values.extend(fields.values_mut()),
+            _ => {
+                if let Some(number) = value.as_number().filter(|number| !number.is_integer()) {
+                    *value = reprint(number);
+                }
+            }
+        }
+    }
+    Ok(json)
+}
+
+fn check_size(what: &str, bytes: usize, most: usize) -> Result<(), SchemaError> {
+    if bytes <= most {
+        return Ok(());
+    }
+    Err(SchemaError::new("", format!("{what} is too large: {bytes} bytes, and at most {most} are taken")))
+}
+
+/// Cuts a text that repeats parts of a schema.
+pub(crate) fn shortened(text: impl Into<String>) -> String {
+    let mut text = text.into();
+    if text.len() > MAX_QUOTED_BYTES {
+        let start = text.floor_char_boundary(MAX_QUOTED_BYTES / 2);
+        text.replace_range(start..text.ceil_char_boundary(text.len() - MAX_QUOTED_BYTES / 2), "…");
+        text.shrink_to_fit();
+    }
+    text
+}
+
+impl Format {
+    /// In the order of a registry's `/schemas/types`.
+    pub const ALL: [Self; 3] = [Self::Json, Self::Protobuf, Self::Avro];
+
+    /// `AVRO`, `PROTOBUF` or `JSON`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Protobuf => "PROTOBUF",
+            Self::Json => "JSON",
+        }
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Format {
+    type Err = UnknownName;
+
+    fn from_str(name: &str) -> Result<Self, UnknownName> {
+        UnknownName::find(name, &Self::ALL, Self::name)
+    }
+}
+
+/// A text names no format, level or policy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("'{name}' is none of {known}")]
+pub struct UnknownName {
+    name: String,
+    known: String,
+}
+
+impl UnknownName {
+    pub(crate) fn find<T: Copy>(name: &str, all: &[T], name_of: fn(T) -> &'static str) -> Result<T, Self> {
+        all.iter().copied().find(|&one| name_of(one).eq_ignore_ascii_case(name)).ok_or_else(|| Self {
+            name: shortened(name),
+            known: all.iter().copied().map(name_of).collect::<Vec<_>>().join(", "),
+        })
+    }
+}
+
+impl Reference {
+    /// A reference to a version of a subject.
+    pub fn new(name: impl Into<String>, subject: impl Into<String>, version: i32) -> Self {
+        Self { name: name.into(), subject: subject.into(), version }
+    }
+}
+
+impl SchemaError {
+    fn new(place: impl Into<String>, message: impl Into<String>) -> Self {
+        Self { place: shortened(place), message: shortened(message) }
+    }
+
+    fn too_deep() -> Self {
+        Self::new("", format!("the schema is too deep: types lie more than {MAX_DEPTH} levels inside"))
+    }
+
+    /// Puts a step of a JSON pointer before the place, while the error leaves a part of the schema.
+    fn within(self, step: impl fmt::Display) -> Self {
+        Self::new(format!("/{step}{}", self.place), self.message)
+    }
+
+    fn in_reference(self, name: &str) -> Self {
+        Self::new(format!("reference '{name}' {}", self.place).trim_end(), self.message)
+    }
+}

@@ -1,0 +1,210 @@
+//! Avro schemas, with the rules and the text of Java's Avro 1.12.
+//!
+//! Names and references are resolved: a named type is one node, and a recursive record is a cycle
+//! of ids.
+
+mod checks;
+mod compare;
+mod logical;
+mod parse;
+mod print;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Index;
+
+pub(super) use self::compare::compare;
+pub use self::logical::Logical;
+pub(super) use self::parse::parse;
+use crate::json::{Json, Object};
+
+/// The types of a schema and of its references.
+#[derive(Debug)]
+pub struct AvroSchema {
+    nodes: Vec<Node>,
+    root: NodeId,
+    /// The roots of the references, which the canonical text only names.
+    referenced: Vec<NodeId>,
+}
+
+/// The index of a type in its [`AvroSchema`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NodeId(u32);
+
+/// One type.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Node {
+    /// How its values are encoded.
+    pub kind: Kind,
+    /// Its `logicalType`, if that is known and fits the kind.
+    pub logical: Option<Logical>,
+    /// The attributes that Avro does not define for a type, `logicalType` among them.
+    pub properties: Object,
+}
+
+/// The types of Avro's specification.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub enum Kind {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(NodeId),
+    Map(NodeId),
+    Union(Vec<NodeId>),
+    Record { name: Name, fields: Vec<Field>, is_error: bool },
+    Enum { name: Name, symbols: Vec<String>, default: Option<String> },
+    Fixed { name: Name, size: usize },
+}
+
+/// The attributes that records, enums and fixed types have in common.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Name {
+    /// With the namespace.
+    pub full: String,
+    /// The `doc`.
+    pub doc: Option<String>,
+    /// With their namespaces.
+    pub aliases: Vec<String>,
+}
+
+/// A field of a record.
+#[derive(Debug)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct Field {
+    pub name: String,
+    pub schema: NodeId,
+    /// For a float or a double it may be the string `NaN`, `Infinity` or `-Infinity`.
+    pub default: Option<Json>,
+    pub doc: Option<String>,
+    pub aliases: Vec<String>,
+    pub order: Order,
+    /// The attributes that Avro does not define for a field.
+    pub properties: Object,
+}
+
+/// How a field counts when records are sorted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Order {
+    Ascending,
+    Descending,
+    Ignore,
+}
+
+impl AvroSchema {
+    /// The type of a whole value.
+    pub fn root(&self) -> NodeId {
+        self.root
+    }
+
+    /// The number of types. Every [`NodeId::index`] is below it.
+    #[allow(clippy::len_without_is_empty)]
+    pub fn len(&self) -> usize {
+        self.nodes.len()
+    }
+
+    pub(super) fn record_name(&self) -> Option<&str> {
+        if let Kind::Record { name, .. } = &self[self.root].kind { Some(&name.full) } else { None }
+    }
+}
+
+impl Index<NodeId> for AvroSchema {
+    type Output = Node;
+
+    fn index(&self, id: NodeId) -> &Node {
+        &self.nodes[id.index()]
+    }
+}
+
+impl NodeId {
+    /// For tables with an entry for each type.
+    pub fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+impl Node {
+    /// The name of a record, an enum or a fixed type.
+    pub fn name(&self) -> Option<&Name> {
+        match &self.kind {
+            Kind::Record { name, .. } | Kind::Enum { name, .. } | Kind::Fixed { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The key of this type as a branch of a union in Avro's JSON: its full name, or its kind.
+    pub fn branch_name(&self) -> &str {
+        self.name().map_or(self.kind.name(), |name| &name.full)
+    }
+}
+
+impl Kind {
+    /// `int`, `array`, `record`…
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Bytes => "bytes",
+            Self::String => "string",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Record { .. } => "record",
+            Self::Enum { .. } => "enum",
+            Self::Fixed { .. } => "fixed",
+        }
+    }
+
+    fn primitive(name: &str) -> Option<Self> {
+        let all = [
+            Self::Null,
+            Self::Boolean,
+            Self::Int,
+            Self::Long,
+            Self::Float,
+            Self::Double,
+            Self::Bytes,
+            Self::String,
+        ];
+        all.into_iter().find(|kind| kind.name() == name)
+    }
+}
+
+impl Name {
+    /// Without the namespace.
+    pub fn simple(&self) -> &str {
+        split(&self.full).1
+    }
+
+    /// `None` for the null namespace.
+    pub fn namespace(&self) -> Option<&str> {
+        split(&self.full).0
+    }
+}
+
+fn split(full_name: &str) -> (Option<&str>, &str) {
+    full_name.rsplit_once('.').map_or((None, full_name), |(namespace, simple)| (Some(namespace), simple))
+}
+
+impl Order {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Ascending => "ascending",
+            Self::Descending => "descending",
+            Self::Ignore => "ignore",
+        }
+    }
+}

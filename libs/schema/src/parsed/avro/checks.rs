@@ -1,0 +1,116 @@
+//! The checks of a new schema that need all its names resolved.
+
+use super::{AvroSchema, Field, Kind, NodeId};
+use crate::json::Json;
+use crate::parsed::{MAX_DEPTH, SchemaError};
+
+/// The work for all defaults of a schema. The default of a record takes those of its fields, so a
+/// short text can stand for a value without end.
+const MAX_DEFAULT_STEPS: usize = 2_000_000;
+
+/// Checks the defaults in the records from the index `first` on.
+pub(super) fn defaults(schema: &AvroSchema, first: usize) -> Result<(), SchemaError> {
+    let mut check = Defaults { schema, steps_left: MAX_DEFAULT_STEPS };
+    for node in &schema.nodes[first..] {
+        let Kind::Record { name, fields, .. } = &node.kind else { continue };
+        for field in fields {
+            let Some(default) = &field.default else { continue };
+            let (field_name, kind) = (&field.name, schema.describe(field.schema));
+            let message = match check.fits(field.schema, default, 0) {
+                Some(true) => continue,
+                Some(false) if default.is_null() => format!(
+                    "Invalid default for field {field_name}: null not a {kind}. Make the type a union with \"null\""
+                ),
+                Some(false) => format!("Invalid default for field {field_name}: {default} not a {kind}"),
+                None => {
+                    "the default is circular or too large, with the defaults that it stands for".to_owned()
+                }
+            };
+            return Err(SchemaError::new(format!("{}.{field_name}", name.full), message));
+        }
+    }
+    Ok(())
+}
+
+struct Defaults<'a> {
+    schema: &'a AvroSchema,
+    steps_left: usize,
+}
+
+impl Defaults<'_> {
+    /// `None` if the check was given up.
+    fn fits(&mut self, id: NodeId, value: &Json, depth: usize) -> Option<bool> {
+        self.steps_left = self.steps_left.checked_sub(1).filter(|_| depth < MAX_DEPTH)?;
+        Some(match (&self.schema[id].kind, value) {
+            (Kind::Null, Json::Null) | (Kind::Boolean, Json::Bool(_)) => true,
+            (Kind::Int, _) => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
+            (Kind::Long, _) => value.as_i64().is_some(),
+            (Kind::Float | Kind::Double, Json::Number(_)) => true,
+            (Kind::Float | Kind::Double, Json::String(text)) => {
+                depth == 0 && ["NaN", "Infinity", "-Infinity"].contains(&text.as_str())
+            }
+            // Java looks neither at the symbols nor at the size.
+            (Kind::String | Kind::Bytes | Kind::Enum { .. } | Kind::Fixed { .. }, Json::String(_)) => true,
+            (Kind::Array(items), Json::Array(all)) => {
+                !self.any(false, all.iter().map(|it| (*items, Some(it))), depth)?
+            }
+            (Kind::Map(values), Json::Object(all)) => {
+                !self.any(false, all.values().map(|it| (*values, Some(it))), depth)?
+            }
+            (Kind::Union(branches), _) => {
+                self.any(true, branches.iter().map(|branch| (*branch, Some(value))), depth)?
+            }
+            (Kind::Record { fields, .. }, Json::Object(given)) => {
+                let values = fields
+                    .iter()
+                    .map(|field: &Field| (field.schema, given.get(&field.name).or(field.default.as_ref())));
+                !self.any(false, values, depth)?
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether any of the values has the verdict. One that is missing does not fit.
+    fn any<'v>(
+        &mut self,
+        verdict: bool,
+        values: impl Iterator<Item = (NodeId, Option<&'v Json>)>,
+        depth: usize,
+    ) -> Option<bool> {
+        for (id, value) in values {
+            if value.map_or(Some(false), |value| self.fits(id, value, depth + 1))? == verdict {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+}
+
+/// Refuses a record that holds itself with no union, array or map between: it has no value.
+pub(super) fn finite(schema: &AvroSchema) -> Result<(), SchemaError> {
+    let fields_of = |index: usize| match &schema.nodes[index].kind {
+        Kind::Record { fields, .. } => &fields[..],
+        _ => &[],
+    };
+    let mut holders = vec![Vec::new(); schema.len()];
+    for index in 0..schema.len() {
+        fields_of(index).iter().for_each(|field| holders[field.schema.index()].push(index));
+    }
+    let mut open_fields: Vec<usize> = (0..schema.len()).map(|index| fields_of(index).len()).collect();
+    let mut finite: Vec<usize> = (0..schema.len()).filter(|&index| open_fields[index] == 0).collect();
+    while let Some(index) = finite.pop() {
+        for &holder in &holders[index] {
+            open_fields[holder] -= 1;
+            finite.extend((open_fields[holder] == 0).then_some(holder));
+        }
+    }
+    let mut fields =
+        (0..schema.len()).flat_map(|index| fields_of(index).iter().map(move |field| (index, field)));
+    let Some((index, field)) = fields.find(|(_, field)| open_fields[field.schema.index()] > 0) else {
+        return Ok(());
+    };
+    let inner = schema[field.schema].branch_name();
+    let message =
+        format!("the record is circular, so that no value has an end: make the type [\"null\", \"{inner}\"]");
+    Err(SchemaError::new(format!("{}.{}", schema.nodes[index].branch_name(), field.name), message))
+}

@@ -1,0 +1,348 @@
+//! Whether one schema reads the data of another, with the verdicts of Java's `SchemaCompatibility`.
+
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
+
+use super::{AvroSchema, Field, Kind, Name, NodeId};
+use crate::compatibility::{Comparison, Incompatibility, MAX_INCOMPATIBILITIES, TooComplex};
+use crate::parsed::{Format, shortened};
+
+/// The steps that a remembered pair and a message count for, since they take memory.
+const PAIR_STEPS: usize = 50;
+const MESSAGE_STEPS: usize = 500;
+
+type Found = Vec<Rc<Incompatibility>>;
+
+pub(in crate::parsed) fn compare(
+    reader: &AvroSchema,
+    writer: &AvroSchema,
+    comparison: &mut Comparison,
+) -> Result<Vec<Incompatibility>, TooComplex> {
+    let mut diff = Diff { reader, writer, comparison, named: HashMap::new(), path: Vec::new(), field: None };
+    Ok(diff.types(reader.root, writer.root)?.into_iter().map(Rc::unwrap_or_clone).collect())
+}
+
+struct Diff<'a> {
+    reader: &'a AvroSchema,
+    writer: &'a AvroSchema,
+    comparison: &'a mut Comparison,
+    /// A pair that is still being compared has no findings yet, which ends a recursion.
+    named: HashMap<(NodeId, NodeId), Found>,
+    path: Vec<Step>,
+    /// The reader's field that the path leads through last.
+    field: Option<(&'a Name, &'a Field)>,
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    Key(&'static str),
+    Index(usize),
+}
+
+impl<'a> Diff<'a> {
+    fn types(&mut self, reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
+        self.comparison.enter()?;
+        let found = match (&self.reader[reader].kind, &self.writer[writer].kind) {
+            (_, Kind::Union(branches)) => {
+                let mut found = Found::new();
+                for (index, branch) in branches.iter().enumerate() {
+                    merge(&mut found, self.within(&[Step::Index(index)], reader, *branch)?);
+                }
+                found
+            }
+            (Kind::Union(branches), _) => self.any_branch(reader, branches, writer)?,
+            (Kind::Array(reader), Kind::Array(writer)) => {
+                self.within(&[Step::Key("items")], *reader, *writer)?
+            }
+            (Kind::Map(reader), Kind::Map(writer)) => {
+                self.within(&[Step::Key("values")], *reader, *writer)?
+            }
+            (a, b) if !reads(a, b) => self.type_mismatch(reader, writer)?,
+            _ => self.named_types(reader, writer)?,
+        };
+        self.comparison.leave();
+        Ok(found)
+    }
+
+    fn within(&mut self, steps: &[Step], reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
+        self.path.extend(steps);
+        let found = self.types(reader, writer);
+        self.path.truncate(self.path.len() - steps.len());
+        found
+    }
+
+    fn any_branch(
+        &mut self,
+        union: NodeId,
+        branches: &[NodeId],
+        writer: NodeId,
+    ) -> Result<Found, TooComplex> {
+        let written = &self.writer[writer];
+        let mut cause = None;
+        for &branch in branches {
+            let names = self.reader[branch].name().zip(written.name());
+            self.comparison.spend(1 + names.map_or(0, |(name, _)| name.aliases.len()))?;
+            if reads(&self.reader[branch].kind, &written.kind)
+                && names.is_none_or(|(a, b)| is_named_alike(a, b))
+            {
+                let Some(first) = self.types(branch, writer)?.into_iter().next() else {
+                    return Ok(Found::new());
+                };
+                cause.get_or_insert(first);
+            }
+        }
+        let (reading, writing) = self.comparison.direction.roles();
+        let (union, branch) = (self.reader.describe(union), self.writer.describe(writer));
+        let (description, fix) = match cause {
+            // Java tells only of the union, though the fault lies inside one of its branches.
+            Some(cause) if cause.rule == "MISSING_UNION_BRANCH" => {
+                (cause.description.clone(), cause.fix.clone())
+            }
+            Some(cause) => {
+                (format!("{}, so the union cannot read {branch}", cause.description), cause.fix.clone())
+            }
+            None => (
+                format!(
+                    "{} is {union} in the {reading} schema, which lacks {branch} of the {writing} schema",
+                    self.subject()
+                ),
+                self.comparison
+                    .direction
+                    .pick(format!("Add {branch} to the union"), format!("Put {branch} into a new field")),
+            ),
+        };
+        let info = format!("reader union lacking writer type: {}", written.kind.name().to_uppercase());
+        self.found("MISSING_UNION_BRANCH", &[], description, fix, info)
+    }
+
+    fn type_mismatch(&mut self, reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
+        let (reading, writing) = self.comparison.direction.roles();
+        let (read, written) = (self.reader.describe(reader), self.writer.describe(writer));
+        let description = format!(
+            "{} is {read} in the {reading} schema, which cannot read {written} of the {writing} schema",
+            self.subject()
+        );
+        let fix = self.comparison.direction.pick(
+            format!(
+                "Keep {written}, make the type a union with {written}, or add a new field with a default"
+            ),
+            format!("Keep {read}, and put {written} into a new field"),
+        );
+        let [read, written] =
+            [&self.reader[reader], &self.writer[writer]].map(|node| node.kind.name().to_uppercase());
+        let info = format!("reader type: {read} not compatible with writer type: {written}");
+        self.found("TYPE_MISMATCH", &[], description, fix, info)
+    }
+
+    fn named_types(&mut self, reader: NodeId, writer: NodeId) -> Result<Found, TooComplex> {
+        let (read, written) = (&self.reader[reader], &self.writer[writer]);
+        let Some((name, written_name)) = read.name().zip(written.name()) else { return Ok(Found::new()) };
+        if let Some(found) = self.named.get(&(reader, writer)) {
+            return Ok(found.clone());
+        }
+        self.comparison.spend(PAIR_STEPS + name.aliases.len())?;
+        self.named.insert((reader, writer), Found::new());
+        let mut found = self.names(name, written_name)?;
+        let inside = match (&read.kind, &written.kind) {
+            (Kind::Record { fields, .. }, Kind::Record { fields: written, .. }) => {
+                self.fields(name, fields, written)?
+            }
+            (Kind::Enum { symbols, default: None, .. }, Kind::Enum { symbols: written, .. }) => {
+                self.symbols(name, symbols, written)?
+            }
+            (Kind::Fixed { size, .. }, Kind::Fixed { size: written, .. }) if size != written => {
+                let (new, old) = self.comparison.direction.pick((size, written), (written, size));
+                let description = format!(
+                    "The fixed type {} has {new} bytes in the new schema and {old} in the old schema",
+                    name.full
+                );
+                let info = format!("expected: {written}, found: {size}");
+                self.found(
+                    "FIXED_SIZE_MISMATCH",
+                    &[Step::Key("size")],
+                    description,
+                    format!("Keep the size {old}"),
+                    info,
+                )?
+            }
+            _ => Found::new(),
+        };
+        merge(&mut found, inside);
+        self.named.insert((reader, writer), found.clone());
+        Ok(found)
+    }
+
+    fn names(&mut self, reader: &Name, writer: &Name) -> Result<Found, TooComplex> {
+        if is_named_alike(reader, writer) {
+            return Ok(Found::new());
+        }
+        let direction = self.comparison.direction;
+        let (new, old) = direction.pick((&reader.full, &writer.full), (&writer.full, &reader.full));
+        let description = format!("The name of the schema has changed from {old} to {new}");
+        let fix = format!(
+            "Keep the name{}",
+            direction.pick(format!(", or add \"aliases\": [\"{old}\"]"), String::new())
+        );
+        self.found(
+            "NAME_MISMATCH",
+            &[Step::Key("name")],
+            description,
+            fix,
+            format!("expected: {}", writer.full),
+        )
+    }
+
+    fn symbols(&mut self, name: &Name, symbols: &[String], written: &[String]) -> Result<Found, TooComplex> {
+        self.comparison.spend(symbols.len() + written.len())?;
+        let mut missing: BTreeSet<&str> = written.iter().map(String::as_str).collect();
+        symbols.iter().for_each(|symbol| _ = missing.remove(symbol.as_str()));
+        if missing.is_empty() {
+            return Ok(Found::new());
+        }
+        let missing = format!("[{}]", Vec::from_iter(missing).join(", "));
+        let (reading, writing) = self.comparison.direction.roles();
+        let description = format!(
+            "The enum {} in the {reading} schema is missing the symbols {missing} of the {writing} schema",
+            name.full
+        );
+        let fix = self.comparison.direction.pick(
+            "Keep them, or give the enum a \"default\"",
+            "First register a version that gives the enum a \"default\", then add them",
+        );
+        self.found("MISSING_ENUM_SYMBOLS", &[Step::Key("symbols")], description, fix.to_owned(), missing)
+    }
+
+    fn fields(
+        &mut self,
+        record: &'a Name,
+        fields: &'a [Field],
+        written: &[Field],
+    ) -> Result<Found, TooComplex> {
+        self.comparison.spend(written.len())?;
+        let written: HashMap<&str, NodeId> =
+            written.iter().map(|field| (field.name.as_str(), field.schema)).collect();
+        let (mut found, outer) = (Found::new(), self.field);
+        for (index, field) in fields.iter().enumerate() {
+            self.comparison.spend(1 + field.aliases.len())?;
+            self.field = Some((record, field));
+            let steps = [Step::Key("fields"), Step::Index(index), Step::Key("type")];
+            let mut matches =
+                [&field.name].into_iter().chain(&field.aliases).filter_map(|name| written.get(name.as_str()));
+            let more = match (matches.next(), matches.next()) {
+                (Some(written), None) => self.within(&steps, field.schema, *written)?,
+                (Some(_), Some(_)) => {
+                    let writing = self.comparison.direction.roles().1;
+                    let description = format!(
+                        "{} matches several fields of the {writing} schema by its aliases",
+                        self.subject()
+                    );
+                    let fix = "Keep one of these names".to_owned();
+                    self.found("READER_FIELD_AMBIGUOUS", &steps[..2], description, fix, field.name.clone())?
+                }
+                _ if field.default.is_some() => continue,
+                _ => self.missing_field(field, &steps[..2])?,
+            };
+            merge(&mut found, more);
+            if found.len() == MAX_INCOMPATIBILITIES {
+                break;
+            }
+        }
+        self.field = outer;
+        Ok(found)
+    }
+
+    fn missing_field(&mut self, field: &Field, steps: &[Step]) -> Result<Found, TooComplex> {
+        let (reading, writing) = self.comparison.direction.roles();
+        let description = format!(
+            "The field '{}' at path '{}' in the {reading} schema has no default value and is missing in the {writing} schema",
+            field.name,
+            self.path(steps),
+        );
+        let fix = self.comparison.direction.pick(
+            format!("Give it {}", self.some_default(field.schema)),
+            "Keep it, or first register a version that gives it a default".to_owned(),
+        );
+        self.found("READER_FIELD_MISSING_DEFAULT_VALUE", steps, description, fix, field.name.clone())
+    }
+
+    fn some_default(&self, id: NodeId) -> String {
+        let example = match &self.reader[id].kind {
+            Kind::Union(branches)
+                if branches.iter().any(|it| matches!(self.reader[*it].kind, Kind::Null)) =>
+            {
+                "null"
+            }
+            Kind::Null => "null",
+            Kind::Boolean => "false",
+            Kind::Int | Kind::Long | Kind::Float | Kind::Double => "0",
+            Kind::Bytes | Kind::String => "\"\"",
+            Kind::Array(_) => "[]",
+            Kind::Map(_) => "{}",
+            Kind::Enum { symbols, .. } if !symbols.is_empty() => &format!("\"{}\"", symbols[0]),
+            _ => return "a union with \"null\" for its type, and \"default\": null".to_owned(),
+        };
+        format!("a default, such as \"default\": {example}")
+    }
+
+    /// The beginning of a sentence about the type at the path.
+    fn subject(&self) -> String {
+        match self.field {
+            Some((record, field)) => {
+                format!("The field '{}' of {} (path '{}')", field.name, record.full, self.path(&[]))
+            }
+            None => format!("The type at path '{}'", self.path(&[])),
+        }
+    }
+
+    fn path(&self, last: &[Step]) -> String {
+        let steps = self.path.iter().chain(last).map(|step| match step {
+            Step::Key(key) => (*key).to_owned(),
+            Step::Index(index) => index.to_string(),
+        });
+        format!("/{}", steps.collect::<Vec<_>>().join("/"))
+    }
+
+    fn found(
+        &mut self,
+        rule: &'static str,
+        last: &[Step],
+        description: String,
+        fix: String,
+        info: String,
+    ) -> Result<Found, TooComplex> {
+        self.comparison.spend(MESSAGE_STEPS)?;
+        let mut found = Incompatibility::new(Format::Avro, rule, self.path(last), description, fix);
+        found.additional_info = shortened(info);
+        Ok(vec![Rc::new(found)])
+    }
+}
+
+/// A named type that is used twice is told of once.
+fn merge(found: &mut Found, more: Found) {
+    for one in more {
+        if found.len() < MAX_INCOMPATIBILITIES && !found.iter().any(|told| Rc::ptr_eq(told, &one)) {
+            found.push(one);
+        }
+    }
+}
+
+/// Whether the kinds are the same, or the writer's is promoted to the reader's.
+fn reads(reader: &Kind, writer: &Kind) -> bool {
+    use Kind::{Bytes, Double, Float, Int, Long, String};
+    reader.name() == writer.name()
+        || matches!(
+            (reader, writer),
+            (Long, Int)
+                | (Float, Int | Long)
+                | (Double, Int | Long | Float)
+                | (Bytes, String)
+                | (String, Bytes)
+        )
+}
+
+/// Java compares names without their namespaces. It misses an alias in the null namespace, if the
+/// reader's type has another.
+fn is_named_alike(reader: &Name, writer: &Name) -> bool {
+    let sees_alias = writer.namespace().is_some() || reader.namespace().is_none();
+    reader.simple() == writer.simple() || (sees_alias && reader.aliases.contains(&writer.full))
+}

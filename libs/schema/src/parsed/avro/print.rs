@@ -1,0 +1,206 @@
+//! The texts of a schema: Java's `toString`, and Confluent's normal form.
+
+use super::{AvroSchema, Field, Kind, Name, Node, NodeId, Order, split};
+use crate::json::{self, Json, Object, Writer};
+
+impl AvroSchema {
+    /// `None` if the text would be deeper than JSON is read, as for the other forms.
+    pub(super) fn canonical(&self) -> Option<String> {
+        self.print(&self.referenced, false)
+    }
+
+    /// With the types of the references written out.
+    pub(in crate::parsed) fn resolved(&self) -> Option<String> {
+        self.print(&[], false)
+    }
+
+    pub(in crate::parsed) fn normalized(&self) -> Option<String> {
+        self.print(&self.referenced, true)
+    }
+
+    /// A type in a few words, for a message: `[null, array of com.shop.Item]`.
+    pub(super) fn describe(&self, id: NodeId) -> String {
+        const BRANCHES: usize = 8;
+        match &self[id].kind {
+            Kind::Array(inner) | Kind::Map(inner) => {
+                format!("{} of {}", self[id].kind.name(), self[*inner].branch_name())
+            }
+            Kind::Union(branches) => {
+                let names: Vec<_> =
+                    branches.iter().take(BRANCHES).map(|branch| self.describe(*branch)).collect();
+                format!("[{}{}]", names.join(", "), if branches.len() > BRANCHES { ", …" } else { "" })
+            }
+            _ => self[id].branch_name().to_owned(),
+        }
+    }
+
+    fn print(&self, known: &[NodeId], normalize: bool) -> Option<String> {
+        let mut printer =
+            Printer { schema: self, out: Writer::text(), defined: vec![false; self.len()], normalize };
+        known.iter().for_each(|id| printer.defined[id.index()] = true);
+        printer.node(self.root, None, json::MAX_DEPTH)?;
+        Some(printer.out.finish())
+    }
+}
+
+struct Printer<'a> {
+    schema: &'a AvroSchema,
+    out: Writer,
+    /// A named type is written out where it is first used.
+    defined: Vec<bool>,
+    normalize: bool,
+}
+
+impl Printer<'_> {
+    fn node(&mut self, id: NodeId, namespace: Option<&str>, levels: usize) -> Option<()> {
+        let node = &self.schema[id];
+        match (&node.kind, node.name()) {
+            (_, Some(name)) if self.defined[id.index()] => {
+                self.out.string(relative(&name.full, namespace.filter(|_| !self.normalize)));
+            }
+            (_, Some(name)) => {
+                self.defined[id.index()] = true;
+                self.named(node, name, namespace, levels.checked_sub(3)?)?;
+            }
+            (Kind::Union(branches), _) => {
+                self.out.begin_array();
+                branches
+                    .iter()
+                    .try_for_each(|branch| self.node(*branch, namespace, levels.checked_sub(1)?))?;
+                self.out.end_array();
+            }
+            (Kind::Array(inner) | Kind::Map(inner), _) => {
+                self.out.begin_object();
+                self.text("type", Some(node.kind.name()));
+                self.out.key(if matches!(node.kind, Kind::Array(_)) { "items" } else { "values" });
+                self.node(*inner, namespace, levels.checked_sub(1)?)?;
+                self.properties(&node.properties);
+                self.out.end_object();
+            }
+            (kind, _) if node.properties.is_empty() => self.out.string(kind.name()),
+            (kind, _) => {
+                self.out.begin_object();
+                self.text("type", Some(kind.name()));
+                self.properties(&node.properties);
+                self.out.end_object();
+            }
+        }
+        Some(())
+    }
+
+    fn named(&mut self, node: &Node, name: &Name, namespace: Option<&str>, levels: usize) -> Option<()> {
+        self.out.begin_object();
+        if self.normalize {
+            self.text("name", Some(&name.full));
+            self.text("type", Some(node.kind.name()));
+            // Without this, a type of the null namespace would be read into the one around it.
+            self.text("namespace", namespace.filter(|_| name.namespace().is_none()).and(Some("")));
+        } else {
+            let is_error = matches!(node.kind, Kind::Record { is_error: true, .. });
+            self.text("type", Some(if is_error { "error" } else { node.kind.name() }));
+            self.text("name", Some(name.simple()));
+            self.text(
+                "namespace",
+                (name.namespace() != namespace).then(|| name.namespace().unwrap_or_default()),
+            );
+            self.text("doc", name.doc.as_deref());
+        }
+        let mut default = None;
+        match &node.kind {
+            Kind::Record { fields, .. } => {
+                self.out.key("fields");
+                self.out.begin_array();
+                fields.iter().try_for_each(|field| self.field(field, name.namespace(), levels))?;
+                self.out.end_array();
+            }
+            Kind::Enum { symbols, default: symbol, .. } => {
+                self.out.key("symbols");
+                self.out.json(&Json::array(symbols));
+                default = symbol.as_deref();
+            }
+            Kind::Fixed { size, .. } => {
+                self.out.key("size");
+                self.out.integer(*size as i64);
+            }
+            _ => {}
+        }
+        let own = name.namespace();
+        let alias = |alias: &String| match split(alias).0 {
+            None if own.is_some() => format!(".{alias}"),
+            _ => relative(alias, own.filter(|_| !self.normalize)).to_owned(),
+        };
+        let aliases = name.aliases.iter().map(alias).collect();
+        if self.normalize {
+            self.text("doc", name.doc.as_deref().filter(|doc| !doc.is_empty()));
+            self.aliases(aliases);
+            self.text("default", default);
+            self.properties(&node.properties);
+        } else {
+            self.text("default", default);
+            self.properties(&node.properties);
+            self.aliases(aliases);
+        }
+        self.out.end_object();
+        Some(())
+    }
+
+    fn field(&mut self, field: &Field, namespace: Option<&str>, levels: usize) -> Option<()> {
+        self.out.begin_object();
+        self.text("name", Some(&field.name));
+        self.out.key("type");
+        self.node(field.schema, namespace, levels)?;
+        self.text("doc", field.doc.as_deref());
+        if let Some(default) = &field.default {
+            self.value("default", default);
+        }
+        self.text("order", (field.order != Order::Ascending).then(|| field.order.name()));
+        self.aliases(field.aliases.clone());
+        self.properties(&field.properties);
+        self.out.end_object();
+        Some(())
+    }
+
+    fn text(&mut self, key: &str, text: Option<&str>) {
+        if let Some(text) = text {
+            self.out.key(key);
+            self.out.string(text);
+        }
+    }
+
+    fn aliases(&mut self, mut aliases: Vec<String>) {
+        if self.normalize {
+            aliases.sort();
+        }
+        if !aliases.is_empty() {
+            self.value("aliases", &Json::array(aliases));
+        }
+    }
+
+    fn properties(&mut self, properties: &Object) {
+        let mut all: Vec<_> = properties.iter().collect();
+        if self.normalize {
+            let first = ["logicalType", "precision", "scale"];
+            all.sort_by_key(|(key, _)| (first.iter().position(|it| it == key).unwrap_or(first.len()), *key));
+        }
+        all.into_iter().for_each(|(key, value)| self.value(key, value));
+    }
+
+    fn value(&mut self, key: &str, value: &Json) {
+        self.out.key(key);
+        if self.normalize {
+            let mut sorted = value.clone();
+            sorted.sort_keys();
+            self.out.json(&sorted);
+        } else {
+            self.out.json(value);
+        }
+    }
+}
+
+/// A name as it is written inside a namespace.
+fn relative<'a>(full_name: &'a str, namespace: Option<&str>) -> &'a str {
+    let (own, simple) = split(full_name);
+    let is_keyword = Kind::primitive(simple).is_some()
+        || ["record", "enum", "array", "map", "union", "fixed"].contains(&simple);
+    if own == namespace && !is_keyword { simple } else { full_name }
+}

@@ -1,0 +1,75 @@
+//! JSON Schemas of the drafts 4, 6, 7, 2019-09 and 2020-12. Without `$schema` it is draft 7.
+
+mod compare;
+mod documents;
+mod load;
+mod matching;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+pub(super) use self::compare::compare;
+use self::documents::Documents;
+use self::validate::Validator;
+use super::{ParsedSchema, SchemaError, parse_json};
+use crate::json::Json;
+
+/// A JSON Schema with its references.
+pub struct JsonSchema {
+    documents: Documents,
+    /// Few schemas ever validate anything, and the compilation is the dearest part.
+    validator: OnceLock<Result<Validator, SchemaError>>,
+}
+
+pub(super) fn parse(
+    text: &str,
+    references: &[(String, ParsedSchema)],
+) -> Result<(JsonSchema, String), SchemaError> {
+    let tree = parse_json(Json::parse(text), |number| {
+        number.to_decimal().map_or_else(|| Json::Number(number.clone()), |exact| Json::from(&exact))
+    })?;
+    let canonical = tree.to_string();
+    let referenced =
+        references.iter().filter_map(|(name, schema)| Some((name.as_str(), schema.json()?.documents.root())));
+    let documents = Documents::new(Arc::new(tree), referenced)?;
+    load::load(&documents)?;
+    Ok((JsonSchema { documents, validator: OnceLock::new() }, canonical))
+}
+
+impl JsonSchema {
+    /// The schema as it was written.
+    pub fn tree(&self) -> &Json {
+        self.documents.root()
+    }
+
+    /// The target of the `$ref` in `node`, which is a part of [`Self::tree`] or of an earlier target,
+    /// and not a copy of one. A chain of targets has an end.
+    pub fn resolve(&self, node: &Json) -> Option<&Json> {
+        Some(self.documents.target(node)?.ok()?.1)
+    }
+
+    /// Checks a value. The error's place is a path in the value.
+    pub fn validate(&self, value: &Json) -> Result<(), SchemaError> {
+        self.validator
+            .get_or_init(|| Validator::new(&self.documents))
+            .as_ref()
+            .map_err(Clone::clone)?
+            .validate(value)
+    }
+
+    pub(super) fn normalized(&self) -> String {
+        let mut sorted = self.tree().clone();
+        sorted.sort_keys();
+        sorted.to_string()
+    }
+}
+
+impl fmt::Debug for JsonSchema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.tree().fmt(f)
+    }
+}

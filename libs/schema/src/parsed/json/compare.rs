@@ -1,0 +1,366 @@
+//! Whether one schema takes every value that another allows, by Confluent's rules.
+//!
+//! The rules compare keywords, not sets of values: a change that they do not understand is refused.
+
+mod containers;
+
+use std::collections::{HashMap, HashSet};
+use std::mem::discriminant;
+
+use ottla_pattern::JavaPattern;
+
+use super::load::{Id, Node, ROOT, Shape, load};
+use super::rules::{self, Change, Finding, Limit};
+use super::{JsonSchema, matching};
+use crate::compatibility::{Comparison, Incompatibility, MAX_INCOMPATIBILITIES, TooComplex};
+use crate::json::Json;
+use crate::parsed::shortened;
+
+/// The steps that a remembered pair and a finding count for, since they take memory.
+const PAIR_STEPS: usize = 20;
+const FINDING_STEPS: usize = 50;
+
+type Found = Vec<Finding>;
+type Compared<T = ()> = Result<T, TooComplex>;
+
+pub(in crate::parsed) fn compare(
+    reader: &JsonSchema,
+    writer: &JsonSchema,
+    comparison: &mut Comparison,
+) -> Compared<Vec<Incompatibility>> {
+    // Both were loaded once, when they were parsed.
+    let [reader, writer] = [reader, writer].map(|schema| load(&schema.documents).map_err(|_| TooComplex));
+    let (reader, writer) = (reader?, writer?);
+    let mut diff = Diff {
+        reader: &reader,
+        writer: &writer,
+        is_swapped: false,
+        comparison,
+        pairs: HashMap::new(),
+        assumed: HashSet::new(),
+        patterns: HashMap::new(),
+    };
+    loop {
+        let found = diff.schemas(ROOT, ROOT)?;
+        // A pair that is met inside itself is taken to fit. If it then did not, all that fitted by
+        // that assumption is compared again.
+        if !found.is_empty()
+            || diff.assumed.drain().all(|pair| diff.pairs[&pair].as_ref().is_some_and(Vec::is_empty))
+        {
+            return Ok(found.into_iter().map(|finding| finding.told(diff.comparison.direction)).collect());
+        }
+        diff.pairs.retain(|_, found| found.as_ref().is_some_and(|found| !found.is_empty()));
+    }
+}
+
+struct Diff<'a> {
+    reader: &'a [Node<'a>],
+    writer: &'a [Node<'a>],
+    /// Inside a `not`, reader and writer change places.
+    is_swapped: bool,
+    comparison: &'a mut Comparison,
+    /// `None` while the pair is being compared.
+    pairs: HashMap<(bool, Id, Id), Option<Found>>,
+    assumed: HashSet<(bool, Id, Id)>,
+    patterns: HashMap<&'a str, Option<JavaPattern>>,
+}
+
+impl<'a> Diff<'a> {
+    fn schemas(&mut self, reader: Id, writer: Id) -> Compared<Found> {
+        let (reader, writer) = (followed(self.reader, reader), followed(self.writer, writer));
+        let pair = (self.is_swapped, reader, writer);
+        match self.pairs.get(&pair) {
+            Some(Some(found)) => return self.comparison.spend(1 + found.len()).map(|()| found.clone()),
+            Some(None) => {
+                self.assumed.insert(pair);
+                return Ok(Found::new());
+            }
+            None => self.pairs.insert(pair, None),
+        };
+        self.comparison.enter()?;
+        let mut found = Found::new();
+        if !self.fits_a_part(reader, writer)? {
+            self.shapes(&self.reader[reader], &self.writer[writer], &mut found)?;
+        }
+        self.comparison.leave();
+        self.comparison.spend(PAIR_STEPS + FINDING_STEPS * found.len())?;
+        self.pairs.insert(pair, Some(found.clone()));
+        Ok(found)
+    }
+
+    fn fits(&mut self, reader: Id, writer: Id) -> Compared<bool> {
+        Ok(self.schemas(reader, writer)?.is_empty())
+    }
+
+    /// Compares two schemas at `path`, and tells whether they fit.
+    fn within(&mut self, path: &str, reader: Id, writer: Id, found: &mut Found) -> Compared<bool> {
+        let inner = self.schemas(reader, writer)?;
+        let fits = inner.is_empty();
+        for finding in inner {
+            self.add(found, finding.rule, &format!("{path}{}", finding.path), finding.change);
+        }
+        Ok(fits)
+    }
+
+    fn add(&self, found: &mut Found, rule: &'static str, path: &str, change: Change) {
+        if found.len() < MAX_INCOMPATIBILITIES && rules::applies(rule, self.comparison.policy) {
+            found.push(Finding { rule, path: shortened(path), change });
+        }
+    }
+
+    /// A plain schema may become one of several alternatives, and stand for one of several demands.
+    fn fits_a_part(&mut self, reader: Id, writer: Id) -> Compared<bool> {
+        let pairs: Vec<_> = match (&self.reader[reader].shape, &self.writer[writer].shape) {
+            (Shape::Combined(..), Shape::Combined(..)) => Vec::new(),
+            (Shape::Combined(how, parts), _) if parts.len() == 1 || *how != "allOf" => {
+                parts.iter().map(|part| (*part, writer)).collect()
+            }
+            (_, Shape::Combined(how, parts)) if parts.len() == 1 || *how == "allOf" => {
+                parts.iter().map(|part| (reader, *part)).collect()
+            }
+            _ => Vec::new(),
+        };
+        self.comparison.spend(pairs.len())?;
+        for (reader, writer) in pairs {
+            if self.fits(reader, writer)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn shapes(&mut self, reader: &'a Node<'a>, writer: &'a Node<'a>, found: &mut Found) -> Compared {
+        match (&reader.shape, &writer.shape) {
+            (Shape::Any, _) | (_, Shape::Nothing) => {}
+            (Shape::Array(read), Shape::Array(written)) => {
+                self.arrays(read, written, found)?;
+                self.limits(rules::ARRAY_LIMITS, reader, writer, found);
+                let [read, written] =
+                    [reader, writer].map(|node| node.json["uniqueItems"].as_bool() == Some(true));
+                if read && !written {
+                    self.keyword(found, "UNIQUE_ITEMS_ADDED", "uniqueItems", reader, writer);
+                }
+            }
+            (Shape::Object(read), Shape::Object(written)) => {
+                self.objects(read, written, found)?;
+                self.limits(rules::OBJECT_LIMITS, reader, writer, found);
+            }
+            (Shape::Combined(how, read), Shape::Combined(written_how, written)) => {
+                self.combined((how, read), (written_how, written), found)?;
+            }
+            (Shape::Not(read), Shape::Not(written)) => {
+                self.swap();
+                let fits = self.fits(*written, *read)?;
+                self.swap();
+                if !fits {
+                    self.keyword(found, "NOT_TYPE_EXTENDED", "not", reader, writer);
+                }
+            }
+            _ => self.scalars(reader, writer, found)?,
+        }
+        Ok(())
+    }
+
+    fn swap(&mut self) {
+        (self.reader, self.writer, self.is_swapped) = (self.writer, self.reader, !self.is_swapped);
+    }
+
+    fn scalars(&mut self, reader: &Node<'_>, writer: &Node<'_>, found: &mut Found) -> Compared {
+        let types = || Change::Value { reader: Some(described(reader)), writer: Some(described(writer)) };
+        let differs = |keyword| {
+            reader
+                .get(keyword)
+                .is_some_and(|read| writer.get(keyword).is_none_or(|it| key_of(it) != key_of(read)))
+        };
+        match (&reader.shape, &writer.shape) {
+            (Shape::String, Shape::String) => {
+                self.limits(rules::STRING_LIMITS, reader, writer, found);
+                if differs("pattern") {
+                    let rule =
+                        if writer.get("pattern").is_some() { "PATTERN_CHANGED" } else { "PATTERN_ADDED" };
+                    self.keyword(found, rule, "pattern", reader, writer);
+                }
+            }
+            (Shape::Number { is_integer }, Shape::Number { is_integer: was_integer }) => {
+                self.limits(rules::NUMBER_LIMITS, reader, writer, found);
+                if let Some(rule) = multiples(reader, writer) {
+                    self.keyword(found, rule, "multipleOf", reader, writer);
+                }
+                if *is_integer && !was_integer {
+                    self.add(found, "TYPE_NARROWED", "", types());
+                }
+            }
+            (Shape::Const, Shape::Const) if differs("const") => {
+                self.keyword(found, "ENUM_ARRAY_CHANGED", "const", reader, writer);
+            }
+            (Shape::Enum, Shape::Enum) => {
+                let [read, written] =
+                    [reader, writer].map(|node| node.json["enum"].as_array().unwrap_or_default());
+                self.comparison.spend(5 * (read.len() + written.len()))?;
+                let [keys, written_keys] =
+                    [read, written].map(|values| values.iter().map(key_of).collect::<HashSet<_>>());
+                let missing =
+                    Vec::from_iter(written.iter().filter(|value| !keys.contains(&key_of(value))).cloned());
+                if !missing.is_empty() {
+                    let rule = if keys.is_subset(&written_keys) {
+                        "ENUM_ARRAY_NARROWED"
+                    } else {
+                        "ENUM_ARRAY_CHANGED"
+                    };
+                    self.add(
+                        found,
+                        rule,
+                        "/enum",
+                        Change::Lacks(shortened(format!("the values {}", Json::Array(missing)))),
+                    );
+                }
+            }
+            (read, written) if discriminant(read) == discriminant(written) => {}
+            // Connect's converter once wrote decimals as another type.
+            _ if [reader, writer].iter().all(|node| node.json["connect.type"].as_str() == Some("bytes")) => {}
+            _ => self.add(found, "TYPE_CHANGED", "", types()),
+        }
+        Ok(())
+    }
+
+    fn keyword(
+        &self,
+        found: &mut Found,
+        rule: &'static str,
+        keyword: &str,
+        reader: &Node<'_>,
+        writer: &Node<'_>,
+    ) {
+        let [reader, writer] =
+            [reader, writer].map(|node| node.get(keyword).map(|value| shortened(value.to_string())));
+        self.add(found, rule, &format!("/{keyword}"), Change::Value { reader, writer });
+    }
+
+    fn limits(&self, limits: &[Limit], reader: &Node<'_>, writer: &Node<'_>, found: &mut Found) {
+        for limit in limits {
+            let [read, written] = [reader, writer].map(|node| {
+                let usual =
+                    || (limit.keyword == "minContains" && node.get("contains").is_some()).then(|| 1.into());
+                node.get(limit.keyword).and_then(|value| value.as_number()?.to_decimal()).or_else(usual)
+            });
+            let rule = match (read, written) {
+                (Some(read), Some(written)) if read != written && (read < written) == limit.is_maximum => {
+                    limit.tightened
+                }
+                (Some(_), None) if reader.get(limit.keyword).is_some() => limit.added,
+                _ => continue,
+            };
+            self.keyword(found, rule, limit.keyword, reader, writer);
+        }
+    }
+
+    fn combined(
+        &mut self,
+        (how, read): (&str, &[Id]),
+        (written_how, written): (&str, &[Id]),
+        found: &mut Found,
+    ) -> Compared {
+        let (read, written) =
+            (distinct(self.reader, read, self.comparison)?, distinct(self.writer, written, self.comparison)?);
+        let counted = |how, parts: &[Id]| Some(format!("{how} with {} schemas", parts.len()));
+        let change = Change::Value { reader: counted(how, &read), writer: counted(written_how, &written) };
+        let is_wider = how == "anyOf"
+            || (written.len() == 1 && (read.len() == 1 || how == "oneOf"))
+            || (read.len() == 1 && written_how == "allOf");
+        if how != written_how && !is_wider {
+            self.add(found, "COMBINED_TYPE_CHANGED", "", change);
+            return Ok(());
+        }
+        if read.len() > written.len() && how == "allOf" {
+            self.add(found, "PRODUCT_TYPE_EXTENDED", "", change);
+        } else if read.len() < written.len() && written_how != "allOf" {
+            self.add(found, "SUM_TYPE_NARROWED", "", change);
+        }
+        let partners =
+            matching::largest(written.len(), read.len(), |from, to| self.fits(read[to], written[from]))?;
+        if partners.iter().flatten().count() < read.len().min(written.len()) {
+            let index = partners.iter().position(Option::is_none).unwrap_or_default();
+            let part = format!(
+                "{written_how}/{index} ({})",
+                described(&self.writer[followed(self.writer, written[index])])
+            );
+            self.add(found, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", "", Change::Lacks(part));
+            // The one that is left over on the other side is most likely its changed self.
+            let taken: HashSet<_> = partners.into_iter().flatten().collect();
+            if let Some(left_over) = (0..read.len()).find(|index| !taken.contains(index)) {
+                self.within(&format!("/{written_how}/{index}"), read[left_over], written[index], found)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn followed(nodes: &[Node<'_>], mut id: Id) -> Id {
+    while let Shape::Reference(target) = nodes[id].shape {
+        id = target;
+    }
+    id
+}
+
+/// Leaves out the parts that repeat an earlier one.
+fn distinct(nodes: &[Node<'_>], parts: &[Id], comparison: &mut Comparison) -> Compared<Vec<Id>> {
+    // The parts that stand for the keywords of one schema share its text.
+    if parts.len() < 2 || std::ptr::eq(nodes[parts[0]].json, nodes[parts[1]].json) {
+        return Ok(parts.to_vec());
+    }
+    let (mut seen, mut kept) = (HashSet::new(), Vec::new());
+    for &part in parts {
+        let key = key_of(nodes[part].json);
+        comparison.spend(1 + key.len() / 8)?;
+        kept.extend(seen.insert(key).then_some(part));
+    }
+    Ok(kept)
+}
+
+/// The same text for equal values.
+fn key_of(value: &Json) -> String {
+    if let Some(number) = value.as_number().and_then(|number| number.to_decimal()) {
+        return number.normalized().to_scientific_notation();
+    }
+    let mut sorted = value.clone();
+    sorted.sort_keys();
+    sorted.to_string()
+}
+
+fn multiples(reader: &Node<'_>, writer: &Node<'_>) -> Option<&'static str> {
+    let [read, written] = [reader, writer].map(|node| node.get("multipleOf")?.as_number()?.to_decimal());
+    let (read, zero) = (read?, crate::BigDecimal::default());
+    match written {
+        None => Some("MULTIPLE_OF_ADDED"),
+        Some(written) if &written % &read == zero => None,
+        Some(written) if &read % &written == zero => Some("MULTIPLE_OF_EXPANDED"),
+        Some(_) => Some("MULTIPLE_OF_CHANGED"),
+    }
+}
+
+/// A schema in a word or two.
+fn described(node: &Node<'_>) -> String {
+    let word = match &node.shape {
+        Shape::Any | Shape::Reference(_) => "true",
+        Shape::Nothing => "false",
+        Shape::Null => "null",
+        Shape::Boolean => "boolean",
+        Shape::Number { is_integer: true } => "integer",
+        Shape::Number { is_integer: false } => "number",
+        Shape::String => "string",
+        Shape::Const => "const",
+        Shape::Enum => "enum",
+        Shape::Array(_) => "array",
+        Shape::Object(_) => "object",
+        Shape::Not(_) => "not",
+        Shape::Conditional(_) => "if",
+        Shape::Combined(how, _) if node.get(how).is_some() => how,
+        Shape::Combined(..) => {
+            let keywords = node.json.as_object().into_iter().flatten().take(8);
+            let keywords =
+                keywords.map(|(key, value)| if key == "type" { value.to_string() } else { key.clone() });
+            return shortened(keywords.collect::<Vec<_>>().join(" with "));
+        }
+    };
+    word.to_owned()
+}

@@ -1,0 +1,295 @@
+//! The documents of a schema, and the place that each `$ref` in them leads to.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use url::Url;
+
+use crate::json::Json;
+use crate::parsed::{MAX_NAME_BYTES, SchemaError};
+
+/// The address of a schema without `$id`. It has a path, so that relative addresses resolve.
+const ROOT_ADDRESS: &str = "schema:///root/";
+
+pub(super) const REFERENCE_KEYWORDS: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
+/// Their values are objects whose keys are the author's, and no keywords.
+const BY_NAME: [&str; 6] =
+    ["properties", "patternProperties", "definitions", "$defs", "dependencies", "dependentSchemas"];
+/// Their values are data.
+const DATA: [&str; 4] = ["const", "enum", "default", "examples"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Draft {
+    V4,
+    V6,
+    V7,
+    V2019,
+    V2020,
+}
+
+pub(super) struct Documents {
+    /// The schema's own comes first.
+    pub(super) all: Vec<Document>,
+    /// By the address in memory of the object that has the `$ref`.
+    targets: HashMap<usize, Target>,
+}
+
+pub(super) struct Document {
+    pub(super) name: String,
+    pub(super) tree: Arc<Json>,
+    pub(super) draft: Draft,
+}
+
+enum Target {
+    Place(Place),
+    /// One of the drafts' own schemas.
+    MetaSchema,
+    Missing,
+}
+
+/// A document, and the index of the field or the element at each level.
+#[derive(Clone)]
+pub(super) struct Place {
+    pub(super) document: usize,
+    path: Vec<u32>,
+}
+
+/// A `$ref` leads to nothing that is known.
+pub(super) struct Missing;
+
+impl Documents {
+    pub(super) fn new<'a>(
+        root: Arc<Json>,
+        references: impl Iterator<Item = (&'a str, &'a Arc<Json>)>,
+    ) -> Result<Self, SchemaError> {
+        let draft = Draft::of(&root).unwrap_or(Draft::V7);
+        let mut all = vec![Document { name: String::new(), tree: root, draft }];
+        all.extend(references.map(|(name, tree)| Document {
+            name: name.to_owned(),
+            tree: tree.clone(),
+            draft: Draft::of(tree).unwrap_or(draft),
+        }));
+        let targets = Index::new(&all)?.targets();
+        Ok(Self { all, targets })
+    }
+
+    pub(super) fn root(&self) -> &Arc<Json> {
+        &self.all[0].tree
+    }
+
+    /// `None` if `node` has no `$ref`, or one to a draft's own schema.
+    pub(super) fn target(&self, node: &Json) -> Option<Result<(&Place, &Json), Missing>> {
+        match self.targets.get(&address(node))? {
+            Target::Place(place) => Some(Ok((place, place.walk(&self.all).last()?.1))),
+            Target::MetaSchema => None,
+            Target::Missing => Some(Err(Missing)),
+        }
+    }
+}
+
+impl Place {
+    /// The root and the values on the way from it, each with its key.
+    fn walk<'a>(&self, documents: &'a [Document]) -> impl Iterator<Item = (Option<&'a str>, &'a Json)> {
+        let mut path = self.path.iter();
+        std::iter::successors(Some((None, &*documents[self.document].tree)), move |(_, json)| {
+            let index = *path.next()? as usize;
+            match json {
+                Json::Object(fields) => {
+                    fields.get_index(index).map(|(key, value)| (Some(key.as_str()), value))
+                }
+                _ => Some((None, json.as_array()?.get(index)?)),
+            }
+        })
+    }
+
+    /// A JSON pointer from the document's root.
+    pub(super) fn pointer(&self, documents: &Documents) -> String {
+        let steps = self.walk(&documents.all).skip(1).zip(&self.path);
+        let escaped = |key: &str| key.replace('~', "~0").replace('/', "~1");
+        steps
+            .map(|((key, _), index)| format!("/{}", key.map_or_else(|| index.to_string(), escaped)))
+            .collect()
+    }
+}
+
+impl Draft {
+    fn of(tree: &Json) -> Option<Self> {
+        Self::at(tree["$schema"].as_str()?)
+    }
+
+    fn at(address: &str) -> Option<Self> {
+        Some(match address.split_once("://json-schema.org/")?.1.trim_end_matches('#') {
+            "draft-04/schema" | "schema" => Self::V4,
+            "draft-06/schema" => Self::V6,
+            "draft-07/schema" => Self::V7,
+            "draft/2019-09/schema" => Self::V2019,
+            "draft/2020-12/schema" => Self::V2020,
+            _ => return None,
+        })
+    }
+
+    pub(super) fn id_keyword(self) -> &'static str {
+        if self == Self::V4 { "id" } else { "$id" }
+    }
+}
+
+pub(super) fn address(json: &Json) -> usize {
+    std::ptr::from_ref(json).addr()
+}
+
+/// Whether the values inside a field are schemas, objects of schemas, or data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Holds {
+    Schema,
+    ByName,
+    Data,
+}
+
+impl Holds {
+    pub(super) fn below(self, key: &str) -> Self {
+        match self {
+            Self::Schema if BY_NAME.contains(&key) => Self::ByName,
+            Self::Schema if DATA.contains(&key) => Self::Data,
+            Self::Data => Self::Data,
+            _ => Self::Schema,
+        }
+    }
+}
+
+struct Index<'a> {
+    documents: &'a [Document],
+    /// By the addresses of documents, of `$id`s and of anchors.
+    places: HashMap<Url, Place>,
+    /// Each object with a `$ref`, the text of that, and the address that it is relative to.
+    references: Vec<(&'a Json, &'a str, Rc<Base>)>,
+}
+
+/// The nearest schema that has an address.
+struct Base {
+    address: Url,
+    place: Place,
+}
+
+impl<'a> Index<'a> {
+    fn new(documents: &'a [Document]) -> Result<Self, SchemaError> {
+        let mut index = Self { documents, places: HashMap::new(), references: Vec::new() };
+        let root = Url::parse(ROOT_ADDRESS).map_err(|error| SchemaError::new("", error.to_string()))?;
+        let root_id = documents[0].tree[documents[0].draft.id_keyword()].as_str();
+        let root_id = root_id.and_then(|id| root.join(id).ok()).unwrap_or_else(|| root.clone());
+        for (number, document) in documents.iter().enumerate() {
+            let address = root_id
+                .join(&document.name)
+                .or_else(|_| root.join(&document.name))
+                .unwrap_or_else(|_| root.clone());
+            let mut place = Place { document: number, path: Vec::new() };
+            index.places.entry(address.clone()).or_insert_with(|| place.clone());
+            let base = Rc::new(Base { address, place: place.clone() });
+            index.visit(&document.tree, Holds::Schema, &mut place, base)?;
+        }
+        Ok(index)
+    }
+
+    fn visit(
+        &mut self,
+        json: &'a Json,
+        holds: Holds,
+        place: &mut Place,
+        mut base: Rc<Base>,
+    ) -> Result<(), SchemaError> {
+        if holds == Holds::Schema && json.as_object().is_some() {
+            base = self.note_names(json, place, base)?;
+            let reference = REFERENCE_KEYWORDS.iter().find_map(|keyword| json[keyword].as_str());
+            self.references.extend(reference.map(|reference| (json, reference, base.clone())));
+        }
+        let fields = json.as_object().into_iter().flatten().map(|(key, value)| (holds.below(key), value));
+        let elements = json.as_array().into_iter().flatten().map(|value| (holds, value));
+        for (index, (holds, value)) in
+            (0..).zip(fields.chain(elements)).filter(|(_, (holds, _))| *holds != Holds::Data)
+        {
+            place.path.push(index);
+            self.visit(value, holds, place, base.clone())?;
+            place.path.pop();
+        }
+        Ok(())
+    }
+
+    /// Notes the `$id` and the anchors of a schema, and gives the base for all inside it.
+    fn note_names(
+        &mut self,
+        json: &Json,
+        place: &Place,
+        mut base: Rc<Base>,
+    ) -> Result<Rc<Base>, SchemaError> {
+        let id = json[self.documents[place.document].draft.id_keyword()].as_str().map(str::to_owned);
+        let anchors = ["$anchor", "$dynamicAnchor"]
+            .map(|keyword| json[keyword].as_str().map(|name| format!("#{name}")));
+        for name in [id].into_iter().chain(anchors).flatten() {
+            let Ok(mut address) = base.address.join(name.trim_end_matches('#')) else { continue };
+            if address.as_str().len() > MAX_NAME_BYTES {
+                return Err(SchemaError::new(
+                    name,
+                    format!("the address is longer than {MAX_NAME_BYTES} bytes"),
+                ));
+            }
+            self.places.entry(address.clone()).or_insert_with(|| place.clone());
+            address.set_fragment(None);
+            if address != base.address {
+                base = Rc::new(Base { address, place: place.clone() });
+            }
+        }
+        Ok(base)
+    }
+
+    fn targets(self) -> HashMap<usize, Target> {
+        let target = |(node, reference, base): &(&Json, &str, Rc<Base>)| {
+            let is_meta = Draft::at(reference.split('#').next().unwrap_or_default()).is_some();
+            let otherwise = if is_meta { Target::MetaSchema } else { Target::Missing };
+            (address(node), self.find(reference, base).map_or(otherwise, Target::Place))
+        };
+        self.references.iter().map(target).collect()
+    }
+
+    fn find(&self, reference: &str, base: &Base) -> Option<Place> {
+        let (document, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        if !fragment.is_empty() && !fragment.starts_with('/') {
+            return self.places.get(&base.address.join(reference).ok()?).cloned();
+        }
+        if document.is_empty() {
+            // Generators put an `$id` on every property, and still mean the document's root.
+            let root = Place { document: base.place.document, path: Vec::new() };
+            return self.follow(base.place.clone(), fragment).or_else(|| self.follow(root, fragment));
+        }
+        let by_address =
+            base.address.join(document).ok().and_then(|address| self.places.get(&address).cloned());
+        let by_name = || {
+            let document = self.documents.iter().position(|known| known.name == document)?;
+            Some(Place { document, path: Vec::new() })
+        };
+        self.follow(by_address.or_else(by_name)?, fragment)
+    }
+
+    fn follow(&self, mut place: Place, pointer: &str) -> Option<Place> {
+        let mut json = place.walk(self.documents).last()?.1;
+        for step in pointer.split('/').skip(1) {
+            let step = percent_encoding::percent_decode_str(step)
+                .decode_utf8()
+                .ok()?
+                .replace("~1", "/")
+                .replace("~0", "~");
+            let index;
+            (index, json) = match json {
+                Json::Object(fields) => {
+                    // Confluent takes `$defs` for `definitions`.
+                    let other = || fields.get_full("definitions").filter(|_| step == "$defs");
+                    fields.get_full(&step).or_else(other).map(|(index, _, value)| (index, value))?
+                }
+                _ => {
+                    step.parse().ok().and_then(|index: usize| Some((index, json.as_array()?.get(index)?)))?
+                }
+            };
+            place.path.push(index as u32);
+        }
+        Some(place)
+    }
+}

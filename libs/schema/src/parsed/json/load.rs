@@ -1,0 +1,438 @@
+//! Sorts the keywords of a schema by the type of value that they speak of, and checks them.
+//!
+//! A schema that says several things becomes an `allOf` of them, and one with several types an
+//! `anyOf`. Confluent's rules are rules about these shapes.
+
+use std::collections::{HashMap, HashSet};
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::documents::{Documents, Draft, Missing, Place, REFERENCE_KEYWORDS, address};
+use crate::json::Json;
+use crate::parsed::{MAX_DEPTH, SchemaError};
+
+/// The most schemas that may apply to one and the same value. Each `$ref` counts its target anew,
+/// as a validator must.
+const MAX_APPLIED: usize = 1_000_000;
+
+const OBJECT: [&str; 11] = [
+    "properties",
+    "required",
+    "minProperties",
+    "maxProperties",
+    "dependencies",
+    "patternProperties",
+    "additionalProperties",
+    "propertyNames",
+    "dependentRequired",
+    "dependentSchemas",
+    "unevaluatedProperties",
+];
+const ARRAY: [&str; 8] = [
+    "items",
+    "additionalItems",
+    "minItems",
+    "maxItems",
+    "uniqueItems",
+    "contains",
+    "prefixItems",
+    "unevaluatedItems",
+];
+const NUMBER: [&str; 5] = ["minimum", "maximum", "multipleOf", "exclusiveMinimum", "exclusiveMaximum"];
+const STRING: [&str; 3] = ["minLength", "maxLength", "pattern"];
+/// Before draft 2019-09 these mean nothing.
+const NEWER: [&str; 7] = [
+    "dependentRequired",
+    "dependentSchemas",
+    "unevaluatedProperties",
+    "prefixItems",
+    "unevaluatedItems",
+    "minContains",
+    "maxContains",
+];
+
+pub(super) type Id = usize;
+/// The ids of a loaded schema's own root, and of the schema that takes every value.
+pub(super) const ROOT: Id = 1;
+const ANY: Id = 0;
+
+pub(super) struct Node<'a> {
+    pub(super) json: &'a Json,
+    draft: Draft,
+    pub(super) shape: Shape<'a>,
+}
+
+pub(super) enum Shape<'a> {
+    Any,
+    Nothing,
+    Null,
+    Boolean,
+    Number {
+        is_integer: bool,
+    },
+    String,
+    Const,
+    Enum,
+    Array(Box<ArrayShape>),
+    Object(Box<ObjectShape<'a>>),
+    Combined(&'static str, Vec<Id>),
+    Not(Id),
+    /// `if`, `then` and `else`, which are not compared.
+    Conditional(Vec<Id>),
+    Reference(Id),
+}
+
+pub(super) struct ArrayShape {
+    pub(super) items: Option<Id>,
+    pub(super) prefix: Vec<Id>,
+    pub(super) rest: Rest,
+}
+
+pub(super) struct ObjectShape<'a> {
+    pub(super) properties: IndexMap<&'a str, Id>,
+    pub(super) required: HashSet<&'a str>,
+    pub(super) patterns: Vec<(&'a str, Id)>,
+    pub(super) dependent_names: IndexMap<&'a str, HashSet<&'a str>>,
+    pub(super) dependent_schemas: IndexMap<&'a str, Id>,
+    pub(super) rest: Rest,
+}
+
+/// The schemas for the properties or the items that have none of their own.
+#[derive(Clone, Copy)]
+pub(super) struct Rest {
+    /// `None` also for `true`.
+    pub(super) additional: Option<Id>,
+    pub(super) unevaluated: Option<Id>,
+}
+
+impl<'a> Node<'a> {
+    /// The value of a keyword, if the schema's draft knows it.
+    pub(super) fn get(&self, keyword: &str) -> Option<&'a Json> {
+        self.json.get(keyword).filter(|_| self.draft >= Draft::V2019 || !NEWER.contains(&keyword))
+    }
+
+    /// The schemas that apply to the same value as this one.
+    fn applied(&self) -> Vec<Id> {
+        match &self.shape {
+            Shape::Combined(_, ids) | Shape::Conditional(ids) => ids.clone(),
+            Shape::Not(id) | Shape::Reference(id) => vec![*id],
+            Shape::Object(object) => object.dependent_schemas.values().copied().collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+pub(super) fn load(documents: &Documents) -> Result<Vec<Node<'_>>, SchemaError> {
+    static TRUE: Json = Json::Bool(true);
+    let root = &documents.all[0];
+    let any = || Node { json: &TRUE, draft: root.draft, shape: Shape::Any };
+    let mut loader =
+        Loader { documents, nodes: vec![any(), any()], ids: HashMap::new(), waiting: Vec::new() };
+    loader.ids.insert(address(&root.tree), ROOT);
+    loader
+        .fill(ROOT, &root.tree, root.draft)
+        .map_err(|error| SchemaError::new(format!("#{}", error.place), error.message))?;
+    // The targets of `$ref`s wait their turn, so that a chain of them takes no stack.
+    while let Some((id, place, json)) = loader.waiting.pop() {
+        let document = &documents.all[place.document];
+        loader.fill(id, json, document.draft).map_err(|error| {
+            SchemaError::new(
+                format!("{}#{}{}", document.name, place.pointer(documents), error.place),
+                error.message,
+            )
+        })?;
+    }
+    let mut counts = vec![Count::Unknown; loader.nodes.len()];
+    (0..loader.nodes.len())
+        .try_for_each(|id| count_applied(&loader.nodes, id, &mut counts, "#", 0).map(drop))?;
+    Ok(loader.nodes)
+}
+
+#[derive(Clone, Copy)]
+enum Count {
+    Unknown,
+    Counting,
+    /// The schemas that apply, and the longest chain of them.
+    Known(usize, usize),
+}
+
+/// Refuses what would keep a validator busy with one value for ever, or nearly so.
+fn count_applied(
+    nodes: &[Node<'_>],
+    id: Id,
+    counts: &mut [Count],
+    via: &str,
+    depth: usize,
+) -> Result<(usize, usize), SchemaError> {
+    let error = |message: String| Err(SchemaError::new(format!("$ref '{via}'"), message));
+    match counts[id] {
+        Count::Known(count, height) => return Ok((count, height)),
+        Count::Counting => {
+            return error(
+                "the schema is circular: it leads back here without entering a property or an item"
+                    .to_owned(),
+            );
+        }
+        Count::Unknown => counts[id] = Count::Counting,
+    }
+    let (mut count, mut height) = (1, 0);
+    let next = REFERENCE_KEYWORDS.iter().find_map(|keyword| nodes[id].json[keyword].as_str()).unwrap_or(via);
+    for inner in nodes[id].applied() {
+        let (more, below) = if depth < MAX_DEPTH {
+            count_applied(nodes, inner, counts, next, depth + 1)?
+        } else {
+            (0, MAX_DEPTH)
+        };
+        (count, height) = (count + more, height.max(below + 1));
+        if height > MAX_DEPTH {
+            return error(SchemaError::too_deep().message);
+        }
+        if count > MAX_APPLIED {
+            return error(format!(
+                "the schema is too large: more than {MAX_APPLIED} schemas apply to one value"
+            ));
+        }
+    }
+    counts[id] = Count::Known(count, height);
+    Ok((count, height))
+}
+
+struct Loader<'a> {
+    documents: &'a Documents,
+    nodes: Vec<Node<'a>>,
+    ids: HashMap<usize, Id>,
+    waiting: Vec<(Id, &'a Place, &'a Json)>,
+}
+
+type Loaded<T> = Result<T, SchemaError>;
+
+fn wrong<T>(keyword: &str, expected: &str) -> Loaded<T> {
+    Err(SchemaError::new(format!("/{keyword}"), format!("this must be {expected}")))
+}
+
+impl<'a> Loader<'a> {
+    fn push(&mut self, of: &Node<'a>, shape: Shape<'a>) -> Id {
+        self.nodes.push(Node { shape, ..*of });
+        self.nodes.len() - 1
+    }
+
+    fn schema(&mut self, json: &'a Json, of: &Node<'a>) -> Loaded<Id> {
+        if let Some(id) = self.ids.get(&address(json)) {
+            return Ok(*id);
+        }
+        let id = self.push(of, Shape::Any);
+        self.ids.insert(address(json), id);
+        self.fill(id, json, of.draft).map(|()| id)
+    }
+
+    fn fill(&mut self, id: Id, json: &'a Json, draft: Draft) -> Loaded<()> {
+        let node = Node { json, draft, shape: Shape::Any };
+        let mut parts = match json {
+            Json::Bool(true) => Vec::new(),
+            Json::Bool(false) => vec![Shape::Nothing],
+            Json::Object(_) => self.parts(&node)?,
+            _ => return Err(SchemaError::new("", "a schema must be an object, true or false")),
+        };
+        let shape = match parts.len() {
+            0 | 1 => parts.pop().unwrap_or(Shape::Any),
+            _ => Shape::Combined("allOf", parts.into_iter().map(|part| self.push(&node, part)).collect()),
+        };
+        self.nodes[id] = Node { shape, ..node };
+        Ok(())
+    }
+
+    fn parts(&mut self, node: &Node<'a>) -> Loaded<Vec<Shape<'a>>> {
+        let mut parts = Vec::from_iter(self.reference(node)?);
+        if !parts.is_empty() && node.draft < Draft::V2019 {
+            return Ok(parts);
+        }
+        check_values(node)?;
+        parts.extend(node.get("enum").map(|_| Shape::Enum));
+        for keyword in ["allOf", "anyOf", "oneOf"] {
+            parts.extend(self.list(node, keyword)?.map(|ids| Shape::Combined(keyword, ids)));
+        }
+        parts.extend(self.one(node, "not")?.map(Shape::Not));
+        parts.extend(node.get("const").filter(|_| node.draft > Draft::V4).map(|_| Shape::Const));
+        let types = match node.get("type") {
+            Some(Json::Array(types)) => &types[..],
+            other => other.map_or(&[][..], std::slice::from_ref),
+        };
+        let types: IndexSet<&str> = types.iter().map(|name| name.as_str().unwrap_or_default()).collect();
+        let typed = types.iter().map(|name| self.typed(node, name)).collect::<Loaded<Vec<_>>>()?;
+        if node.json["type"].as_array().is_some() {
+            parts.push(Shape::Combined(
+                "anyOf",
+                typed.into_iter().map(|shape| self.push(node, shape)).collect(),
+            ));
+        } else {
+            parts.extend(typed);
+        }
+        for (name, keywords) in
+            [("array", &ARRAY[..]), ("object", &OBJECT), ("number", &NUMBER), ("string", &STRING)]
+        {
+            let is_typed = types.contains(name) || (name == "number" && types.contains("integer"));
+            if !is_typed && keywords.iter().any(|keyword| node.get(keyword).is_some()) {
+                parts.push(self.typed(node, name)?);
+            }
+        }
+        let conditions = ["if", "then", "else"].into_iter().filter(|_| node.draft >= Draft::V7);
+        let conditions = conditions
+            .filter_map(|keyword| self.one(node, keyword).transpose())
+            .collect::<Loaded<Vec<_>>>()?;
+        parts.extend((!conditions.is_empty()).then_some(Shape::Conditional(conditions)));
+        Ok(parts)
+    }
+
+    fn reference(&mut self, node: &Node<'a>) -> Loaded<Option<Shape<'a>>> {
+        let Some((keyword, text)) = REFERENCE_KEYWORDS.iter().find_map(|it| Some((it, node.get(it)?))) else {
+            return Ok(None);
+        };
+        let Some(text) = text.as_str() else { return wrong(keyword, "a string") };
+        let id = match self.documents.target(node.json) {
+            None => ANY,
+            Some(Ok((place, json))) => self.ids.get(&address(json)).copied().unwrap_or_else(|| {
+                let id = self.push(node, Shape::Any);
+                self.ids.insert(address(json), id);
+                self.waiting.push((id, place, json));
+                id
+            }),
+            Some(Err(Missing)) => {
+                let advice = ". Nothing is fetched: register that schema, and give a reference of its name";
+                let message =
+                    format!("'{text}' is not found{}", if text.starts_with('#') { "" } else { advice });
+                return Err(SchemaError::new(format!("/{keyword}"), message));
+            }
+        };
+        Ok(Some(Shape::Reference(id)))
+    }
+
+    fn typed(&mut self, node: &Node<'a>, name: &str) -> Loaded<Shape<'a>> {
+        Ok(match name {
+            "null" => Shape::Null,
+            "boolean" => Shape::Boolean,
+            "number" | "integer" => Shape::Number { is_integer: name == "integer" },
+            "string" => Shape::String,
+            "array" => Shape::Array(self.array(node)?),
+            "object" => Shape::Object(self.object(node)?),
+            _ => {
+                return wrong(
+                    "type",
+                    &format!(
+                        "null, boolean, integer, number, string, array or object, and not {}",
+                        node.json["type"]
+                    ),
+                );
+            }
+        })
+    }
+
+    fn array(&mut self, node: &Node<'a>) -> Loaded<Box<ArrayShape>> {
+        self.one(node, "contains")?;
+        let is_newer = node.draft >= Draft::V2019;
+        let (items, prefix, additional) = match (node.get("items"), self.list(node, "prefixItems")?) {
+            (_, Some(prefix)) => (None, Some(prefix), "items"),
+            (Some(Json::Array(_)), _) => (None, self.list(node, "items")?, "additionalItems"),
+            (Some(Json::Bool(_)), _) if is_newer => (None, None, "items"),
+            _ => (self.one(node, "items")?, None, "additionalItems"),
+        };
+        let rest = self.rest(node, additional, "unevaluatedItems")?;
+        Ok(Box::new(ArrayShape { items, prefix: prefix.unwrap_or_default(), rest }))
+    }
+
+    fn object(&mut self, node: &Node<'a>) -> Loaded<Box<ObjectShape<'a>>> {
+        self.one(node, "propertyNames")?;
+        let mut object = Box::new(ObjectShape {
+            properties: self.by_name(node, "properties", |_| true)?.into_iter().collect(),
+            required: node
+                .get("required")
+                .map_or(Ok(HashSet::new()), |required| names(required, "required"))?,
+            patterns: self.by_name(node, "patternProperties", |_| true)?,
+            dependent_names: IndexMap::new(),
+            dependent_schemas: IndexMap::new(),
+            rest: self.rest(node, "additionalProperties", "unevaluatedProperties")?,
+        });
+        for keyword in ["dependencies", "dependentRequired", "dependentSchemas"] {
+            object.dependent_schemas.extend(self.by_name(node, keyword, |value| value.as_array().is_none())?);
+            for (name, value) in
+                node.json[keyword].as_object().filter(|_| node.get(keyword).is_some()).into_iter().flatten()
+            {
+                if value.as_array().is_some() {
+                    object.dependent_names.insert(name, names(value, keyword)?);
+                }
+            }
+        }
+        Ok(object)
+    }
+
+    fn rest(&mut self, node: &Node<'a>, additional: &str, unevaluated: &str) -> Loaded<Rest> {
+        let is_true = node.get(additional) == Some(&Json::Bool(true));
+        Ok(Rest {
+            additional: self.one(node, additional)?.filter(|_| !is_true),
+            unevaluated: self.one(node, unevaluated)?,
+        })
+    }
+
+    fn one(&mut self, node: &Node<'a>, keyword: &str) -> Loaded<Option<Id>> {
+        let Some(json) = node.get(keyword) else { return Ok(None) };
+        self.schema(json, node).map(Some).map_err(|error| error.within(keyword))
+    }
+
+    fn list(&mut self, node: &Node<'a>, keyword: &str) -> Loaded<Option<Vec<Id>>> {
+        let Some(list) = node.get(keyword) else { return Ok(None) };
+        let Some(list) = list.as_array() else { return wrong(keyword, "an array of schemas") };
+        let mut ids = Vec::new();
+        for (index, json) in list.iter().enumerate() {
+            ids.push(self.schema(json, node).map_err(|error| error.within(index).within(keyword))?);
+        }
+        Ok(Some(ids))
+    }
+
+    fn by_name(
+        &mut self,
+        node: &Node<'a>,
+        keyword: &str,
+        is_schema: fn(&Json) -> bool,
+    ) -> Loaded<Vec<(&'a str, Id)>> {
+        let Some(all) = node.get(keyword) else { return Ok(Vec::new()) };
+        let Some(all) = all.as_object() else { return wrong(keyword, "an object") };
+        let mut ids = Vec::new();
+        for (name, json) in all.iter().filter(|(_, json)| is_schema(json)) {
+            ids.push((
+                name.as_str(),
+                self.schema(json, node).map_err(|error| error.within(name).within(keyword))?,
+            ));
+        }
+        Ok(ids)
+    }
+}
+
+fn names<'a>(list: &'a Json, keyword: &str) -> Loaded<HashSet<&'a str>> {
+    let names = list.as_array().and_then(|names| names.iter().map(Json::as_str).collect());
+    names.map_or_else(|| wrong(keyword, "an array of the names of properties"), Ok)
+}
+
+/// Checks the keywords whose values are no schemas.
+fn check_values(node: &Node<'_>) -> Loaded<()> {
+    for (keyword, value) in node.json.as_object().into_iter().flatten() {
+        let number = value.as_f64();
+        let (is_right, expected) = match keyword.as_str() {
+            "title" | "description" | "pattern" => (value.as_str().is_some(), "a string"),
+            "enum" => (value.as_array().is_some(), "an array"),
+            "uniqueItems" => (value.as_bool().is_some(), "true or false"),
+            "exclusiveMinimum" | "exclusiveMaximum" if node.draft == Draft::V4 => {
+                (value.as_bool().is_some(), "true or false in draft 4")
+            }
+            "exclusiveMinimum" | "exclusiveMaximum" | "minimum" | "maximum" => (number.is_some(), "a number"),
+            "multipleOf" => (number.is_some_and(|number| number > 0.0), "a number above 0"),
+            "minLength" | "maxLength" | "minItems" | "maxItems" | "minProperties" | "maxProperties" => (
+                number.is_some_and(|number| number >= 0.0 && number.fract() == 0.0),
+                "a whole number, 0 or more",
+            ),
+            _ => continue,
+        };
+        if !is_right {
+            return wrong(keyword, expected);
+        }
+    }
+    Ok(())
+}

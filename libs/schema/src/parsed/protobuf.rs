@@ -1,0 +1,90 @@
+//! Protobuf schemas, from the text of a `.proto` file or from a descriptor in base64.
+//!
+//! protox parses the text, and the result keeps names and options as they were written: that is
+//! what is printed. prost-reflect links it with its imports: that is what is compared.
+
+mod built_in;
+mod compare;
+mod descriptor;
+mod link;
+mod normalize;
+mod options;
+mod print;
+#[cfg(test)]
+mod tests;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::FileDescriptor;
+use prost_reflect::prost_types::FileDescriptorProto;
+
+pub(super) use self::compare::compare;
+use self::print::Form;
+use super::{Origin, ParsedSchema, SchemaError};
+
+/// Confluent's name for a file that is nobody's import.
+const FILE_NAME: &str = "default";
+
+pub(super) struct ProtobufSchema {
+    /// As it was written, with the places of its declarations.
+    written: FileDescriptorProto,
+    pub(super) linked: FileDescriptor,
+    name: Option<String>,
+}
+
+pub(super) fn parse(
+    text: &str,
+    references: &[(String, ParsedSchema)],
+    origin: Origin,
+) -> Result<(ProtobufSchema, String), SchemaError> {
+    let mut written = match BASE64_STANDARD.decode(text.trim()) {
+        Ok(bytes) => parse_text(&descriptor::to_text(&bytes, references)?)
+            .map_err(|error| SchemaError { place: "the descriptor".to_owned(), ..error })?,
+        Err(_) => parse_text(text)?,
+    };
+    // Printing checks the depth of options, which linking would follow without a limit.
+    let canonical = print::print(&written, Form::Canonical)?;
+    let linked = link::link(&written, references, origin)?;
+    if let Some(source) = &mut written.source_code_info {
+        source.location.retain(|location| print::needs_location(&location.path));
+        source.location.shrink_to_fit();
+    }
+    let name = linked.messages().next().map(|message| message.full_name().to_owned());
+    let name = name.or_else(|| Some(linked.enums().next()?.full_name().to_owned()));
+    Ok((ProtobufSchema { written, linked, name }, canonical))
+}
+
+fn parse_text(text: &str) -> Result<FileDescriptorProto, SchemaError> {
+    protox::file::File::from_source(FILE_NAME, text).map(Into::into).map_err(|error| {
+        // The place is told in this form alone: `file:line:column: message`.
+        let told = format!("{error:?}");
+        let mut numbers = told.split(':').skip(1).map_while(|number| number.parse::<usize>().ok());
+        let place = numbers.next().zip(numbers.next());
+        let place = place.map(|(line, column)| format!("line {line}, column {column}")).unwrap_or_default();
+        match error.to_string() {
+            message if message.contains("'edition") => {
+                SchemaError::new(place, "editions are not supported: use syntax = \"proto3\" or \"proto2\"")
+            }
+            message => SchemaError::new(place, message),
+        }
+    })
+}
+
+impl ProtobufSchema {
+    pub(super) fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    pub(super) fn normalized(&self) -> Option<String> {
+        let file = normalize::normalize(&self.written, self.linked.file_descriptor_proto());
+        print::print(&file, Form::Normalized).ok()
+    }
+
+    pub(super) fn without_extensions(&self) -> Option<String> {
+        print::print(&self.written, Form::WithoutExtensions).ok()
+    }
+
+    pub(super) fn serialized(&self) -> String {
+        BASE64_STANDARD.encode(self.linked.encode_to_vec())
+    }
+}

@@ -1,0 +1,93 @@
+//! Turns an encoded descriptor, as the clients for Python, Node and .NET send it, into text.
+
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::uninterpreted_option::NamePart;
+use prost_reflect::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
+use prost_reflect::{DynamicMessage, Kind, Value};
+
+use super::link::Linker;
+use super::print::{Form, print};
+use super::{built_in, options};
+use crate::parsed::{ParsedSchema, SchemaError};
+
+pub(super) fn to_text(bytes: &[u8], references: &[(String, ParsedSchema)]) -> Result<String, SchemaError> {
+    let broken = |error: &dyn std::fmt::Display| {
+        SchemaError::new(
+            "",
+            format!("the schema is neither a .proto file nor a descriptor in base64: {error}"),
+        )
+    };
+    // The imports declare the custom options. Others are lost, as they are in Confluent's registry.
+    let mut linker = Linker::new(references);
+    let imports = FileDescriptorProto::decode(bytes).map_err(|error| broken(&error))?.dependency;
+    for path in imports.iter().map(String::as_str).chain([built_in::DESCRIPTOR]) {
+        linker.import(path)?;
+    }
+    let of_files = linker.pool.get_message_by_name("google.protobuf.FileDescriptorProto");
+    let of_files = of_files.ok_or_else(|| broken(&"a reference hides descriptor.proto"))?;
+    let file = DynamicMessage::decode(of_files, bytes).map_err(|error| broken(&error))?;
+    let mut file = options::rewrite(file, &mut |options, written| {
+        for (field, value) in options.fields() {
+            write_option(written, field.name(), false, &field.kind(), value);
+        }
+        for (extension, value) in options.extensions() {
+            write_option(written, extension.full_name(), true, &extension.kind(), value);
+        }
+        options.clear();
+    })?;
+    file.source_code_info = None;
+    file.package.take_if(|package| package.is_empty());
+    drop_usual_json_names(&mut file.extension, &mut file.message_type);
+    print(&file, Form::Canonical)
+}
+
+fn write_option(
+    written: &mut Vec<UninterpretedOption>,
+    name: &str,
+    is_extension: bool,
+    kind: &Kind,
+    value: &Value,
+) {
+    let name_part = name.to_owned();
+    let mut option =
+        UninterpretedOption { name: vec![NamePart { name_part, is_extension }], ..Default::default() };
+    match value {
+        Value::List(values) => {
+            return values.iter().for_each(|value| write_option(written, name, is_extension, kind, value));
+        }
+        Value::Map(_) => return,
+        Value::Bool(value) => option.identifier_value = Some(value.to_string()),
+        Value::I32(value) => option.negative_int_value = Some((*value).into()),
+        Value::I64(value) => option.negative_int_value = Some(*value),
+        Value::U32(value) => option.positive_int_value = Some((*value).into()),
+        Value::U64(value) => option.positive_int_value = Some(*value),
+        Value::F32(value) => option.double_value = value.to_string().parse().ok(),
+        Value::F64(value) => option.double_value = Some(*value),
+        Value::String(value) => option.string_value = Some(value.clone().into_bytes()),
+        Value::Bytes(value) => option.string_value = Some(value.to_vec()),
+        Value::Message(value) => option.aggregate_value = Some(value.to_text_format()),
+        Value::EnumNumber(number) => match kind.as_enum().and_then(|kind| kind.get_value(*number)) {
+            Some(value) => option.identifier_value = Some(value.name().to_owned()),
+            None => return,
+        },
+    }
+    written.push(option);
+}
+
+/// protoc gives every field a JSON name, though its author wrote none.
+fn drop_usual_json_names(fields: &mut [FieldDescriptorProto], messages: &mut [DescriptorProto]) {
+    for field in fields {
+        let mut words = field.name().split('_');
+        let mut usual = words.next().unwrap_or_default().to_owned();
+        for mut letters in words.map(str::chars) {
+            usual.extend(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters));
+        }
+        field.json_name.take_if(|name| *name == usual);
+    }
+    for message in messages {
+        drop_usual_json_names(&mut message.field, &mut message.nested_type);
+        drop_usual_json_names(&mut message.extension, &mut []);
+    }
+}

@@ -1,0 +1,179 @@
+//! Links a file with its references and with the built-in files that it imports.
+
+use std::collections::HashSet;
+use std::mem;
+
+use prost_reflect::prost_types::field_descriptor_proto::Label;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_reflect::{DescriptorPool, FileDescriptor, Kind, ReflectMessage};
+
+use super::{built_in, options};
+use crate::parsed::{Body, MAX_NAME_BYTES, Origin, ParsedSchema, SchemaError};
+
+/// The longest chain of files that import one another.
+const MAX_IMPORT_DEPTH: usize = 100;
+
+/// The name of the schema's own file in the pool, unless a reference has it.
+const OWN_NAMES: [&str; 2] = [super::FILE_NAME, "default.proto/"];
+
+pub(super) fn link(
+    written: &FileDescriptorProto,
+    references: &[(String, ParsedSchema)],
+    origin: Origin,
+) -> Result<FileDescriptor, SchemaError> {
+    check_messages(&written.message_type, written.package().len())?;
+    let name = OWN_NAMES[usize::from(references.iter().any(|(name, _)| name == OWN_NAMES[0]))];
+    let file = Linker::new(references).add(name, written, origin)?;
+    check_maps(&file)?;
+    Ok(file)
+}
+
+pub(super) struct Linker<'a> {
+    pub(super) pool: DescriptorPool,
+    references: &'a [(String, ParsedSchema)],
+    importing: Vec<String>,
+}
+
+impl<'a> Linker<'a> {
+    pub(super) fn new(references: &'a [(String, ParsedSchema)]) -> Self {
+        Self { pool: DescriptorPool::new(), references, importing: Vec::new() }
+    }
+
+    /// Adds the file of a path to the pool. `false` if there is none.
+    pub(super) fn import(&mut self, path: &str) -> Result<bool, SchemaError> {
+        if self.pool.get_file_by_name(path).is_some() {
+            return Ok(true);
+        }
+        if self.importing.iter().any(|importing| importing == path) {
+            let circle = format!("{} -> {path}", self.importing.join(" -> "));
+            return Err(SchemaError::new("", format!("the imports are circular: {circle}")));
+        }
+        if self.importing.len() > MAX_IMPORT_DEPTH {
+            let message = format!("the imports are too deep: more than {MAX_IMPORT_DEPTH} files in a chain");
+            return Err(SchemaError::new("", message));
+        }
+        let referenced = self.references.iter().find(|(name, _)| name == path);
+        let added = match referenced.map(|(_, schema)| &schema.0.body) {
+            Some(Body::Protobuf(schema)) => self.add(path, &schema.written, Origin::Stored),
+            _ => match built_in::file(path) {
+                Some(file) => self.add(path, &file, Origin::Stored),
+                None => return Ok(false),
+            },
+        };
+        added.map(|_| true).map_err(|error| error.in_reference(path))
+    }
+
+    fn add(
+        &mut self,
+        name: &str,
+        written: &FileDescriptorProto,
+        origin: Origin,
+    ) -> Result<FileDescriptor, SchemaError> {
+        // Linking takes time for each pair of an option and a place, so places stay out.
+        let mut file =
+            FileDescriptorProto { name: Some(name.to_owned()), source_code_info: None, ..written.clone() };
+        self.importing.push(name.to_owned());
+        self.import_all(&mut file, written, origin)?;
+        self.importing.pop();
+        // Confluent takes options that nothing declares, and its own without their import.
+        if self.pool.add_file_descriptor_proto(file.clone()).is_err() {
+            let mut with_meta = file.clone();
+            with_meta.dependency.push(built_in::META.to_owned());
+            if name == built_in::META
+                || !self.import(built_in::META)?
+                || self.pool.add_file_descriptor_proto(with_meta).is_err()
+            {
+                self.pool.add_file_descriptor_proto(without_custom_options(&file)?).map_err(|error| {
+                    SchemaError::new(place(written, error.path().unwrap_or_default()), error.to_string())
+                })?;
+            }
+        }
+        self.pool.get_file_by_name(name).ok_or_else(|| SchemaError::new("", "the file could not be linked"))
+    }
+
+    /// Leaves each import in `file` once, and only if it was found.
+    fn import_all(
+        &mut self,
+        file: &mut FileDescriptorProto,
+        written: &FileDescriptorProto,
+        origin: Origin,
+    ) -> Result<(), SchemaError> {
+        let public: HashSet<i32> = mem::take(&mut file.public_dependency).into_iter().collect();
+        file.weak_dependency.clear();
+        file.dependency.clear();
+        for (index, path) in (0..).zip(&written.dependency) {
+            if file.dependency.contains(path) {
+                continue;
+            }
+            if self.import(path)? {
+                file.public_dependency
+                    .extend(public.contains(&index).then_some(file.dependency.len() as i32));
+                file.dependency.push(path.clone());
+            } else if origin == Origin::New {
+                let message = format!(
+                    "the import \"{path}\" is not found: register it, and give a reference of that name"
+                );
+                return Err(SchemaError::new(place(written, &[3, index]), message));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn without_custom_options(file: &FileDescriptorProto) -> Result<FileDescriptorProto, SchemaError> {
+    options::rewrite(file.transcode_to_dynamic(), &mut |_, written| {
+        written.retain(|option| !option.name.iter().any(|part| part.is_extension));
+    })
+}
+
+/// The line and column of the declaration at a path of field numbers, or of the nearest around it.
+fn place(file: &FileDescriptorProto, path: &[i32]) -> String {
+    let locations = file.source_code_info.iter().flat_map(|source| &source.location);
+    let around = locations.filter(|location| !location.path.is_empty() && path.starts_with(&location.path));
+    match around.max_by_key(|location| location.path.len()).map(|location| &location.span[..]) {
+        Some([line, column, ..]) => format!("line {}, column {}", line + 1, column + 1),
+        _ => String::new(),
+    }
+}
+
+/// Checks what the linker lets pass, or would take too much memory for.
+fn check_messages(messages: &[DescriptorProto], scope_bytes: usize) -> Result<(), SchemaError> {
+    let too_long =
+        |name: &str| SchemaError::new(name, format!("the full name is longer than {MAX_NAME_BYTES} bytes"));
+    if scope_bytes > MAX_NAME_BYTES {
+        return Err(too_long("the package"));
+    }
+    for message in messages {
+        let name_bytes = scope_bytes + 1 + message.name().len();
+        if name_bytes > MAX_NAME_BYTES {
+            return Err(too_long(message.name()));
+        }
+        let options = message.options.iter().flat_map(|options| &options.uninterpreted_option);
+        let is_entry = options.flat_map(|option| &option.name).any(|part| part.name_part == "map_entry");
+        let mut numbers: Vec<_> =
+            message.field.iter().map(|field| (field.number(), field.label() == Label::Repeated)).collect();
+        numbers.sort_unstable();
+        if is_entry && numbers != [(1, false), (2, false)] {
+            return Err(SchemaError::new(
+                message.name(),
+                "a map's entry must have the fields key = 1 and value = 2",
+            ));
+        }
+        check_messages(&message.nested_type, name_bytes)?;
+    }
+    Ok(())
+}
+
+/// An entry that is written by hand may have a key of any type, and codecs rely on a scalar.
+fn check_maps(file: &FileDescriptor) -> Result<(), SchemaError> {
+    for entry in file.parent_pool().all_messages().filter(|message| message.is_map_entry()) {
+        let key = entry.map_entry_key_field().kind();
+        if matches!(key, Kind::Message(_) | Kind::Enum(_) | Kind::Bytes | Kind::Float | Kind::Double) {
+            return Err(SchemaError::new(
+                entry.full_name(),
+                "a map's key must be an integer, a bool or a string",
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! The normal form of a file: types have their full names, and what has no order is sorted.
+//!
+//! Messages keep their order, since records name them by their index.
+
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+};
+
+/// `linked` has the declarations of `written` in the same order.
+pub(super) fn normalize(written: &FileDescriptorProto, linked: &FileDescriptorProto) -> FileDescriptorProto {
+    let mut file = FileDescriptorProto { source_code_info: None, ..written.clone() };
+    messages(&mut file.message_type, &linked.message_type);
+    enums(&mut file.enum_type);
+    fields(&mut file.extension, &linked.extension);
+    for (service, linked) in file.service.iter_mut().zip(&linked.service) {
+        for (method, linked) in service.method.iter_mut().zip(&linked.method) {
+            method.input_type.clone_from(&linked.input_type);
+            method.output_type.clone_from(&linked.output_type);
+        }
+    }
+    file
+}
+
+fn messages(all: &mut [DescriptorProto], linked: &[DescriptorProto]) {
+    for (message, linked) in all.iter_mut().zip(linked) {
+        fields(&mut message.field, &linked.field);
+        fields(&mut message.extension, &linked.extension);
+        messages(&mut message.nested_type, &linked.nested_type);
+        enums(&mut message.enum_type);
+        message.reserved_range.sort_by_key(|range| range.start);
+        message.reserved_name.sort();
+        message.extension_range.sort_by_key(|range| range.start);
+        // An entry that was written out becomes a `map<…>` again.
+        if let (Some(options), Some(linked)) = (&mut message.options, &linked.options) {
+            options.map_entry = linked.map_entry;
+        }
+    }
+}
+
+fn fields(all: &mut [FieldDescriptorProto], linked: &[FieldDescriptorProto]) {
+    for (field, linked) in all.iter_mut().zip(linked) {
+        field.type_name.clone_from(&linked.type_name);
+        field.extendee.clone_from(&linked.extendee);
+    }
+    all.sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
+}
+
+fn enums(all: &mut [EnumDescriptorProto]) {
+    for one in all {
+        // proto3 wants the zero first, also before negative numbers.
+        one.value.sort_by(|a, b| {
+            (a.number != Some(0), a.number, &a.name).cmp(&(b.number != Some(0), b.number, &b.name))
+        });
+        one.reserved_range.sort_by_key(|range| range.start);
+        one.reserved_name.sort();
+    }
+}

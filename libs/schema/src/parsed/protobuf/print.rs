@@ -1,0 +1,334 @@
+//! Prints a file in the layout of Confluent's registry.
+
+use std::collections::{HashMap, HashSet};
+
+use indexmap::IndexMap;
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
+    UninterpretedOption,
+};
+
+use super::options::{self, quoted};
+use crate::parsed::SchemaError;
+
+const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
+
+/// The numbers of `descriptor.proto` that the paths of places are made of.
+mod tag {
+    pub(super) const FILE_MESSAGE: i32 = 4;
+    pub(super) const FILE_ENUM: i32 = 5;
+    pub(super) const FILE_SYNTAX: i32 = 12;
+    pub(super) const NESTED_MESSAGE: i32 = 3;
+    pub(super) const NESTED_ENUM: i32 = 4;
+    pub(super) const EXTENSION_RANGE: i32 = 5;
+    pub(super) const RESERVED: [i32; 2] = [9, 10];
+    pub(super) const ENUM_RESERVED: [i32; 2] = [4, 5];
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Canonical,
+    Normalized,
+    WithoutExtensions,
+}
+
+/// The options of any declaration, as they were written.
+macro_rules! written {
+    ($declaration:expr) => {
+        $declaration.options.as_ref().map_or(&[][..], |options| &options.uninterpreted_option)
+    };
+}
+
+type Printed<T = String> = Result<T, SchemaError>;
+
+pub(super) fn print(file: &FileDescriptorProto, form: Form) -> Printed {
+    let mut starts: HashMap<&[i32], Vec<&[i32]>> = HashMap::new();
+    let locations = file.source_code_info.iter().flat_map(|source| &source.location);
+    for location in locations.filter(|location| needs_location(&location.path)) {
+        starts.entry(&location.path).or_default().extend(location.span.get(..2));
+    }
+    starts.values_mut().for_each(|starts| starts.sort_unstable());
+    Printer { form, is_proto3: file.syntax() == "proto3", starts }.file(file)
+}
+
+/// Whether printing may ask for a place: the syntax's, or one in a `reserved` or `extensions`.
+pub(super) fn needs_location(path: &[i32]) -> bool {
+    let last_tag = path.iter().step_by(2).skip(1).next_back();
+    path == [tag::FILE_SYNTAX] || last_tag.is_some_and(|tag| matches!(tag, 4 | 5 | 9 | 10))
+}
+
+pub(super) fn indented(text: &str) -> String {
+    text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
+}
+
+/// `head {`, the sections with an empty line between them, and `}`.
+fn block(head: &str, sections: &[String]) -> String {
+    let sections: Vec<_> = sections.iter().filter(|it| !it.is_empty()).map(|it| indented(it)).collect();
+    format!("{head} {{{}{}}}\n", if sections.is_empty() { "" } else { "\n" }, sections.join("\n"))
+}
+
+fn bracketed(options: &[String]) -> String {
+    match options {
+        [] => String::new(),
+        [one] => format!(" [{one}]"),
+        _ => format!(" [\n{}]", indented(&options.join(",\n"))),
+    }
+}
+
+fn range(first: i32, last: i32, max: i32) -> String {
+    match last {
+        _ if last == first => first.to_string(),
+        _ if last >= max => format!("{first} to max"),
+        _ => format!("{first} to {last}"),
+    }
+}
+
+fn type_name(field: &FieldDescriptorProto) -> String {
+    let scalar = || field.r#type().as_str_name().trim_start_matches("TYPE_").to_lowercase();
+    field.type_name.clone().unwrap_or_else(scalar)
+}
+
+struct Printer<'a> {
+    form: Form,
+    is_proto3: bool,
+    /// The lines and columns at which declarations and statements begin, by their path.
+    starts: HashMap<&'a [i32], Vec<&'a [i32]>>,
+}
+
+/// The messages that a file or a message declares.
+struct Scope<'a> {
+    path: Vec<i32>,
+    messages: &'a [DescriptorProto],
+    by_name: HashMap<&'a str, usize>,
+}
+
+impl<'a> Scope<'a> {
+    fn new(path: &[i32], tag: i32, messages: &'a [DescriptorProto]) -> Self {
+        let by_name = messages.iter().enumerate().map(|(index, message)| (message.name(), index)).collect();
+        Self { path: [path, &[tag]].concat(), messages, by_name }
+    }
+
+    /// The message that a `map<…>` or a `group` has declared along with its field.
+    fn declared_by(&self, field: &FieldDescriptorProto) -> Option<usize> {
+        let index = *self.by_name.get(field.type_name().rsplit('.').next()?)?;
+        let is_entry = self.messages[index].options.as_ref().is_some_and(|options| options.map_entry());
+        let is_map = is_entry && field.label() == Label::Repeated;
+        (is_map || field.r#type == Some(Type::Group.into())).then_some(index)
+    }
+}
+
+impl Printer<'_> {
+    fn file(&self, file: &FileDescriptorProto) -> Printed {
+        let mut text = String::new();
+        let is_told = self.starts.contains_key(&[tag::FILE_SYNTAX][..]) || !file.syntax().is_empty();
+        if self.is_proto3 || (is_told && self.form != Form::Normalized) {
+            let syntax = if file.syntax().is_empty() { "proto2" } else { file.syntax() };
+            text += &format!("syntax = {};\n", quoted(syntax.as_bytes()));
+        }
+        text.extend(file.package.iter().map(|package| format!("package {package};\n")));
+        let scope = Scope::new(&[], tag::FILE_MESSAGE, &file.message_type);
+        let sections = [
+            self.imports(file),
+            self.statements(written!(file))?,
+            self.messages(&scope, file.extension.iter())?
+                + &self.enums(&[tag::FILE_ENUM], &file.enum_type)?,
+            self.extends(&file.extension, &scope)?,
+            file.service.iter().map(|service| self.service(service)).collect::<Printed>()?,
+        ];
+        text.extend(
+            sections.iter().filter(|section| !section.is_empty()).flat_map(|section| ["\n", section]),
+        );
+        Ok(text)
+    }
+
+    fn imports(&self, file: &FileDescriptorProto) -> String {
+        let public: HashSet<_> = file.public_dependency.iter().collect();
+        let mut imports: Vec<_> =
+            (0..).zip(&file.dependency).map(|(index, path)| (public.contains(&index), path)).collect();
+        imports
+            .sort_by_key(|&(is_public, path)| (is_public, (self.form == Form::Normalized).then_some(path)));
+        imports.dedup();
+        let line = |(is_public, path): (bool, &String)| {
+            format!("import {}{};\n", if is_public { "public " } else { "" }, quoted(path.as_bytes()))
+        };
+        imports.into_iter().map(line).collect()
+    }
+
+    fn statements(&self, options: &[UninterpretedOption]) -> Printed {
+        Ok(options::texts(options, self.form)?.iter().flat_map(|option| ["option ", option, ";\n"]).collect())
+    }
+
+    /// The messages of a scope, but for those that one of its `fields` prints.
+    fn messages<'f>(
+        &self,
+        scope: &Scope<'_>,
+        fields: impl Iterator<Item = &'f FieldDescriptorProto>,
+    ) -> Printed {
+        let printed: HashSet<usize> = fields.filter_map(|field| scope.declared_by(field)).collect();
+        let left = (0..scope.messages.len()).filter(|index| !printed.contains(index));
+        left.map(|index| self.message(&format!("message {}", scope.messages[index].name()), scope, index))
+            .collect()
+    }
+
+    fn message(&self, head: &str, outer: &Scope<'_>, index: usize) -> Printed {
+        let (message, path) = (&outer.messages[index], [&outer.path[..], &[index as i32]].concat());
+        let scope = Scope::new(&path, tag::NESTED_MESSAGE, &message.nested_type);
+        let (mut fields, mut groups, mut oneofs) =
+            (String::new(), String::new(), IndexMap::<_, String>::new());
+        for field in &message.field {
+            let oneof = field.oneof_index.filter(|_| !field.proto3_optional());
+            let section = match oneof {
+                Some(oneof) => oneofs.entry(oneof).or_default(),
+                None if field.r#type() == Type::Group => &mut groups,
+                None => &mut fields,
+            };
+            *section += &self.field(field, &scope, oneof.is_some())?;
+        }
+        let oneofs = oneofs.into_iter().map(|(index, fields)| {
+            let oneof = message.oneof_decl.get(index as usize);
+            let oneof =
+                oneof.ok_or_else(|| SchemaError::new(head, "a field is in a oneof that is not declared"))?;
+            Ok(block(&format!("oneof {}", oneof.name()), &[self.statements(written!(oneof))?, fields]))
+        });
+        let reserved = message.reserved_range.iter();
+        let reserved = reserved.map(|it| range(it.start(), it.end().saturating_sub(1), MAX_FIELD_NUMBER));
+        let sections = [
+            self.reserved(&path, tag::RESERVED, reserved.collect(), &message.reserved_name),
+            self.statements(written!(message))?,
+            fields,
+            oneofs.collect::<Printed>()?,
+            groups,
+            self.extension_ranges(&path, message)?,
+            self.extends(&message.extension, &scope)?,
+            self.messages(&scope, message.field.iter().chain(&message.extension))?
+                + &self.enums(&[&path[..], &[tag::NESTED_ENUM]].concat(), &message.enum_type)?,
+        ];
+        Ok(block(head, &sections))
+    }
+
+    fn field(&self, field: &FieldDescriptorProto, scope: &Scope<'_>, in_oneof: bool) -> Printed {
+        let label = match field.label() {
+            Label::Repeated => "repeated ",
+            Label::Required => "required ",
+            Label::Optional if in_oneof || (self.is_proto3 && !field.proto3_optional()) => "",
+            Label::Optional => "optional ",
+        };
+        let (number, options) = (field.number(), bracketed(&self.field_options(field)?));
+        let kind = match scope.declared_by(field).map(|index| (index, &scope.messages[index])) {
+            Some((index, group)) if field.r#type() == Type::Group => {
+                return self.message(
+                    &format!("{label}group {} = {number}{options}", group.name()),
+                    scope,
+                    index,
+                );
+            }
+            Some((_, entry)) => {
+                format!("map<{}>", entry.field.iter().map(type_name).collect::<Vec<_>>().join(", "))
+            }
+            None => format!("{label}{}", type_name(field)),
+        };
+        Ok(format!("{kind} {} = {number}{options};\n", field.name()))
+    }
+
+    fn field_options(&self, field: &FieldDescriptorProto) -> Printed<Vec<String>> {
+        let mut options = options::texts(written!(field), self.form)?;
+        options.extend(field.default_value.iter().map(|default| match field.r#type() {
+            Type::String => format!("default = {}", quoted(default.as_bytes())),
+            // A descriptor holds these with their escapes.
+            Type::Bytes => format!("default = \"{default}\""),
+            _ => format!("default = {default}"),
+        }));
+        options.extend(field.json_name.iter().map(|name| format!("json_name = {}", quoted(name.as_bytes()))));
+        if self.form == Form::Normalized {
+            options.sort_by_key(|option| {
+                option.trim_start_matches('(').split([' ', ')']).next().map(str::to_owned)
+            });
+        }
+        Ok(options)
+    }
+
+    /// Joins the `values` of a list that were written in one statement, and tells where it began.
+    fn as_written(
+        &self,
+        path: &[i32],
+        tag: i32,
+        values: Vec<String>,
+    ) -> Vec<(Option<&[i32]>, usize, String)> {
+        let path = [path, &[tag]].concat();
+        let statements = self.starts.get(&path[..]).map_or(&[][..], Vec::as_slice);
+        let mut joined: Vec<(Option<&[i32]>, usize, String)> = Vec::new();
+        for (index, value) in values.into_iter().enumerate() {
+            let start = self.starts.get(&[&path[..], &[index as i32]].concat()[..]).and_then(|it| it.first());
+            let before = start.map_or(0, |start| statements.partition_point(|statement| statement <= start));
+            let statement = statements[..before].last().copied();
+            match joined.last_mut() {
+                Some((last, _, text)) if statement.is_some() && *last == statement => {
+                    *text += &format!(", {value}");
+                }
+                _ => joined.push((statement, index, value)),
+            }
+        }
+        joined
+    }
+
+    fn reserved(&self, path: &[i32], tags: [i32; 2], ranges: Vec<String>, names: &[String]) -> String {
+        let mut statements = self.as_written(path, tags[0], ranges);
+        statements.extend(self.as_written(
+            path,
+            tags[1],
+            names.iter().map(|it| quoted(it.as_bytes())).collect(),
+        ));
+        statements.sort_by_key(|(start, ..)| *start);
+        statements.iter().flat_map(|(.., values)| ["reserved ", values, ";\n"]).collect()
+    }
+
+    fn extension_ranges(&self, path: &[i32], message: &DescriptorProto) -> Printed {
+        let all = message.extension_range.iter().filter(|_| self.form != Form::WithoutExtensions);
+        let ranges = all.map(|it| range(it.start(), it.end().saturating_sub(1), MAX_FIELD_NUMBER));
+        let statement = |(_, first, values): (_, usize, String)| {
+            let options = options::texts(written!(message.extension_range[first]), self.form)?;
+            Ok(format!("extensions {values}{};\n", bracketed(&options)))
+        };
+        self.as_written(path, tag::EXTENSION_RANGE, ranges.collect()).into_iter().map(statement).collect()
+    }
+
+    fn extends(&self, fields: &[FieldDescriptorProto], scope: &Scope<'_>) -> Printed {
+        let blocks =
+            fields.chunk_by(|a, b| a.extendee == b.extendee).filter(|_| self.form != Form::WithoutExtensions);
+        let extend = |fields: &[FieldDescriptorProto]| {
+            let lines = fields.iter().map(|field| self.field(field, scope, false)).collect::<Printed>()?;
+            Ok(block(&format!("extend {}", fields[0].extendee()), &[lines]))
+        };
+        blocks.map(extend).collect()
+    }
+
+    fn enums(&self, path: &[i32], all: &[EnumDescriptorProto]) -> Printed {
+        let one = |(index, one): (i32, &EnumDescriptorProto)| {
+            let ranges = one.reserved_range.iter().map(|it| range(it.start(), it.end(), i32::MAX)).collect();
+            let mut body =
+                self.reserved(&[path, &[index]].concat(), tag::ENUM_RESERVED, ranges, &one.reserved_name);
+            body += &self.statements(written!(one))?;
+            for value in &one.value {
+                let options = bracketed(&options::texts(written!(value), self.form)?);
+                body += &format!("{} = {}{options};\n", value.name(), value.number());
+            }
+            Ok(block(&format!("enum {}", one.name()), &[body]))
+        };
+        (0..).zip(all).map(one).collect()
+    }
+
+    fn service(&self, service: &ServiceDescriptorProto) -> Printed {
+        let mut methods = String::new();
+        for method in &service.method {
+            let stream = |is_stream| if is_stream { "stream " } else { "" };
+            let (input, output) = (stream(method.client_streaming()), stream(method.server_streaming()));
+            let (name, input_type, output_type) = (method.name(), method.input_type(), method.output_type());
+            let head = format!("rpc {name} ({input}{input_type}) returns ({output}{output_type})");
+            let options = self.statements(written!(method))?;
+            methods += if options.is_empty() { head } else { block(&head, &[options]) }.trim_end();
+            methods += ";\n";
+        }
+        Ok(block(&format!("service {}", service.name()), &[self.statements(written!(service))?, methods]))
+    }
+}
