@@ -1,10 +1,13 @@
 //! The suites of the connectors in the box.
 
+use std::path::Path;
+
 use crate::phase::Given;
 use crate::shell::Outcome;
+use crate::tools;
 
 pub fn gate(_: &Given) -> Outcome {
-    Ok(())
+    databases()
 }
 
 pub fn deep(_: &Given) -> Outcome {
@@ -12,6 +15,11 @@ pub fn deep(_: &Given) -> Outcome {
 }
 
 /// Measures the optimised binary.
-pub fn bench(_binary: &std::path::Path, _arguments: &[&str]) -> Outcome {
+pub fn bench(_binary: &Path, _arguments: &[&str]) -> Outcome {
     Ok(())
+}
+
+/// Installs PostgreSQL and MariaDB.
+pub fn databases() -> Outcome {
+    tools::debian(&[("pg_createcluster", "postgresql"), ("mariadb-install-db", "mariadb-server")])
 }
