@@ -62,7 +62,11 @@ impl Drop for Server {
             let output = fs::read(self.directory.join("output")).unwrap_or_default();
             let output = String::from_utf8_lossy(&output);
             let lines: Vec<&str> = output.lines().collect();
-            eprintln!("port {} last said:\n{}", self.port, lines[lines.len().saturating_sub(20)..].join("\n"));
+            eprintln!(
+                "port {} last said:\n{}",
+                self.port,
+                lines[lines.len().saturating_sub(20)..].join("\n")
+            );
         }
         discard(&self.directory);
     }

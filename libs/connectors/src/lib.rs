@@ -5,3 +5,13 @@
 
 #[doc(hidden)]
 pub mod fuzz;
+
+use std::sync::Arc;
+
+use ottla_connect_api::Connector;
+
+/// All connectors of this crate, for a worker's catalogue.
+#[doc(hidden)]
+pub fn connectors() -> Vec<Arc<dyn Connector>> {
+    vec![]
+}
