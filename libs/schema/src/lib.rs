@@ -16,6 +16,7 @@ pub mod json;
 #[cfg(feature = "formats")]
 pub mod parsed;
 mod schema;
+pub mod time_pattern;
 mod value;
 
 pub use bigdecimal::{self, BigDecimal};

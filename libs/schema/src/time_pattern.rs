@@ -1,0 +1,201 @@
+//! Java's patterns for dates and times, such as `yyyy-MM-dd'T'HH:mm:ssXXX`, in the locale `en_US`.
+//!
+//! Years range from -9999 to 9999, in the Gregorian calendar also before 1582.
+
+mod format;
+mod parse;
+mod zone;
+
+pub use parse::Parsed;
+pub use zone::Zone;
+
+/// How deep optional sections may be nested.
+const OPTIONAL_DEPTH_MAX: usize = 16;
+/// How often a letter may be repeated. A `long` has 19 digits.
+const LETTERS_MAX: usize = 19;
+
+const DAY_MS: i64 = 86_400_000;
+const MONTHS: [&str; 12] = [
+    "January",
+    "February",
+    "March",
+    "April",
+    "May",
+    "June",
+    "July",
+    "August",
+    "September",
+    "October",
+    "November",
+    "December",
+];
+const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+
+/// A pattern, a zone or a text that is not valid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct TimeError(String);
+
+/// The Java class whose rules apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dialect {
+    /// `java.time.format.DateTimeFormatter`: fields have their width and range, and `[…]` is optional.
+    DateTimeFormatter,
+    /// `java.text.SimpleDateFormat`: 32 January is 1 February, and text may follow the last field.
+    SimpleDateFormat,
+}
+
+/// A pattern that was checked.
+///
+/// ```
+/// use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
+///
+/// let pattern = TimePattern::new("yyyy년 M월 d일 HH:mm", Dialect::DateTimeFormatter)?;
+/// assert_eq!(pattern.format(0, &Zone::new("+09:00")?)?, "1970년 1월 1일 09:00");
+/// assert_eq!(pattern.parse("1970년 1월 1일 00:01")?.epoch_ms(&Zone::UTC)?, 60_000);
+/// # Ok::<(), ottla_schema::time_pattern::TimeError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct TimePattern {
+    items: Vec<Item>,
+    dialect: Dialect,
+}
+
+#[derive(Clone, Debug)]
+enum Item {
+    Literal(char),
+    Field { letter: char, count: usize },
+    Optional(Vec<Item>),
+}
+
+impl TimePattern {
+    /// Fails for a letter that is unknown or repeated too often, and for an open quote.
+    pub fn new(pattern: &str, dialect: Dialect) -> Result<Self, TimeError> {
+        let items = items(&mut pattern.chars().peekable(), dialect, 0)
+            .map_err(|reason| TimeError(format!("the time pattern '{pattern}' {reason}")))?;
+        Ok(Self { items, dialect })
+    }
+
+    fn is_lenient(&self) -> bool {
+        self.dialect == Dialect::SimpleDateFormat
+    }
+}
+
+type Letters<'a> = std::iter::Peekable<std::str::Chars<'a>>;
+
+fn items(letters: &mut Letters<'_>, dialect: Dialect, depth: usize) -> Result<Vec<Item>, String> {
+    let has_sections = dialect == Dialect::DateTimeFormatter;
+    let mut found = Vec::new();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\'' if letters.next_if_eq(&'\'').is_some() => found.push(Item::Literal('\'')),
+            '\'' => loop {
+                match letters.next().ok_or("has a quote that is not closed")? {
+                    '\'' if letters.next_if_eq(&'\'').is_none() => break,
+                    quoted => found.push(Item::Literal(quoted)),
+                }
+            },
+            '[' if has_sections && depth == OPTIONAL_DEPTH_MAX => return Err("is nested too deeply".into()),
+            '[' if has_sections => found.push(Item::Optional(items(letters, dialect, depth + 1)?)),
+            ']' if has_sections && depth > 0 => break,
+            ']' | '{' | '}' | '#' if has_sections => return Err(format!("has a '{letter}' outside quotes")),
+            _ if letter.is_ascii_alphabetic() => {
+                let count = 1 + std::iter::from_fn(|| letters.next_if_eq(&letter)).count();
+                match count_max(letter, dialect) {
+                    0 => return Err(format!("has the letter '{letter}', which is not supported")),
+                    max if count > max => return Err(format!("has too many letters '{letter}'")),
+                    _ => found.push(Item::Field { letter, count }),
+                }
+            }
+            _ => found.push(Item::Literal(letter)),
+        }
+    }
+    Ok(found)
+}
+
+fn count_max(letter: char, dialect: Dialect) -> usize {
+    match (dialect, letter) {
+        (Dialect::SimpleDateFormat, 'X') => 3,
+        (Dialect::SimpleDateFormat, _) if "GyYMLwWDdFEuaHkKhmsSzZ".contains(letter) => LETTERS_MAX,
+        (Dialect::SimpleDateFormat, _) => 0,
+        (_, 'a' | 'F' | 'W') => 1,
+        (_, 'd' | 'H' | 'h' | 'K' | 'k' | 'm' | 's' | 'w' | 'V') => 2,
+        (_, 'D' | 'Q' | 'q') => 3,
+        (_, 'z' | 'O') => 4,
+        (_, 'G' | 'M' | 'L' | 'E' | 'e' | 'c' | 'X' | 'x' | 'Z') => 5,
+        (_, 'S') => 9,
+        (_, 'y' | 'u' | 'Y' | 'A' | 'n' | 'N') => LETTERS_MAX,
+        _ => 0,
+    }
+}
+
+fn is_number(letter: char, count: usize) -> bool {
+    "yuYDdFWwHhKkmsSAnN".contains(letter) || ("MLecQq".contains(letter) && count < 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Dialect::{DateTimeFormatter, SimpleDateFormat};
+    use super::*;
+
+    /// 2021-03-07T15:04:05.678Z, a Sunday.
+    const INSTANT_MS: i64 = 1_615_129_445_678;
+
+    fn parsed(pattern: &str, dialect: Dialect, text: &str) -> Result<i64, TimeError> {
+        TimePattern::new(pattern, dialect)?.parse(text)?.epoch_ms(&Zone::UTC)
+    }
+
+    #[test]
+    fn fields_print_as_in_java() {
+        for (pattern, zone, expected) in [
+            ("yyyy-MM-dd'T'HH:mm:ss.SSSXXX", "UTC", "2021-03-07T15:04:05.678Z"),
+            ("yy M d h a S", "+09:00", "21 3 8 12 AM 6"),
+            ("EEE, d MMM yyyy Z", "-0330", "Sun, 7 Mar 2021 -0330"),
+            ("EEEE MMMM D 'o''clock' [Q]", "Z", "Sunday March 66 o'clock 1"),
+            ("YYYY w e x O", "GMT+2", "2021 11 1 +02 GMT+2"),
+        ] {
+            let pattern = TimePattern::new(pattern, DateTimeFormatter).unwrap();
+            assert_eq!(pattern.format(INSTANT_MS, &Zone::new(zone).unwrap()).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn adjacent_numbers_sections_and_offsets_are_read() {
+        for (pattern, text) in [
+            ("yyyyMMddHHmmssSSS", "20210307150405678"),
+            ("dd-MMM-yy hh:mm:ss.SSS a", "07-MAR-21 03:04:05.678 pm"),
+            ("yyyy-DDD['T'][ ]HH:mm:ss[.SSS]XXX", "2021-066 18:04:05.678+03:00"),
+        ] {
+            assert_eq!(parsed(pattern, DateTimeFormatter, text), Ok(INSTANT_MS), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn only_the_old_dialect_is_lenient() {
+        for text in ["1970-01-32", "1970-2-1", "1970-02-01 and more"] {
+            assert_eq!(parsed("yyyy-MM-dd", SimpleDateFormat, text), Ok(31 * DAY_MS));
+            assert!(parsed("yyyy-MM-dd", DateTimeFormatter, text).is_err(), "{text}");
+        }
+    }
+
+    #[cfg(feature = "native")]
+    #[test]
+    fn a_region_has_its_summer_time() {
+        let pattern = TimePattern::new("yyyy-MM-dd HH z", DateTimeFormatter).unwrap();
+        let zone = Zone::new("America/Los_Angeles").unwrap();
+        let summer = pattern.parse("2021-07-01 05 PDT").unwrap().epoch_ms(&Zone::UTC).unwrap();
+        assert_eq!(pattern.format(summer, &Zone::UTC).unwrap(), "2021-07-01 12 UTC");
+        assert_eq!(pattern.format(INSTANT_MS, &zone).unwrap(), "2021-03-07 07 PST");
+    }
+
+    #[test]
+    fn bad_patterns_and_huge_numbers_are_errors() {
+        for pattern in ["yyyy-MM-ddTHH", "'open", "ddd", "]", &"[".repeat(100)] {
+            assert!(TimePattern::new(pattern, DateTimeFormatter).is_err(), "{pattern}");
+        }
+        for letter in ["y", "M", "d", "D", "H", "m", "s", "S"] {
+            assert!(parsed(letter, SimpleDateFormat, "999999999999999999").is_err(), "{letter}");
+        }
+    }
+}

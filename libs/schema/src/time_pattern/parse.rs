@@ -1,0 +1,219 @@
+//! Reading a text by a pattern. The case of letters does not count.
+
+use jiff::SignedDuration;
+use jiff::civil::Date;
+
+use super::zone::{NAMES, offset_seconds};
+use super::{DAY_MS, Item, MONTHS, TimeError, TimePattern, WEEKDAYS, Zone, is_number};
+
+/// `SimpleDateFormat` reads two digits as one of the hundred years that begin with this one.
+/// Java begins 80 years before today, but the result of a query must not depend on its day.
+const OLD_CENTURY_START: i64 = 1950;
+
+/// The fields that a text had. Those that it lacked are taken from 1970-01-01T00:00.
+#[derive(Clone, Debug, Default)]
+pub struct Parsed {
+    year: Option<i64>,
+    month: Option<i64>,
+    day: Option<i64>,
+    day_of_year: Option<i64>,
+    hour: Option<i64>,
+    minute: i64,
+    second: i64,
+    nanos: i64,
+    is_afternoon: bool,
+    is_before_christ: bool,
+    zone: Option<Zone>,
+    is_lenient: bool,
+}
+
+impl TimePattern {
+    /// Fails with the position at which the text does not fit.
+    pub fn parse(&self, text: &str) -> Result<Parsed, TimeError> {
+        let mut parsed = Parsed { is_lenient: self.is_lenient(), ..Parsed::default() };
+        match parsed.items(&self.items, text) {
+            Ok(rest) if rest.is_empty() || self.is_lenient() => Ok(parsed),
+            Ok(rest) | Err(rest) => {
+                let position = text[..text.len() - rest.len()].chars().count() + 1;
+                Err(TimeError(format!("'{text}' does not fit the time pattern at character {position}")))
+            }
+        }
+    }
+}
+
+impl Parsed {
+    /// Whether there was any part of a date.
+    pub fn has_date_fields(&self) -> bool {
+        self.year.or(self.month).or(self.day).or(self.day_of_year).is_some()
+    }
+
+    /// Whether the fields name a day.
+    pub fn has_date(&self) -> bool {
+        self.year.and(self.day_of_year.or(self.month.and(self.day))).is_some()
+    }
+
+    /// Whether there was an hour.
+    pub fn has_time(&self) -> bool {
+        self.hour.is_some()
+    }
+
+    /// The instant, in the text's own zone if it has one.
+    pub fn epoch_ms(&self, zone: &Zone) -> Result<i64, TimeError> {
+        let instant = || {
+            let local = self.local()?;
+            self.zone.as_ref().unwrap_or(zone).rules.to_timestamp(local).ok()
+        };
+        let instant = instant().ok_or_else(|| TimeError("there is no such date".into()))?;
+        Ok(instant.as_nanosecond().div_euclid(1_000_000) as i64)
+    }
+
+    fn local(&self) -> Option<jiff::civil::DateTime> {
+        let year = self.year.map_or(1970, |year| if self.is_before_christ { 1 - year } else { year });
+        let months = year.checked_mul(12)?.checked_add(self.month.unwrap_or(1) - 1)?;
+        let first =
+            Date::new(months.div_euclid(12).try_into().ok()?, months.rem_euclid(12) as i8 + 1, 1).ok()?;
+        let (first, day) = match self.day_of_year {
+            Some(day) if !self.is_lenient && day > first.days_in_year().into() => return None,
+            Some(day) => (first.first_of_year(), day),
+            // Java's "smart" resolver takes 30 February for the last day of the month.
+            None if !self.is_lenient => (first, self.day.unwrap_or(1).min(first.days_in_month().into())),
+            None => (first, self.day.unwrap_or(1)),
+        };
+        let hour = self.hour.unwrap_or(0);
+        let hour = if self.is_afternoon && hour < 12 { hour + 12 } else { hour };
+        let parts = [(day - 1, DAY_MS), (hour, 3_600_000), (self.minute, 60_000), (self.second, 1000)];
+        let ms = parts
+            .into_iter()
+            .try_fold(self.nanos / 1_000_000, |sum, (n, unit)| sum.checked_add(n.checked_mul(unit)?))?;
+        first.at(0, 0, 0, 0).checked_add(SignedDuration::from_millis(ms)).ok()
+    }
+
+    /// Gives the text behind the items, or the text from the item that does not fit.
+    fn items<'a>(&mut self, items: &[Item], mut text: &'a str) -> Result<&'a str, &'a str> {
+        for (index, item) in items.iter().enumerate() {
+            if self.is_lenient && matches!(item, Item::Field { .. }) {
+                text = text.trim_start_matches([' ', '\t']);
+            }
+            let rest = match *item {
+                Item::Literal(letter) => text.strip_prefix(|found: char| found.eq_ignore_ascii_case(&letter)),
+                Item::Field { letter, count } if is_number(letter, count) => {
+                    self.number(letter, count, adjacent_digits(&items[index + 1..]), text)
+                }
+                Item::Field { letter, .. } => self.word(letter, text),
+                Item::Optional(ref items) => {
+                    let before = self.clone();
+                    self.items(items, text).ok().or_else(|| {
+                        *self = before;
+                        Some(text)
+                    })
+                }
+            };
+            text = rest.ok_or(text)?;
+        }
+        Ok(text)
+    }
+
+    fn number<'a>(&mut self, letter: char, count: usize, adjacent: usize, text: &'a str) -> Option<&'a str> {
+        let available = text.bytes().take_while(u8::is_ascii_digit).count();
+        let is_year = matches!(letter, 'y' | 'Y') || (letter == 'u' && !self.is_lenient);
+        let is_fixed = letter == 'S' || (count == 2 && letter != 'D') || (is_year && count >= 4);
+        let width = match self.is_lenient {
+            true if adjacent > 0 => count.min(available),
+            true => available,
+            false if is_fixed => count,
+            false => available.saturating_sub(adjacent).max(count),
+        };
+        let (digits, rest) = text.split_at_checked(width).filter(|_| width <= available)?;
+        let number: i64 = digits.parse().ok()?;
+        let within =
+            |first: i64, last: i64| (self.is_lenient || (first..=last).contains(&number)).then_some(number);
+        match letter {
+            'Y' if !self.is_lenient => {}
+            _ if is_year && width == 2 && count <= 2 && self.is_lenient => {
+                self.year = Some(OLD_CENTURY_START + (number - OLD_CENTURY_START).rem_euclid(100));
+            }
+            _ if is_year => self.year = Some(if count == 2 && width == 2 { 2000 + number } else { number }),
+            'M' | 'L' => self.month = Some(within(1, 12)?),
+            'd' => self.day = Some(within(1, 31)?),
+            'D' => self.day_of_year = Some(within(1, 366)?),
+            'H' => self.hour = Some(within(0, 24)?),
+            'k' => self.hour = Some(within(1, 24)? % 24),
+            'K' => self.hour = Some(within(0, 11)?),
+            'h' => self.hour = Some(within(0, 12).map(|hour| if hour == 12 { 0 } else { hour })?),
+            'm' => self.minute = within(0, 59)?,
+            's' => self.second = within(0, 59)?,
+            'S' if self.is_lenient => self.nanos = number.checked_mul(1_000_000)?,
+            'S' => self.nanos = number * 10_i64.pow(9 - count as u32),
+            'n' => self.nanos = within(0, 999_999_999)?,
+            'A' => (self.hour, self.nanos) = (Some(0), within(0, DAY_MS - 1)? * 1_000_000),
+            'N' => (self.hour, self.nanos) = (Some(0), within(0, DAY_MS * 1_000_000 - 1)?),
+            _ => {}
+        }
+        Some(rest)
+    }
+
+    fn word<'a>(&mut self, letter: char, text: &'a str) -> Option<&'a str> {
+        match letter {
+            'M' | 'L' => name(&MONTHS, text).map(|(index, rest)| {
+                self.month = Some(index as i64 + 1);
+                rest
+            }),
+            'E' | 'e' | 'c' => Some(name(&WEEKDAYS, text)?.1),
+            'Q' | 'q' => Some(name(&["Q1", "Q2", "Q3", "Q4"], text)?.1),
+            'G' => name(&["AD", "BC"], text).map(|(index, rest)| {
+                self.is_before_christ = index == 1;
+                rest
+            }),
+            'a' => name(&["AM", "PM"], text).map(|(index, rest)| {
+                self.is_afternoon = index == 1;
+                rest
+            }),
+            _ => zone(text, self.is_lenient || matches!(letter, 'z' | 'V')).map(|(zone, rest)| {
+                self.zone = Some(zone);
+                rest
+            }),
+        }
+    }
+}
+
+/// The digits of the numbers that follow without a separator, as in `yyyyMMdd`.
+fn adjacent_digits(following: &[Item]) -> usize {
+    let width = |item: &Item| match *item {
+        Item::Field { letter, count } if is_number(letter, count) => Some(count),
+        _ => None,
+    };
+    following.iter().map_while(width).sum()
+}
+
+fn strip<'a>(text: &'a str, word: &str) -> Option<&'a str> {
+    text.split_at_checked(word.len())
+        .filter(|(start, _)| start.eq_ignore_ascii_case(word))
+        .map(|(_, rest)| rest)
+}
+
+/// One of the names, in full or as its first three letters.
+fn name<'a>(names: &[&str], text: &'a str) -> Option<(usize, &'a str)> {
+    let rest = |name: &str| strip(text, name).or_else(|| strip(text, name.get(..3)?));
+    names.iter().enumerate().find_map(|(index, name)| Some((index, rest(name)?)))
+}
+
+fn zone(text: &str, has_names: bool) -> Option<(Zone, &str)> {
+    let fixed = |seconds: i32, rest| Some((Zone::fixed(String::new(), seconds)?, rest));
+    let unprefixed = strip(text, "GMT").or_else(|| strip(text, "UTC"));
+    if let Some((seconds, rest)) = offset_seconds(unprefixed.unwrap_or(text)) {
+        return fixed(seconds, rest);
+    }
+    if has_names {
+        let end =
+            text.find(|c: char| !c.is_ascii_alphanumeric() && !"/_-+".contains(c)).unwrap_or(text.len());
+        if text[..end].contains('/') {
+            return Some((Zone::new(&text[..end]).ok()?, &text[end..]));
+        }
+        for (short, full, minutes) in NAMES {
+            if let Some(rest) = strip(text, full).or_else(|| strip(text, short)) {
+                return fixed(minutes * 60, rest);
+            }
+        }
+    }
+    fixed(0, unprefixed.or_else(|| strip(text, "Z"))?)
+}

@@ -1,0 +1,118 @@
+//! Time zones, by the ids that Java's `ZoneId.of` takes.
+
+use std::borrow::Cow;
+
+use jiff::Timestamp;
+use jiff::tz::{Offset, TimeZone};
+
+use super::TimeError;
+
+/// Abbreviation, full name and minutes east of Greenwich of the zones whose names can be read.
+pub(super) const NAMES: &[(&str, &str, i32)] = &[
+    ("UTC", "Coordinated Universal Time", 0),
+    ("GMT", "Greenwich Mean Time", 0),
+    ("BST", "British Summer Time", 60),
+    ("CEST", "Central European Summer Time", 120),
+    ("CET", "Central European Standard Time", 60),
+    ("EEST", "Eastern European Summer Time", 180),
+    ("EET", "Eastern European Standard Time", 120),
+    ("IST", "India Standard Time", 330),
+    ("KST", "Korean Standard Time", 540),
+    ("JST", "Japan Standard Time", 540),
+    ("AEST", "Australian Eastern Standard Time", 600),
+    ("AEDT", "Australian Eastern Daylight Time", 660),
+    ("EST", "Eastern Standard Time", -300),
+    ("EDT", "Eastern Daylight Time", -240),
+    ("CST", "Central Standard Time", -360),
+    ("CDT", "Central Daylight Time", -300),
+    ("MST", "Mountain Standard Time", -420),
+    ("MDT", "Mountain Daylight Time", -360),
+    ("PST", "Pacific Standard Time", -480),
+    ("PDT", "Pacific Daylight Time", -420),
+];
+
+const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
+
+/// A region such as `Asia/Seoul`, or an offset such as `+09:00` or `GMT+9`.
+/// Regions need the feature `native`, which holds the database of zones.
+#[derive(Clone, Debug)]
+pub struct Zone {
+    pub(super) id: Cow<'static, str>,
+    pub(super) rules: TimeZone,
+}
+
+impl Zone {
+    /// Coordinated Universal Time.
+    pub const UTC: Zone = Zone { id: Cow::Borrowed("UTC"), rules: TimeZone::UTC };
+
+    /// As `ZoneId.of`.
+    pub fn new(id: &str) -> Result<Zone, TimeError> {
+        let prefix = ["UTC", "GMT", "UT"].into_iter().find(|prefix| id.starts_with(prefix)).unwrap_or("");
+        let offset = &id[prefix.len()..];
+        let zone = match offset_seconds(offset) {
+            _ if id == "Z" || (offset.is_empty() && !id.is_empty()) => Zone::fixed(id.to_owned(), 0),
+            Some((seconds, "")) => {
+                Zone::fixed(format!("{prefix}{}", offset_text(seconds, ":", true)), seconds)
+            }
+            _ => TimeZone::get(id).ok().map(|rules| Zone { id: id.to_owned().into(), rules }),
+        };
+        zone.ok_or_else(|| TimeError(format!("'{id}' is no time zone such as Asia/Seoul or +09:00")))
+    }
+
+    pub(super) fn fixed(id: String, seconds: i32) -> Option<Zone> {
+        Some(Zone { id: id.into(), rules: TimeZone::fixed(Offset::from_seconds(seconds).ok()?) })
+    }
+
+    /// How far the zone's clocks are ahead of UTC at an instant.
+    pub fn offset_ms(&self, epoch_ms: i64) -> Result<i64, TimeError> {
+        Ok(i64::from(self.rules.to_offset(instant(epoch_ms)?).seconds()) * 1000)
+    }
+
+    pub(super) fn name(&self, at: Timestamp, is_full: bool) -> String {
+        let info = self.rules.to_offset_info(at);
+        let seconds = info.offset().seconds();
+        let short =
+            if self.rules.iana_name().is_some() && seconds != 0 { info.abbreviation() } else { &self.id };
+        let short = if short.contains('/') { info.abbreviation() } else { short };
+        match NAMES.iter().find(|(name, _, minutes)| *name == short && minutes * 60 == seconds) {
+            Some((_, full, _)) if is_full => (*full).to_owned(),
+            _ if short != self.id && (is_full || short.starts_with(['+', '-'])) => {
+                format!("GMT{}", offset_text(seconds, ":", true))
+            }
+            _ => short.to_owned(),
+        }
+    }
+}
+
+pub(super) fn instant(epoch_ms: i64) -> Result<Timestamp, TimeError> {
+    Timestamp::from_millisecond(epoch_ms)
+        .map_err(|_| TimeError(format!("{epoch_ms} ms is not within the years -9999 to 9999")))
+}
+
+/// Reads `+h`, `+hh`, `+hhmm`, `+hh:mm`, or the last two with seconds, from the start of a text.
+pub(super) fn offset_seconds(text: &str) -> Option<(i32, &str)> {
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let mut rest = text.strip_prefix(['+', '-'])?;
+    let digits = |text: &str| text.bytes().take(2).take_while(u8::is_ascii_digit).count();
+    let (hours, behind) = rest.split_at(digits(rest));
+    let mut seconds = hours.parse::<i32>().ok()? * 3600;
+    rest = behind;
+    for unit in [60, 1] {
+        let behind = rest.strip_prefix(':').unwrap_or(rest);
+        if digits(behind) < 2 {
+            break;
+        }
+        seconds += behind[..2].parse::<i32>().ok().filter(|number| *number < 60)? * unit;
+        rest = &behind[2..];
+    }
+    (seconds <= OFFSET_SECONDS_MAX).then_some((sign * seconds, rest))
+}
+
+/// `+09`, `+0900` or `+09:00`. Minutes that are not zero are always written.
+pub(super) fn offset_text(seconds: i32, separator: &str, with_minutes: bool) -> String {
+    let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
+    match with_minutes || minutes % 60 != 0 {
+        true => format!("{sign}{:02}{separator}{:02}", minutes / 60, minutes % 60),
+        false => format!("{sign}{:02}", minutes / 60),
+    }
+}
