@@ -1,0 +1,200 @@
+//! The refusal of a statement, and how it is shown.
+
+use std::fmt::{self, Write};
+
+use unicode_width::UnicodeWidthChar;
+
+/// Characters of a long line that are shown on each side of the place of an error.
+const CONTEXT_CHARS: usize = 60;
+
+/// The result of reading or planning a statement.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// A range of bytes in the text of a statement.
+///
+/// All spans are equal, so that two syntax trees are equal if they say the same.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Span {
+    /// The first byte.
+    pub start: usize,
+    /// The byte behind the last.
+    pub end: usize,
+}
+
+impl Span {
+    /// From the start of this span to the end of the other.
+    pub fn to(self, other: Span) -> Span {
+        Span { start: self.start, end: other.end }
+    }
+}
+
+impl PartialEq for Span {
+    fn eq(&self, _: &Span) -> bool {
+        true
+    }
+}
+
+/// Why a statement was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The text is not SQL.
+    Syntax,
+    /// A name is not known.
+    Unknown,
+    /// The statement breaks a rule of the language. ksqlDB refuses it too.
+    Invalid,
+    /// The statement may be right, but needs a feature that Ottla lacks.
+    NotBuilt,
+    /// The statement or its state is beyond a named limit.
+    Limit,
+}
+
+/// The refusal of a statement. `Display` gives the message alone, [`Error::show`] the place too.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Error(Box<Details>);
+
+#[derive(Clone, Debug, PartialEq)]
+struct Details {
+    kind: ErrorKind,
+    message: String,
+    span: Option<Span>,
+}
+
+impl Error {
+    /// An error without a place. The message is one or more sentences.
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
+        Error(Box::new(Details { kind, message: message.into(), span: None }))
+    }
+
+    /// An error of the kind [`ErrorKind::Invalid`].
+    pub fn invalid(message: impl Into<String>) -> Error {
+        Error::new(ErrorKind::Invalid, message)
+    }
+
+    /// "`feature` is not built."
+    pub fn not_built(feature: impl fmt::Display) -> Error {
+        Error::new(ErrorKind::NotBuilt, format!("{feature} is not built."))
+    }
+
+    /// "There is no `noun` `name`.", with the known name that was probably meant.
+    pub fn unknown<'a>(noun: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
+        let message = format!("There is no {noun} {}.", crate::syntax::quoted(name));
+        Error::new(ErrorKind::Unknown, message).suggest(name, known)
+    }
+
+    /// Adds "Did you mean …?" if one of the known names is near.
+    pub fn suggest<'a>(mut self, name: &str, known: impl IntoIterator<Item = &'a str>) -> Error {
+        let known: Vec<&str> = known.into_iter().collect();
+        let folded: Vec<String> = known.iter().map(|known| known.to_uppercase()).collect();
+        let name = name.to_uppercase();
+        let nearest = match folded.contains(&name) {
+            true => Some(name.as_str()),
+            false => ottla_auth::spelling::nearest(&name, folded.iter().map(String::as_str)),
+        };
+        if let Some(index) = folded.iter().position(|folded| Some(folded.as_str()) == nearest) {
+            let _ = write!(self.0.message, " Did you mean {}?", crate::syntax::quoted(known[index]));
+        }
+        self
+    }
+
+    /// Gives the error a place, unless it has one: the innermost place is the most exact.
+    pub fn at(mut self, span: Span) -> Error {
+        if span.end > 0 {
+            self.0.span.get_or_insert(span);
+        }
+        self
+    }
+
+    /// Why the statement was refused.
+    pub fn kind(&self) -> ErrorKind {
+        self.0.kind
+    }
+
+    /// The place in the text that was parsed.
+    pub fn span(&self) -> Option<Span> {
+        self.0.span
+    }
+
+    /// The message with line and column, then the line of `text` with a mark under the place.
+    /// `first_line` is the number that the first line of `text` has in its script.
+    pub fn show(&self, text: &str, first_line: usize) -> String {
+        let Some((before, after)) = self.0.span.and_then(|span| text.split_at_checked(span.start)) else {
+            return self.to_string();
+        };
+        let line = first_line + before.matches('\n').count();
+        let before: Vec<char> = before.rsplit('\n').next().unwrap_or_default().chars().collect();
+        let after = after.lines().next().unwrap_or_default();
+        let marked_bytes = self.0.span.map_or(0, |span| span.end.saturating_sub(span.start));
+
+        let skipped = before.len().saturating_sub(CONTEXT_CHARS);
+        let mut shown = String::from(if skipped > 0 { "..." } else { "" });
+        let indent = shown.len() + before[skipped..].iter().map(|&c| push(&mut shown, c)).sum::<usize>();
+        let mut marks = 0;
+        for (count, (position, c)) in after.char_indices().enumerate() {
+            if count == CONTEXT_CHARS {
+                shown.push_str("...");
+                break;
+            }
+            let width = push(&mut shown, c);
+            marks += if position < marked_bytes { width } else { 0 };
+        }
+        let (column, marks) = (before.len() + 1, "^".repeat(marks.max(1)));
+        format!("line {line}:{column}: {self}\n  {shown}\n  {}{marks}", " ".repeat(indent))
+    }
+}
+
+/// Appends a character in a form that is safe on a terminal, and returns its width there.
+fn push(shown: &mut String, c: char) -> usize {
+    if c == '\t' {
+        shown.push_str("    ");
+        return 4;
+    }
+    let c = printable(c);
+    shown.push(c);
+    c.width().unwrap_or(0)
+}
+
+fn printable(c: char) -> char {
+    if c.is_control() && c != '\n' { char::REPLACEMENT_CHARACTER } else { c }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.message.chars().try_for_each(|c| f.write_char(printable(c)))
+    }
+}
+
+impl std::error::Error for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(text: &str, place: &str) -> String {
+        let start = text.find(place).unwrap();
+        Error::invalid("No.").at(Span { start, end: start + place.len() }).show(text, 3)
+    }
+
+    #[test]
+    fn the_mark_stands_under_the_place_behind_hangul_and_tabs() {
+        assert_eq!(
+            shown("SELECT\r\n\t'서울', 도시 FROM t;\r\n", "도시"),
+            "line 4:8: No.\n      '서울', 도시 FROM t;\n              ^^^^"
+        );
+    }
+
+    #[test]
+    fn a_long_line_is_cut_around_the_place() {
+        let shown = shown(&format!("{0} here {0}", "x".repeat(10_000)), "here");
+        let lines: Vec<&str> = shown.lines().collect();
+        assert!(shown.len() < 300);
+        assert_eq!(lines[1].find("here"), lines[2].find("^^^^"));
+    }
+
+    #[test]
+    fn a_name_that_differs_in_case_is_suggested_in_backticks() {
+        let error = Error::unknown("column", "CITY", ["city", "CITIES"]);
+        assert_eq!(error.to_string(), "There is no column CITY. Did you mean `city`?");
+    }
+}

@@ -1,0 +1,198 @@
+//! Expressions whose types were checked, and their values for a row.
+//!
+//! [`Scope::compile`] resolves names and checks types once. [`Expression::evaluate`] then cannot
+//! fail: as in ksqlDB, an error makes a value NULL and leaves a message in the [`Context`].
+
+mod arithmetic;
+mod cast;
+mod common_type;
+mod compile;
+mod evaluate;
+mod like;
+mod predicate;
+mod scope;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub use self::cast::{coerce, fit_decimal};
+pub(crate) use self::cast::{round_decimal, trim};
+pub(crate) use self::common_type::widen;
+pub(crate) use self::compile::Compiler;
+pub(crate) use self::evaluate::{Frame, Node, Operation};
+pub use self::scope::{Column, Rules, Scope};
+use crate::syntax::Expr;
+use crate::{Error, Result, Type, Value, values};
+
+/// The bytes of all values that one expression may make for one row. It bounds time and memory:
+/// lambdas and `GENERATE_SERIES` can ask for any amount of both.
+pub const MAX_EVALUATION_BYTES: usize = 128 << 20;
+/// The messages that a context keeps.
+const MAX_ERRORS: usize = 16;
+
+/// An expression that is ready for the rows of its scope. A clone shares the original.
+#[derive(Clone, Debug)]
+pub struct Expression(Arc<Compiled>);
+
+#[derive(Debug)]
+struct Compiled {
+    root: Node,
+    columns: Vec<usize>,
+    /// The start of its SQL, for messages.
+    text: String,
+}
+
+impl Expression {
+    pub(crate) fn new(root: Node, columns: BTreeSet<usize>, expr: &Expr) -> Expression {
+        let text = expr.to_string().chars().take(100).collect();
+        Expression(Arc::new(Compiled { root, columns: columns.into_iter().collect(), text }))
+    }
+
+    /// A bare NULL has no type.
+    pub fn ty(&self) -> Option<&Type> {
+        self.0.root.ty.as_ref()
+    }
+
+    /// The positions in a row that it reads, in ascending order.
+    pub fn columns(&self) -> &[usize] {
+        &self.0.columns
+    }
+
+    /// The position of the column, if the expression is nothing else.
+    pub fn as_column(&self) -> Option<usize> {
+        match self.0.root.operation {
+            Operation::Column(index) => Some(index),
+            _ => None,
+        }
+    }
+
+    /// The value for a row.
+    pub fn evaluate(&self, row: &[Value], context: &mut Context) -> Value {
+        self.borrow(row, context).into_owned()
+    }
+
+    /// Whether the value for a row is TRUE.
+    pub fn holds(&self, row: &[Value], context: &mut Context) -> bool {
+        matches!(*self.borrow(row, context), Value::Boolean(true))
+    }
+
+    pub(crate) fn borrow<'a>(&'a self, row: &'a [Value], context: &mut Context) -> Cow<'a, Value> {
+        if let Some(value) = self.as_column().and_then(|index| row.get(index)) {
+            return Cow::Borrowed(value);
+        }
+        context.spent_bytes = 0;
+        self.0.root.evaluate(&Frame::new(row), context).unwrap_or_else(|failure| {
+            context.report(|| format!("{}: {}", self.0.text, failure.0));
+            Cow::Owned(Value::Null)
+        })
+    }
+}
+
+/// The world outside a row: the time, random numbers, and a place for errors. Cheap to make.
+#[derive(Clone, Debug)]
+pub struct Context {
+    pub(crate) now_ms: i64,
+    pub(crate) offset: i64,
+    /// How much the states of aggregates have grown, in bytes.
+    pub(crate) retained_bytes: isize,
+    pub(crate) error_count: u64,
+    random_state: u64,
+    spent_bytes: usize,
+    errors: Vec<String>,
+}
+
+impl Context {
+    /// `RANDOM()` and `UUID()` give the same values for the same seed.
+    pub fn new(now_ms: i64, seed: u64) -> Context {
+        let errors = Vec::new();
+        Context {
+            now_ms,
+            offset: 0,
+            retained_bytes: 0,
+            error_count: 0,
+            random_state: seed,
+            spent_bytes: 0,
+            errors,
+        }
+    }
+
+    /// The offset of the row's record, by which `LATEST_BY_OFFSET` merges sessions.
+    pub fn at_offset(mut self, offset: i64) -> Context {
+        self.offset = offset;
+        self
+    }
+
+    /// The first errors since the last call.
+    pub fn take_errors(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.errors)
+    }
+
+    pub(crate) fn report(&mut self, message: impl FnOnce() -> String) {
+        self.error_count += 1;
+        if self.errors.len() < MAX_ERRORS {
+            self.errors.push(message());
+        }
+    }
+
+    pub(crate) fn random(&mut self) -> u64 {
+        let bits = twox_hash::XxHash64::oneshot(self.random_state, b"");
+        self.random_state = bits.wrapping_add(1);
+        bits
+    }
+
+    /// To be called before a large value is made.
+    pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.spent_bytes = self.spent_bytes.saturating_add(bytes);
+        match self.spent_bytes <= MAX_EVALUATION_BYTES {
+            true => Ok(()),
+            false => fail(format!("it makes more than {MAX_EVALUATION_BYTES} bytes (MAX_EVALUATION_BYTES)")),
+        }
+    }
+
+    pub(crate) fn keep(&mut self, value: Cow<'_, Value>) -> Outcome {
+        self.spend(values::weight(&value))?;
+        Ok(value.into_owned())
+    }
+}
+
+/// Why an expression has no value for a row: a phrase without a full stop.
+#[derive(Debug)]
+pub(crate) struct Failure(pub String);
+
+impl<E: std::error::Error> From<E> for Failure {
+    fn from(error: E) -> Failure {
+        Failure(error.to_string().chars().take(300).collect())
+    }
+}
+
+pub(crate) type Outcome = Result<Value, Failure>;
+
+#[cold]
+pub(crate) fn fail<T>(reason: impl Into<String>) -> Result<T, Failure> {
+    Err(Failure(reason.into()))
+}
+
+/// The value of an expression without columns, as a value of a column's type: for `INSERT VALUES`.
+pub fn constant(expr: &Expr, ty: &Type, context: &mut Context) -> Result<Value> {
+    let expression = Scope::default().compile(expr)?;
+    let value = expression.evaluate(&[], context);
+    if let Some(message) = context.take_errors().into_iter().next() {
+        return Err(Error::invalid(format!("{message}.")).at(expr.span));
+    }
+    let Some(from) = expression.ty() else { return Ok(Value::Null) };
+    cast::assign(value, from, ty).ok_or_else(|| {
+        let hint = match (from, ty) {
+            (Type::String, Type::Timestamp) => " Write it as '2020-05-26T23:59:58.000'.",
+            (Type::String, Type::Date) => " Write it as '2020-05-26'.",
+            (Type::String, Type::Time) => " Write it as '23:59:58'.",
+            (Type::String, Type::Bytes) => " Write it in base64.",
+            _ => "",
+        };
+        Error::invalid(format!("Expected a value of the type {ty:#}, but this {from:#} does not fit.{hint}"))
+            .at(expr.span)
+    })
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,219 @@
+//! From one type to another: by `CAST`, and by assignment to a column.
+
+use base64::Engine;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use bigdecimal::num_bigint::BigInt;
+use bigdecimal::{BigDecimal, RoundingMode, ToPrimitive, Zero};
+use ottla_schema::java;
+
+use super::{Outcome, fail};
+use crate::values::{self, DAY_MS};
+use crate::{Error, Result, Type, Value};
+
+/// As Java's decoder, which needs no padding.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
+
+pub(super) fn check(from: Option<&Type>, to: &Type) -> Result<()> {
+    match from {
+        Some(from) if !can_cast(from, to) => {
+            let hint = match (from, to) {
+                (Type::BigInt, Type::Timestamp) => " Use FROM_UNIXTIME.",
+                (Type::Timestamp, Type::BigInt) => " Use UNIX_TIMESTAMP.",
+                (Type::Bytes, Type::String) => " Use FROM_BYTES.",
+                _ => "",
+            };
+            Err(Error::invalid(format!("There is no cast from {from:#} to {to:#}.{hint}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn can_cast(from: &Type, to: &Type) -> bool {
+    match (from, to) {
+        _ if from == to || (from.is_number() && to.is_number()) => true,
+        (_, Type::String) => *from != Type::Bytes,
+        (Type::String, _) => to.is_primitive(),
+        (Type::Timestamp, Type::Date | Type::Time) | (Type::Date, Type::Timestamp) => true,
+        (Type::Array(from), Type::Array(to)) => can_cast(from, to),
+        (Type::Map(from_key, from), Type::Map(to_key, to)) => {
+            can_cast(from_key, to_key) && can_cast(from, to)
+        }
+        (Type::Struct(from), Type::Struct(to)) => {
+            to.iter().all(|(name, to)| from.iter().all(|(field, from)| field != name || can_cast(from, to)))
+        }
+        _ => false,
+    }
+}
+
+/// The types have passed [`check`].
+pub(super) fn cast(value: &Value, from: &Type, to: &Type) -> Outcome {
+    convert(value, from, to, &|value, from, to| {
+        let converted = match (value, to) {
+            (Value::String(text), Type::Boolean) => Some((parse_boolean(trim(text)) == Some(true)).into()),
+            (Value::String(text), Type::Decimal { .. }) => {
+                values::parse_decimal(trim(text)).and_then(|number| cast_number(&number.into(), to))
+            }
+            (Value::String(text), _) => parse(text, to),
+            // ksqlDB's text of a TIME has no milliseconds.
+            (Value::Time(ms), Type::String) => Some(values::time_text(ms - ms % 1000).into()),
+            (_, Type::String) if from.is_primitive() => Some(values::primitive_text(value).into()),
+            (_, Type::String) => Some(java::to_string(Some(&from.schema()), value).into()),
+            (Value::Timestamp(ms), Type::Date) => i32::try_from(ms.div_euclid(DAY_MS)).ok().map(Value::Date),
+            (Value::Timestamp(ms), Type::Time) => Some(Value::Time(ms.rem_euclid(DAY_MS) as i32)),
+            (Value::Date(days), Type::Timestamp) => Some(Value::Timestamp(i64::from(*days) * DAY_MS)),
+            _ => cast_number(value, to),
+        };
+        converted
+            .map_or_else(|| fail(format!("{} is no {to:#}", java::quoted(&values::text(value, from)))), Ok)
+    })
+}
+
+/// A value as one of a column's type, if nothing of it is lost. Fields are matched by name.
+pub(super) fn assign(value: Value, from: &Type, to: &Type) -> Option<Value> {
+    convert(&value, from, to, &|value, _, to| coerce(value.clone(), to).map_or_else(|| fail(""), Ok)).ok()
+}
+
+/// Goes through arrays, maps and structs, and leaves the rest to `leaf`.
+fn convert(value: &Value, from: &Type, to: &Type, leaf: &dyn Fn(&Value, &Type, &Type) -> Outcome) -> Outcome {
+    Ok(match (value, from, to) {
+        _ if value.is_null() || from == to => value.clone(),
+        (Value::Array(elements), Type::Array(from), Type::Array(to)) => Value::Array(
+            elements.iter().map(|element| convert(element, from, to, leaf)).collect::<Result<_, _>>()?,
+        ),
+        (Value::Map(entries), Type::Map(from_key, from), Type::Map(to_key, to)) => {
+            let mut converted = Vec::with_capacity(entries.len());
+            for (key, value) in entries {
+                converted.push((convert(key, from_key, to_key, leaf)?, convert(value, from, to, leaf)?));
+            }
+            Value::Map(if from_key == to_key { converted } else { java::hash_map(converted) })
+        }
+        (Value::Struct(values), Type::Struct(from), Type::Struct(to)) => {
+            let fields = to.iter().map(|(name, to)| {
+                match from.iter().zip(values).find(|((field, _), _)| field == name) {
+                    Some(((_, from), value)) => convert(value, from, to, leaf),
+                    None => Ok(Value::Null),
+                }
+            });
+            Value::Struct(fields.collect::<Result<_, _>>()?)
+        }
+        _ => leaf(value, from, to)?,
+    })
+}
+
+/// As Java narrows numbers: an integer keeps its low bits, and a double is cut off at the limits.
+fn cast_number(value: &Value, to: &Type) -> Option<Value> {
+    let low_bits = || match value {
+        Value::Decimal(number) => {
+            (number.with_scale(0).into_bigint_and_exponent().0 & BigInt::from(u64::MAX)).to_u64()
+        }
+        _ => value.as_i64().map(|number| number as u64),
+    };
+    Some(match (value, to) {
+        (Value::Float64(number), Type::Integer) => (*number as i32).into(),
+        (Value::Float64(number), Type::BigInt) => (*number as i64).into(),
+        (_, Type::Integer) => (low_bits()? as i32).into(),
+        (_, Type::BigInt) => (low_bits()? as i64).into(),
+        (_, &Type::Decimal { precision, scale }) => {
+            let number = match value {
+                Value::Float64(number) => {
+                    let digits = u64::from(precision).try_into().ok()?;
+                    BigDecimal::try_from(*number).ok()?.with_precision_round(digits, RoundingMode::HalfUp)
+                }
+                _ => values::to_decimal(value)?,
+            };
+            fit_decimal(round_decimal(&number, scale.into()), precision, scale)?.into()
+        }
+        _ => values::to_double(value)?.into(),
+    })
+}
+
+pub(crate) fn round_decimal(number: &BigDecimal, scale: i64) -> BigDecimal {
+    number.with_scale_round(scale, RoundingMode::HalfUp)
+}
+
+/// The same number at the scale of `DECIMAL(precision, scale)`, if that type holds it exactly.
+pub fn fit_decimal(number: BigDecimal, precision: u32, scale: u32) -> Option<BigDecimal> {
+    let is_at_scale = number.fractional_digit_count() == i64::from(scale);
+    let number =
+        if is_at_scale { number } else { ottla_schema::decimal::rescale(&number, scale.into()).ok()? };
+    (number.is_zero() || number.digits() <= precision.into()).then_some(number)
+}
+
+/// A value as one of another type, by the rules of `INSERT`: numbers widen, and times and bytes
+/// are read from strings. The fields of a struct are matched by position.
+pub fn coerce(value: Value, to: &Type) -> Option<Value> {
+    match (value, to) {
+        (Value::Null, _) => Some(Value::Null),
+        (Value::Int32(number), Type::BigInt) => Some(i64::from(number).into()),
+        (
+            number @ (Value::Int32(_) | Value::Int64(_) | Value::Decimal(_)),
+            &Type::Decimal { precision, scale },
+        ) => fit_decimal(values::to_decimal(&number)?, precision, scale).map(Value::from),
+        (number, Type::Double) => values::to_double(&number).map(Value::from),
+        (Value::String(text), Type::Date | Type::Time | Type::Timestamp | Type::Bytes) => parse(&text, to),
+        (Value::Array(elements), Type::Array(to)) => {
+            elements.into_iter().map(|element| coerce(element, to)).collect::<Option<_>>().map(Value::Array)
+        }
+        (Value::Map(entries), Type::Map(keys, values)) => {
+            let entries =
+                entries.into_iter().map(|(key, value)| coerce(key, keys).zip(coerce(value, values)));
+            entries.collect::<Option<_>>().map(Value::Map)
+        }
+        (Value::Struct(values), Type::Struct(fields)) if values.len() == fields.len() => values
+            .into_iter()
+            .zip(fields)
+            .map(|(value, (_, to))| coerce(value, to))
+            .collect::<Option<_>>()
+            .map(Value::Struct),
+        (value @ Value::Boolean(_), Type::Boolean)
+        | (value @ Value::Int32(_), Type::Integer)
+        | (value @ Value::Int64(_), Type::BigInt)
+        | (value @ Value::String(_), Type::String)
+        | (value @ Value::Bytes(_), Type::Bytes)
+        | (value @ Value::Date(_), Type::Date)
+        | (value @ Value::Time(_), Type::Time)
+        | (value @ Value::Timestamp(_), Type::Timestamp) => Some(value),
+        _ => None,
+    }
+}
+
+/// As Java's `String.trim`.
+pub(crate) fn trim(text: &str) -> &str {
+    text.trim_matches(|letter| letter <= ' ')
+}
+
+/// The value of a primitive type that a text spells exactly.
+pub(super) fn parse(text: &str, to: &Type) -> Option<Value> {
+    let trimmed = trim(text);
+    Some(match *to {
+        Type::String => text.into(),
+        Type::Boolean => parse_boolean(trimmed)?.into(),
+        Type::Integer => trimmed.parse::<i32>().ok()?.into(),
+        Type::BigInt => trimmed.parse::<i64>().ok()?.into(),
+        Type::Double => java::parse_double(trimmed).filter(|number| number.is_finite())?.into(),
+        Type::Decimal { precision, scale } => {
+            fit_decimal(values::parse_decimal(trimmed)?, precision, scale)?.into()
+        }
+        Type::Bytes => BASE64.decode(trimmed).ok()?.into(),
+        Type::Date => Value::Date(values::parse_date(trimmed)?),
+        Type::Time => Value::Time(values::parse_time(trimmed)?),
+        Type::Timestamp => Value::Timestamp(values::parse_timestamp(trimmed)?),
+        Type::Array(_) | Type::Map(..) | Type::Struct(_) => return None,
+    })
+}
+
+/// Any beginning of `true`, `yes`, `false` or `no`.
+fn parse_boolean(text: &str) -> Option<bool> {
+    let begins = |word: &str| {
+        !text.is_empty() && word.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text))
+    };
+    [("true", true), ("yes", true), ("false", false), ("no", false)]
+        .into_iter()
+        .find(|(word, _)| begins(word))
+        .map(|(_, value)| value)
+}

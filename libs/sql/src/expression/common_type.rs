@@ -1,0 +1,153 @@
+//! One type for several values: the elements of an array, the list of `IN`, the results of `CASE`.
+
+use bigdecimal::BigDecimal;
+
+use super::{Node, Operation, cast};
+use crate::syntax::quoted_text;
+use crate::{Error, Result, Type, values};
+
+/// The narrowest type of a decimal literal. There is a digit before the point.
+pub(super) fn decimal_type(number: &BigDecimal) -> Result<Type> {
+    let scale = number.fractional_digit_count();
+    Type::decimal((number.digits() as i64).max(scale + 1), scale)
+}
+
+/// The type that both convert to without a cast.
+pub(crate) fn widen(left: &Type, right: &Type) -> Option<Type> {
+    Some(match (left, right) {
+        _ if left == right => left.clone(),
+        _ if left.is_number() && right.is_number() => {
+            let wider = if left.number_rank() < right.number_rank() { right } else { left };
+            let (Type::Decimal { .. }, Some(left), Some(right)) = (wider, left.digits(), right.digits())
+            else {
+                return Some(wider.clone());
+            };
+            let scale = left.1.max(right.1);
+            Type::decimal((left.0 - left.1).max(right.0 - right.1) + scale, scale).ok()?
+        }
+        (Type::String, other) | (other, Type::String) if other.is_time() || *other == Type::Bytes => {
+            other.clone()
+        }
+        (Type::Array(left), Type::Array(right)) => Type::array(widen(left, right)?),
+        (Type::Map(left_key, left), Type::Map(right_key, right)) => {
+            Type::map(widen(left_key, right_key)?, widen(left, right)?)
+        }
+        (Type::Struct(left), Type::Struct(right)) => {
+            merge_fields(left, right, |left, index| widen(left, &right[index].1))?
+        }
+        _ => return None,
+    })
+}
+
+/// The fields of the later struct, then those that only the earlier has.
+fn merge_fields(
+    earlier: &[(String, Type)],
+    later: &[(String, Type)],
+    mut merge: impl FnMut(&Type, usize) -> Option<Type>,
+) -> Option<Type> {
+    let mut fields = later.to_vec();
+    for (name, ty) in earlier {
+        match later.iter().position(|(field, _)| field == name) {
+            Some(index) => fields[index].1 = merge(ty, index)?,
+            None => fields.push((name.clone(), ty.clone())),
+        }
+    }
+    Some(Type::Struct(fields))
+}
+
+/// Converts values to their common type. The first decides, and later literals adapt to it: a
+/// string is read as a number, and a number is written as a string.
+pub(super) fn unify(nodes: Vec<Node>) -> Result<(Vec<Node>, Option<Type>)> {
+    let mut common: Option<Type> = None;
+    for node in &nodes {
+        common = match &common {
+            None => node.ty.clone(),
+            Some(ty) => Some(admit(ty, node).ok_or_else(|| mismatch(ty, node))?.bounded()?),
+        };
+    }
+    let Some(ty) = &common else { return Ok((nodes, None)) };
+    let convert = |node: Node| match node.as_text() {
+        Some(text) => literal(text, ty),
+        None => node.converted(ty),
+    };
+    Ok((nodes.into_iter().map(convert).collect::<Result<_>>()?, common))
+}
+
+fn mismatch(ty: &Type, node: &Node) -> Error {
+    match node.as_text() {
+        Some(text) => Error::invalid(format!("{} is no {ty:#}.", quoted_text(text))),
+        None => {
+            Error::invalid(format!("{ty:#} and {} have no common type. Cast one of them.", node.type_text()))
+        }
+    }
+}
+
+/// The common type so far, widened to hold one more value.
+fn admit(common: &Type, node: &Node) -> Option<Type> {
+    let Some(ty) = &node.ty else { return Some(common.clone()) };
+    let all =
+        |start: &Type, nodes: &[Node]| nodes.iter().try_fold(start.clone(), |ty, node| admit(&ty, node));
+    match (common, &node.operation, ty) {
+        (Type::Array(element), Operation::Array(elements), _) => all(element, elements).map(Type::array),
+        (Type::Map(key, value), Operation::Map(keys, values), _) => {
+            Some(Type::map(all(key, keys)?, all(value, values)?))
+        }
+        (Type::Struct(earlier), Operation::Struct(values), Type::Struct(later)) => {
+            merge_fields(earlier, later, |earlier, index| admit(earlier, &values[index]))
+        }
+        (Type::String, Operation::Constant(_), _) if ty.is_number() || *ty == Type::Boolean => {
+            Some(Type::String)
+        }
+        (Type::Boolean, Operation::Constant(_), Type::String) => {
+            cast::parse(node.as_text()?, common).map(|_| Type::Boolean)
+        }
+        (_, Operation::Constant(_), Type::String) if common.is_number() => {
+            widen(common, &number_type(node.as_text()?)?)
+        }
+        _ => widen(common, ty),
+    }
+}
+
+fn number_type(text: &str) -> Option<Type> {
+    match cast::trim(text).parse::<i64>() {
+        Ok(number) if i32::try_from(number).is_ok() => Some(Type::Integer),
+        Ok(_) => Some(Type::BigInt),
+        Err(_) => decimal_type(&values::parse_decimal(cast::trim(text))?).ok(),
+    }
+}
+
+fn literal(text: &str, ty: &Type) -> Result<Node> {
+    match cast::parse(text, ty) {
+        Some(value) => Ok(Node::new(Operation::Constant(value), ty.clone())),
+        None => Err(Error::invalid(format!("{} is no {ty:#}.", quoted_text(text)))),
+    }
+}
+
+/// A string literal that is compared with a value of another type.
+pub(super) fn parse_literal(text: &str, ty: &Type) -> Result<Node> {
+    let own = match ty {
+        Type::Date => Some(Type::Timestamp),
+        _ => number_type(text).filter(|_| ty.digits().is_some()),
+    };
+    literal(text, own.as_ref().unwrap_or(ty))
+}
+
+/// As [`unify`] by the standard rules, but that no literal changes its kind. ksqlDB wants one type.
+pub(super) fn unify_results(
+    nodes: Vec<Node>,
+    is_standard: bool,
+    of: &str,
+) -> Result<(Vec<Node>, Option<Type>)> {
+    let mut common: Option<Type> = None;
+    for ty in nodes.iter().filter_map(|node| node.ty.as_ref()) {
+        let so_far = common.as_ref().unwrap_or(ty);
+        let widened = widen(so_far, ty).filter(|_| is_standard || so_far == ty).ok_or_else(|| {
+            Error::invalid(format!(
+                "The results of {of} have the types {so_far:#} and {ty:#}. Cast one of them."
+            ))
+        });
+        common = Some(widened?);
+    }
+    let Some(ty) = &common else { return Ok((nodes, None)) };
+    Ok((nodes.into_iter().map(|node| node.converted(ty)).collect::<Result<_>>()?, common))
+}

@@ -1,0 +1,275 @@
+//! From a syntax tree to a typed one.
+
+use std::collections::BTreeSet;
+
+use super::common_type::{decimal_type, unify, unify_results};
+use super::predicate::Test;
+use super::{Expression, Node, Operation, Scope, arithmetic, cast};
+use crate::functions;
+use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
+use crate::{Error, Result, Type, Value};
+
+pub(crate) struct Compiler<'a> {
+    pub scope: &'a Scope,
+    /// The parameters of the enclosing lambdas, outermost first.
+    variables: Vec<(String, Type)>,
+    columns: BTreeSet<usize>,
+    /// The positions of the columns that stand for expressions.
+    computed: Vec<(&'a Expr, usize)>,
+}
+
+impl<'a> Compiler<'a> {
+    pub(crate) fn new(scope: &'a Scope) -> Self {
+        let columns = scope.columns().iter().enumerate();
+        let computed =
+            columns.filter_map(|(index, column)| Some((column.computed.as_ref()?, index))).collect();
+        Compiler { scope, variables: Vec::new(), columns: BTreeSet::new(), computed }
+    }
+
+    /// Gives `root` the qualified expression.
+    pub(crate) fn run(
+        scope: &'a Scope,
+        expr: &Expr,
+        root: impl FnOnce(&mut Self, &Expr) -> Result<Node>,
+    ) -> Result<Expression> {
+        let mut compiler = Compiler::new(scope);
+        let root = root(&mut compiler, &scope.qualify(expr)?).map_err(|error| error.at(expr.span))?;
+        Ok(Expression::new(root, compiler.columns, expr))
+    }
+
+    /// The positions of the columns that were named.
+    pub(crate) fn into_columns(self) -> BTreeSet<usize> {
+        self.columns
+    }
+
+    pub(crate) fn is_standard(&self) -> bool {
+        self.scope.rules.is_standard
+    }
+
+    pub(crate) fn node(&mut self, expr: &Expr) -> Result<Node> {
+        if let Some((_, index)) = self.computed.iter().find(|(computed, _)| *computed == expr) {
+            return Ok(self.column(*index));
+        }
+        // Each arm is one call, so that a level of a deep tree takes little of the stack.
+        let node = match &expr.kind {
+            ExprKind::Literal(literal) => constant(literal),
+            ExprKind::Column { source, name } => self.named(source.as_ref(), name),
+            ExprKind::Variable(name) => self.variable(name),
+            ExprKind::Field { base, name } => self.field(base, name),
+            ExprKind::Subscript { base, index } => self.subscript(base, index),
+            ExprKind::Negate(value) => self.negate(value),
+            ExprKind::Arithmetic { operator, left, right } => self.arithmetic(*operator, left, right),
+            ExprKind::Concat(parts) => self.concat(parts),
+            ExprKind::Compare { operator, left, right } => self.compare(*operator, left, right),
+            ExprKind::And(operands) => self.logic(operands, false),
+            ExprKind::Or(operands) => self.logic(operands, true),
+            ExprKind::Not(value) => self.not(value),
+            ExprKind::IsNull(value) => self.is_null(value),
+            ExprKind::Between { value, low, high } => self.between(value, low, high),
+            ExprKind::In { value, list } => self.membership(value, list),
+            ExprKind::Like { value, pattern, escape } => self.like(value, pattern, *escape),
+            ExprKind::Case { operand, branches, otherwise } => {
+                self.case(operand.as_deref(), branches, otherwise.as_deref())
+            }
+            ExprKind::Cast { value, to } => self.cast(value, to),
+            ExprKind::Array(elements) => self.array(elements),
+            ExprKind::Map(entries) => self.map(entries),
+            ExprKind::Struct(fields) => self.structure(fields),
+            ExprKind::Call { name, arguments, distinct } => {
+                functions::compile_call(self, name, arguments, *distinct)
+            }
+            ExprKind::Parameter(_) | ExprKind::Lambda { .. } | ExprKind::Unit(_) => misplaced(expr),
+        };
+        node.map_err(|error| error.at(expr.span))
+    }
+
+    pub(crate) fn nodes<'e>(&mut self, exprs: impl IntoIterator<Item = &'e Expr>) -> Result<Vec<Node>> {
+        let mut nodes = Vec::new();
+        for expr in exprs {
+            nodes.push(self.node(expr)?);
+        }
+        Ok(nodes)
+    }
+
+    /// The body of a lambda.
+    pub(crate) fn lambda(&mut self, parameters: &[Name], types: Vec<Type>, body: &Expr) -> Result<Node> {
+        let outer = self.variables.len();
+        self.variables.extend(parameters.iter().map(|name| name.text.clone()).zip(types));
+        let body = self.node(body);
+        self.variables.truncate(outer);
+        body
+    }
+
+    fn named(&mut self, source: Option<&Name>, name: &Name) -> Result<Node> {
+        Ok(self.column(self.scope.position(source, name)?))
+    }
+
+    fn column(&mut self, index: usize) -> Node {
+        self.columns.insert(index);
+        Node::new(Operation::Column(index), self.scope.columns()[index].ty.clone())
+    }
+
+    fn variable(&self, name: &Name) -> Result<Node> {
+        match self.variables.iter().rposition(|(known, _)| *known == name.text) {
+            Some(index) => Ok(Node::new(Operation::Variable(index), self.variables[index].1.clone())),
+            None => Err(Error::invalid(format!("The parameter {name} of a lambda cannot be used here."))),
+        }
+    }
+
+    fn field(&mut self, base: &Expr, name: &Name) -> Result<Node> {
+        let node = self.node(base)?;
+        let Some(Type::Struct(fields)) = &node.ty else {
+            let hint = if matches!(node.ty, Some(Type::Map(..))) { " Write map['key']." } else { "" };
+            return Err(Error::invalid(format!(
+                "Only a STRUCT has fields, but {base} is {}.{hint}",
+                node.type_text()
+            )));
+        };
+        let found = self.scope.matching(&name.text, fields.iter().enumerate(), |(_, (name, _))| name);
+        let [(index, (_, ty))] = found[..] else {
+            return Err(Error::unknown("field", &name.text, fields.iter().map(|(name, _)| name.as_str()))
+                .at(name.span));
+        };
+        let ty = ty.clone();
+        Ok(Node::new(Operation::Field(Box::new(node), index), ty))
+    }
+
+    fn subscript(&mut self, base: &Expr, index: &Expr) -> Result<Node> {
+        let (container, key) = (self.node(base)?, self.node(index)?);
+        let (key_type, ty) = match &container.ty {
+            Some(Type::Array(element)) => (&Type::BigInt, element),
+            Some(Type::Map(key, value)) => (&**key, value),
+            ty => {
+                let hint = if matches!(ty, Some(Type::Struct(_))) { " Write struct->field." } else { "" };
+                let found = container.type_text();
+                return Err(Error::invalid(format!(
+                    "Only an ARRAY or a MAP takes [], but {base} is {found}.{hint}"
+                )));
+            }
+        };
+        if key
+            .ty
+            .as_ref()
+            .is_some_and(|ty| ty.name() != key_type.name() && !(ty.is_number() && key_type.is_number()))
+        {
+            let message =
+                format!("Expected an index of the type {key_type:#}, but this is {}.", key.type_text());
+            return Err(Error::invalid(message).at(index.span));
+        }
+        let (key, ty) = (key.converted(key_type)?, (**ty).clone());
+        Ok(Node::new(Operation::Subscript(Box::new([container, key])), ty))
+    }
+
+    fn negate(&mut self, value: &Expr) -> Result<Node> {
+        let node = self.node(value)?;
+        match node.ty.clone().filter(Type::is_number) {
+            Some(ty) => Ok(Node::new(Operation::Negate(Box::new(node), self.is_standard()), ty)),
+            None => {
+                Err(Error::invalid(format!("Only a number has a sign, but this is {}.", node.type_text())))
+            }
+        }
+    }
+
+    fn arithmetic(&mut self, operator: Arithmetic, left: &Expr, right: &Expr) -> Result<Node> {
+        let operands = [self.node(left)?, self.node(right)?];
+        arithmetic::compile(operator, operands, self.is_standard())
+    }
+
+    fn concat(&mut self, parts: &[Expr]) -> Result<Node> {
+        if !self.is_standard() {
+            return functions::compile_call(self, &Name::new("CONCAT"), parts, false);
+        }
+        let parts = self.nodes(parts)?;
+        let ty =
+            if parts.iter().any(|part| part.ty == Some(Type::Bytes)) { Type::Bytes } else { Type::String };
+        let parts = parts.into_iter().map(|part| part.converted(&ty)).collect::<Result<_>>()?;
+        Ok(Node::new(Operation::Concat(parts, true), ty))
+    }
+
+    fn case(
+        &mut self,
+        operand: Option<&Expr>,
+        branches: &[(Expr, Expr)],
+        otherwise: Option<&Expr>,
+    ) -> Result<Node> {
+        let subject = operand.map(|operand| self.node(operand)).transpose()?;
+        let mut conditions = Vec::new();
+        for (when, _) in branches {
+            conditions.push(match operand.zip(subject.as_ref()) {
+                Some((operand, subject)) => self.test(operand, subject, Comparison::Equal, when)?,
+                None => Test::is_true(self.condition(when, "WHEN")?),
+            });
+        }
+        let results = self.nodes(branches.iter().map(|(_, then)| then).chain(otherwise))?;
+        let (results, ty) = unify_results(results, self.is_standard(), "CASE")?;
+        let ty =
+            ty.ok_or_else(|| Error::invalid("All results of this CASE are NULL. Cast one to a type."))?;
+        let subject = subject.unwrap_or(Node::new(Operation::Constant(true.into()), Type::Boolean));
+        Ok(Node::new(Operation::Case { subject: Box::new(subject), conditions, results }, ty))
+    }
+
+    fn cast(&mut self, value: &Expr, to: &Type) -> Result<Node> {
+        let node = self.node(value)?;
+        cast::check(node.ty.as_ref(), to)?;
+        Ok(Node::new(Operation::Cast(Box::new(node)), to.clone()))
+    }
+
+    /// Values with their common type.
+    fn alike<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e Expr>,
+        of: &str,
+    ) -> Result<(Vec<Node>, Type)> {
+        match unify(self.nodes(exprs)?)? {
+            (nodes, Some(ty)) => Ok((nodes, ty)),
+            _ => Err(Error::invalid(format!(
+                "The type of the {of} is unknown, since there is none but NULL. Write CAST(NULL AS STRING), say."
+            ))),
+        }
+    }
+
+    fn array(&mut self, elements: &[Expr]) -> Result<Node> {
+        let (elements, ty) = self.alike(elements, "elements")?;
+        Ok(Node::new(Operation::Array(elements), Type::array(ty).bounded()?))
+    }
+
+    fn map(&mut self, entries: &[(Expr, Expr)]) -> Result<Node> {
+        let (keys, key_type) = self.alike(entries.iter().map(|(key, _)| key), "keys")?;
+        let (values, value_type) = self.alike(entries.iter().map(|(_, value)| value), "values")?;
+        Ok(Node::new(Operation::Map(keys, values), Type::map(key_type, value_type).bounded()?))
+    }
+
+    fn structure(&mut self, fields: &[(Name, Expr)]) -> Result<Node> {
+        let values = self.nodes(fields.iter().map(|(_, value)| value))?;
+        let types = fields.iter().zip(&values).map(|((name, value), node)| match &node.ty {
+            Some(ty) => Ok((name.text.clone(), ty.clone())),
+            None => {
+                Err(Error::invalid("A field needs a type. Write CAST(NULL AS STRING), say.").at(value.span))
+            }
+        });
+        let ty = Type::Struct(types.collect::<Result<_>>()?).bounded()?;
+        Ok(Node::new(Operation::Struct(values), ty))
+    }
+}
+
+fn constant(literal: &Literal) -> Result<Node> {
+    let (value, ty) = match literal {
+        Literal::Null => return Ok(Node::NULL),
+        Literal::Boolean(value) => (Value::from(*value), Type::Boolean),
+        Literal::Integer(number) => match i32::try_from(*number) {
+            Ok(number) => (number.into(), Type::Integer),
+            Err(_) => ((*number).into(), Type::BigInt),
+        },
+        Literal::Decimal(number) => (number.clone().into(), decimal_type(number)?),
+        Literal::Double(number) => ((*number).into(), Type::Double),
+        Literal::String(text) => (text.as_str().into(), Type::String),
+    };
+    Ok(Node::new(Operation::Constant(value), ty))
+}
+
+fn misplaced(expr: &Expr) -> Result<Node> {
+    Err(Error::invalid(match expr.kind {
+        ExprKind::Parameter(_) => format!("The parameter {expr} has no value."),
+        _ => format!("{expr} is no value."),
+    }))
+}

@@ -1,0 +1,227 @@
+//! The typed tree, and its value for a row.
+
+use std::borrow::Cow;
+
+use ottla_schema::java;
+
+use super::arithmetic::{self, Calculation};
+use super::predicate::{Predicate, Test};
+use super::{Context, Failure, Outcome, cast};
+use crate::functions::BoundCall;
+use crate::{Result, Type, Value};
+
+static NULL: Value = Value::Null;
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub operation: Operation,
+    /// A bare NULL has no type.
+    pub ty: Option<Type>,
+}
+
+/// A flag of an operation says whether the standard rules apply.
+#[derive(Debug)]
+pub(crate) enum Operation {
+    Constant(Value),
+    Column(usize),
+    /// The position among the parameters of all enclosing lambdas.
+    Variable(usize),
+    Field(Box<Node>, usize),
+    Subscript(Box<[Node; 2]>),
+    Negate(Box<Node>, bool),
+    Arithmetic(Box<Calculation>),
+    Concat(Vec<Node>, bool),
+    Predicate(Box<Predicate>, bool),
+    /// One result for each condition, and one more for ELSE.
+    Case {
+        subject: Box<Node>,
+        conditions: Vec<Test>,
+        results: Vec<Node>,
+    },
+    /// An explicit cast: an error within it gives NULL.
+    Cast(Box<Node>),
+    /// An implicit cast.
+    Convert(Box<Node>),
+    Array(Vec<Node>),
+    Map(Vec<Node>, Vec<Node>),
+    Struct(Vec<Node>),
+    Call(Box<BoundCall>),
+}
+
+/// The values that names stand for.
+#[derive(Clone, Copy)]
+pub(crate) struct Frame<'a> {
+    pub row: &'a [Value],
+    pub variables: &'a [&'a Value],
+}
+
+impl<'a> Frame<'a> {
+    pub(crate) fn new(row: &'a [Value]) -> Self {
+        Frame { row, variables: &[] }
+    }
+}
+
+type Evaluated<'a> = Result<Cow<'a, Value>, Failure>;
+
+impl Node {
+    pub(crate) const NULL: Node = Node { operation: Operation::Constant(Value::Null), ty: None };
+
+    pub(crate) fn new(operation: Operation, ty: Type) -> Node {
+        Node { operation, ty: Some(ty) }
+    }
+
+    pub(crate) fn type_text(&self) -> String {
+        self.ty.as_ref().map_or("NULL".to_owned(), |ty| format!("{ty:#}"))
+    }
+
+    pub(crate) fn as_constant(&self) -> Option<&Value> {
+        if let Operation::Constant(value) = &self.operation { Some(value) } else { None }
+    }
+
+    pub(crate) fn as_text(&self) -> Option<&str> {
+        self.as_constant()?.as_str()
+    }
+
+    /// With an implicit cast. A constant is converted now, if it can be.
+    pub(crate) fn converted(self, to: &Type) -> Result<Node> {
+        let Some(from) = self.ty.as_ref().filter(|from| *from != to) else {
+            return Ok(Node::new(self.operation, to.clone()));
+        };
+        cast::check(Some(from), to)?;
+        let operation = match self.as_constant().map(|value| cast::cast(value, from, to)) {
+            Some(Ok(value)) => Operation::Constant(value),
+            _ => Operation::Convert(Box::new(self)),
+        };
+        Ok(Node::new(operation, to.clone()))
+    }
+
+    pub(crate) fn evaluate<'a>(&'a self, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
+        let made = match &self.operation {
+            Operation::Constant(value) => return Ok(Cow::Borrowed(value)),
+            Operation::Column(index) => return Ok(Cow::Borrowed(frame.row.get(*index).unwrap_or(&NULL))),
+            Operation::Variable(index) => return Ok(Cow::Borrowed(frame.variables[*index])),
+            Operation::Field(base, index) => return field(base, *index, frame, context),
+            Operation::Subscript(operands) => return subscript(operands, frame, context),
+            Operation::Case { subject, conditions, results } => {
+                return case(subject, conditions, results, frame, context);
+            }
+            Operation::Negate(value, is_standard) => {
+                value.evaluate(frame, context).and_then(|value| arithmetic::negate(&value, *is_standard))
+            }
+            Operation::Arithmetic(calculation) => calculation.evaluate(frame, context),
+            Operation::Concat(parts, is_standard) => self.concat(parts, *is_standard, frame, context),
+            Operation::Predicate(predicate, is_standard) => {
+                predicate.evaluate(*is_standard, frame, context).map(Value::from)
+            }
+            Operation::Cast(value) => Ok(or_null(self.cast(value, frame, context), context)),
+            Operation::Convert(value) => self.cast(value, frame, context),
+            Operation::Array(elements) => each(elements, frame, context).map(Value::Array),
+            Operation::Struct(fields) => each(fields, frame, context).map(Value::Struct),
+            Operation::Map(keys, values) => map(keys, values, frame, context),
+            Operation::Call(call) => call.evaluate(self.ty.as_ref(), frame, context),
+        };
+        made.map(Cow::Owned)
+    }
+
+    /// As ksqlDB evaluates the parts of a constructor: an error in one leaves the others.
+    pub(crate) fn evaluate_or_null<'a>(&'a self, frame: &Frame<'a>, context: &mut Context) -> Cow<'a, Value> {
+        or_null(self.evaluate(frame, context), context)
+    }
+
+    fn cast(&self, value: &Node, frame: &Frame<'_>, context: &mut Context) -> Outcome {
+        let evaluated = value.evaluate(frame, context)?;
+        let Some((from, to)) = value.ty.as_ref().zip(self.ty.as_ref()) else { return Ok(Value::Null) };
+        context.keep(Cow::Owned(cast::cast(&evaluated, from, to)?))
+    }
+
+    /// In ksqlDB, as in Java, `+` joins NULL as the text "null".
+    fn concat(&self, parts: &[Node], is_standard: bool, frame: &Frame<'_>, context: &mut Context) -> Outcome {
+        let mut joined = Vec::new();
+        for part in parts {
+            let part = part.evaluate(frame, context)?;
+            let bytes = match &*part {
+                Value::String(text) => text.as_bytes(),
+                Value::Bytes(bytes) => bytes,
+                _ if is_standard => return Ok(Value::Null),
+                _ => b"null",
+            };
+            context.spend(bytes.len())?;
+            joined.extend_from_slice(bytes);
+        }
+        Ok(if self.ty == Some(Type::Bytes) { joined.into() } else { String::from_utf8(joined)?.into() })
+    }
+}
+
+fn or_null<T: Default>(outcome: Result<T, Failure>, context: &mut Context) -> T {
+    outcome.unwrap_or_else(|failure| {
+        context.report(|| failure.0);
+        T::default()
+    })
+}
+
+/// A part of a value, without a copy if the whole is borrowed.
+fn part<'a>(
+    whole: Cow<'a, Value>,
+    find: impl for<'v> FnOnce(&'v Value) -> Option<&'v Value>,
+) -> Cow<'a, Value> {
+    match whole {
+        Cow::Borrowed(whole) => Cow::Borrowed(find(whole).unwrap_or(&NULL)),
+        Cow::Owned(whole) => Cow::Owned(find(&whole).cloned().unwrap_or_default()),
+    }
+}
+
+fn field<'a>(base: &'a Node, index: usize, frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
+    Ok(part(base.evaluate(frame, context)?, |base| match base {
+        Value::Struct(fields) => fields.get(index),
+        _ => None,
+    }))
+}
+
+/// The first element of an array is 1, and the last -1.
+fn subscript<'a>([base, key]: &'a [Node; 2], frame: &Frame<'a>, context: &mut Context) -> Evaluated<'a> {
+    let (base, key) = (base.evaluate(frame, context)?, key.evaluate(frame, context)?);
+    Ok(part(base, |base| match base {
+        Value::Array(elements) => {
+            let index = key.as_i64()?;
+            elements.get(
+                usize::try_from(if index < 0 { elements.len() as i64 + index } else { index - 1 }).ok()?,
+            )
+        }
+        Value::Map(entries) => entries.iter().find(|(found, _)| *found == *key).map(|(_, value)| value),
+        _ => None,
+    }))
+}
+
+fn case<'a>(
+    subject: &Node,
+    conditions: &[Test],
+    results: &'a [Node],
+    frame: &Frame<'a>,
+    context: &mut Context,
+) -> Evaluated<'a> {
+    let subject = subject.evaluate(frame, context)?;
+    for (condition, result) in conditions.iter().zip(results) {
+        if condition.passes(&subject, frame, context)? == Some(true) {
+            return result.evaluate(frame, context);
+        }
+    }
+    results
+        .get(conditions.len())
+        .map_or(Ok(Cow::Borrowed(&NULL)), |otherwise| otherwise.evaluate(frame, context))
+}
+
+fn each(nodes: &[Node], frame: &Frame<'_>, context: &mut Context) -> Result<Vec<Value>, Failure> {
+    let mut values = Vec::with_capacity(nodes.len());
+    for node in nodes {
+        let value = node.evaluate_or_null(frame, context);
+        values.push(context.keep(value)?);
+    }
+    Ok(values)
+}
+
+fn map(keys: &[Node], values: &[Node], frame: &Frame<'_>, context: &mut Context) -> Outcome {
+    let entries = each(keys, frame, context)?.into_iter().zip(each(values, frame, context)?);
+    let mut entries = java::linked_hash_map(entries.collect());
+    java::sort_as_hash_map(&mut entries, keys.len(), |(key, _)| java::hash(key));
+    Ok(Value::Map(entries))
+}

@@ -1,0 +1,318 @@
+//! Comparisons and logic.
+//!
+//! In ksqlDB a comparison with NULL is FALSE, and NULL as an operand of AND, OR, NOT or LIKE is an
+//! error. By the standard rules both are unknown, which is NULL.
+
+use std::cmp::Ordering;
+
+use indexmap::IndexSet;
+
+use super::common_type::{parse_literal, unify};
+use super::like::Like;
+use super::{Compiler, Context, Failure, Frame, Node, Operation, cast, fail};
+use crate::syntax::{Comparison, Expr, ExprKind};
+use crate::{Error, Result, Type, Value, values};
+
+/// The columns of the type BIGINT that can be compared with the text of a timestamp.
+const TIME_COLUMNS: [&str; 3] = ["ROWTIME", "WINDOWSTART", "WINDOWEND"];
+
+#[derive(Debug)]
+pub(crate) enum Predicate {
+    /// Whether a value passes all tests. BETWEEN has two.
+    Compare(Node, Vec<Test>),
+    /// A value, the constants of its list, and the rest of the list.
+    In(Node, IndexSet<Value>, Vec<Node>),
+    /// With the pattern, if that is constant.
+    Like(Node, Node, Option<char>, Option<Like>),
+    /// AND, or OR if the flag is set: the value of an operand that decides.
+    Logic(Vec<Node>, bool),
+    Not(Node),
+    IsNull(Node),
+}
+
+/// The operator and the right side of a comparison.
+#[derive(Debug)]
+pub(crate) struct Test {
+    operator: Comparison,
+    right: Node,
+    /// The type of time that the left side is, as a string, read as.
+    left_as: Option<Type>,
+}
+
+impl Compiler<'_> {
+    fn predicate(&self, predicate: Predicate) -> Result<Node> {
+        Ok(Node::new(Operation::Predicate(Box::new(predicate), self.is_standard()), Type::Boolean))
+    }
+
+    pub(super) fn condition(&mut self, expr: &Expr, clause: &str) -> Result<Node> {
+        let node = self.node(expr)?;
+        if node.ty == Some(Type::Boolean) || (node.ty.is_none() && self.is_standard()) {
+            return Ok(node);
+        }
+        Err(Error::invalid(format!("{clause} takes a BOOLEAN, but this is {}.", node.type_text()))
+            .at(expr.span))
+    }
+
+    pub(super) fn logic(&mut self, operands: &[Expr], is_or: bool) -> Result<Node> {
+        let mut nodes = Vec::new();
+        for operand in operands {
+            nodes.push(self.condition(operand, if is_or { "OR" } else { "AND" })?);
+        }
+        self.predicate(Predicate::Logic(nodes, is_or))
+    }
+
+    pub(super) fn not(&mut self, value: &Expr) -> Result<Node> {
+        self.condition(value, "NOT").and_then(|node| self.predicate(Predicate::Not(node)))
+    }
+
+    pub(super) fn is_null(&mut self, value: &Expr) -> Result<Node> {
+        self.node(value).and_then(|node| self.predicate(Predicate::IsNull(node)))
+    }
+
+    pub(super) fn compare(&mut self, operator: Comparison, left: &Expr, right: &Expr) -> Result<Node> {
+        // A literal takes the type of the other side, which is simplest with the literal on the right.
+        if matches!(left.kind, ExprKind::Literal(_)) && !matches!(right.kind, ExprKind::Literal(_)) {
+            return self.tests(right, &[(operator.flipped(), left)]);
+        }
+        self.tests(left, &[(operator, right)])
+    }
+
+    pub(super) fn between(&mut self, value: &Expr, low: &Expr, high: &Expr) -> Result<Node> {
+        self.tests(value, &[(Comparison::GreaterOrEqual, low), (Comparison::LessOrEqual, high)])
+    }
+
+    fn tests(&mut self, left: &Expr, rights: &[(Comparison, &Expr)]) -> Result<Node> {
+        let (subject, mut tests) = (self.node(left)?, Vec::new());
+        for (operator, right) in rights {
+            tests.push(self.test(left, &subject, *operator, right)?);
+        }
+        self.predicate(Predicate::Compare(subject, tests))
+    }
+
+    pub(super) fn test(
+        &mut self,
+        left: &Expr,
+        subject: &Node,
+        operator: Comparison,
+        right: &Expr,
+    ) -> Result<Test> {
+        let node = self.node(right)?;
+        let is_time_column =
+            matches!(&left.kind, ExprKind::Column { name, .. } if TIME_COLUMNS.contains(&&*name.text));
+        let node = match (&subject.ty, node.as_text()) {
+            (Some(Type::BigInt), Some(text)) if is_time_column => epoch_ms(text),
+            (Some(ty), Some(text)) if self.is_standard() && *ty != Type::String => parse_literal(text, ty),
+            _ => Ok(node),
+        };
+        Test::new(subject, operator, node.map_err(|error| error.at(right.span))?, self.is_standard())
+    }
+
+    pub(super) fn membership(&mut self, value: &Expr, list: &[Expr]) -> Result<Node> {
+        let (mut nodes, _) = unify(self.nodes([value].into_iter().chain(list))?)?;
+        let (mut constants, mut others) = (IndexSet::new(), Vec::new());
+        for node in nodes.drain(1..) {
+            match node.operation {
+                Operation::Constant(value) => drop(constants.insert(value)),
+                _ => others.push(node),
+            }
+        }
+        self.predicate(Predicate::In(nodes.remove(0), constants, others))
+    }
+
+    pub(super) fn like(&mut self, value: &Expr, pattern: &Expr, escape: Option<char>) -> Result<Node> {
+        let mut text = |expr: &Expr| match self.node(expr)? {
+            node if node.ty.as_ref().is_none_or(|ty| *ty == Type::String) => Ok(node),
+            node => Err(Error::invalid(format!("LIKE takes a STRING, but this is {}.", node.type_text()))
+                .at(expr.span)),
+        };
+        let (value, pattern) = (text(value)?, text(pattern)?);
+        let constant = pattern.as_text().and_then(|text| Like::new(text, escape).ok());
+        self.predicate(Predicate::Like(value, pattern, escape, constant))
+    }
+}
+
+fn epoch_ms(text: &str) -> Result<Node> {
+    let ms = values::parse_timestamp(text).or_else(|| text.parse().ok());
+    let ms = ms.ok_or_else(|| {
+        Error::invalid("Expected a time such as '2020-05-26T23:59:58.000+0200', or its start.")
+    })?;
+    Ok(Node::new(Operation::Constant(ms.into()), Type::BigInt))
+}
+
+impl Test {
+    fn new(left: &Node, operator: Comparison, right: Node, is_standard: bool) -> Result<Test> {
+        use Comparison::*;
+        let (Some(left_type), Some(right_type)) = (&left.ty, &right.ty) else {
+            return match is_standard {
+                true => Ok(Test { operator, right, left_as: None }),
+                false => {
+                    Err(Error::invalid("Nothing can be compared with NULL. Write IS NULL or IS NOT NULL."))
+                }
+            };
+        };
+        let is_equality = matches!(operator, Equal | NotEqual | Distinct | NotDistinct);
+        let (mut left_as, mut right_as) = (None, None);
+        match (left_type, right_type) {
+            (Type::Double, _) if right_type.is_number() => right_as = Some(Type::Double),
+            _ if left_type.is_number() && right_type.is_number() => {}
+            (Type::String, _) if right_type.is_time() => left_as = Some(right_type.clone()),
+            (_, Type::String) if left_type.is_time() => right_as = Some(left_type.clone()),
+            (Type::Date | Type::Timestamp, Type::Date | Type::Timestamp) => {}
+            (Type::String, Type::String) | (Type::Bytes, Type::Bytes) | (Type::Time, Type::Time) => {}
+            (Type::Boolean, Type::Boolean) if is_standard => {}
+            _ if left_type.name() == right_type.name() && is_equality => {
+                let is_wider = is_standard && super::widen(left_type, right_type).as_ref() == Some(left_type);
+                right_as = is_wider.then(|| left_type.clone());
+            }
+            _ => {
+                return Err(Error::invalid(format!(
+                    "{left_type:#} and {right_type:#} cannot be compared by {operator}."
+                )));
+            }
+        }
+        let right = if let Some(ty) = right_as { right.converted(&ty)? } else { right };
+        Ok(Test { operator, right, left_as })
+    }
+
+    /// For the subject TRUE.
+    pub(super) fn is_true(condition: Node) -> Test {
+        Test { operator: Comparison::Equal, right: condition, left_as: None }
+    }
+
+    /// `None` if a side is NULL.
+    pub(super) fn passes(
+        &self,
+        left: &Value,
+        frame: &Frame<'_>,
+        context: &mut Context,
+    ) -> Result<Option<bool>, Failure> {
+        use Comparison::*;
+        let right = self.right.evaluate(frame, context)?;
+        if left.is_null() || right.is_null() {
+            let are_alike = left.is_null() == right.is_null();
+            return Ok(matches!(self.operator, Distinct | NotDistinct)
+                .then_some(are_alike == (self.operator == NotDistinct)));
+        }
+        let order = match &self.left_as {
+            Some(ty) => compare(&cast::cast(left, &Type::String, ty)?, &right),
+            None => compare(left, &right),
+        };
+        Ok(Some(match self.operator {
+            Equal => order.is_some_and(Ordering::is_eq),
+            NotEqual | Distinct => order.is_some_and(Ordering::is_ne),
+            NotDistinct => !order.is_some_and(Ordering::is_ne),
+            Less => order.is_some_and(Ordering::is_lt),
+            LessOrEqual => order.is_some_and(Ordering::is_le),
+            Greater => order.is_some_and(Ordering::is_gt),
+            GreaterOrEqual => order.is_some_and(Ordering::is_ge),
+        }))
+    }
+}
+
+/// `None` for NaN. Arrays, maps and structs are only equal or not.
+fn compare(left: &Value, right: &Value) -> Option<Ordering> {
+    if let (Some(left), Some(right)) = (left.as_i64(), right.as_i64()) {
+        return Some(left.cmp(&right));
+    }
+    let day_start = |days: &i32| i64::from(*days) * values::DAY_MS;
+    match (left, right) {
+        (Value::Float64(_), _) | (_, Value::Float64(_)) => {
+            values::to_double(left)?.partial_cmp(&values::to_double(right)?)
+        }
+        (Value::Decimal(left), Value::Decimal(right)) => Some(left.cmp(right)),
+        (Value::Decimal(_), _) | (_, Value::Decimal(_)) => {
+            Some(values::to_decimal(left)?.cmp(&values::to_decimal(right)?))
+        }
+        (Value::Date(days), Value::Timestamp(ms)) => Some(day_start(days).cmp(ms)),
+        (Value::Timestamp(ms), Value::Date(days)) => Some(ms.cmp(&day_start(days))),
+        (Value::Array(_) | Value::Map(_) | Value::Struct(_), _) => Some((left != right).cmp(&false)),
+        _ => Some(values::order(left, right)),
+    }
+}
+
+impl Predicate {
+    pub(super) fn evaluate(
+        &self,
+        is_standard: bool,
+        frame: &Frame<'_>,
+        context: &mut Context,
+    ) -> Result<Option<bool>, Failure> {
+        let truth = match self {
+            Predicate::Compare(subject, tests) => all_pass(subject, tests, frame, context)?,
+            Predicate::In(value, constants, others) => is_member(value, constants, others, frame, context)?,
+            Predicate::Like(value, pattern, escape, constant) => {
+                let (value, pattern) = (value.evaluate(frame, context)?, pattern.evaluate(frame, context)?);
+                match (value.as_str().zip(pattern.as_str()), constant) {
+                    (Some((value, _)), Some(like)) => Some(like.matches(value)),
+                    (Some((value, pattern)), None) => Some(Like::new(pattern, *escape)?.matches(value)),
+                    (None, _) => None,
+                }
+            }
+            Predicate::Logic(operands, decisive) => logic(operands, *decisive, is_standard, frame, context)?,
+            Predicate::Not(value) => value.evaluate(frame, context)?.as_bool().map(|truth| !truth),
+            Predicate::IsNull(value) => Some(value.evaluate(frame, context)?.is_null()),
+        };
+        match self {
+            _ if truth.is_some() || is_standard => Ok(truth),
+            Predicate::Compare(..) | Predicate::In(..) => Ok(Some(false)),
+            _ => fail("an operand is NULL"),
+        }
+    }
+}
+
+fn all_pass(
+    subject: &Node,
+    tests: &[Test],
+    frame: &Frame<'_>,
+    context: &mut Context,
+) -> Result<Option<bool>, Failure> {
+    let (subject, mut truth) = (subject.evaluate(frame, context)?, Some(true));
+    for test in tests {
+        match test.passes(&subject, frame, context)? {
+            Some(false) => return Ok(Some(false)),
+            passes => truth = truth.and(passes),
+        }
+    }
+    Ok(truth)
+}
+
+fn is_member(
+    value: &Node,
+    constants: &IndexSet<Value>,
+    others: &[Node],
+    frame: &Frame<'_>,
+    context: &mut Context,
+) -> Result<Option<bool>, Failure> {
+    let value = value.evaluate(frame, context)?;
+    let is_negative_zero = value.as_f64() == Some(0.0) && constants.contains(&Value::Float64(0.0));
+    if value.is_null() || is_negative_zero || constants.contains(&*value) {
+        return Ok((!value.is_null()).then_some(true));
+    }
+    let mut has_null = constants.contains(&Value::Null);
+    for other in others {
+        let other = other.evaluate(frame, context)?;
+        if other == value {
+            return Ok(Some(true));
+        }
+        has_null |= other.is_null();
+    }
+    Ok((!has_null).then_some(false))
+}
+
+fn logic(
+    operands: &[Node],
+    decisive: bool,
+    is_standard: bool,
+    frame: &Frame<'_>,
+    context: &mut Context,
+) -> Result<Option<bool>, Failure> {
+    let mut truth = Some(!decisive);
+    for operand in operands {
+        match operand.evaluate(frame, context)?.as_bool() {
+            Some(value) if value == decisive => return Ok(Some(decisive)),
+            None if !is_standard => return Ok(None),
+            value => truth = truth.and(value),
+        }
+    }
+    Ok(truth)
+}

@@ -1,0 +1,189 @@
+//! The columns that an expression can name.
+
+use std::sync::Arc;
+
+use super::{Compiler, Expression};
+use crate::syntax::{Expr, ExprKind, Name, quoted};
+use crate::{Error, Result, Type};
+
+/// A position of a row.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Column {
+    /// The name or alias of its relation.
+    pub source: Option<String>,
+    /// Its name.
+    pub name: String,
+    /// Its type.
+    pub ty: Type,
+    /// `*` leaves it out, as it does `ROWTIME`.
+    pub hidden: bool,
+    /// The qualified expression whose value it holds. Such a column is not found by its name.
+    pub computed: Option<Expr>,
+}
+
+impl Column {
+    /// A column that is found by its name.
+    pub fn new(source: Option<&str>, name: impl Into<String>, ty: Type) -> Column {
+        Column { source: source.map(str::to_owned), name: name.into(), ty, hidden: false, computed: None }
+    }
+
+    /// The same, left out of `*`.
+    pub fn hidden(self) -> Column {
+        Column { hidden: true, ..self }
+    }
+
+    /// The same, standing for a qualified expression.
+    pub fn computed(self, expr: Expr) -> Column {
+        Column { computed: Some(expr), hidden: true, ..self }
+    }
+}
+
+/// The choices that change what an expression means.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rules {
+    /// Standard SQL's rules for NULL, overflow and mixed types instead of ksqlDB's, and names
+    /// whose case does not count. Bounded queries have them.
+    pub is_standard: bool,
+    /// `ksql.functions.collect_list.limit`
+    pub collect_list_limit: Option<usize>,
+    /// `ksql.functions.collect_set.limit`
+    pub collect_set_limit: Option<usize>,
+}
+
+/// The columns of a row, in their order.
+#[derive(Clone, Debug, Default)]
+pub struct Scope {
+    /// The rules of its expressions.
+    pub rules: Rules,
+    columns: Vec<Column>,
+    /// Of a group: the scope of its rows, in which the computed columns were qualified.
+    input: Option<Arc<Scope>>,
+}
+
+impl Scope {
+    pub(crate) fn of_groups(input: &Scope) -> Scope {
+        Scope { rules: input.rules, columns: Vec::new(), input: Some(Arc::new(input.clone())) }
+    }
+
+    /// Adds a column, and gives its position.
+    pub fn push(&mut self, column: Column) -> usize {
+        self.columns.push(column);
+        self.columns.len() - 1
+    }
+
+    /// All columns.
+    pub fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    /// The position of the column of this name. A column without a source hides those with one.
+    pub fn resolve(&self, source: Option<&Name>, name: &Name) -> Result<usize> {
+        let named = || self.columns.iter().enumerate().filter(|(_, column)| column.computed.is_none());
+        let source = source.map(|source| self.source(source)).transpose()?;
+        let candidates =
+            || named().filter(|(_, column)| source.is_none() || column.source.as_deref() == source);
+        let found = self.matching(&name.text, candidates(), |(_, column)| &column.name);
+        let unsourced = found.iter().find(|(_, column)| column.source.is_none() && column.name == name.text);
+        match (unsourced, found.as_slice()) {
+            (Some((index, _)), _) | (_, [(index, _)]) => Ok(*index),
+            (_, []) => {
+                let known = candidates().map(|(_, column)| column.name.as_str());
+                Err(Error::unknown("column", &name.text, known).at(name.span))
+            }
+            (_, all) => {
+                let spelt =
+                    all.iter().map(|(_, column)| Expr::column(column.source.as_deref(), &column.name));
+                let spelt: Vec<String> = spelt.map(|expr| expr.to_string()).collect();
+                Err(Error::invalid(format!("The column {name} is ambiguous. Write {}.", spelt.join(" or ")))
+                    .at(name.span))
+            }
+        }
+    }
+
+    /// The relation that a qualifier names.
+    pub fn source(&self, name: &Name) -> Result<&str> {
+        let sources = || self.columns.iter().filter_map(|column| column.source.as_deref());
+        let found = self.matching(&name.text, sources(), |source| source).first().copied();
+        found
+            .ok_or_else(|| {
+                if self
+                    .columns
+                    .iter()
+                    .any(|column| column.name == name.text && matches!(column.ty, Type::Struct(_)))
+                {
+                    return Error::invalid(format!(
+                        "The fields of a STRUCT are reached by an arrow: {name}->FIELD."
+                    ));
+                }
+                Error::unknown("source", &name.text, sources())
+            })
+            .map_err(|error| error.at(name.span))
+    }
+
+    /// The items of exactly this name; else, by the standard rules, those that differ in case.
+    pub(crate) fn matching<T>(
+        &self,
+        name: &str,
+        items: impl Iterator<Item = T> + Clone,
+        name_of: impl Fn(&T) -> &str,
+    ) -> Vec<T> {
+        let exact: Vec<T> = items.clone().filter(|item| name_of(item) == name).collect();
+        if !exact.is_empty() || !self.rules.is_standard {
+            return exact;
+        }
+        let folded = name.to_uppercase();
+        items.filter(|item| name_of(item).to_uppercase() == folded).collect()
+    }
+
+    /// The same expression with the source of each column, so that two spellings of it are equal.
+    pub fn qualify(&self, expr: &Expr) -> Result<Expr> {
+        let mut qualified = expr.clone();
+        let mut pending = vec![&mut qualified];
+        while let Some(expr) = pending.pop() {
+            if let ExprKind::Column { source, name } = &mut expr.kind {
+                let column = self.find(source.as_ref(), name)?;
+                let span = source.as_ref().map_or(name.span, |source| source.span);
+                *source = column.source.clone().map(|text| Name { text, span });
+                name.text.clone_from(&column.name);
+            } else {
+                pending.extend(expr.operands_mut().into_iter().rev());
+            }
+        }
+        Ok(qualified)
+    }
+
+    fn find(&self, source: Option<&Name>, name: &Name) -> Result<&Column> {
+        match (self.resolve(source, name), &self.input) {
+            (Ok(index), _) => Ok(&self.columns[index]),
+            (Err(_), Some(input)) => input.find(source, name),
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    /// The position of a qualified column that is read as it is.
+    pub(super) fn position(&self, source: Option<&Name>, name: &Name) -> Result<usize> {
+        self.resolve(source, name).map_err(|error| match self.input {
+            Some(_) => Error::invalid(format!(
+                "The column {} is neither in GROUP BY nor inside an aggregate function.",
+                quoted(&name.text)
+            )),
+            None => error,
+        })
+    }
+
+    /// Resolves the names of an expression and checks its types.
+    pub fn compile(&self, expr: &Expr) -> Result<Expression> {
+        Compiler::run(self, expr, Compiler::node)
+    }
+
+    /// Compiles an expression whose value is converted as by `CAST`.
+    pub fn compile_as(&self, expr: &Expr, ty: &Type) -> Result<Expression> {
+        Compiler::run(self, expr, |compiler, expr| compiler.node(expr)?.converted(ty))
+    }
+
+    /// Compiles the condition of a clause such as `WHERE`.
+    pub fn compile_condition(&self, expr: &Expr, clause: &str) -> Result<Expression> {
+        Compiler::run(self, expr, |compiler, expr| compiler.condition(expr, clause))
+    }
+}

@@ -1,0 +1,284 @@
+//! Aggregate functions. The state of each is a plain value, so that a store can hold it.
+
+mod distinct;
+mod kept;
+mod sums;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use self::distinct::CountDistinct;
+use self::kept::{ByOffset, Collect, Extreme, Tally, Top};
+use self::sums::{Count, Moments, Statistic, Sum};
+use super::{Category, Code, Form, Function, NUMBERS, ORDERED, overload};
+use crate::expression::{Compiler, Context, Expression, Failure, Node, Operation, Rules, Scope, fail};
+use crate::syntax::{Expr, ExprKind};
+use crate::{Error, Result, Type, Value};
+
+const AGGREGATE: Category = Category("AGGREGATE");
+
+const fn form(signature: &'static str, code: fn(&mut Binding<'_>) -> Result<Box<dyn Method>>) -> Form {
+    Form { signature, each: &[""], code: Code::Aggregate(code), takes_null: true, result: None }
+}
+
+/// The overloads of EARLIEST_BY_OFFSET and LATEST_BY_OFFSET.
+macro_rules! by_offset {
+    ($is_latest:literal) => {{
+        const FORMS: &[Form] = &[
+            form("value T, ignore_nulls BOOLEAN? -> T", |binding| ByOffset::bind(binding, $is_latest, false)),
+            form("value T, n INTEGER, ignore_nulls BOOLEAN? -> ARRAY<T>", |binding| {
+                ByOffset::bind(binding, $is_latest, true)
+            }),
+        ];
+        FORMS
+    }};
+}
+
+#[rustfmt::skip]
+pub(super) const FUNCTIONS: &[Function] = &[
+    AGGREGATE.function("ATTR", "The value that all rows have, or NULL if they differ.",
+        &[form("value T -> T", |binding| Tally::bind(binding, false))]),
+    AGGREGATE.function("AVG", "The mean.",
+        &[form("x DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Mean))]),
+    AGGREGATE.function("COLLECT_LIST", "All values, at most ksql.functions.collect_list.limit.",
+        &[form("value T -> ARRAY<T>", |binding| Collect::bind(binding, false))]),
+    AGGREGATE.function("COLLECT_SET", "The distinct values, at most ksql.functions.collect_set.limit.",
+        &[form("value T -> ARRAY<T>", |binding| Collect::bind(binding, true))]),
+    AGGREGATE.function("CORRELATION", "Pearson's coefficient of the rows that have both numbers.",
+        &[form("x DOUBLE, y DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Correlation))]),
+    AGGREGATE.function("COUNT", "The number of rows for COUNT(*), else of the values that are not NULL.",
+        &[form("value T? -> BIGINT", |_| Ok(Box::new(Count)))]),
+    AGGREGATE.function("COUNT_DISTINCT",
+        "The number of distinct values. Beyond 2,047 a running query estimates it, with a standard error of 0.8 %.",
+        &[form("value T -> BIGINT", CountDistinct::bind)]),
+    AGGREGATE.function("EARLIEST_BY_OFFSET", "The first value, or the first n. NULL is ignored unless that is turned off.",
+        by_offset!(false)),
+    AGGREGATE.function("HISTOGRAM", "How often each of the first 1,000 distinct values occurs.",
+        &[form("value STRING -> MAP<STRING, BIGINT>", |binding| Tally::bind(binding, true))]),
+    AGGREGATE.function("LATEST_BY_OFFSET", "The last value, or the last n. NULL is ignored unless that is turned off.",
+        by_offset!(true)),
+    AGGREGATE.function("MAX", "The greatest value.",
+        &[form("value # -> #", |_| Ok(Box::new(Extreme(std::cmp::Ordering::Greater)))).each(ORDERED)]),
+    AGGREGATE.function("MIN", "The least value.",
+        &[form("value # -> #", |_| Ok(Box::new(Extreme(std::cmp::Ordering::Less)))).each(ORDERED)]),
+    AGGREGATE.function("STDDEV_SAMP",
+        "In a bounded query the same as STDDEV_SAMPLE. In a running query its square, as in ksqlDB.",
+        &[form("x DOUBLE -> DOUBLE", |binding| {
+            Moments::bind(binding, if binding.rules.is_standard { Statistic::Deviation } else { Statistic::Variance })
+        })]),
+    AGGREGATE.function("STDDEV_SAMPLE", "The standard deviation of a sample.",
+        &[form("x DOUBLE -> DOUBLE", |binding| Moments::bind(binding, Statistic::Deviation))]),
+    AGGREGATE.function("SUM", "The sum.", &[form("x # -> #", Sum::bind).each(NUMBERS)]),
+    AGGREGATE.function("SUM_LIST", "The sum of the elements of all arrays.",
+        &[form("numbers ARRAY<#> -> #", Sum::bind).each(&["INTEGER", "BIGINT", "DOUBLE"])]),
+    AGGREGATE.function("TOPK", "The k greatest values. With other values, each is a struct of `sort_col`, `col0` and so on.",
+        &[form("value #, others ANY..., k INTEGER -> ARRAY<#>", |binding| Top::bind(binding, false)).each(ORDERED)]),
+    AGGREGATE.function("TOPKDISTINCT", "The k greatest distinct values.",
+        &[form("value #, k INTEGER -> ARRAY<#>", |binding| Top::bind(binding, true)).each(ORDERED)]),
+];
+
+/// A call of an aggregate function on the rows of a scope. A clone shares the original.
+#[derive(Clone, Debug)]
+pub struct Aggregate {
+    name: &'static str,
+    /// The arguments as one value: TRUE for none, and a struct for several.
+    input: Expression,
+    method: Arc<dyn Method>,
+    ty: Type,
+    state_type: Type,
+    /// Each distinct input is to be added once. Only the standard rules allow this.
+    pub(crate) is_distinct: bool,
+}
+
+/// A call whose overload is chosen. The code of the function takes its constants, and may
+/// correct the rest.
+pub(super) struct Binding<'a> {
+    name: &'static str,
+    arguments: &'a mut Vec<Node>,
+    rules: Rules,
+    ty: Type,
+    /// That of the result, if none is set.
+    state_type: Option<Type>,
+    is_distinct: bool,
+}
+
+impl Binding<'_> {
+    /// The type of the first argument.
+    fn input_type(&self) -> Type {
+        self.arguments.first().and_then(|node| node.ty.clone()).unwrap_or(Type::String)
+    }
+
+    /// Takes the last argument.
+    fn constant(&mut self) -> Result<Value> {
+        let constant = self
+            .arguments
+            .pop()
+            .and_then(|node| node.as_constant().filter(|value| !value.is_null()).cloned());
+        constant
+            .ok_or_else(|| Error::invalid(format!("The count and the flag of {} are literals.", self.name)))
+    }
+
+    fn count(&mut self) -> Result<usize> {
+        let count = self
+            .constant()?
+            .as_i64()
+            .and_then(|count| usize::try_from(count).ok())
+            .filter(|count| *count > 0);
+        count.ok_or_else(|| Error::invalid(format!("The count of {} is 1 or more.", self.name)))
+    }
+}
+
+/// How a function keeps its state.
+pub(super) trait Method: Debug + Send + Sync {
+    fn initial(&self) -> Value {
+        Value::Array(Vec::new())
+    }
+
+    /// A method whose state grows says so in [`Context::retained_bytes`].
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure>;
+
+    fn merge(&self, state: &mut Value, other: Value);
+
+    fn can_undo(&self) -> bool {
+        false
+    }
+
+    fn undo(&self, _: &mut Value, _: &Value) -> Result<(), Failure> {
+        fail("a row cannot be taken out")
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        state.clone()
+    }
+}
+
+impl Aggregate {
+    /// `call` is a qualified call of an aggregate function.
+    pub(crate) fn new(scope: &Scope, call: &Expr) -> Result<Aggregate> {
+        Aggregate::bind(scope, call).map_err(|error| error.at(call.span))
+    }
+
+    fn bind(scope: &Scope, call: &Expr) -> Result<Aggregate> {
+        let ExprKind::Call { name, arguments, distinct } = &call.kind else {
+            return Err(Error::invalid("Expected an aggregate function."));
+        };
+        if *distinct && !scope.rules.is_standard {
+            return Err(Error::invalid(
+                "Only a bounded query has DISTINCT. Use COUNT_DISTINCT or COLLECT_SET.",
+            ));
+        }
+        let (function, mut compiler) = (overload::function(name)?, Compiler::new(scope));
+        let overload::Resolved { form, mut arguments, ty, .. } =
+            overload::resolve(&mut compiler, function, arguments)?;
+        let Code::Aggregate(bind) = form.code else {
+            return Err(Error::invalid("Expected an aggregate function."));
+        };
+        let (name, rules) = (function.name, scope.rules);
+        let mut binding =
+            Binding { name, arguments: &mut arguments, rules, ty, state_type: None, is_distinct: *distinct };
+        let method = bind(&mut binding)?.into();
+        let Binding { ty, state_type, is_distinct, .. } = binding;
+        let input = match arguments.len() {
+            0 => Node::new(Operation::Constant(true.into()), Type::Boolean),
+            1 => arguments.remove(0),
+            _ => Node { operation: Operation::Struct(arguments), ty: None },
+        };
+        let columns: BTreeSet<usize> = compiler.into_columns();
+        let state_type = state_type.unwrap_or_else(|| ty.clone());
+        Ok(Aggregate {
+            name,
+            input: Expression::new(input, columns, call),
+            method,
+            ty,
+            state_type,
+            is_distinct,
+        })
+    }
+
+    /// The function's name.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The type of the result.
+    pub fn ty(&self) -> &Type {
+        &self.ty
+    }
+
+    /// The type of the state.
+    pub fn state_type(&self) -> Type {
+        self.state_type.clone()
+    }
+
+    /// The positions in a row that it reads.
+    pub fn columns(&self) -> &[usize] {
+        self.input.columns()
+    }
+
+    /// The state of a group without rows.
+    pub fn initial(&self) -> Value {
+        self.method.initial()
+    }
+
+    /// Adds a row. If that fails, the state stays as it was and the context has the error.
+    pub fn add(&self, state: &mut Value, row: &[Value], context: &mut Context) {
+        let input = self.input(row, context);
+        if let Err(failure) = self.add_input(state, &input, context) {
+            context.report(|| format!("{}: {}", self.name, failure.0));
+        }
+    }
+
+    pub(crate) fn input<'a>(&'a self, row: &'a [Value], context: &mut Context) -> Cow<'a, Value> {
+        self.input.borrow(row, context)
+    }
+
+    pub(crate) fn add_input(
+        &self,
+        state: &mut Value,
+        input: &Value,
+        context: &mut Context,
+    ) -> Result<(), Failure> {
+        self.method.add(state, input, context)
+    }
+
+    /// Adds the rows of a later session.
+    pub fn merge(&self, state: &mut Value, other: Value) {
+        self.method.merge(state, other);
+    }
+
+    /// Whether a row can be taken out again, as an aggregate of a table needs.
+    pub fn can_undo(&self) -> bool {
+        self.method.can_undo()
+    }
+
+    /// Takes out a row that was added.
+    pub fn undo(&self, state: &mut Value, row: &[Value], context: &mut Context) {
+        let input = self.input(row, context);
+        if let Err(failure) = self.method.undo(state, &input) {
+            context.report(|| format!("{}: {}", self.name, failure.0));
+        }
+    }
+
+    /// The value for the rows so far.
+    pub fn result(&self, state: &Value) -> Value {
+        self.method.result(state)
+    }
+}
+
+/// The elements of an array or the fields of a struct.
+fn items(value: &Value) -> &[Value] {
+    if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
+}
+
+/// The elements of a state that is an array. A state that a store has spoilt begins anew.
+fn items_mut(state: &mut Value) -> &mut Vec<Value> {
+    match state {
+        Value::Array(items) => items,
+        _ => {
+            *state = Value::Array(Vec::new());
+            items_mut(state)
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The aggregates whose state is some of their values.
+
+use std::cmp::Ordering;
+
+use ottla_schema::java;
+
+use super::{Binding, Method, items, items_mut};
+use crate::expression::{Context, Failure};
+use crate::values::{order, weight};
+use crate::{Error, Result, Type, Value};
+
+/// The distinct values of a histogram, as in ksqlDB.
+const HISTOGRAM_VALUES_MAX: usize = 1000;
+
+/// Notes that a state takes one value, and gives up another.
+fn retain(context: &mut Context, taken: &Value, given_up: Option<&Value>) {
+    context.retained_bytes += weight(taken) as isize - given_up.map_or(0, weight) as isize;
+}
+
+fn pair(first: (&str, Type), second: (&str, Type)) -> Type {
+    Type::array(Type::Struct([first, second].map(|(name, ty)| (name.to_owned(), ty)).into()))
+}
+
+fn field(entry: &Value, index: usize) -> &Value {
+    items(entry).get(index).unwrap_or(entry)
+}
+
+/// MAX for `Greater`, MIN for `Less`.
+#[derive(Debug)]
+pub(super) struct Extreme(pub Ordering);
+
+impl Extreme {
+    fn wins(&self, input: &Value, state: &Value) -> bool {
+        !input.is_null() && (state.is_null() || order(input, state) == self.0)
+    }
+}
+
+impl Method for Extreme {
+    fn initial(&self) -> Value {
+        Value::Null
+    }
+
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        if self.wins(input, state) {
+            retain(context, input, Some(state));
+            state.clone_from(input);
+        }
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        if self.wins(&other, state) {
+            *state = other;
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Collect {
+    is_set: bool,
+    limit: usize,
+}
+
+impl Collect {
+    pub(super) fn bind(binding: &mut Binding<'_>, is_set: bool) -> Result<Box<dyn Method>> {
+        let rules = binding.rules;
+        let limit =
+            if is_set { rules.collect_set_limit } else { rules.collect_list_limit }.unwrap_or(usize::MAX);
+        // The bounded engine finds distinct values by their hashes, which is faster.
+        binding.is_distinct |= is_set && rules.is_standard;
+        Ok(Box::new(Collect { is_set: is_set && !rules.is_standard, limit }))
+    }
+
+    fn takes(&self, kept: &[Value], input: &Value) -> bool {
+        kept.len() < self.limit && !(self.is_set && kept.contains(input))
+    }
+}
+
+impl Method for Collect {
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        if self.takes(items(state), input) {
+            retain(context, input, None);
+            items_mut(state).push(input.clone());
+        }
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, mut other: Value) {
+        for value in items_mut(&mut other).drain(..) {
+            if self.takes(items(state), &value) {
+                items_mut(state).push(value);
+            }
+        }
+    }
+
+    fn can_undo(&self) -> bool {
+        !self.is_set
+    }
+
+    fn undo(&self, state: &mut Value, input: &Value) -> Result<(), Failure> {
+        if let Some(position) = items(state).iter().rposition(|kept| kept == input) {
+            items_mut(state).remove(position);
+        }
+        Ok(())
+    }
+}
+
+/// Its state has each value with the offset of its record, from the oldest.
+#[derive(Debug)]
+pub(super) struct ByOffset {
+    is_latest: bool,
+    /// `None` for one value that is not in an array.
+    count: Option<usize>,
+    ignores_nulls: bool,
+}
+
+impl ByOffset {
+    pub(super) fn bind(
+        binding: &mut Binding<'_>,
+        is_latest: bool,
+        has_count: bool,
+    ) -> Result<Box<dyn Method>> {
+        let has_flag = binding.arguments.len() > 1 + usize::from(has_count);
+        let ignores_nulls = !has_flag || binding.constant()? == Value::Boolean(true);
+        let count = has_count.then(|| binding.count()).transpose()?;
+        binding.state_type = Some(pair(("OFFSET", Type::BigInt), ("VALUE", binding.input_type())));
+        Ok(Box::new(ByOffset { is_latest, count, ignores_nulls }))
+    }
+}
+
+impl Method for ByOffset {
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        let kept = items_mut(state);
+        let is_full = kept.len() >= self.count.unwrap_or(1);
+        if (input.is_null() && self.ignores_nulls) || (is_full && !self.is_latest) {
+            return Ok(());
+        }
+        let entry = Value::Struct(vec![context.offset.into(), input.clone()]);
+        retain(context, &entry, is_full.then(|| kept.remove(0)).as_ref());
+        kept.push(entry);
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, mut other: Value) {
+        let (kept, count) = (items_mut(state), self.count.unwrap_or(1));
+        kept.append(items_mut(&mut other));
+        kept.sort_by_key(|entry| field(entry, 0).as_i64());
+        // Of several values ksqlDB keeps the earliest here, for LATEST_BY_OFFSET too.
+        if self.is_latest && self.count.is_none() {
+            kept.drain(..kept.len().saturating_sub(count));
+        }
+        kept.truncate(count);
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        let mut values = items(state).iter().map(|entry| field(entry, 1).clone());
+        if self.count.is_some() { Value::Array(values.collect()) } else { values.next().into() }
+    }
+}
+
+/// Its state is the result: the values or structs, from the greatest.
+#[derive(Debug)]
+pub(super) struct Top {
+    count: usize,
+    is_distinct: bool,
+}
+
+impl Top {
+    pub(super) fn bind(binding: &mut Binding<'_>, is_distinct: bool) -> Result<Box<dyn Method>> {
+        let count = binding.count()?;
+        if binding.arguments.len() > 1 {
+            let names = ["sort_col".to_owned()].into_iter().chain((0..).map(|number| format!("col{number}")));
+            let fields = names.zip(&*binding.arguments).map(|(name, node)| Some((name, node.ty.clone()?)));
+            let fields =
+                fields.collect::<Option<_>>().ok_or_else(|| Error::invalid("TOPK takes no bare NULL."))?;
+            binding.ty = Type::array(Type::Struct(fields));
+        }
+        Ok(Box::new(Top { count, is_distinct }))
+    }
+
+    /// Behind all that are as great.
+    fn place(&self, kept: &[Value], input: &Value) -> Option<usize> {
+        let position = kept.partition_point(|kept| order(field(kept, 0), field(input, 0)).is_ge());
+        let is_repeated = self.is_distinct && kept[..position].last() == Some(input);
+        (position < self.count && !is_repeated && !field(input, 0).is_null()).then_some(position)
+    }
+}
+
+impl Method for Top {
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        let kept = items_mut(state);
+        if let Some(position) = self.place(kept, input) {
+            kept.insert(position, input.clone());
+            retain(context, input, kept.get(self.count));
+            kept.truncate(self.count);
+        }
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, mut other: Value) {
+        let kept = items_mut(state);
+        for value in items_mut(&mut other).drain(..) {
+            if let Some(position) = self.place(kept, &value) {
+                kept.insert(position, value);
+            }
+        }
+        kept.truncate(self.count);
+    }
+}
+
+/// HISTOGRAM and ATTR. Its state has each distinct value with its count.
+#[derive(Debug)]
+pub(super) struct Tally {
+    is_histogram: bool,
+}
+
+impl Tally {
+    pub(super) fn bind(binding: &mut Binding<'_>, is_histogram: bool) -> Result<Box<dyn Method>> {
+        binding.state_type = Some(pair(("VALUE", binding.input_type()), ("COUNT", Type::BigInt)));
+        Ok(Box::new(Tally { is_histogram }))
+    }
+
+    /// Whether the value is a new one, and was kept.
+    fn count(&self, state: &mut Value, input: &Value, more: i64) -> bool {
+        let kept = items_mut(state);
+        let position = kept.iter().position(|entry| field(entry, 0) == input);
+        let count = more + position.and_then(|position| field(&kept[position], 1).as_i64()).unwrap_or(0);
+        let entry = Value::Struct(vec![input.clone(), count.into()]);
+        match position {
+            Some(position) if count > 0 => kept[position] = entry,
+            Some(position) => drop(kept.remove(position)),
+            None if count > 0 && (!self.is_histogram || kept.len() < HISTOGRAM_VALUES_MAX) => {
+                kept.push(entry);
+                return true;
+            }
+            None => {}
+        }
+        false
+    }
+}
+
+impl Method for Tally {
+    fn add(&self, state: &mut Value, input: &Value, context: &mut Context) -> Result<(), Failure> {
+        if self.count(state, input, 1) {
+            retain(context, input, None);
+        }
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        for entry in items(&other) {
+            self.count(state, field(entry, 0), field(entry, 1).as_i64().unwrap_or(0));
+        }
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, input: &Value) -> Result<(), Failure> {
+        self.count(state, input, -1);
+        Ok(())
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        match items(state) {
+            all if self.is_histogram => java::hash_map(
+                all.iter().map(|entry| (field(entry, 0).clone(), field(entry, 1).clone())).collect(),
+            )
+            .into(),
+            [only] => field(only, 0).clone(),
+            _ => Value::Null,
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The aggregates whose state is a few numbers.
+
+use super::{Binding, Method, items};
+use crate::expression::{Context, Failure, coerce, fail};
+use crate::types::MAX_PRECISION;
+use crate::{Result, Type, Value, values};
+
+#[derive(Debug)]
+pub(super) struct Count;
+
+fn count(state: &mut Value, more: i64) {
+    *state = state.as_i64().unwrap_or(0).wrapping_add(more).into();
+}
+
+impl Method for Count {
+    fn initial(&self) -> Value {
+        Value::Int64(0)
+    }
+
+    fn add(&self, state: &mut Value, input: &Value, _: &mut Context) -> Result<(), Failure> {
+        count(state, (!input.is_null()).into());
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        count(state, other.as_i64().unwrap_or(0));
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, input: &Value) -> Result<(), Failure> {
+        count(state, -i64::from(!input.is_null()));
+        Ok(())
+    }
+}
+
+/// In ksqlDB a sum begins at 0 and has the type of its terms. By the standard rules it begins at
+/// NULL and has room for more digits.
+#[derive(Debug)]
+pub(super) struct Sum {
+    ty: Type,
+    is_standard: bool,
+}
+
+impl Sum {
+    pub(super) fn bind(binding: &mut Binding<'_>) -> Result<Box<dyn Method>> {
+        let is_standard = binding.rules.is_standard;
+        match &mut binding.ty {
+            Type::Integer if is_standard => binding.ty = Type::BigInt,
+            Type::Decimal { precision, .. } if is_standard => {
+                *precision = (*precision + 19).min(MAX_PRECISION)
+            }
+            _ => {}
+        }
+        Ok(Box::new(Sum { ty: binding.ty.clone(), is_standard }))
+    }
+
+    fn change(&self, state: &mut Value, input: &Value, is_added: bool) -> Result<(), Failure> {
+        if let Value::Array(terms) = input {
+            return terms.iter().try_for_each(|term| self.change(state, term, is_added));
+        }
+        if input.is_null() {
+            return Ok(());
+        }
+        let sum = match self.ty {
+            Type::Double => {
+                let (sum, term) = (state.as_f64().unwrap_or(0.0), input.as_f64().unwrap_or(0.0));
+                Some(if is_added { sum + term } else { sum - term }.into())
+            }
+            Type::Decimal { .. } => {
+                let [sum, term] = [&*state, input].map(|value| values::to_decimal(value).unwrap_or_default());
+                coerce(if is_added { sum + term } else { sum - term }.into(), &self.ty)
+            }
+            _ => {
+                let (sum, term) = (state.as_i64().unwrap_or(0), input.as_i64().unwrap_or(0));
+                let (sum, has_wrapped) =
+                    if is_added { sum.overflowing_add(term) } else { sum.overflowing_sub(term) };
+                let sum = if self.ty == Type::Integer { Value::Int32(sum as i32) } else { Value::Int64(sum) };
+                Some(sum).filter(|_| !(has_wrapped && self.is_standard))
+            }
+        };
+        let Some(sum) = sum else {
+            return fail(format!(
+                "the sum is too large for the type {}; cast its terms to a wider DECIMAL",
+                self.ty
+            ));
+        };
+        *state = sum;
+        Ok(())
+    }
+}
+
+impl Method for Sum {
+    fn initial(&self) -> Value {
+        coerce(Value::Int32(0), &self.ty).filter(|_| !self.is_standard).into()
+    }
+
+    fn add(&self, state: &mut Value, input: &Value, _: &mut Context) -> Result<(), Failure> {
+        self.change(state, input, true)
+    }
+
+    /// A sum that is too large is kept, so that writing it fails and is reported.
+    fn merge(&self, state: &mut Value, other: Value) {
+        if self.change(state, &other, true).is_err() {
+            *state = values::to_decimal(state).zip(values::to_decimal(&other)).map(|(a, b)| a + b).into();
+        }
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, input: &Value) -> Result<(), Failure> {
+        self.change(state, input, false)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Statistic {
+    /// Its state is the count and the sum.
+    Mean,
+    /// Its state is the count, the sum, and the sum of the squared distances from the mean.
+    Variance,
+    Deviation,
+    /// Its state is the count, and the sums of x, y, x², y² and xy.
+    Correlation,
+}
+
+#[derive(Debug)]
+pub(super) struct Moments {
+    statistic: Statistic,
+    is_standard: bool,
+}
+
+type Sums = [f64; 6];
+
+fn sums(state: &Value) -> Sums {
+    std::array::from_fn(|index| items(state).get(index).and_then(Value::as_f64).unwrap_or(0.0))
+}
+
+impl Moments {
+    pub(super) fn bind(binding: &mut Binding<'_>, statistic: Statistic) -> Result<Box<dyn Method>> {
+        binding.state_type = Some(Type::array(Type::Double));
+        Ok(Box::new(Moments { statistic, is_standard: binding.rules.is_standard }))
+    }
+
+    fn increase(&self, state: &mut Value, terms: Sums, sign: f64) {
+        for (sum, term) in super::items_mut(state).iter_mut().zip(terms) {
+            *sum = (sum.as_f64().unwrap_or(0.0) + sign * term).into();
+        }
+    }
+
+    /// `sign` is 1 for a row that comes, and -1 for one that goes.
+    fn change(&self, state: &mut Value, input: &Value, sign: f64) {
+        let terms = match (input, items(input)) {
+            (_, [Value::Float64(x), Value::Float64(y)]) => [1.0, *x, *y, x * x, y * y, x * y],
+            (Value::Float64(x), _) => {
+                let [count, sum, ..] = sums(state);
+                let (distance, pairs) = (x * (count + 1.0) - (sum + x), count * (count + sign));
+                [1.0, *x, if pairs > 0.0 { distance * distance / pairs } else { 0.0 }, 0.0, 0.0, 0.0]
+            }
+            _ => return,
+        };
+        self.increase(state, terms, sign);
+    }
+}
+
+impl Method for Moments {
+    fn initial(&self) -> Value {
+        let count = match self.statistic {
+            Statistic::Mean => 2,
+            Statistic::Variance | Statistic::Deviation => 3,
+            Statistic::Correlation => 6,
+        };
+        Value::Array(vec![Value::Float64(0.0); count])
+    }
+
+    fn add(&self, state: &mut Value, input: &Value, _: &mut Context) -> Result<(), Failure> {
+        self.change(state, input, 1.0);
+        Ok(())
+    }
+
+    fn merge(&self, state: &mut Value, other: Value) {
+        let ([count, sum, ..], mut other) = (sums(state), sums(&other));
+        if self.statistic != Statistic::Correlation && count > 0.0 && other[0] > 0.0 {
+            let distance = sum / count - other[1] / other[0];
+            other[2] += count * other[0] * distance * distance / (count + other[0]);
+        }
+        self.increase(state, other, 1.0);
+    }
+
+    fn can_undo(&self) -> bool {
+        true
+    }
+
+    fn undo(&self, state: &mut Value, input: &Value) -> Result<(), Failure> {
+        self.change(state, input, -1.0);
+        Ok(())
+    }
+
+    fn result(&self, state: &Value) -> Value {
+        let [count, x, y, xx, yy, xy] = sums(state);
+        let result = match self.statistic {
+            Statistic::Mean => (count > 0.0).then(|| x / count),
+            Statistic::Variance => (count > 1.0).then(|| y / (count - 1.0)),
+            Statistic::Deviation => (count > 1.0).then(|| (y / (count - 1.0)).sqrt()),
+            Statistic::Correlation => {
+                Some((count * xy - x * y) / ((count * xx - x * x) * (count * yy - y * y)).sqrt())
+                    .filter(|_| count > 0.0 || !self.is_standard)
+            }
+        };
+        result.or((!self.is_standard).then_some(0.0)).into()
+    }
+}

@@ -1,0 +1,177 @@
+//! A call of a scalar or table function, and the view that the function's code has of it.
+
+use std::any::Any;
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::{Code, Function, Kind, overload};
+use crate::expression::{Compiler, Context, Failure, Frame, Node, Operation, Outcome};
+use crate::syntax::{Expr, ExprKind, Name};
+use crate::{Error, Result, Type, Value, values};
+
+/// The latest text of an argument, and the pattern or zone that was made of it.
+type Prepared = Mutex<Option<(String, Arc<dyn Any + Send + Sync>)>>;
+
+#[derive(Debug)]
+pub(crate) struct BoundCall {
+    name: &'static str,
+    code: fn(&mut Call<'_>) -> Outcome,
+    takes_null: bool,
+    arguments: Vec<Node>,
+    /// The last arguments are the bodies of so many lambdas.
+    lambdas: usize,
+    prepared: Vec<Prepared>,
+}
+
+pub(crate) fn compile_call(
+    compiler: &mut Compiler<'_>,
+    name: &Name,
+    arguments: &[Expr],
+    distinct: bool,
+) -> Result<Node> {
+    let function = overload::function(name)?;
+    let misuse = match function.kind() {
+        Kind::Scalar if !distinct => return bind(compiler, function, arguments),
+        Kind::Scalar => "is no aggregate function, so it takes no DISTINCT",
+        Kind::Aggregate => {
+            "is an aggregate function. It may stand in the select list or in HAVING of a query with groups, and \
+             not inside another"
+        }
+        Kind::Table => "is a table function. It may stand in the select list, and not inside another",
+    };
+    Err(Error::invalid(format!("{} {misuse}.", function.name)))
+}
+
+/// The node has the type of one value of the function, but gives the array of all.
+pub(crate) fn compile_table_call(compiler: &mut Compiler<'_>, call: &Expr) -> Result<Node> {
+    match &call.kind {
+        ExprKind::Call { name, arguments, distinct: false } => {
+            bind(compiler, overload::function(name)?, arguments)
+        }
+        _ => compiler.node(call),
+    }
+}
+
+fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: &[Expr]) -> Result<Node> {
+    let overload::Resolved { form, arguments, lambdas, ty } =
+        overload::resolve(compiler, function, arguments)?;
+    let Code::Scalar(code) = form.code else { return Err(Error::invalid("Expected a scalar function.")) };
+    let prepared = arguments.iter().map(|_| Prepared::default()).collect();
+    let call =
+        BoundCall { name: function.name, code, takes_null: form.takes_null, arguments, lambdas, prepared };
+    Ok(Node::new(Operation::Call(Box::new(call)), ty))
+}
+
+impl BoundCall {
+    pub(crate) fn evaluate(&self, ty: Option<&Type>, frame: &Frame<'_>, context: &mut Context) -> Outcome {
+        let mut values = Vec::with_capacity(self.arguments.len());
+        for argument in &self.arguments[..self.arguments.len() - self.lambdas] {
+            // ksqlDB passes NULL for a call that fails, but fails with an operator that does.
+            values.push(match argument.operation {
+                Operation::Call(_) | Operation::Field(..) | Operation::Convert(_) => {
+                    argument.evaluate_or_null(frame, context)
+                }
+                _ => argument.evaluate(frame, context)?,
+            });
+        }
+        if !self.takes_null && values.iter().any(|value| value.is_null()) {
+            return Ok(Value::Null);
+        }
+        let outcome = (self.code)(&mut Call { bound: self, values: &values, frame, context });
+        match (outcome.map_err(|failure| Failure(format!("{}: {}", self.name, failure.0)))?, ty) {
+            (Value::Decimal(number), Some(Type::Decimal { scale, .. })) => {
+                Ok(number.with_scale((*scale).into()).into())
+            }
+            (value, _) => context.keep(Cow::Owned(value)),
+        }
+    }
+}
+
+/// The arguments of a call, by position. An accessor gives an empty value for NULL, and for an
+/// argument that was left out.
+pub(super) struct Call<'a> {
+    bound: &'a BoundCall,
+    values: &'a [Cow<'a, Value>],
+    frame: &'a Frame<'a>,
+    pub context: &'a mut Context,
+}
+
+impl<'a> Call<'a> {
+    /// The number of arguments, without lambdas.
+    pub(super) fn count(&self) -> usize {
+        self.values.len()
+    }
+
+    pub(super) fn value(&self, index: usize) -> &'a Value {
+        static NULL: Value = Value::Null;
+        self.values.get(index).map_or(&NULL, |value| value)
+    }
+
+    /// The arguments from this one on.
+    pub(super) fn from(&self, index: usize) -> impl Iterator<Item = &'a Value> + Clone + use<'a> {
+        self.values.iter().skip(index).map(|value| &**value)
+    }
+
+    pub(super) fn ty(&self, index: usize) -> &'a Type {
+        self.bound.arguments[index].ty.as_ref().unwrap_or(&Type::String)
+    }
+
+    pub(super) fn text(&self, index: usize) -> &'a str {
+        self.value(index).as_str().unwrap_or_default()
+    }
+
+    /// Of BYTES, or of a STRING in UTF-8.
+    pub(super) fn bytes(&self, index: usize) -> &'a [u8] {
+        self.value(index).as_bytes().map_or(self.text(index).as_bytes(), |bytes| bytes)
+    }
+
+    /// Of an integer, a unit in milliseconds, a DATE, a TIME or a TIMESTAMP.
+    pub(super) fn integer(&self, index: usize) -> i64 {
+        match *self.value(index) {
+            Value::Date(number) | Value::Time(number) => number.into(),
+            Value::Timestamp(number) => number,
+            ref other => other.as_i64().unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn integer_or(&self, index: usize, default: i64) -> i64 {
+        self.value(index).as_i64().unwrap_or(default)
+    }
+
+    pub(super) fn double(&self, index: usize) -> f64 {
+        values::to_double(self.value(index)).unwrap_or_default()
+    }
+
+    pub(super) fn array(&self, index: usize) -> &'a [Value] {
+        if let Value::Array(elements) = self.value(index) { elements } else { &[] }
+    }
+
+    pub(super) fn map(&self, index: usize) -> &'a [(Value, Value)] {
+        if let Value::Map(entries) = self.value(index) { entries } else { &[] }
+    }
+
+    /// The value of the lambda at a position.
+    pub(super) fn apply(&mut self, index: usize, parameters: &[&Value]) -> Outcome {
+        let variables = [self.frame.variables, parameters].concat();
+        let frame = Frame { row: self.frame.row, variables: &variables };
+        let value = self.bound.arguments[index].evaluate(&frame, self.context)?;
+        self.context.keep(value)
+    }
+
+    /// What `make` gives for the text of an argument. It runs again only when the text changes.
+    pub(super) fn prepared<T: Any + Send + Sync, E: std::error::Error>(
+        &self,
+        index: usize,
+        make: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Arc<T>, Failure> {
+        let text = self.text(index);
+        let mut latest = self.bound.prepared[index].lock().unwrap_or_else(PoisonError::into_inner);
+        let known = latest.as_ref().filter(|(known, _)| known == text);
+        if let Some(made) = known.and_then(|(_, made)| Arc::clone(made).downcast().ok()) {
+            return Ok(made);
+        }
+        let made = Arc::new(make(text)?);
+        *latest = Some((text.to_owned(), made.clone()));
+        Ok(made)
+    }
+}

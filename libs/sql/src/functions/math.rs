@@ -1,0 +1,173 @@
+//! Functions of numbers, and those that choose among their arguments.
+
+use bigdecimal::{BigDecimal, RoundingMode, Signed};
+
+use super::{Call, Category, Form, Function, NUMBERS, ORDERED, form};
+use crate::expression::{Outcome, fail};
+use crate::types::MAX_PRECISION;
+use crate::{Result, Type, Value, values};
+
+const MATH: Category = Category("MATHEMATICAL");
+const CONDITIONAL: Category = Category("CONDITIONAL");
+const OTHER: Category = Category("OTHER");
+
+/// A function of one DOUBLE.
+macro_rules! real {
+    ($name:literal, $help:literal, $code:expr) => {
+        MATH.function(
+            $name,
+            $help,
+            &[form("x DOUBLE -> DOUBLE", |call| Ok(f64::into($code(call.double(0)))))],
+        )
+    };
+}
+
+/// The overloads of ROUND and TRUNC.
+macro_rules! rounding {
+    ($code:expr) => {{
+        const FORMS: &[Form] = &[
+            form("x # -> BIGINT", |call| Ok(call.integer(0).into())).each(&["INTEGER", "BIGINT"]),
+            form("x DECIMAL -> DECIMAL", $code).result(whole_decimal),
+            form("x DOUBLE -> BIGINT", |call| {
+                Ok((values::to_double(&$code(call)?).unwrap_or(0.0) as i64).into())
+            }),
+            form("x #, places INTEGER -> #", $code).each(&["DECIMAL", "DOUBLE"]),
+        ];
+        FORMS
+    }};
+}
+
+#[rustfmt::skip]
+pub(super) const FUNCTIONS: &[Function] = &[
+    MATH.function("ABS", "The number without its sign.", &[form("x # -> #", abs).each(NUMBERS)]),
+    real!("ACOS", "The arc cosine, in radians.", f64::acos),
+    real!("ASIN", "The arc sine, in radians.", f64::asin),
+    real!("ATAN", "The arc tangent, in radians.", f64::atan),
+    MATH.function("ATAN2", "The angle of the point (x, y), in radians.",
+        &[form("y DOUBLE, x DOUBLE -> DOUBLE", |call| Ok(call.double(0).atan2(call.double(1)).into()))]),
+    real!("CBRT", "The cube root.", f64::cbrt),
+    MATH.function("CEIL", "The least whole number that is not less.",
+        &[form("x # -> #", |call| whole(call, f64::ceil, RoundingMode::Ceiling)).each(NUMBERS)]),
+    real!("COS", "The cosine of an angle in radians.", f64::cos),
+    real!("COSH", "The hyperbolic cosine.", f64::cosh),
+    real!("COT", "The cotangent of an angle in radians.", |x: f64| 1.0 / x.tan()),
+    real!("DEGREES", "An angle in radians, in degrees.", f64::to_degrees),
+    real!("EXP", "Euler's number to the power of x.", f64::exp),
+    MATH.function("FLOOR", "The greatest whole number that is not greater.",
+        &[form("x # -> #", |call| whole(call, f64::floor, RoundingMode::Floor)).each(NUMBERS)]),
+    MATH.function("GREATEST", "The greatest argument that is not NULL.",
+        &[form("first #, others #... -> #", |call| Ok(greatest(call.from(0)))).each(ORDERED).takes_null()]),
+    MATH.function("LEAST", "The least argument that is not NULL.",
+        &[form("first #, others #... -> #", |call| Ok(least(call.from(0)))).each(ORDERED).takes_null()]),
+    real!("LN", "The natural logarithm.", f64::ln),
+    MATH.function("LOG", "The logarithm to a base, or else the natural one.", &[
+        form("x DOUBLE -> DOUBLE", |call| Ok(call.double(0).ln().into())),
+        form("base DOUBLE, x DOUBLE -> DOUBLE", log),
+    ]),
+    MATH.function("PI", "3.141592653589793.", &[form("-> DOUBLE", |_| Ok(std::f64::consts::PI.into()))]),
+    MATH.function("POWER", "The base to the power of the exponent.",
+        &[form("base DOUBLE, exponent DOUBLE -> DOUBLE", |call| Ok(call.double(0).powf(call.double(1)).into()))]),
+    real!("RADIANS", "An angle in degrees, in radians.", f64::to_radians),
+    MATH.function("RANDOM", "A random number from 0 up to, but without, 1.",
+        &[form("-> DOUBLE", |call| Ok(((call.context.random() >> 11) as f64 / (1_u64 << 53) as f64).into()))]),
+    MATH.function("ROUND", "The nearest number with so many places, or with none. A half goes up: -2.5 gives -2.",
+        rounding!(round)),
+    MATH.function("SIGN", "-1, 0 or 1.", &[form("x DOUBLE -> INTEGER", |call| {
+        Ok((i32::from(call.double(0) > 0.0) - i32::from(call.double(0) < 0.0)).into())
+    })]),
+    real!("SIN", "The sine of an angle in radians.", f64::sin),
+    real!("SINH", "The hyperbolic sine.", f64::sinh),
+    real!("SQRT", "The square root.", f64::sqrt),
+    real!("TAN", "The tangent of an angle in radians.", f64::tan),
+    real!("TANH", "The hyperbolic tangent.", f64::tanh),
+    MATH.function("TRUNC", "The number cut off behind so many places, or behind the point.", rounding!(trunc)),
+
+    CONDITIONAL.function("COALESCE", "The first argument that is not NULL.",
+        &[form("first T, others T... -> T", coalesce).takes_null()]),
+    CONDITIONAL.function("IFNULL", "The value, or the alternative if the value is NULL.",
+        &[form("value T, alternative T -> T", coalesce).takes_null()]),
+    CONDITIONAL.function("NULLIF", "NULL if the two are equal, else the first.", &[form("value T, other T -> T", |call| {
+        Ok((call.value(0) != call.value(1)).then(|| call.value(0).clone()).into())
+    }).takes_null()]),
+
+    OTHER.function("AS_VALUE", "The key column itself. In a select list it puts a copy into the record's value.",
+        &[form("key T -> T", coalesce)]),
+    OTHER.function("GEO_DISTANCE", "The distance of two places on a great circle, in 'km' or else in 'miles'.", &[
+        form("lat1 DOUBLE, lon1 DOUBLE, lat2 DOUBLE, lon2 DOUBLE, unit STRING? -> DOUBLE", geo_distance).takes_null(),
+    ]),
+];
+
+fn abs(call: &mut Call<'_>) -> Outcome {
+    Ok(match call.value(0) {
+        Value::Int32(number) => number.wrapping_abs().into(),
+        Value::Int64(number) => number.wrapping_abs().into(),
+        Value::Decimal(number) => number.abs().into(),
+        _ => call.double(0).abs().into(),
+    })
+}
+
+fn whole(call: &Call<'_>, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
+    Ok(match call.value(0) {
+        Value::Float64(number) => of_double(*number).into(),
+        Value::Decimal(number) => number.with_scale_round(0, mode).into(),
+        integer => integer.clone(),
+    })
+}
+
+fn round(call: &mut Call<'_>) -> Outcome {
+    to_places(call, |number| if number.is_positive() { RoundingMode::HalfUp } else { RoundingMode::HalfDown })
+}
+
+fn trunc(call: &mut Call<'_>) -> Outcome {
+    to_places(call, |_| RoundingMode::Down)
+}
+
+/// A double is rounded as it prints: 1.005 is a little less in binary, but gives 1.01.
+fn to_places(call: &Call<'_>, mode: fn(&BigDecimal) -> RoundingMode) -> Outcome {
+    let Some(number) = values::to_decimal(call.value(0)) else { return Ok(call.value(0).clone()) };
+    let places = call.integer(1).clamp(-i64::from(MAX_PRECISION) - 1, MAX_PRECISION.into());
+    let rounded =
+        Value::from(number.with_scale_round(places.min(number.fractional_digit_count()), mode(&number)));
+    Ok(if call.value(0).as_f64().is_some() { values::to_double(&rounded).into() } else { rounded })
+}
+
+fn whole_decimal(arguments: &[Option<Type>]) -> Result<Type> {
+    let (precision, scale) = arguments[0].as_ref().and_then(Type::digits).unwrap_or_default();
+    Type::decimal((precision - scale).max(1), 0)
+}
+
+pub(super) fn greatest<'a>(values: impl Iterator<Item = &'a Value>) -> Value {
+    values.filter(|value| !value.is_null()).max_by(|a, b| values::order(a, b)).cloned().into()
+}
+
+pub(super) fn least<'a>(values: impl Iterator<Item = &'a Value>) -> Value {
+    values.min_by(|a, b| values::order(a, b)).cloned().into()
+}
+
+fn log(call: &mut Call<'_>) -> Outcome {
+    let base = call.double(0);
+    Ok(if base <= 0.0 || base == 1.0 { f64::NAN } else { call.double(1).ln() / base.ln() }.into())
+}
+
+fn coalesce(call: &mut Call<'_>) -> Outcome {
+    Ok(call.from(0).find(|value| !value.is_null()).cloned().into())
+}
+
+fn geo_distance(call: &mut Call<'_>) -> Outcome {
+    if call.from(0).take(4).any(Value::is_null) {
+        return Ok(Value::Null);
+    }
+    let [lat1, lon1, lat2, lon2] = [0, 1, 2, 3].map(|index| call.double(index));
+    if lat1.abs().max(lat2.abs()) > 90.0 || lon1.abs().max(lon2.abs()) > 180.0 {
+        return fail("a latitude is from -90 to 90, and a longitude from -180 to 180");
+    }
+    let radius = match call.text(4).trim().to_lowercase().as_str() {
+        "" | "km" | "kilometer" | "kilometers" | "kilometre" | "kilometres" => 6371.0,
+        "mi" | "mile" | "miles" => 3959.0,
+        _ => return fail("the unit is 'km' or 'miles'"),
+    };
+    let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
+    let sum =
+        haversine(lat2 - lat1) + haversine(lon2 - lon1) * lat1.to_radians().cos() * lat2.to_radians().cos();
+    Ok((2.0 * sum.sqrt().asin() * radius).into())
+}

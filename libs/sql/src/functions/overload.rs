@@ -1,0 +1,166 @@
+//! The choice of an overload by the types of the arguments.
+
+use super::pattern::{Fit, Letters, Overload, Pattern};
+use super::{Form, Function};
+use crate::expression::{Compiler, Node, Operation, widen};
+use crate::syntax::{Expr, ExprKind, Name};
+use crate::{Error, Result, Type};
+
+/// The signatures that an error lists.
+const LISTED_MAX: usize = 10;
+
+/// A call with its overload. The arguments have the types of their parameters.
+pub(super) struct Resolved {
+    pub form: &'static Form,
+    /// Of a lambda, its body.
+    pub arguments: Vec<Node>,
+    pub lambdas: usize,
+    pub ty: Type,
+}
+
+/// The body of a lambda is compiled when the overload has given its parameters their types.
+enum Argument<'a> {
+    Value(Node),
+    Unit(i64),
+    Lambda(&'a [Name], &'a Expr),
+}
+
+pub(super) fn function(name: &Name) -> Result<&'static Function> {
+    let known = || super::all().map(|function| function.name);
+    super::find(&name.text).ok_or_else(|| Error::unknown("function", &name.text, known()).at(name.span))
+}
+
+pub(super) fn resolve(compiler: &mut Compiler<'_>, function: &Function, exprs: &[Expr]) -> Result<Resolved> {
+    let mut arguments = Vec::new();
+    for expr in exprs {
+        arguments.push(match &expr.kind {
+            ExprKind::Unit(unit) => Argument::Unit(unit.ms()),
+            ExprKind::Lambda { parameters, body } => Argument::Lambda(parameters, body),
+            _ => Argument::Value(compiler.node(expr)?),
+        });
+    }
+    bind(compiler, function, arguments)
+}
+
+fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: Vec<Argument<'_>>) -> Result<Resolved> {
+    let (overload, mut letters) = choose(function, &arguments, compiler.is_standard())?;
+    let lambdas = arguments.iter().filter(|argument| matches!(argument, Argument::Lambda(..))).count();
+    let mut nodes = Vec::new();
+    for (pattern, argument) in overload.patterns(arguments.len()).into_iter().flatten().zip(arguments) {
+        nodes.push(match (argument, pattern) {
+            (Argument::Lambda(names, body), Pattern::Lambda(parameters, result)) => {
+                let types =
+                    parameters.iter().map(|parameter| parameter.resolve(&letters)).collect::<Option<_>>();
+                let node = compiler.lambda(names, types.ok_or_else(|| untyped(function))?, body)?;
+                lambda_result(node, result, &mut letters).map_err(|error| error.at(body.span))?
+            }
+            (Argument::Value(node), _) => convert(node, pattern, &letters)?,
+            (Argument::Unit(ms), _) => Node::new(Operation::Constant(ms.into()), Type::BigInt),
+            (Argument::Lambda(..), _) => Node::NULL,
+        });
+    }
+    let ty = result_type(function, &overload, &nodes, &letters)?;
+    Ok(Resolved { form: overload.form, arguments: nodes, lambdas, ty })
+}
+
+fn untyped(function: &Function) -> Error {
+    Error::invalid(format!(
+        "{} cannot tell the type of a bare NULL. Write CAST(NULL AS STRING), say.",
+        function.name
+    ))
+}
+
+fn lambda_result(body: Node, pattern: &Pattern, letters: &mut Letters) -> Result<Node> {
+    let (expected, found) = (pattern.resolve(letters), body.type_text());
+    match body.ty.as_ref().is_none_or(|ty| pattern.accepts(ty, Fit::Exact, letters)) {
+        true => Ok(body),
+        false => {
+            let expected = expected.map_or_else(String::new, |ty| format!("{ty:#}"));
+            Err(Error::invalid(format!("Expected a lambda that gives {expected}, but this gives {found}.")))
+        }
+    }
+}
+
+fn convert(node: Node, pattern: &Pattern, letters: &Letters) -> Result<Node> {
+    let ty = match (pattern, &node.ty) {
+        (Pattern::Exact(Type::Integer), Some(Type::BigInt)) => None,
+        (Pattern::Decimal, Some(ty)) => {
+            ty.digits().map(|(precision, scale)| Type::decimal(precision, scale)).transpose()?
+        }
+        _ => pattern.resolve(letters),
+    };
+    if let Some(ty) = ty { node.converted(&ty) } else { Ok(node) }
+}
+
+fn result_type(
+    function: &Function,
+    overload: &Overload,
+    arguments: &[Node],
+    letters: &Letters,
+) -> Result<Type> {
+    let types: Vec<_> = arguments.iter().map(|node| node.ty.clone()).collect();
+    if let Some(result) = overload.form.result {
+        return result(&types);
+    }
+    // A DECIMAL in the result is the narrowest that holds all DECIMAL arguments.
+    let decimal = || {
+        let mut decimals = types.iter().flatten().filter(|ty| matches!(ty, Type::Decimal { .. }));
+        decimals.next().and_then(|first| decimals.try_fold(first.clone(), |common, ty| widen(&common, ty)))
+    };
+    let ty = match &overload.result {
+        Pattern::Decimal => decimal(),
+        Pattern::Array(element) if **element == Pattern::Decimal => decimal().map(Type::array),
+        pattern => pattern.resolve(letters),
+    };
+    ty.ok_or_else(|| untyped(function))?.bounded()
+}
+
+/// The overload that needs the least conversion. ksqlDB refuses to choose between two.
+fn choose(function: &Function, arguments: &[Argument<'_>], is_standard: bool) -> Result<(Overload, Letters)> {
+    let overloads: Vec<Overload> = function.overloads().collect();
+    let fits = [Fit::Exact, Fit::Implicit, Fit::Standard];
+    for fit in fits.into_iter().filter(|fit| is_standard || *fit != Fit::Standard) {
+        let mut fitting =
+            overloads.iter().filter_map(|overload| Some((overload, accept(overload, arguments, fit)?)));
+        match (fitting.next(), fitting.next()) {
+            (Some(_), Some(_)) if !is_standard => {
+                let call = call_text(function, arguments);
+                return Err(Error::invalid(format!(
+                    "{call} fits several signatures. Cast the arguments to one type."
+                )));
+            }
+            (Some((overload, letters)), _) => return Ok((overload.clone(), letters)),
+            (None, _) => {}
+        }
+    }
+    let mut message = format!("There is no {}. The function takes:", call_text(function, arguments));
+    for signature in overloads.iter().take(LISTED_MAX).map(Overload::signature) {
+        let parameters: Vec<_> =
+            signature.parameters.iter().map(|(name, ty)| format!("{name} {ty}")).collect();
+        message += &format!("\n  {}({})", function.name, parameters.join(", "));
+    }
+    Err(Error::invalid(message))
+}
+
+fn accept(overload: &Overload, arguments: &[Argument<'_>], fit: Fit) -> Option<Letters> {
+    let mut letters = Letters::new();
+    let accepts = |(pattern, argument): (&Pattern, &Argument<'_>)| match (pattern, argument) {
+        (Pattern::Unit, Argument::Unit(_)) => true,
+        (Pattern::Lambda(parameters, _), Argument::Lambda(names, _)) => parameters.len() == names.len(),
+        (Pattern::Lambda(..), _) => false,
+        (_, Argument::Value(node)) => {
+            node.ty.as_ref().is_none_or(|ty| pattern.accepts(ty, fit, &mut letters))
+        }
+        _ => false,
+    };
+    overload.patterns(arguments.len())?.into_iter().zip(arguments).all(accepts).then_some(letters)
+}
+
+fn call_text(function: &Function, arguments: &[Argument<'_>]) -> String {
+    let types = arguments.iter().map(|argument| match argument {
+        Argument::Value(node) => node.type_text(),
+        Argument::Unit(_) => "UNIT".to_owned(),
+        Argument::Lambda(names, _) => format!("a lambda of {}", names.len()),
+    });
+    format!("{}({})", function.name, types.collect::<Vec<_>>().join(", "))
+}

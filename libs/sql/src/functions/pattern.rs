@@ -1,0 +1,172 @@
+//! The types of parameters, read from the signatures of the table.
+
+use std::collections::BTreeMap;
+
+use super::{Form, Signature};
+use crate::expression::widen;
+use crate::{Type, syntax};
+
+/// The types that the letters of a signature stand for.
+pub(super) type Letters = BTreeMap<char, Type>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Pattern {
+    Exact(Type),
+    /// Of any precision and scale.
+    Decimal,
+    Letter(char),
+    Any,
+    /// `DAYS`, `HOURS` and so on.
+    Unit,
+    Array(Box<Pattern>),
+    Map(Box<Pattern>, Box<Pattern>),
+    Struct(Vec<(String, Pattern)>),
+    Lambda(Vec<Pattern>, Box<Pattern>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Parameter {
+    name: String,
+    text: String,
+    pub pattern: Pattern,
+    pub is_variadic: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Overload {
+    pub form: &'static Form,
+    pub parameters: Vec<Parameter>,
+    pub result: Pattern,
+    result_text: String,
+}
+
+/// How far the type of an argument may be from that of its parameter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    Exact,
+    /// A number widens, and a string is read as a time or as bytes.
+    Implicit,
+    /// By the standard rules, a letter stands for the common type of its arguments, and a BIGINT
+    /// serves as a count, since integers in JSON are taken for BIGINT.
+    Standard,
+}
+
+impl Overload {
+    pub(super) fn all(form: &'static Form) -> Vec<Overload> {
+        let mut overloads = Vec::new();
+        for ty in form.each {
+            let signature = form.signature.replace('#', ty);
+            let (declared, result_text) = signature.rsplit_once("->").unwrap_or_default();
+            let result_text = result_text.trim().to_owned();
+            let mut overload =
+                Overload { form, parameters: Vec::new(), result: Pattern::new(&result_text), result_text };
+            for (name, text) in split(declared).filter_map(|parameter| parameter.split_once(' ')) {
+                if text.ends_with('?') {
+                    overloads.push(overload.clone());
+                }
+                let text = text.trim_end_matches('?').to_owned();
+                let (pattern, is_variadic) = (Pattern::new(text.trim_end_matches('.')), text.ends_with('.'));
+                overload.parameters.push(Parameter { name: name.to_owned(), text, pattern, is_variadic });
+            }
+            overloads.push(overload);
+        }
+        overloads
+    }
+
+    pub(super) fn signature(&self) -> Signature {
+        Signature {
+            parameters: self.parameters.iter().map(|each| (each.name.clone(), each.text.clone())).collect(),
+            variadic: self.parameters.iter().any(|parameter| parameter.is_variadic),
+            result: self.result_text.clone(),
+        }
+    }
+
+    /// The pattern of each argument, if it takes that many.
+    pub(super) fn patterns(&self, count: usize) -> Option<Vec<&Pattern>> {
+        let repeats = (count + 1).checked_sub(self.parameters.len())?;
+        let patterns = (self.parameters.iter())
+            .flat_map(|each| std::iter::repeat_n(&each.pattern, if each.is_variadic { repeats } else { 1 }));
+        Some(patterns.collect()).filter(|patterns: &Vec<_>| patterns.len() == count)
+    }
+}
+
+/// The parts between the commas that stand in no brackets.
+fn split(text: &str) -> impl Iterator<Item = &str> {
+    let (mut depth, mut previous) = (0, ' ');
+    let parts = text.split(move |letter| {
+        match letter {
+            '<' | '(' => depth += 1,
+            '>' | ')' if previous != '=' => depth -= 1,
+            _ => {}
+        }
+        previous = letter;
+        letter == ',' && depth == 0
+    });
+    parts.map(str::trim)
+}
+
+impl Pattern {
+    fn new(text: &str) -> Pattern {
+        if let Some((parameters, result)) = text.strip_prefix('(').and_then(|rest| rest.split_once(") => ")) {
+            return Pattern::Lambda(
+                split(parameters).map(Pattern::new).collect(),
+                Box::new(Pattern::new(result)),
+            );
+        }
+        let (name, inner) =
+            text.strip_suffix('>').and_then(|text| text.split_once('<')).unwrap_or((text, ""));
+        let mut inner = split(inner);
+        let mut next = || Box::new(Pattern::new(inner.next().unwrap_or_default()));
+        match name {
+            "ARRAY" => Pattern::Array(next()),
+            "MAP" => Pattern::Map(next(), next()),
+            "STRUCT" => {
+                let fields = inner.filter_map(|field| field.split_once(' '));
+                Pattern::Struct(fields.map(|(name, ty)| (name.to_owned(), Pattern::new(ty))).collect())
+            }
+            "DECIMAL" => Pattern::Decimal,
+            "ANY" => Pattern::Any,
+            "UNIT" => Pattern::Unit,
+            _ if let Ok(letter) = name.parse() => Pattern::Letter(letter),
+            _ => Pattern::Exact(syntax::parse_type(name).expect("a test reads every signature")),
+        }
+    }
+
+    pub(super) fn accepts(&self, ty: &Type, fit: Fit, letters: &mut Letters) -> bool {
+        match (self, ty) {
+            (Pattern::Any, _) | (Pattern::Decimal, Type::Decimal { .. }) => true,
+            (Pattern::Decimal, _) => fit > Fit::Exact && ty.digits().is_some(),
+            (Pattern::Exact(Type::Integer), Type::BigInt) => fit == Fit::Standard,
+            (Pattern::Exact(exact), _) => {
+                exact == ty || (fit > Fit::Exact && widen(ty, exact).as_ref() == Some(exact))
+            }
+            (Pattern::Letter(letter), _) => {
+                let bound = letters.entry(*letter).or_insert_with(|| ty.clone());
+                let common = widen(bound, ty).filter(|_| bound == ty || fit == Fit::Standard);
+                common.map(|common| *bound = common).is_some()
+            }
+            (Pattern::Array(pattern), Type::Array(element)) => pattern.accepts(element, fit, letters),
+            (Pattern::Map(key_pattern, pattern), Type::Map(key, value)) => {
+                key_pattern.accepts(key, fit, letters) && pattern.accepts(value, fit, letters)
+            }
+            _ => false,
+        }
+    }
+
+    /// `None` if a letter is not bound, and for the patterns that stand for many types.
+    pub(super) fn resolve(&self, letters: &Letters) -> Option<Type> {
+        Some(match self {
+            Pattern::Exact(ty) => ty.clone(),
+            Pattern::Letter(letter) => letters.get(letter)?.clone(),
+            Pattern::Array(element) => Type::array(element.resolve(letters)?),
+            Pattern::Map(key, value) => Type::map(key.resolve(letters)?, value.resolve(letters)?),
+            Pattern::Struct(fields) => Type::Struct(
+                fields
+                    .iter()
+                    .map(|(name, ty)| Some((name.clone(), ty.resolve(letters)?)))
+                    .collect::<Option<_>>()?,
+            ),
+            Pattern::Decimal | Pattern::Any | Pattern::Unit | Pattern::Lambda(..) => return None,
+        })
+    }
+}

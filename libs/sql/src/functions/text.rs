@@ -1,0 +1,244 @@
+//! Functions of strings. Positions count characters from 1, or bytes in BYTES.
+
+use ottla_schema::java;
+
+use super::{Call, Category, Form, Function, SEQUENCES, form};
+use crate::expression::{Failure, Outcome, fail, trim};
+use crate::{Type, Value};
+
+const TEXT: Category = Category("STRING");
+
+/// The overloads of a function that masks one end of a text.
+macro_rules! masking {
+    ($is_masked:expr) => {{
+        const FORMS: &[Form] = &[
+            form("text STRING, count INTEGER -> STRING", |call| mask(call, 2, $is_masked)),
+            form("text STRING, count INTEGER, upper STRING, lower STRING, digit STRING, other STRING -> STRING", |call| {
+                mask(call, 2, $is_masked)
+            })
+            .takes_null(),
+        ];
+        FORMS
+    }};
+}
+
+#[rustfmt::skip]
+pub(super) const FUNCTIONS: &[Function] = &[
+    TEXT.function("CHR", "The character of a code point, given as a number or as '\\uD55C'.", &[
+        form("code INTEGER -> STRING", |call| {
+            Ok(u32::try_from(call.integer(0)).ok().and_then(char::from_u32).map(String::from).into())
+        }),
+        form("code STRING -> STRING", |call| Ok(unescape(call.text(0)).into())),
+    ]),
+    TEXT.function("CONCAT", "The arguments that are not NULL, one after another.",
+        &[form("parts #... -> #", |call| join(call, b"", 0)).each(SEQUENCES).takes_null()]),
+    TEXT.function("CONCAT_WS", "The parts that are not NULL, with the separator between them.",
+        &[form("separator #, parts #... -> #", concat_ws).each(SEQUENCES).takes_null()]),
+    TEXT.function("ELT", "The nth of the strings, or NULL.", &[form("n INTEGER, strings STRING... -> STRING", |call| {
+        Ok(usize::try_from(call.integer(0)).ok().filter(|n| *n > 0).map(|n| call.value(n).clone()).into())
+    }).takes_null()]),
+    TEXT.function("FIELD", "The position of the text among the strings, or 0.",
+        &[form("text STRING, strings STRING... -> INTEGER", |call| {
+            let position = call.from(1).position(|each| !each.is_null() && each == call.value(0));
+            Ok(position.map_or(0, |position| position as i32 + 1).into())
+        }).takes_null()]),
+    TEXT.function("INITCAP", "Each word in lower case, but for its first letter.",
+        &[form("text STRING -> STRING", initcap)]),
+    TEXT.function("INSTR",
+        "The position of the nth occurrence of a part from a start on, or 0. A negative start searches backwards.",
+        &[form("text STRING, part STRING, start INTEGER?, n INTEGER? -> INTEGER", instr).takes_null()]),
+    TEXT.function("LCASE", "The text in lower case.",
+        &[form("text STRING -> STRING", |call| Ok(call.text(0).to_lowercase().into()))]),
+    TEXT.function("LEN", "The number of characters, or of bytes.",
+        &[form("text # -> INTEGER", |call| Ok((Units::of(call, 0).count() as i32).into())).each(SEQUENCES)]),
+    TEXT.function("LPAD", "The text cut to a length, or filled up to it at the left.",
+        &[form("text #, length INTEGER, padding # -> #", |call| pad(call, true)).each(SEQUENCES)]),
+    TEXT.function("MASK",
+        "The text with X for upper case, x for lower case, n for digits and - for the rest, or with the given \
+         characters. NULL leaves that kind as it is.", &[
+        form("text STRING -> STRING", |call| mask(call, 1, |_, _, _| true)),
+        form("text STRING, upper STRING, lower STRING, digit STRING, other STRING -> STRING",
+            |call| mask(call, 1, |_, _, _| true)).takes_null(),
+    ]),
+    TEXT.function("MASK_KEEP_LEFT", "As MASK, but for the first characters.", masking!(|before, _, count| before >= count)),
+    TEXT.function("MASK_KEEP_RIGHT", "As MASK, but for the last characters.", masking!(|_, behind, count| behind >= count)),
+    TEXT.function("MASK_LEFT", "As MASK, only for the first characters.", masking!(|before, _, count| before < count)),
+    TEXT.function("MASK_RIGHT", "As MASK, only for the last characters.", masking!(|_, behind, count| behind < count)),
+    TEXT.function("REPLACE", "The text with each occurrence of the old part replaced.",
+        &[form("text STRING, old STRING, new STRING -> STRING", |call| {
+            call.context.spend(call.text(0).matches(call.text(1)).count().saturating_mul(call.text(2).len()))?;
+            Ok(call.text(0).replace(call.text(1), call.text(2)).into())
+        })]),
+    TEXT.function("RPAD", "The text cut to a length, or filled up to it at the right.",
+        &[form("text #, length INTEGER, padding # -> #", |call| pad(call, false)).each(SEQUENCES)]),
+    TEXT.function("SPLIT", "The parts between the delimiters. An empty delimiter gives each character.",
+        &[form("text #, delimiter # -> ARRAY<#>", split).each(SEQUENCES)]),
+    TEXT.function("SPLIT_TO_MAP", "The map that a text such as 'a=1,b=2' spells. Of a repeated key the last value counts.",
+        &[form("text STRING, entry_delimiter STRING, key_delimiter STRING -> MAP<STRING, STRING>", split_to_map)]),
+    TEXT.function("SUBSTRING", "The part from a start on, which counts from the end if it is negative.",
+        &[form("text #, start INTEGER, length INTEGER? -> #", substring).each(SEQUENCES)]),
+    TEXT.function("TRIM", "The text without white space at its ends.",
+        &[form("text STRING -> STRING", |call| Ok(trim(call.text(0)).into()))]),
+    TEXT.function("UCASE", "The text in upper case.",
+        &[form("text STRING -> STRING", |call| Ok(call.text(0).to_uppercase().into()))]),
+];
+
+/// A STRING as characters, or BYTES as bytes.
+#[derive(Clone, Copy)]
+struct Units<'a> {
+    bytes: &'a [u8],
+    is_text: bool,
+}
+
+impl<'a> Units<'a> {
+    fn of(call: &Call<'a>, index: usize) -> Self {
+        Units { bytes: call.bytes(index), is_text: *call.ty(index) == Type::String }
+    }
+
+    /// The position of the first byte of each unit.
+    fn starts(self) -> impl Iterator<Item = usize> {
+        (0..self.bytes.len()).filter(move |at| !self.is_text || self.bytes[*at] & 0xc0 != 0x80)
+    }
+
+    fn count(self) -> usize {
+        self.starts().count()
+    }
+
+    fn slice(self, start: usize, end: usize) -> &'a [u8] {
+        let position = |unit| self.starts().nth(unit).unwrap_or(self.bytes.len());
+        &self.bytes[position(start)..position(end)]
+    }
+
+    /// A value of the same type.
+    fn make(self, bytes: &[u8]) -> Value {
+        if self.is_text { Value::from(&*String::from_utf8_lossy(bytes)) } else { bytes.to_vec().into() }
+    }
+}
+
+fn unescape(text: &str) -> Option<String> {
+    let units = text.strip_prefix("\\u")?.split("\\u");
+    let units = units.map(|digits| u16::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 4));
+    String::from_utf16(&units.collect::<Option<Vec<_>>>()?).ok()
+}
+
+fn concat_ws(call: &mut Call<'_>) -> Outcome {
+    if call.value(0).is_null() || call.count() < 2 { Ok(Value::Null) } else { join(call, call.bytes(0), 1) }
+}
+
+fn join(call: &mut Call<'_>, separator: &[u8], first: usize) -> Outcome {
+    let present = (first..call.count()).filter(|index| !call.value(*index).is_null());
+    let parts: Vec<&[u8]> = present.map(|index| call.bytes(index)).collect();
+    call.context.spend(parts.iter().map(|part| part.len() + separator.len()).sum())?;
+    let is_text = call.count() == 0 || *call.ty(0) == Type::String;
+    Ok(Units { bytes: b"", is_text }.make(&parts.join(separator)))
+}
+
+fn initcap(call: &mut Call<'_>) -> Outcome {
+    let lower = call.text(0).to_lowercase();
+    let mut text = String::with_capacity(lower.len());
+    for word in lower.trim_ascii_start().split_inclusive(|letter: char| letter.is_ascii_whitespace()) {
+        let mut letters = word.chars();
+        text.extend(letters.next().into_iter().flat_map(char::to_uppercase).chain(letters));
+    }
+    Ok(text.into())
+}
+
+fn instr(call: &mut Call<'_>) -> Outcome {
+    if call.from(2).any(Value::is_null) {
+        return Ok(Value::Null);
+    }
+    let (start, n) = (call.integer_or(2, 1), call.integer_or(3, 1));
+    let [text, part] = [0, 1].map(|index| call.text(index).chars().collect::<Vec<_>>());
+    if call.from(0).any(Value::is_null) || start.unsigned_abs() > text.len() as u64 || start == 0 || n < 1 {
+        return Ok(0.into());
+    }
+    let (skipped, passed) = (start.unsigned_abs() as usize - 1, usize::try_from(n - 1)?);
+    let fits = |at: &usize| text[*at..].starts_with(&part);
+    let found = match start < 0 {
+        true => (0..(text.len() + 1 - skipped).saturating_sub(part.len())).rev().filter(fits).nth(passed),
+        false => (skipped..text.len()).filter(fits).nth(passed),
+    };
+    Ok(found.map_or(0, |at| at as i32 + 1).into())
+}
+
+fn pad(call: &mut Call<'_>, is_left: bool) -> Outcome {
+    let (text, padding) = (Units::of(call, 0), Units::of(call, 2));
+    let (Ok(length), false) = (usize::try_from(call.integer(1)), padding.bytes.is_empty()) else {
+        return Ok(Value::Null);
+    };
+    let (missing, period) = (length.saturating_sub(text.count()), padding.count());
+    call.context.spend((missing / period).saturating_mul(padding.bytes.len()))?;
+    let filling = [&padding.bytes.repeat(missing / period), padding.slice(0, missing % period)].concat();
+    let kept = text.slice(0, length);
+    Ok(text.make(&if is_left { [&filling, kept] } else { [kept, &filling] }.concat()))
+}
+
+/// `is_masked` gets the characters before one, those behind it, and the count of the call.
+fn mask(call: &mut Call<'_>, first_mask: usize, is_masked: fn(usize, usize, usize) -> bool) -> Outcome {
+    if call.from(0).take(first_mask).any(Value::is_null) {
+        return Ok(Value::Null);
+    }
+    let count = usize::try_from(call.integer(1)).or_else(|_| fail("the count is negative"))?;
+    let mut masks = ['X', 'x', 'n', '-'].map(Some);
+    for (mask, given) in masks.iter_mut().zip(call.from(first_mask)) {
+        *mask = given
+            .as_str()
+            .map(|text| text.parse().or_else(|_| fail("a mask is one character")))
+            .transpose()?;
+    }
+    let length = call.text(0).chars().count();
+    let masked = call.text(0).chars().enumerate().map(|(before, letter)| {
+        let kinds = [letter.is_uppercase(), letter.is_lowercase(), letter.is_numeric(), true];
+        let mask = masks.into_iter().zip(kinds).find(|(_, is_kind)| *is_kind).and_then(|(mask, _)| mask);
+        mask.filter(|_| is_masked(before, length - 1 - before, count)).unwrap_or(letter)
+    });
+    Ok(masked.collect::<String>().into())
+}
+
+fn split(call: &mut Call<'_>) -> Outcome {
+    let (text, delimiter) = (Units::of(call, 0), call.bytes(1));
+    match delimiter.is_empty() {
+        true => parts(call, text, text.starts().skip(1).map(|at| at..at)),
+        false => parts(
+            call,
+            text,
+            memchr::memmem::find_iter(text.bytes, delimiter).map(|at| at..at + delimiter.len()),
+        ),
+    }
+    .map(Value::Array)
+}
+
+fn parts(
+    call: &mut Call<'_>,
+    text: Units<'_>,
+    cuts: impl Iterator<Item = std::ops::Range<usize>>,
+) -> Result<Vec<Value>, Failure> {
+    let (mut parts, mut start) = (Vec::new(), 0);
+    for cut in cuts.chain(std::iter::once(text.bytes.len()..text.bytes.len())) {
+        call.context.spend(size_of::<Value>())?;
+        parts.push(text.make(&text.bytes[start..cut.start]));
+        start = cut.end;
+    }
+    Ok(parts)
+}
+
+fn split_to_map(call: &mut Call<'_>) -> Outcome {
+    let (outer, inner) = (call.text(1), call.text(2));
+    if outer.is_empty() || inner.is_empty() || outer == inner {
+        return Ok(Value::Null);
+    }
+    call.context.spend(call.text(0).matches(outer).count() * size_of::<(Value, Value)>())?;
+    let entries = call.text(0).split(outer).filter_map(|entry| {
+        let mut parts = entry.split(inner).map(Value::from);
+        parts.next().zip(parts.next())
+    });
+    Ok(java::hash_map(entries.collect()).into())
+}
+
+fn substring(call: &mut Call<'_>) -> Outcome {
+    let text = Units::of(call, 0);
+    let (count, start) = (text.count() as i64, call.integer(1));
+    let start = if start < 0 { count + start } else { start - 1 }.clamp(0, count);
+    let end = start.saturating_add(call.integer_or(2, count)).clamp(start, count);
+    Ok(text.make(text.slice(start as usize, end as usize)))
+}

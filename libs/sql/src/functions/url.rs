@@ -1,0 +1,108 @@
+//! Functions of URLs. Their parts are given as they were written, as by `java.net.URI`: the
+//! libraries for URLs drop a default port, and add a path.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+use super::{Call, Category, Function, form};
+use crate::expression::{Failure, Outcome, fail};
+
+const URL: Category = Category("URL");
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b' ');
+
+macro_rules! part {
+    ($name:literal, $help:literal, $part:ident) => {
+        URL.function(
+            $name,
+            $help,
+            &[form("url STRING -> STRING", |call| Ok(Url::of(call)?.$part.map(decode).into()))],
+        )
+    };
+}
+
+#[rustfmt::skip]
+pub(super) const FUNCTIONS: &[Function] = &[
+    URL.function("URL_DECODE_PARAM", "The text that a parameter of a form encodes.",
+        &[form("text STRING -> STRING", |call| Ok(decode(&check_escapes(call.text(0))?.replace('+', " ")).into()))]),
+    URL.function("URL_ENCODE_PARAM", "The text encoded as a parameter of a form.", &[form("text STRING -> STRING", |call| {
+        Ok(utf8_percent_encode(call.text(0), ENCODED).to_string().replace(' ', "+").into())
+    })]),
+    part!("URL_EXTRACT_FRAGMENT", "The part behind #, or NULL.", fragment),
+    part!("URL_EXTRACT_HOST", "The host, or NULL.", host),
+    URL.function("URL_EXTRACT_PARAMETER", "The first value of a parameter of the query, or NULL.",
+        &[form("url STRING, name STRING -> STRING", parameter)]),
+    part!("URL_EXTRACT_PATH", "The path, or NULL.", path),
+    URL.function("URL_EXTRACT_PORT", "The port, or NULL if none is written.",
+        &[form("url STRING -> INTEGER", |call| Ok(Url::of(call)?.port.into()))]),
+    part!("URL_EXTRACT_PROTOCOL", "The scheme, such as 'https', or NULL.", scheme),
+    part!("URL_EXTRACT_QUERY", "The part behind ?, or NULL.", query),
+];
+
+#[derive(Default)]
+struct Url<'a> {
+    scheme: Option<&'a str>,
+    host: Option<&'a str>,
+    port: Option<i32>,
+    path: Option<&'a str>,
+    query: Option<&'a str>,
+    fragment: Option<&'a str>,
+}
+
+impl<'a> Url<'a> {
+    fn of(call: &Call<'a>) -> Result<Url<'a>, Failure> {
+        let text = check_escapes(call.text(0))?;
+        if let Some(letter) =
+            text.chars().find(|letter| letter.is_control() || " \"<>\\^`{|}".contains(*letter))
+        {
+            return fail(format!("a URL has no {letter:?}"));
+        }
+        let (mut rest, fragment) = cut(text, '#');
+        let mut url = Url { fragment, ..Url::default() };
+        if let Some((scheme, behind)) =
+            rest.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?']))
+        {
+            if !scheme.starts_with(|first: char| first.is_ascii_alphabetic()) || behind.is_empty() {
+                return fail("a URL begins with a scheme such as https://");
+            }
+            (url.scheme, rest) = (Some(scheme), behind);
+            // As in mailto:a@example.com, the rest has no parts.
+            if !rest.starts_with('/') {
+                return Ok(url);
+            }
+        }
+        (rest, url.query) = cut(rest, '?');
+        if let Some(behind) = rest.strip_prefix("//") {
+            let authority;
+            (authority, rest) = behind.split_at(behind.find('/').unwrap_or(behind.len()));
+            let server = authority.rsplit('@').next().unwrap_or_default();
+            let (host, port) =
+                server.rsplit_once(':').filter(|_| !server.ends_with(']')).unwrap_or((server, ""));
+            if !host.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) {
+                (url.host, url.port) = (Some(host), port.parse().ok());
+            }
+        }
+        Ok(Url { path: Some(rest), ..url })
+    }
+}
+
+fn cut(text: &str, delimiter: char) -> (&str, Option<&str>) {
+    text.split_once(delimiter).map_or((text, None), |(before, behind)| (before, Some(behind)))
+}
+
+fn check_escapes(text: &str) -> Result<&str, Failure> {
+    let is_escape = |behind: &str| behind.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if text.split('%').skip(1).all(is_escape) {
+        Ok(text)
+    } else {
+        fail("two hexadecimal digits follow each %")
+    }
+}
+
+fn decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+fn parameter(call: &mut Call<'_>) -> Outcome {
+    let query = Url::of(call)?.query.map(decode);
+    let mut parameters = query.iter().flat_map(|query| query.split('&')).map(|parameter| cut(parameter, '='));
+    Ok(parameters.find(|(name, _)| *name == call.text(1)).map(|(_, value)| value.unwrap_or_default()).into())
+}

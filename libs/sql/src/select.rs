@@ -1,0 +1,211 @@
+//! The parts of a `SELECT` that every planner needs: its list of columns, its groups and its
+//! table functions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::expression::{Column, Compiler, Context, Expression, Scope};
+use crate::functions::{self, Aggregate};
+use crate::syntax::{Expr, ExprKind, Name, SelectItem};
+use crate::{Error, Result, Type, Value};
+
+const GENERATED: &str = "KSQL_COL";
+
+/// Names for the columns that a query leaves unnamed. They avoid those of the sources.
+#[derive(Clone, Debug, Default)]
+pub struct Names {
+    /// The numbers that are taken of each stem. A stem alone counts as 0.
+    taken: BTreeMap<String, BTreeSet<u64>>,
+}
+
+impl Names {
+    /// Avoids the names of these columns.
+    pub fn new<'a>(existing: impl IntoIterator<Item = &'a str>) -> Names {
+        let mut names = Names::default();
+        for (stem, number) in existing.into_iter().map(stem_and_number) {
+            names.taken.entry(stem.to_owned()).or_default().insert(number);
+        }
+        names
+    }
+
+    /// `KSQL_COL_0`, `KSQL_COL_1` and so on.
+    #[allow(clippy::should_implement_trait, reason = "there is always a next name")]
+    pub fn next(&mut self) -> String {
+        self.numbered(GENERATED)
+    }
+
+    /// `ROWKEY`, `ROWKEY_1` and so on, for the stem `ROWKEY`.
+    pub fn numbered(&mut self, stem: &str) -> String {
+        let taken = self.taken.entry(stem.to_owned()).or_default();
+        let number = (0..).find(|number| !taken.contains(number)).unwrap_or_default();
+        taken.insert(number);
+        if number == 0 && stem != GENERATED { stem.to_owned() } else { format!("{stem}_{number}") }
+    }
+
+    /// The name of a column, a free name after a struct's field, or else a generated one.
+    pub fn for_expr(&mut self, expr: &Expr) -> String {
+        match &expr.kind {
+            ExprKind::Column { name, .. } => name.text.clone(),
+            ExprKind::Field { name, .. } => self.numbered(stem_and_number(&name.text).0),
+            _ => self.next(),
+        }
+    }
+}
+
+fn stem_and_number(name: &str) -> (&str, u64) {
+    let numbered = name.rsplit_once('_').filter(|(_, digits)| !digits.starts_with('+'));
+    numbered.and_then(|(stem, digits)| Some((stem, digits.parse().ok()?))).unwrap_or((name, 0))
+}
+
+/// The name and expression of each column of a select list. `star` gives those of `*` or `source.*`.
+pub fn expand(
+    items: &[SelectItem],
+    scope: &Scope,
+    mut star: impl FnMut(Option<&Name>) -> Result<Vec<(String, Expr)>>,
+    names: &mut Names,
+) -> Result<Vec<(String, Expr)>> {
+    let mut columns = Vec::new();
+    for item in items {
+        match item {
+            SelectItem::Single { expr, alias: Some(alias) } => {
+                columns.push((alias.text.clone(), expr.clone()))
+            }
+            SelectItem::Single { expr, alias: None } => columns.push((names.for_expr(expr), expr.clone())),
+            SelectItem::All { source, span } => {
+                columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?)
+            }
+            SelectItem::Fields(base) => {
+                for name in field_names(base, scope)? {
+                    let kind = ExprKind::Field { base: Box::new(base.clone()), name: Name::new(&name) };
+                    columns.push((name, Expr { kind, span: base.span }));
+                }
+            }
+        }
+    }
+    Ok(columns)
+}
+
+fn field_names(base: &Expr, scope: &Scope) -> Result<Vec<String>> {
+    let mut scope = Explosion::new(scope, [base])?.map_or_else(|| scope.clone(), |explosion| explosion.scope);
+    for call in calls(&scope, [base], functions::is_aggregate)? {
+        let ty = Aggregate::new(&scope, &call)?.ty().clone();
+        scope.push(Column::new(None, "", ty).computed(call));
+    }
+    match scope.compile(base)?.ty() {
+        Some(Type::Struct(fields)) => Ok(fields.iter().map(|(name, _)| name.clone()).collect()),
+        _ => Err(Error::invalid(format!("Only a STRUCT has fields, but {base} is none.")).at(base.span)),
+    }
+}
+
+/// The outermost calls of some kind of function, qualified, each once.
+fn calls<'a>(
+    scope: &Scope,
+    outputs: impl IntoIterator<Item = &'a Expr>,
+    is_wanted: fn(&str) -> bool,
+) -> Result<Vec<Expr>> {
+    let mut pending: Vec<&Expr> = outputs.into_iter().collect();
+    pending.reverse();
+    let mut found = Vec::new();
+    while let Some(expr) = pending.pop() {
+        if matches!(&expr.kind, ExprKind::Call { name, .. } if is_wanted(&name.text)) {
+            let call = scope.qualify(expr)?;
+            if !found.contains(&call) {
+                found.push(call);
+            }
+        } else {
+            pending.extend(expr.operands().into_iter().rev());
+        }
+    }
+    Ok(found)
+}
+
+/// The keys and aggregates of a query with groups. Both read rows of the input's scope.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Grouping {
+    /// The expressions of `GROUP BY`.
+    pub keys: Vec<Expression>,
+    /// The aggregates that the outputs call, each once.
+    pub aggregates: Vec<Aggregate>,
+    /// For the outputs. Its row has the keys, then the results of the aggregates.
+    pub scope: Scope,
+}
+
+impl Grouping {
+    /// `outputs` are the expressions that see groups: those of the select list and of `HAVING`.
+    pub fn new<'a>(
+        input: &Scope,
+        group_by: &[Expr],
+        outputs: impl IntoIterator<Item = &'a Expr>,
+    ) -> Result<Grouping> {
+        let mut grouping =
+            Grouping { keys: Vec::new(), aggregates: Vec::new(), scope: Scope::of_groups(input) };
+        for expr in group_by {
+            let key = input.compile(expr)?;
+            let ty =
+                key.ty().ok_or_else(|| Error::invalid("A bare NULL is no key of a group.").at(expr.span))?;
+            grouping.scope.push(Column::new(None, "", ty.clone()).computed(input.qualify(expr)?));
+            grouping.keys.push(key);
+        }
+        for call in calls(input, outputs, functions::is_aggregate)? {
+            let aggregate = Aggregate::new(input, &call)?;
+            grouping.scope.push(Column::new(None, "", aggregate.ty().clone()).computed(call));
+            grouping.aggregates.push(aggregate);
+        }
+        Ok(grouping)
+    }
+}
+
+/// The table functions of a query, which make any number of rows of each row.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Explosion {
+    /// For the outputs. Its row has the input's columns, then a value of each function.
+    pub scope: Scope,
+    /// Each gives an array.
+    functions: Vec<Expression>,
+}
+
+impl Explosion {
+    /// `None` if the outputs call no table function.
+    pub fn new<'a>(input: &Scope, outputs: impl IntoIterator<Item = &'a Expr>) -> Result<Option<Explosion>> {
+        let mut explosion = Explosion { scope: input.clone(), functions: Vec::new() };
+        for call in calls(input, outputs, functions::is_table_function)? {
+            let function = Compiler::run(input, &call, functions::compile_table_call)?;
+            if let Some(ty) = function.ty() {
+                explosion.scope.push(Column::new(None, "", ty.clone()).computed(call));
+            }
+            explosion.functions.push(function);
+        }
+        Ok((!explosion.functions.is_empty()).then_some(explosion))
+    }
+
+    /// The positions in the input's row that the functions read.
+    pub fn columns(&self) -> impl Iterator<Item = usize> {
+        self.functions.iter().flat_map(Expression::columns).copied()
+    }
+
+    /// As many rows as the longest function has values. The others are filled up with NULL.
+    pub fn apply(&self, row: &[Value], context: &mut Context) -> Vec<Vec<Value>> {
+        self.rows(row, context).collect()
+    }
+
+    /// As [`Explosion::apply`], one row at a time.
+    pub fn rows<'a>(
+        &self,
+        row: &'a [Value],
+        context: &mut Context,
+    ) -> impl Iterator<Item = Vec<Value>> + use<'a> {
+        let results = self.functions.iter().map(|function| match function.evaluate(row, context) {
+            Value::Array(values) => values.into_iter(),
+            _ => Vec::new().into_iter(),
+        });
+        let mut results: Vec<_> = results.collect();
+        let count = results.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
+        (0..count).map(move |_| {
+            row.iter()
+                .cloned()
+                .chain(results.iter_mut().map(|values| values.next().unwrap_or_default()))
+                .collect()
+        })
+    }
+}

@@ -1,0 +1,24 @@
+//! ksqlDB's language as text and as a tree.
+//!
+//! A script is [`split`] into statements. Each has its variables replaced by [`substitute`], and
+//! is then read by [`parse`]. Spans refer to the text that `parse` was given. Every node prints
+//! as SQL that parses to an equal node.
+
+mod expr;
+mod lexer;
+mod parser;
+mod print;
+mod query;
+mod script;
+mod statement;
+
+pub use expr::*;
+pub use lexer::{KEYWORDS, RESERVED};
+pub use parser::{CustomTypes, MAX_DEPTH, MAX_STATEMENT_BYTES, parse, parse_expression, parse_type};
+pub use print::{quoted, quoted_text};
+pub use query::*;
+pub use script::{Piece, split, substitute};
+pub use statement::*;
+
+#[cfg(test)]
+mod tests;

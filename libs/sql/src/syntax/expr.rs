@@ -1,0 +1,253 @@
+//! The tree of an expression.
+#![allow(missing_docs, reason = "nodes and fields are named as in SQL")]
+
+use bigdecimal::BigDecimal;
+
+use crate::{Span, Type};
+
+/// An identifier. Its text is in upper case unless it was quoted.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Name {
+    pub text: String,
+    pub span: Span,
+}
+
+impl Name {
+    /// A name that stands nowhere in the statement.
+    pub fn new(text: impl Into<String>) -> Name {
+        Name { text: text.into(), span: Span::default() }
+    }
+}
+
+/// An expression, at most [`MAX_DEPTH`](super::MAX_DEPTH) deep. Parentheses leave no node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Expr {
+    pub kind: ExprKind,
+    pub span: Span,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum ExprKind {
+    Literal(Literal),
+    /// `$1` of PostgreSQL's protocol, counted from 1.
+    Parameter(usize),
+    Column {
+        source: Option<Name>,
+        name: Name,
+    },
+    /// A parameter of an enclosing lambda.
+    Variable(Name),
+    /// `base->name`
+    Field {
+        base: Box<Expr>,
+        name: Name,
+    },
+    /// `base[index]`
+    Subscript {
+        base: Box<Expr>,
+        index: Box<Expr>,
+    },
+    Negate(Box<Expr>),
+    Arithmetic {
+        operator: Arithmetic,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
+    Compare {
+        operator: Comparison,
+        left: Box<Expr>,
+        right: Box<Expr>,
+    },
+    /// `a || b || c`
+    Concat(Vec<Expr>),
+    /// Two or more operands, so that a long chain is not deep.
+    And(Vec<Expr>),
+    Or(Vec<Expr>),
+    /// Also `NOT BETWEEN`, `NOT IN`, `NOT LIKE` and `IS NOT NULL`.
+    Not(Box<Expr>),
+    IsNull(Box<Expr>),
+    Between {
+        value: Box<Expr>,
+        low: Box<Expr>,
+        high: Box<Expr>,
+    },
+    In {
+        value: Box<Expr>,
+        list: Vec<Expr>,
+    },
+    Like {
+        value: Box<Expr>,
+        pattern: Box<Expr>,
+        escape: Option<char>,
+    },
+    Case {
+        operand: Option<Box<Expr>>,
+        branches: Vec<(Expr, Expr)>,
+        otherwise: Option<Box<Expr>>,
+    },
+    Cast {
+        value: Box<Expr>,
+        to: Type,
+    },
+    Array(Vec<Expr>),
+    Map(Vec<(Expr, Expr)>),
+    Struct(Vec<(Name, Expr)>),
+    /// `COUNT(*)` has no arguments.
+    Call {
+        name: Name,
+        arguments: Vec<Expr>,
+        distinct: bool,
+    },
+    /// Only as an argument of a call.
+    Lambda {
+        parameters: Vec<Name>,
+        body: Box<Expr>,
+    },
+    /// Only as an argument of a call.
+    Unit(TimeUnit),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Literal {
+    Null,
+    Boolean(bool),
+    /// An INTEGER if it fits one, else a BIGINT.
+    Integer(i64),
+    /// `1.50`
+    Decimal(BigDecimal),
+    /// `1.5E0`
+    Double(f64),
+    String(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arithmetic {
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    Modulus,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+    Distinct,
+    NotDistinct,
+}
+
+impl Comparison {
+    /// The operator that says the same with the operands exchanged.
+    pub fn flipped(self) -> Comparison {
+        match self {
+            Comparison::Less => Comparison::Greater,
+            Comparison::LessOrEqual => Comparison::GreaterOrEqual,
+            Comparison::Greater => Comparison::Less,
+            Comparison::GreaterOrEqual => Comparison::LessOrEqual,
+            symmetric => symmetric,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeUnit {
+    Milliseconds,
+    Seconds,
+    Minutes,
+    Hours,
+    Days,
+}
+
+impl TimeUnit {
+    /// The milliseconds in one of the unit.
+    pub fn ms(self) -> i64 {
+        match self {
+            TimeUnit::Milliseconds => 1,
+            TimeUnit::Seconds => 1_000,
+            TimeUnit::Minutes => 60_000,
+            TimeUnit::Hours => 3_600_000,
+            TimeUnit::Days => 86_400_000,
+        }
+    }
+}
+
+/// The operands of a node, as shared or as mutable references.
+macro_rules! operands {
+    ($kind:expr, $iter:ident, $($mutable:tt)?) => {
+        match $kind {
+            ExprKind::Literal(_)
+            | ExprKind::Parameter(_)
+            | ExprKind::Column { .. }
+            | ExprKind::Variable(_)
+            | ExprKind::Unit(_) => Vec::new(),
+            ExprKind::Field { base: only, .. }
+            | ExprKind::Negate(only)
+            | ExprKind::Not(only)
+            | ExprKind::IsNull(only)
+            | ExprKind::Cast { value: only, .. }
+            | ExprKind::Lambda { body: only, .. } => vec![only],
+            ExprKind::Subscript { base: left, index: right }
+            | ExprKind::Arithmetic { left, right, .. }
+            | ExprKind::Compare { left, right, .. }
+            | ExprKind::Like { value: left, pattern: right, .. } => vec![left, right],
+            ExprKind::And(all)
+            | ExprKind::Or(all)
+            | ExprKind::Concat(all)
+            | ExprKind::Array(all)
+            | ExprKind::Call { arguments: all, .. } => all.$iter().collect(),
+            ExprKind::Between { value, low, high } => vec![value, low, high],
+            ExprKind::In { value, list } => [&$($mutable)? **value].into_iter().chain(list).collect(),
+            ExprKind::Case { operand, branches, otherwise } => (operand.$iter().map(|e| &$($mutable)? **e))
+                .chain(branches.$iter().flat_map(|(when, then)| [when, then]))
+                .chain(otherwise.$iter().map(|e| &$($mutable)? **e))
+                .collect(),
+            ExprKind::Map(entries) => entries.$iter().flat_map(|(key, value)| [key, value]).collect(),
+            ExprKind::Struct(fields) => fields.$iter().map(|(_, value)| value).collect(),
+        }
+    };
+}
+
+impl Expr {
+    /// An expression that stands nowhere in the statement.
+    pub fn new(kind: ExprKind) -> Expr {
+        Expr { kind, span: Span::default() }
+    }
+
+    /// A reference to a column.
+    pub fn column(source: Option<&str>, name: &str) -> Expr {
+        Expr::new(ExprKind::Column { source: source.map(Name::new), name: Name::new(name) })
+    }
+
+    /// The direct operands, from left to right.
+    pub fn operands(&self) -> Vec<&Expr> {
+        operands!(&self.kind, iter,)
+    }
+
+    /// The direct operands, from left to right.
+    pub fn operands_mut(&mut self) -> Vec<&mut Expr> {
+        operands!(&mut self.kind, iter_mut, mut)
+    }
+
+    /// This expression and all below it, parents first and from left to right.
+    pub fn walk(&self) -> impl Iterator<Item = &Expr> {
+        let mut pending = vec![self];
+        std::iter::from_fn(move || {
+            let next = pending.pop()?;
+            pending.extend(next.operands().into_iter().rev());
+            Some(next)
+        })
+    }
+
+    /// The conditions that are joined by AND; of any other expression, itself.
+    pub fn conjuncts(&self) -> Vec<&Expr> {
+        match &self.kind {
+            ExprKind::And(all) => all.iter().flat_map(Expr::conjuncts).collect(),
+            _ => vec![self],
+        }
+    }
+}

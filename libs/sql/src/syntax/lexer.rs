@@ -1,0 +1,171 @@
+//! The tokens of a text. Any text has tokens: a fault becomes one, for the parser to report.
+
+use crate::Span;
+
+/// The words that ksqlDB takes as names only in quotes. Sorted.
+#[rustfmt::skip]
+pub const RESERVED: &[&str] = &[
+    "ADVANCE", "ALL", "AND", "AS", "AT", "BEGINNING", "BETWEEN", "BY", "CASE", "CAST", "CATALOG", "CONNECTOR",
+    "CONNECTORS", "CREATE", "DAYS", "DECIMAL", "DELETE", "DESCRIBE", "DISTINCT", "DROP", "ELSE", "END",
+    "EXISTS", "EXPORT", "EXTENDED", "FALSE", "FROM", "FULL", "GROUP", "HAVING", "HOPPING", "HOURS", "IN",
+    "INNER", "INSERT", "INTO", "IS", "JOIN", "LEFT", "LIKE", "LIMIT", "LIST", "LOAD", "MATERIALIZED",
+    "MILLISECOND", "MILLISECONDS", "MINUTES", "MONTHS", "NAMESPACE", "NOT", "NULL", "ON", "OR", "OUTER",
+    "PAUSE", "PRINT", "PROPERTIES", "QUERIES", "QUERY", "RENAME", "RESUME", "RETENTION", "RIGHT", "RUN",
+    "SAMPLE", "SCRIPT", "SECONDS", "SELECT", "SIZE", "STREAM", "STREAMS", "TABLE", "TERMINATE", "THEN", "TO",
+    "TOPIC", "TOPICS", "TRUE", "TUMBLING", "UNSET", "VALUES", "VIEW", "WHEN", "WHERE", "WINDOW", "WITH",
+    "WITHIN", "YEARS",
+];
+
+/// The words that are worth completing at a prompt.
+#[rustfmt::skip]
+pub const KEYWORDS: &[&str] = &[
+    "ADVANCE", "ALL", "ALTER", "AND", "ARRAY", "AS", "ASC", "ASSERT", "BEGINNING", "BETWEEN", "BIGINT", "BOOLEAN",
+    "BY", "BYTES", "CASE", "CAST", "CHANGES", "COLUMN", "CONNECTOR", "CONNECTORS", "CREATE", "DATE", "DAYS",
+    "DECIMAL", "DEFINE", "DELETE", "DESC", "DESCRIBE", "DISTINCT", "DOUBLE", "DROP", "ELSE", "EMIT", "END",
+    "ESCAPE", "EXISTS", "EXPLAIN", "EXTENDED", "FALSE", "FINAL", "FROM", "FULL", "FUNCTION", "FUNCTIONS",
+    "GRACE", "GROUP", "HAVING", "HEADERS", "HOPPING", "HOURS", "IF", "IN", "INNER", "INSERT", "INTEGER", "INTO",
+    "IS", "JOIN", "KEY", "LEFT", "LIKE", "LIMIT", "MAP", "MILLISECONDS", "MINUTES", "NOT", "NULL", "OFFSET",
+    "ON", "OR", "ORDER", "OUTER", "PARTITION", "PAUSE", "PERIOD", "PRIMARY", "PRINT", "PROPERTIES", "QUERIES",
+    "REPLACE", "RESUME", "RETENTION", "RIGHT", "ROWOFFSET", "ROWPARTITION", "ROWTIME", "SECONDS", "SELECT",
+    "SESSION", "SET", "SHOW", "SINK", "SIZE", "SOURCE", "STREAM", "STREAMS", "STRING", "STRUCT", "TABLE",
+    "TABLES", "TERMINATE", "THEN", "TIME", "TIMESTAMP", "TOPIC", "TOPICS", "TRUE", "TUMBLING", "TYPE", "TYPES",
+    "UNDEFINE", "UNSET", "VALUES", "VARCHAR", "VARIABLES", "WHEN", "WHERE", "WINDOW", "WINDOWEND",
+    "WINDOWSTART", "WITH", "WITHIN",
+];
+
+/// Longer symbols first.
+const SYMBOLS: &[&str] = &[
+    "<>", "!=", "<=", ">=", "||", ":=", "::", "->", "=>", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")",
+    "[", "]", ",", ".", ";",
+];
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Kind {
+    /// A keyword or a name without quotes, in upper case.
+    Word(String),
+    /// A name in backticks or double quotes.
+    Quoted(String),
+    String(String),
+    Integer,
+    Decimal,
+    Double,
+    /// `$1`
+    Parameter,
+    /// `${name}`
+    Variable,
+    Symbol(&'static str),
+    /// A string, a name or a comment that reaches the end of the text.
+    Unclosed(&'static str),
+    Unknown,
+    End,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Token {
+    pub kind: Kind,
+    pub span: Span,
+}
+
+pub(super) fn is_reserved(word: &str) -> bool {
+    RESERVED.binary_search(&word).is_ok()
+}
+
+pub(super) fn is_word_letter(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_' || letter == '@'
+}
+
+/// Without white space and comments, and without [`Kind::End`].
+pub(super) fn tokens(text: &str) -> impl Iterator<Item = Token> {
+    let mut rest = text;
+    std::iter::from_fn(move || {
+        rest = skip_blanks(rest);
+        let start = text.len() - rest.len();
+        let (kind, length) = token(rest, rest.chars().next()?);
+        rest = &rest[length..];
+        Some(Token { kind, span: Span { start, end: start + length } })
+    })
+}
+
+fn skip_blanks(mut text: &str) -> &str {
+    loop {
+        // A byte order mark stands in the middle of scripts that were concatenated.
+        text = text.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}');
+        if text.starts_with("--") {
+            text = text.trim_start_matches(|letter| letter != '\n' && letter != '\r');
+        } else if let Some((_, behind)) = text.strip_prefix("/*").and_then(|rest| rest.split_once("*/")) {
+            text = behind;
+        } else {
+            return text;
+        }
+    }
+}
+
+fn token(text: &str, first: char) -> (Kind, usize) {
+    match first {
+        '\'' => {
+            quoted(text, first).map_or((Kind::Unclosed("string"), text.len()), |(s, n)| (Kind::String(s), n))
+        }
+        '`' | '"' => {
+            quoted(text, first).map_or((Kind::Unclosed("name"), text.len()), |(s, n)| (Kind::Quoted(s), n))
+        }
+        '/' if text.starts_with("/*") => (Kind::Unclosed("comment"), text.len()),
+        '$' if digits(&text[1..]) > 0 => (Kind::Parameter, 1 + digits(&text[1..])),
+        '$' if let Some(name) = variable(text) => (Kind::Variable, name.len() + 3),
+        '0'..='9' => number(text),
+        '.' if digits(&text[1..]) > 0 => number(text),
+        _ if first.is_alphabetic() || first == '_' => word(text),
+        _ => match SYMBOLS.iter().find(|symbol| text.starts_with(**symbol)) {
+            Some(symbol) => (Kind::Symbol(symbol), symbol.len()),
+            None => (Kind::Unknown, first.len_utf8()),
+        },
+    }
+}
+
+/// The name of the `${name}` at the start of a text.
+pub(super) fn variable(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix("${")?;
+    let (name, behind) = rest.split_at(word_length(rest));
+    (!name.is_empty() && behind.starts_with('}')).then_some(name)
+}
+
+/// The content and the length of a quoted token, in which two quotes stand for one.
+fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
+    let (mut content, mut rest) = (String::new(), &text[1..]);
+    loop {
+        let (part, behind) = rest.split_once(quote)?;
+        content.push_str(part);
+        let Some(behind) = behind.strip_prefix(quote) else {
+            return Some((content, text.len() - behind.len()));
+        };
+        content.push(quote);
+        rest = behind;
+    }
+}
+
+fn digits(text: &str) -> usize {
+    text.bytes().take_while(u8::is_ascii_digit).count()
+}
+
+fn word_length(text: &str) -> usize {
+    text.find(|letter| !is_word_letter(letter)).unwrap_or(text.len())
+}
+
+fn word(text: &str) -> (Kind, usize) {
+    let length = word_length(text);
+    (Kind::Word(text[..length].to_uppercase()), length)
+}
+
+/// A name may begin with a digit, as `1ST` does. The longer reading wins.
+fn number(text: &str) -> (Kind, usize) {
+    let (mut kind, mut length) = (Kind::Integer, digits(text));
+    if text[length..].starts_with('.') {
+        (kind, length) = (Kind::Decimal, length + 1 + digits(&text[length + 1..]));
+    }
+    if let Some(exponent) = text[length..].strip_prefix(['e', 'E']) {
+        let unsigned = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
+        if digits(unsigned) > 0 {
+            (kind, length) = (Kind::Double, text.len() - unsigned.len() + digits(unsigned));
+        }
+    }
+    if word_length(text) > length { word(text) } else { (kind, length) }
+}

@@ -1,0 +1,502 @@
+//! A parser by recursive descent: the cursor over the tokens, names, literals and types.
+
+mod expression;
+mod query;
+mod statement;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::lexer::{self, Kind, Token, is_reserved};
+use super::{Expr, Literal, Name, Statement, TimeUnit};
+use crate::{Error, ErrorKind, Result, Span, Type};
+
+/// How deep expressions and types may be nested. Each operator of a chain such as `a + b + c`
+/// counts, but for AND and OR. All code that walks a tree relies on this bound for its stack.
+pub const MAX_DEPTH: usize = 128;
+/// The longest statement, with its variables replaced.
+pub const MAX_STATEMENT_BYTES: usize = 4 << 20;
+
+/// The types of `CREATE TYPE`, by name.
+pub type CustomTypes = BTreeMap<String, Type>;
+
+/// The reserved words that give a `SELECT` its structure.
+#[rustfmt::skip]
+const STRUCTURAL: &[&str] = &[
+    "AND", "AS", "BETWEEN", "BY", "CASE", "CAST", "DISTINCT", "ELSE", "END", "FALSE", "FROM", "GROUP", "HAVING",
+    "IN", "INNER", "IS", "JOIN", "LIKE", "LIMIT", "NOT", "NULL", "ON", "OR", "SELECT", "THEN", "TRUE", "WHEN",
+    "WHERE", "WINDOW", "WITHIN",
+];
+
+const PRIMITIVES: &[(&str, Type)] = &[
+    ("BOOLEAN", Type::Boolean),
+    ("INT", Type::Integer),
+    ("INTEGER", Type::Integer),
+    ("BIGINT", Type::BigInt),
+    ("DOUBLE", Type::Double),
+    ("STRING", Type::String),
+    ("VARCHAR", Type::String),
+    ("BYTES", Type::Bytes),
+    ("DATE", Type::Date),
+    ("TIME", Type::Time),
+    ("TIMESTAMP", Type::Timestamp),
+];
+
+/// The names that PostgreSQL's drivers write in the casts of their parameters.
+const POSTGRES: &[(&str, Type)] = &[
+    ("BOOL", Type::Boolean),
+    ("INT2", Type::Integer),
+    ("INT4", Type::Integer),
+    ("SMALLINT", Type::Integer),
+    ("INT8", Type::BigInt),
+    ("FLOAT", Type::Double),
+    ("FLOAT4", Type::Double),
+    ("FLOAT8", Type::Double),
+    ("TEXT", Type::String),
+    ("TIMESTAMPTZ", Type::Timestamp),
+];
+
+/// Reads one statement, with or without its semicolon.
+pub fn parse(text: &str, types: &CustomTypes) -> Result<Statement> {
+    Parser::whole(text, types, |parser| {
+        let statement = parser.statement()?;
+        parser.eat(";");
+        Ok(statement)
+    })
+}
+
+/// Reads an expression.
+pub fn parse_expression(text: &str) -> Result<Expr> {
+    Parser::whole(text, &CustomTypes::new(), Parser::expression)
+}
+
+/// Reads a type.
+pub fn parse_type(text: &str) -> Result<Type> {
+    Parser::whole(text, &CustomTypes::new(), Parser::ty)
+}
+
+pub(super) fn check_length(text: &str) -> Result<()> {
+    if text.len() <= MAX_STATEMENT_BYTES {
+        return Ok(());
+    }
+    let message = format!("A statement has at most {MAX_STATEMENT_BYTES} bytes (MAX_STATEMENT_BYTES).");
+    Err(Error::new(ErrorKind::Limit, message))
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    types: &'a CustomTypes,
+    /// Ends with [`Kind::End`].
+    tokens: Vec<Token>,
+    position: usize,
+    /// The keywords that were tried at the current token, to suggest one for a misspelt word.
+    tried: Vec<&'static str>,
+    /// The position of the latest alias without AS, which may be a misspelt keyword.
+    bare_alias: Option<usize>,
+    /// A plain `SELECT` may read a topic, whose fields were not named with ksqlDB's words in mind.
+    is_select: bool,
+    recursion: usize,
+    /// The height of the highest tree that the expression being read contains so far.
+    height: usize,
+    /// The parameters of the enclosing lambdas.
+    variables: Vec<String>,
+    /// The parts of all custom types that were used, each of which is a copy.
+    custom_parts: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn whole<T>(
+        text: &'a str,
+        types: &'a CustomTypes,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        check_length(text)?;
+        let mut tokens: Vec<Token> = lexer::tokens(text).collect();
+        let end = tokens.last().map_or(0, |token| token.span.end);
+        tokens.push(Token { kind: Kind::End, span: Span { start: end, end } });
+        let mut parser = Parser {
+            text,
+            types,
+            tokens,
+            position: 0,
+            tried: Vec::new(),
+            bare_alias: None,
+            is_select: false,
+            recursion: 0,
+            height: 0,
+            variables: Vec::new(),
+            custom_parts: 0,
+        };
+        let read = read(&mut parser)?;
+        if *parser.kind() == Kind::End { Ok(read) } else { Err(parser.expected("the end of the statement")) }
+    }
+
+    fn token(&self, ahead: usize) -> &Token {
+        &self.tokens[(self.position + ahead).min(self.tokens.len() - 1)]
+    }
+
+    fn kind(&self) -> &Kind {
+        &self.token(0).kind
+    }
+
+    fn span(&self) -> Span {
+        self.token(0).span
+    }
+
+    /// From `start` to the last token that was taken.
+    fn since(&self, start: Span) -> Span {
+        start.to(self.tokens[self.position.saturating_sub(1)].span)
+    }
+
+    fn raw(&self) -> &'a str {
+        &self.text[self.span().start..self.span().end]
+    }
+
+    fn advance(&mut self) -> Span {
+        let span = self.span();
+        self.position = (self.position + 1).min(self.tokens.len() - 1);
+        self.tried.clear();
+        span
+    }
+
+    /// Whether a token is this keyword or symbol.
+    fn is(&self, ahead: usize, expected: &str) -> bool {
+        match &self.token(ahead).kind {
+            Kind::Word(word) => word == expected,
+            Kind::Symbol(symbol) => *symbol == expected,
+            _ => false,
+        }
+    }
+
+    fn eat(&mut self, expected: &'static str) -> bool {
+        let is_there = self.is(0, expected);
+        if is_there {
+            self.advance();
+        } else {
+            self.tried.push(expected);
+        }
+        is_there
+    }
+
+    /// Takes all of the words, or none.
+    fn eat_all(&mut self, words: &[&'static str]) -> bool {
+        let are_there = words.iter().enumerate().all(|(ahead, word)| self.is(ahead, word));
+        are_there && words.iter().all(|word| self.eat(word))
+    }
+
+    fn expect(&mut self, expected: &'static str) -> Result<()> {
+        match self.eat(expected) {
+            true => Ok(()),
+            false if expected.starts_with(char::is_alphabetic) => Err(self.expected(expected)),
+            false => Err(self.expected(&format!("'{expected}'"))),
+        }
+    }
+
+    /// Takes one of the words, and gives its value.
+    fn choose<T: Copy>(&mut self, choices: &[(&'static str, T)]) -> Option<T> {
+        choices.iter().find(|(word, _)| self.eat(word)).map(|(_, value)| *value)
+    }
+
+    fn expected(&self, expected: &str) -> Error {
+        const CLAUSES: [&str; 10] =
+            ["FROM", "WHERE", "GROUP", "ORDER", "HAVING", "LIMIT", "JOIN", "EMIT", "WINDOW", "PARTITION"];
+        let syntax = |message: String| Error::new(ErrorKind::Syntax, message);
+        if let Some(alias) =
+            self.bare_alias.filter(|alias| alias + 1 == self.position).map(|at| &self.tokens[at])
+            && let Kind::Word(word) = &alias.kind
+            && let Some(meant) = ottla_auth::spelling::nearest(word, CLAUSES).filter(|meant| meant != word)
+        {
+            return syntax(format!("{word} is no keyword. Did you mean {meant}?")).at(alias.span);
+        }
+        let found: String = self.raw().chars().take(40).collect();
+        let message = match self.kind() {
+            Kind::End => format!("Expected {expected}, but the statement ends."),
+            Kind::Unclosed(thing) => format!("This {thing} is not closed."),
+            Kind::Variable => format!("The variable {found} is not defined."),
+            Kind::Unknown if found.starts_with(['‘', '’', '“', '”']) => {
+                format!("{found} is a typographic quote. Strings stand in ', and names in ` or \".")
+            }
+            Kind::Word(word) => {
+                let keywords = self.tried.iter().copied().filter(|tried| tried.len() > 2);
+                let hint = match ottla_auth::spelling::nearest(word, keywords) {
+                    Some(meant) => format!(" Did you mean {meant}?"),
+                    None if is_reserved(word)
+                        && (expected.contains("name") || expected.contains("expression")) =>
+                    {
+                        format!(" It is a reserved word; as a name, write `{word}`.")
+                    }
+                    None => String::new(),
+                };
+                format!("Expected {expected}, but found {found}.{hint}")
+            }
+            Kind::Symbol(_) | Kind::Unknown => format!("Expected {expected}, but found '{found}'."),
+            _ => format!("Expected {expected}, but found {found}."),
+        };
+        syntax(message).at(self.span())
+    }
+
+    fn too_deep(&self) -> Error {
+        let message = format!("The statement is nested more than {MAX_DEPTH} levels deep (MAX_DEPTH).");
+        Error::new(ErrorKind::Limit, message).at(self.span())
+    }
+
+    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        if self.recursion == MAX_DEPTH {
+            return Err(self.too_deep());
+        }
+        self.recursion += 1;
+        let read = read(self);
+        self.recursion -= 1;
+        read
+    }
+
+    /// One or more items between commas.
+    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+        let mut items = Vec::new();
+        loop {
+            items.push(item(self)?);
+            if !self.eat(",") {
+                return Ok(items);
+            }
+        }
+    }
+
+    /// Any number of items, and the symbol that closes them.
+    fn list_until<T>(
+        &mut self,
+        close: &'static str,
+        item: impl FnMut(&mut Self) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let items = if self.is(0, close) { Vec::new() } else { self.list(item)? };
+        if self.eat(close) { Ok(items) } else { Err(self.expected(&format!("',' or '{close}'"))) }
+    }
+
+    /// One or more items in parentheses.
+    fn parenthesised<T>(&mut self, item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+        self.expect("(")?;
+        let items = self.list(item)?;
+        if self.eat(")") { Ok(items) } else { Err(self.expected("',' or ')'")) }
+    }
+
+    /// The value of `read` if the keyword is there.
+    fn clause<T>(
+        &mut self,
+        keyword: &'static str,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<Option<T>> {
+        if self.eat(keyword) { read(self).map(Some) } else { Ok(None) }
+    }
+
+    fn is_name(&self, ahead: usize) -> bool {
+        match &self.token(ahead).kind {
+            Kind::Word(word) if self.is_select => !STRUCTURAL.contains(&word.as_str()),
+            Kind::Word(word) => !is_reserved(word),
+            kind => matches!(kind, Kind::Quoted(_)),
+        }
+    }
+
+    fn name(&mut self) -> Result<Name> {
+        if self.is_name(0) { self.word() } else { Err(self.expected("a name")) }
+    }
+
+    /// A name in a place where no keyword can stand.
+    fn word(&mut self) -> Result<Name> {
+        match self.kind().clone() {
+            Kind::Word(text) | Kind::Quoted(text) if !text.is_empty() => {
+                Ok(Name { text, span: self.advance() })
+            }
+            _ => Err(self.expected("a name")),
+        }
+    }
+
+    /// The name of a stream or a table. It becomes a part of the names of topics.
+    fn source_name(&mut self) -> Result<Name> {
+        let name = self.name()?;
+        if name.text.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-') {
+            return Ok(name);
+        }
+        Err(Error::invalid("The name of a stream or table has only ASCII letters, digits, '_' and '-'.")
+            .at(name.span))
+    }
+
+    /// The name of a topic as it was written, which may have dots and hyphens without quotes.
+    fn topic_name(&mut self) -> Result<Name> {
+        let start = self.span();
+        match self.kind().clone() {
+            Kind::String(text) | Kind::Quoted(text) => Ok(Name { text, span: self.advance() }),
+            Kind::Word(_) => {
+                let mut end = self.advance().end;
+                while self.span().start == end
+                    && matches!(
+                        self.kind(),
+                        Kind::Word(_)
+                            | Kind::Integer
+                            | Kind::Decimal
+                            | Kind::Double
+                            | Kind::Symbol("-" | ".")
+                    )
+                {
+                    end = self.advance().end;
+                }
+                Ok(Name { text: self.text[start.start..end].to_owned(), span: self.since(start) })
+            }
+            _ => Err(self.expected("the name of a topic")),
+        }
+    }
+
+    fn string(&mut self) -> Result<String> {
+        let Kind::String(text) = self.kind().clone() else {
+            return Err(self.expected("a string in single quotes"));
+        };
+        self.advance();
+        Ok(text)
+    }
+
+    fn count<T: std::str::FromStr>(&mut self) -> Result<T> {
+        let number = self.raw().parse().ok().filter(|_| *self.kind() == Kind::Integer);
+        let number = number.ok_or_else(|| self.expected("a whole number, 0 or more"))?;
+        self.advance();
+        Ok(number)
+    }
+
+    fn is_number(&self, ahead: usize) -> bool {
+        matches!(self.token(ahead).kind, Kind::Integer | Kind::Decimal | Kind::Double)
+    }
+
+    fn literal(&mut self) -> Result<Option<Literal>> {
+        if self.is_number(usize::from(self.is(0, "-"))) {
+            return self.number().map(Some);
+        }
+        let literal = match self.kind() {
+            Kind::String(text) => Literal::String(text.clone()),
+            _ if self.is(0, "NULL") => Literal::Null,
+            _ if self.is(0, "TRUE") => Literal::Boolean(true),
+            _ if self.is(0, "FALSE") => Literal::Boolean(false),
+            _ => return Ok(None),
+        };
+        self.advance();
+        Ok(Some(literal))
+    }
+
+    fn number(&mut self) -> Result<Literal> {
+        let start = self.span();
+        let sign = if self.eat("-") { "-" } else { "" };
+        let text = format!("{sign}{}", self.raw());
+        let decimal = || crate::values::parse_decimal(&text).map(Literal::Decimal);
+        let (literal, ty) = match self.kind() {
+            Kind::Integer if self.is_select => {
+                (text.parse().ok().map(Literal::Integer).or_else(decimal), "DECIMAL")
+            }
+            Kind::Integer => (text.parse().ok().map(Literal::Integer), "BIGINT"),
+            Kind::Decimal => (decimal(), "DECIMAL"),
+            _ => (text.parse().ok().filter(|number: &f64| number.is_finite()).map(Literal::Double), "DOUBLE"),
+        };
+        self.advance();
+        literal.ok_or_else(|| {
+            Error::invalid(format!("The number is too large for a {ty}.")).at(self.since(start))
+        })
+    }
+
+    fn unit(&mut self) -> Option<TimeUnit> {
+        use TimeUnit::*;
+        self.choose(&[
+            ("MILLISECONDS", Milliseconds),
+            ("MILLISECOND", Milliseconds),
+            ("SECONDS", Seconds),
+            ("SECOND", Seconds),
+            ("MINUTES", Minutes),
+            ("MINUTE", Minutes),
+            ("HOURS", Hours),
+            ("HOUR", Hours),
+            ("DAYS", Days),
+            ("DAY", Days),
+        ])
+    }
+
+    fn duration_ms(&mut self) -> Result<i64> {
+        let start = self.span();
+        let count: i64 = self.count()?;
+        let unit =
+            self.unit().ok_or_else(|| self.expected("MILLISECONDS, SECONDS, MINUTES, HOURS or DAYS"))?;
+        count
+            .checked_mul(unit.ms())
+            .ok_or_else(|| Error::invalid("The duration is too long.").at(self.since(start)))
+    }
+
+    fn ty(&mut self) -> Result<Type> {
+        let start = self.span();
+        let mut ty = self.nested(Self::base_type)?;
+        while self.eat("ARRAY") {
+            ty = Type::array(ty).bounded().map_err(|error| error.at(self.since(start)))?;
+        }
+        if self.recursion > 0 && ty.is_primitive() {
+            Ok(ty)
+        } else {
+            ty.bounded().map_err(|error| error.at(start))
+        }
+    }
+
+    fn base_type(&mut self) -> Result<Type> {
+        let start = self.span();
+        let ty = if self.eat_all(&["ARRAY", "<"]) {
+            Type::array(self.ty()?)
+        } else if self.eat_all(&["MAP", "<"]) {
+            let key = self.ty()?;
+            self.expect(",")?;
+            Type::map(key, self.ty()?)
+        } else if self.eat_all(&["STRUCT", "<>"]) {
+            return Ok(Type::Struct(Vec::new()));
+        } else if self.eat_all(&["STRUCT", "<"]) {
+            let fields = self.list_until(">", |parser| Ok((parser.name()?, parser.ty()?)))?;
+            distinct("field", fields.iter().map(|(name, _)| name))?;
+            return Ok(Type::Struct(fields.into_iter().map(|(name, ty)| (name.text, ty)).collect()));
+        } else if self.eat("DECIMAL") {
+            self.expect("(")?;
+            let precision = self.count()?;
+            self.expect(",")?;
+            let scale = self.count()?;
+            self.expect(")")?;
+            return Type::decimal(precision, scale).map_err(|error| error.at(self.since(start)));
+        } else {
+            return self.named_type();
+        };
+        self.expect(">")?;
+        Ok(ty)
+    }
+
+    fn named_type(&mut self) -> Result<Type> {
+        if !self.is_name(0) {
+            return Err(self.expected("a type"));
+        }
+        let name = self.name()?;
+        // ksqlDB ignores the parameters of VARCHAR(20) and VARCHAR(STRING).
+        if self.is(0, "(") {
+            self.parenthesised(|parser| if parser.eat("STRING") { Ok(0) } else { parser.count::<u32>() })?;
+        }
+        let primitive = PRIMITIVES.iter().find(|(known, _)| known.eq_ignore_ascii_case(&name.text));
+        if let Some((_, ty)) = primitive {
+            return Ok(ty.clone());
+        }
+        let Some(custom) = self.types.get(&name.text).or_else(|| self.types.get(&name.text.to_uppercase()))
+        else {
+            if let Some((_, ty)) = POSTGRES.iter().find(|(known, _)| self.is_select && *known == name.text) {
+                return Ok(ty.clone());
+            }
+            let known = PRIMITIVES.iter().map(|(name, _)| *name).chain(self.types.keys().map(String::as_str));
+            return Err(Error::unknown("type", &name.text, known).at(name.span));
+        };
+        self.custom_parts += custom.size_and_depth().0;
+        if self.custom_parts > MAX_STATEMENT_BYTES / 8 {
+            let message = "With its custom types spelt out, the statement is beyond MAX_STATEMENT_BYTES.";
+            return Err(Error::new(ErrorKind::Limit, message).at(name.span));
+        }
+        Ok(custom.clone())
+    }
+}
+
+fn distinct<'a>(noun: &str, names: impl IntoIterator<Item = &'a Name>) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    match names.into_iter().find(|name| !seen.insert(&name.text)) {
+        Some(name) => Err(Error::invalid(format!("The {noun} {name} is named twice.")).at(name.span)),
+        None => Ok(()),
+    }
+}

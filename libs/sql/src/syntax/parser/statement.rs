@@ -1,0 +1,314 @@
+//! Statements, by their first word.
+
+use super::{Parser, distinct};
+use crate::syntax::lexer::Kind;
+use crate::syntax::{
+    ColumnDefinition, Constraint, Create, Name, Property, Show, SourceKind, Statement, Values,
+};
+use crate::{Error, Result};
+
+const SOURCE: &[(&str, SourceKind)] = &[("STREAM", SourceKind::Stream), ("TABLE", SourceKind::Table)];
+const SOURCES: &[(&str, SourceKind)] = &[("STREAMS", SourceKind::Stream), ("TABLES", SourceKind::Table)];
+
+impl Parser<'_> {
+    pub(super) fn statement(&mut self) -> Result<Statement> {
+        if self.is(0, "SELECT") {
+            self.is_select = true;
+            return Ok(Statement::Query(Box::new(self.query()?)));
+        }
+        if self.is(0, "WITH") {
+            return Err(Error::not_built("A subquery").at(self.span()));
+        }
+        self.tried.push("SELECT");
+        let readers: &[(&str, fn(&mut Self) -> Result<Statement>)] = &[
+            ("CREATE", Self::create),
+            ("INSERT", Self::insert),
+            ("DROP", Self::drop),
+            ("ALTER", Self::alter),
+            ("SHOW", Self::show),
+            ("LIST", Self::show),
+            ("DESCRIBE", Self::describe),
+            ("EXPLAIN", Self::explain),
+            ("PRINT", Self::print),
+            ("ASSERT", Self::assert),
+            ("TERMINATE", |parser| parser.query_id().map(Statement::Terminate)),
+            ("PAUSE", |parser| parser.query_id().map(Statement::Pause)),
+            ("RESUME", |parser| parser.query_id().map(Statement::Resume)),
+            ("SET", |parser| Ok(Statement::Set { key: parser.string()?, value: parser.setting()? })),
+            ("UNSET", |parser| Ok(Statement::Unset { key: parser.string()? })),
+            ("DEFINE", |parser| Ok(Statement::Define { name: parser.variable()?, value: parser.setting()? })),
+            ("UNDEFINE", |parser| Ok(Statement::Undefine { name: parser.variable()? })),
+            ("RUN", |parser| {
+                parser.expect("SCRIPT").and_then(|()| parser.string()).map(Statement::RunScript)
+            }),
+        ];
+        let read = self
+            .choose(readers)
+            .ok_or_else(|| self.expected("a statement such as SELECT, SHOW or CREATE"))?;
+        read(self)
+    }
+
+    fn setting(&mut self) -> Result<String> {
+        self.expect("=")?;
+        self.string()
+    }
+
+    fn variable(&mut self) -> Result<String> {
+        let raw = self.raw();
+        if matches!(self.kind(), Kind::Word(_)) {
+            self.word().map(|_| raw.to_owned())
+        } else {
+            Err(self.expected("a name"))
+        }
+    }
+
+    fn query_id(&mut self) -> Result<Option<Name>> {
+        if self.eat("ALL") { Ok(None) } else { self.name().map(Some) }
+    }
+
+    fn if_not_exists(&mut self) -> bool {
+        self.eat_all(&["IF", "NOT", "EXISTS"])
+    }
+
+    fn create(&mut self) -> Result<Statement> {
+        if self.eat("TYPE") {
+            let (if_not_exists, name) = (self.if_not_exists(), self.name()?);
+            self.expect("AS")?;
+            return Ok(Statement::CreateType { name, if_not_exists, definition: self.ty()? });
+        }
+        let or_replace = self.clause("OR", |parser| parser.expect("REPLACE"))?.is_some();
+        let is_source = self.eat("SOURCE");
+        if !or_replace && (self.is(0, "CONNECTOR") && is_source || !is_source && self.eat("SINK")) {
+            self.expect("CONNECTOR")?;
+            let (if_not_exists, name) = (self.if_not_exists(), self.name()?);
+            self.expect("WITH")?;
+            return Ok(Statement::CreateConnector {
+                name,
+                is_source,
+                if_not_exists,
+                properties: self.properties()?,
+            });
+        }
+        let kind = self.choose(SOURCE);
+        let kind =
+            kind.ok_or_else(|| self.expected("STREAM, TABLE, TYPE, SOURCE CONNECTOR or SINK CONNECTOR"))?;
+        let if_not_exists = self.if_not_exists();
+        let mut create = Create { or_replace, if_not_exists, is_source, ..self.definition(kind)? };
+        if create.columns.is_empty() && !is_source {
+            create.query = self.clause("AS", Self::query)?;
+        }
+        Ok(Statement::Create(Box::new(create)))
+    }
+
+    fn definition(&mut self, kind: SourceKind) -> Result<Create> {
+        let name = self.source_name()?;
+        let columns = if self.is(0, "(") { self.parenthesised(Self::column)? } else { Vec::new() };
+        distinct("column", columns.iter().map(|column| &column.name))?;
+        let (properties, query) = (self.with()?, None);
+        Ok(Create {
+            kind,
+            name,
+            or_replace: false,
+            if_not_exists: false,
+            is_source: false,
+            columns,
+            properties,
+            query,
+        })
+    }
+
+    fn column(&mut self) -> Result<ColumnDefinition> {
+        let (name, ty) = (self.name()?, self.ty()?);
+        let constraint = if self.eat("PRIMARY") {
+            self.expect("KEY")?;
+            Some(Constraint::PrimaryKey)
+        } else if self.eat("KEY") {
+            Some(Constraint::Key)
+        } else if self.eat("HEADERS") {
+            Some(Constraint::Headers)
+        } else if self.eat("HEADER") {
+            self.expect("(")?;
+            let key = self.string()?.trim().to_owned();
+            self.expect(")")?;
+            Some(if key.is_empty() { Constraint::Headers } else { Constraint::Header(key) })
+        } else {
+            None
+        };
+        Ok(ColumnDefinition { name, ty, constraint })
+    }
+
+    fn with(&mut self) -> Result<Vec<Property>> {
+        Ok(self.clause("WITH", Self::properties)?.unwrap_or_default())
+    }
+
+    fn properties(&mut self) -> Result<Vec<Property>> {
+        let properties = self.parenthesised(|parser| {
+            let key = match parser.kind().clone() {
+                Kind::String(text) => Name { text, span: parser.advance() },
+                _ => parser.word()?,
+            };
+            parser.expect("=")?;
+            let start = parser.span();
+            let value = parser.literal()?;
+            let value =
+                value.ok_or_else(|| parser.expected("a string in single quotes, a number, TRUE or FALSE"))?;
+            Ok(Property { key, value, span: parser.since(start) })
+        })?;
+        distinct("property", properties.iter().map(|property| &property.key))?;
+        Ok(properties)
+    }
+
+    fn insert(&mut self) -> Result<Statement> {
+        self.expect("INTO")?;
+        if self.is(1, "WITH") || self.is(1, "SELECT") {
+            let (target, properties) = (self.source_name()?, self.with()?);
+            return Ok(Statement::InsertInto { target, properties, query: Box::new(self.query()?) });
+        }
+        self.values("VALUES").map(Statement::InsertValues)
+    }
+
+    fn values(&mut self, keyword: &'static str) -> Result<Values> {
+        let target = self.source_name()?;
+        let columns = if self.is(0, "(") { self.parenthesised(Self::name)? } else { Vec::new() };
+        distinct("column", &columns)?;
+        self.tried.push("SELECT");
+        self.expect(keyword)?;
+        self.expect("(")?;
+        let values = self.list_until(")", Self::expression)?;
+        if self.is(0, ",") {
+            return Err(
+                Error::invalid("A statement inserts one row. Write an INSERT for each.").at(self.span())
+            );
+        }
+        Ok(Values { target, columns, values })
+    }
+
+    fn drop(&mut self) -> Result<Statement> {
+        let if_exists = |parser: &mut Self| parser.eat_all(&["IF", "EXISTS"]);
+        if self.eat("CONNECTOR") {
+            return Ok(Statement::DropConnector { if_exists: if_exists(self), name: self.name()? });
+        }
+        if self.eat("TYPE") {
+            return Ok(Statement::DropType { if_exists: if_exists(self), name: self.name()? });
+        }
+        let kind = self.choose(SOURCE).ok_or_else(|| self.expected("STREAM, TABLE, CONNECTOR or TYPE"))?;
+        let (if_exists, name) = (if_exists(self), self.source_name()?);
+        let delete_topic = self.clause("DELETE", |parser| parser.expect("TOPIC"))?.is_some();
+        Ok(Statement::Drop { kind, name, if_exists, delete_topic })
+    }
+
+    fn alter(&mut self) -> Result<Statement> {
+        if self.eat("SYSTEM") {
+            return Ok(Statement::AlterSystem { key: self.string()?, value: self.setting()? });
+        }
+        let kind = self.choose(SOURCE).ok_or_else(|| self.expected("STREAM, TABLE or SYSTEM"))?;
+        let name = self.source_name()?;
+        let added = self.list(|parser| {
+            parser.expect("ADD")?;
+            parser.eat("COLUMN");
+            Ok((parser.name()?, parser.ty()?))
+        })?;
+        Ok(Statement::Alter { kind, name, added })
+    }
+
+    fn show(&mut self) -> Result<Statement> {
+        let plain = [
+            ("PROPERTIES", Show::Properties),
+            ("FUNCTIONS", Show::Functions),
+            ("TYPES", Show::Types),
+            ("VARIABLES", Show::Variables),
+            ("CONNECTORS", Show::Connectors { sources: true, sinks: true }),
+        ];
+        let show = if let Some(show) = self.choose(&plain) {
+            show
+        } else if let Some(kind) = self.choose(SOURCES) {
+            Show::Sources { kind, extended: self.eat("EXTENDED") }
+        } else if self.eat("QUERIES") {
+            Show::Queries { extended: self.eat("EXTENDED") }
+        } else if let Some(sources) = self.choose(&[("SOURCE", true), ("SINK", false)]) {
+            self.expect("CONNECTORS")?;
+            Show::Connectors { sources, sinks: !sources }
+        } else if self.eat_all(&["CONNECTOR", "PLUGINS"]) {
+            Show::ConnectorPlugins
+        } else {
+            let all = self.eat("ALL");
+            if !self.eat("TOPICS") {
+                return Err(
+                    self.expected("TOPICS, STREAMS, TABLES, QUERIES, CONNECTORS, FUNCTIONS or PROPERTIES")
+                );
+            }
+            Show::Topics { all, extended: self.eat("EXTENDED") }
+        };
+        Ok(Statement::Show(show))
+    }
+
+    fn describe(&mut self) -> Result<Statement> {
+        let has_name =
+            matches!(self.token(1).kind, Kind::Word(_) | Kind::Quoted(_)) && !self.is(1, "EXTENDED");
+        if has_name && self.eat("FUNCTION") {
+            return self.word().map(Statement::DescribeFunction);
+        }
+        if has_name && self.eat("CONNECTOR") {
+            return self.name().map(Statement::DescribeConnector);
+        }
+        if let Some(kind) = self.choose(SOURCES) {
+            return Ok(Statement::DescribeAll { kind, extended: self.eat("EXTENDED") });
+        }
+        // Tutorials that were written for ksqlDB before 0.17 have the word in front.
+        let extended = has_name && self.eat("EXTENDED");
+        let is_bare = matches!(self.kind(), Kind::Word(_));
+        let mut name = self.topic_name()?;
+        if is_bare {
+            name.text = name.text.to_uppercase();
+        }
+        Ok(Statement::Describe { name, extended: extended || self.eat("EXTENDED") })
+    }
+
+    fn explain(&mut self) -> Result<Statement> {
+        if self.is_name(0) && (self.is(1, ";") || self.token(1).kind == Kind::End) {
+            return self.name().map(Statement::ExplainQuery);
+        }
+        Ok(Statement::Explain(Box::new(self.nested(Self::statement)?)))
+    }
+
+    fn print(&mut self) -> Result<Statement> {
+        let topic = self.topic_name()?;
+        let from_beginning = self.clause("FROM", |parser| parser.expect("BEGINNING"))?.is_some();
+        let interval = if self.eat("INTERVAL") || self.eat("SAMPLE") { Some(self.count()?) } else { None };
+        if interval == Some(0) {
+            return Err(Error::invalid("The interval is 1 or more.").at(self.tokens[self.position - 1].span));
+        }
+        Ok(Statement::Print { topic, from_beginning, interval, limit: self.clause("LIMIT", Self::count)? })
+    }
+
+    fn assert(&mut self) -> Result<Statement> {
+        if self.eat("VALUES") {
+            return self.values("VALUES").map(Statement::AssertValues);
+        }
+        if self.eat_all(&["NULL", "VALUES"]) {
+            return self.values("KEY").map(Statement::AssertTombstone);
+        }
+        if let Some(kind) = self.choose(SOURCE) {
+            return Ok(Statement::AssertSource(Box::new(self.definition(kind)?)));
+        }
+        let exists = !self.eat_all(&["NOT", "EXISTS"]);
+        if self.eat("TOPIC") {
+            let (topic, properties) = (self.topic_name()?, self.with()?);
+            let timeout_ms = self.clause("TIMEOUT", Self::duration_ms)?;
+            return Ok(Statement::AssertTopic { topic, exists, properties, timeout_ms });
+        }
+        if !self.eat("SCHEMA") {
+            return Err(self.expected("TOPIC, SCHEMA, VALUES, STREAM or TABLE"));
+        }
+        let (subject, id) = (self.clause("SUBJECT", Self::topic_name)?, self.clause("ID", Self::count)?);
+        if subject.is_none() && id.is_none() {
+            return Err(self.expected("SUBJECT or ID"));
+        }
+        Ok(Statement::AssertSchema {
+            subject,
+            id,
+            exists,
+            timeout_ms: self.clause("TIMEOUT", Self::duration_ms)?,
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Statements as SQL, without their semicolons.
+
+use std::fmt::{self, Display, Formatter};
+
+use super::{duration, list, optional, quoted, quoted_text, separated, when};
+use crate::syntax::{
+    ColumnDefinition, Constraint, Create, Name, Property, Show, SourceKind, Statement, Values,
+};
+
+impl Display for Statement {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let id = |id: &Option<Name>| id.as_ref().map_or("ALL".to_owned(), Name::to_string);
+        let absent = |flag: &bool| when(*flag, "IF NOT EXISTS ");
+        let present = |flag: &bool| when(*flag, "IF EXISTS ");
+        let timeout = |ms: &Option<i64>| optional(" TIMEOUT ", ms.map(duration));
+        match self {
+            Statement::Query(query) => query.fmt(f),
+            Statement::Show(show) => write!(f, "SHOW {show}"),
+            Statement::Describe { name, extended } => {
+                let quote = when(name.text == "TABLES", "`");
+                write!(f, "DESCRIBE {quote}{name}{quote}{}", when(*extended, " EXTENDED"))
+            }
+            Statement::DescribeAll { kind, extended } => {
+                write!(f, "DESCRIBE {kind}S{}", when(*extended, " EXTENDED"))
+            }
+            Statement::DescribeFunction(name) => write!(f, "DESCRIBE FUNCTION {name}"),
+            Statement::DescribeConnector(name) => write!(f, "DESCRIBE CONNECTOR {name}"),
+            Statement::Print { topic, from_beginning, interval, limit } => {
+                write!(f, "PRINT {}{}", quoted_text(&topic.text), when(*from_beginning, " FROM BEGINNING"))?;
+                write!(f, "{}{}", optional(" INTERVAL ", *interval), optional(" LIMIT ", *limit))
+            }
+            Statement::Terminate(query) => write!(f, "TERMINATE {}", id(query)),
+            Statement::Pause(query) => write!(f, "PAUSE {}", id(query)),
+            Statement::Resume(query) => write!(f, "RESUME {}", id(query)),
+            Statement::Set { key, value } => write!(f, "SET {} = {}", quoted_text(key), quoted_text(value)),
+            Statement::Unset { key } => write!(f, "UNSET {}", quoted_text(key)),
+            Statement::AlterSystem { key, value } => {
+                write!(f, "ALTER SYSTEM {} = {}", quoted_text(key), quoted_text(value))
+            }
+            Statement::Define { name, value } => write!(f, "DEFINE {name} = {}", quoted_text(value)),
+            Statement::Undefine { name } => write!(f, "UNDEFINE {name}"),
+            Statement::Create(create) => {
+                write!(
+                    f,
+                    "CREATE {}{}",
+                    when(create.or_replace, "OR REPLACE "),
+                    when(create.is_source, "SOURCE ")
+                )?;
+                definition(create, f)
+            }
+            Statement::CreateConnector { name, is_source, if_not_exists, properties } => {
+                let kind = if *is_source { "SOURCE" } else { "SINK" };
+                write!(f, "CREATE {kind} CONNECTOR {}{name}{}", absent(if_not_exists), with(properties))
+            }
+            Statement::CreateType { name, if_not_exists, definition } => {
+                write!(f, "CREATE TYPE {}{name} AS {definition:#}", absent(if_not_exists))
+            }
+            Statement::InsertInto { target, properties, query } => {
+                write!(f, "INSERT INTO {target}{} {query}", with(properties))
+            }
+            Statement::InsertValues(row) => write!(f, "INSERT INTO {}", values(row, "VALUES")),
+            Statement::Drop { kind, name, if_exists, delete_topic } => {
+                write!(f, "DROP {kind} {}{name}{}", present(if_exists), when(*delete_topic, " DELETE TOPIC"))
+            }
+            Statement::DropConnector { name, if_exists } => {
+                write!(f, "DROP CONNECTOR {}{name}", present(if_exists))
+            }
+            Statement::DropType { name, if_exists } => write!(f, "DROP TYPE {}{name}", present(if_exists)),
+            Statement::Explain(statement) => write!(f, "EXPLAIN {statement}"),
+            Statement::ExplainQuery(id) => write!(f, "EXPLAIN {id}"),
+            Statement::Alter { kind, name, added } => {
+                let added = separated(added, ", ", |(name, ty), f| write!(f, "ADD COLUMN {name} {ty:#}"));
+                write!(f, "ALTER {kind} {name} {added}")
+            }
+            Statement::AssertTopic { topic, exists, properties, timeout_ms } => {
+                write!(f, "ASSERT {}TOPIC {}", when(!exists, "NOT EXISTS "), quoted_text(&topic.text))?;
+                write!(f, "{}{}", with(properties), timeout(timeout_ms))
+            }
+            Statement::AssertSchema { subject, id, exists, timeout_ms } => {
+                let subject =
+                    optional(" SUBJECT ", subject.as_ref().map(|subject| quoted_text(&subject.text)));
+                write!(f, "ASSERT {}SCHEMA{subject}", when(!exists, "NOT EXISTS "))?;
+                write!(f, "{}{}", optional(" ID ", *id), timeout(timeout_ms))
+            }
+            Statement::AssertValues(row) => write!(f, "ASSERT VALUES {}", values(row, "VALUES")),
+            Statement::AssertTombstone(row) => write!(f, "ASSERT NULL VALUES {}", values(row, "KEY")),
+            Statement::AssertSource(create) => f.write_str("ASSERT ").and_then(|()| definition(create, f)),
+            Statement::RunScript(path) => write!(f, "RUN SCRIPT {}", quoted_text(path)),
+        }
+    }
+}
+
+fn definition(create: &Create, f: &mut Formatter<'_>) -> fmt::Result {
+    write!(f, "{} {}{}", create.kind, when(create.if_not_exists, "IF NOT EXISTS "), create.name)?;
+    write!(f, "{}{}", parenthesised(" ", &create.columns), with(&create.properties))?;
+    optional(" AS ", create.query.as_ref()).fmt(f)
+}
+
+/// Nothing if there are no items.
+fn parenthesised<T: Display>(words: &str, items: &[T]) -> impl Display {
+    fmt::from_fn(move |f| if items.is_empty() { Ok(()) } else { write!(f, "{words}({})", list(items)) })
+}
+
+fn with(properties: &[Property]) -> impl Display {
+    parenthesised(" WITH ", properties)
+}
+
+fn values(row: &Values, keyword: &str) -> String {
+    format!("{}{} {keyword} ({})", row.target, parenthesised(" ", &row.columns), list(&row.values))
+}
+
+impl Display for SourceKind {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == SourceKind::Stream { "STREAM" } else { "TABLE" })
+    }
+}
+
+impl Display for Show {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match *self {
+            Show::Properties => f.write_str("PROPERTIES"),
+            Show::Topics { all, extended } => {
+                write!(f, "{}TOPICS{}", when(all, "ALL "), when(extended, " EXTENDED"))
+            }
+            Show::Sources { kind, extended } => write!(f, "{kind}S{}", when(extended, " EXTENDED")),
+            Show::Queries { extended } => write!(f, "QUERIES{}", when(extended, " EXTENDED")),
+            Show::Functions => f.write_str("FUNCTIONS"),
+            Show::Connectors { sources, sinks } => {
+                write!(f, "{}{}CONNECTORS", when(!sinks, "SOURCE "), when(!sources, "SINK "))
+            }
+            Show::ConnectorPlugins => f.write_str("CONNECTOR PLUGINS"),
+            Show::Types => f.write_str("TYPES"),
+            Show::Variables => f.write_str("VARIABLES"),
+        }
+    }
+}
+
+impl Display for ColumnDefinition {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:#}", self.name, self.ty)?;
+        match &self.constraint {
+            None => Ok(()),
+            Some(Constraint::Key) => f.write_str(" KEY"),
+            Some(Constraint::PrimaryKey) => f.write_str(" PRIMARY KEY"),
+            Some(Constraint::Headers) => f.write_str(" HEADERS"),
+            Some(Constraint::Header(key)) => write!(f, " HEADER({})", quoted_text(key)),
+        }
+    }
+}
+
+impl Display for Property {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let key = &self.key.text;
+        if quoted(key) == *key {
+            write!(f, "{key}={}", self.value)
+        } else {
+            write!(f, "{}={}", quoted_text(key), self.value)
+        }
+    }
+}

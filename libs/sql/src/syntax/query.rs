@@ -1,0 +1,174 @@
+//! The tree of a `SELECT`.
+#![allow(missing_docs, reason = "nodes and fields are named as in SQL")]
+
+use super::{Expr, ExprKind, Name};
+use crate::{Error, Result, Span};
+
+/// A `SELECT`. Only a bounded query may have `distinct`, `order_by`, `offset`, or no `from`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Query {
+    pub distinct: bool,
+    pub select: Vec<SelectItem>,
+    pub from: Option<Relation>,
+    pub joins: Vec<Join>,
+    pub window: Option<Window>,
+    /// `WHERE`
+    pub filter: Option<Expr>,
+    pub group_by: Vec<Expr>,
+    pub partition_by: Vec<Expr>,
+    pub having: Option<Expr>,
+    pub emit: Option<Emit>,
+    pub order_by: Vec<Order>,
+    /// An integer that is not negative, or a parameter. See [`Query::limit`].
+    pub limit: Option<Expr>,
+    pub offset: Option<Expr>,
+    pub span: Span,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum SelectItem {
+    Single {
+        expr: Expr,
+        alias: Option<Name>,
+    },
+    /// `*` or `source.*`
+    All {
+        source: Option<Name>,
+        span: Span,
+    },
+    /// `base->*`
+    Fields(Expr),
+}
+
+/// A stream, a table or a topic in `FROM` or `JOIN`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Relation {
+    /// As in `information_schema.tables`, for PostgreSQL's clients.
+    pub schema: Option<Name>,
+    pub name: Name,
+    pub alias: Option<Name>,
+}
+
+impl Relation {
+    /// The name that qualifies its columns.
+    pub fn qualifier(&self) -> &Name {
+        self.alias.as_ref().unwrap_or(&self.name)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Join {
+    pub kind: JoinKind,
+    pub relation: Relation,
+    pub within: Option<Within>,
+    pub on: Expr,
+    pub span: Span,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Full,
+}
+
+/// `WITHIN (before, after) GRACE PERIOD …`; one duration stands for both.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Within {
+    pub before_ms: i64,
+    pub after_ms: i64,
+    pub grace_ms: Option<i64>,
+    pub span: Span,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Window {
+    pub kind: WindowKind,
+    pub retention_ms: Option<i64>,
+    pub grace_ms: Option<i64>,
+    pub span: Span,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WindowKind {
+    Tumbling { size_ms: i64 },
+    Hopping { size_ms: i64, advance_ms: i64 },
+    Session { gap_ms: i64 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Emit {
+    Changes,
+    Final,
+}
+
+/// A key of `ORDER BY`. Nulls come last unless `NULLS FIRST` is said.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Order {
+    pub expr: Expr,
+    pub descending: bool,
+    pub nulls_first: bool,
+}
+
+impl Query {
+    /// The relation of `FROM`, then those of the joins.
+    pub fn relations(&self) -> impl Iterator<Item = &Relation> {
+        self.from.iter().chain(self.joins.iter().map(|join| &join.relation))
+    }
+
+    /// The number behind `LIMIT`.
+    pub fn limit(&self) -> Result<Option<u64>> {
+        count(self.limit.as_ref())
+    }
+
+    /// The number behind `OFFSET`.
+    pub fn offset(&self) -> Result<Option<u64>> {
+        count(self.offset.as_ref())
+    }
+
+    /// The outermost expressions of all clauses.
+    pub fn expressions_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
+        let select = self.select.iter_mut().filter_map(|item| match item {
+            SelectItem::Single { expr, .. } | SelectItem::Fields(expr) => Some(expr),
+            SelectItem::All { .. } => None,
+        });
+        select
+            .chain(self.joins.iter_mut().map(|join| &mut join.on))
+            .chain(&mut self.filter)
+            .chain(&mut self.group_by)
+            .chain(&mut self.partition_by)
+            .chain(&mut self.having)
+            .chain(self.order_by.iter_mut().map(|order| &mut order.expr))
+            .chain(&mut self.limit)
+            .chain(&mut self.offset)
+    }
+
+    /// Puts `values[0]` in the place of `$1`, and so on. A value is a literal, or a cast of one.
+    pub fn bind(&mut self, values: &[Expr]) {
+        let mut pending: Vec<&mut Expr> = self.expressions_mut().collect();
+        while let Some(expr) = pending.pop() {
+            match expr.kind {
+                ExprKind::Parameter(number) => {
+                    if let Some(value) = values.get(number.wrapping_sub(1)) {
+                        expr.kind = value.kind.clone();
+                    }
+                }
+                _ => pending.extend(expr.operands_mut()),
+            }
+        }
+    }
+}
+
+fn count(expr: Option<&Expr>) -> Result<Option<u64>> {
+    let Some(expr) = expr else { return Ok(None) };
+    let number = match &expr.kind {
+        ExprKind::Literal(super::Literal::Null) => return Ok(None),
+        ExprKind::Literal(super::Literal::Integer(number)) => u64::try_from(*number).ok(),
+        ExprKind::Literal(super::Literal::String(text)) => text.parse().ok(),
+        ExprKind::Cast { value, .. } => return count(Some(value)),
+        _ => None,
+    };
+    let error = || Error::invalid("A count of rows is a whole number, 0 or more.").at(expr.span);
+    number.map(Some).ok_or_else(error)
+}

@@ -1,0 +1,193 @@
+//! The tree of a statement.
+#![allow(missing_docs, reason = "nodes and fields are named as in SQL")]
+
+use super::{Expr, Literal, Name, Query};
+use crate::{Span, Type};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Statement {
+    Query(Box<Query>),
+    /// `SHOW …` or `LIST …`
+    Show(Show),
+    Describe {
+        name: Name,
+        extended: bool,
+    },
+    /// `DESCRIBE STREAMS` or `DESCRIBE TABLES`
+    DescribeAll {
+        kind: SourceKind,
+        extended: bool,
+    },
+    DescribeFunction(Name),
+    DescribeConnector(Name),
+    /// The topic keeps its case.
+    Print {
+        topic: Name,
+        from_beginning: bool,
+        interval: Option<u64>,
+        limit: Option<u64>,
+    },
+    /// No query id means `ALL`.
+    Terminate(Option<Name>),
+    Pause(Option<Name>),
+    Resume(Option<Name>),
+    Set {
+        key: String,
+        value: String,
+    },
+    Unset {
+        key: String,
+    },
+    AlterSystem {
+        key: String,
+        value: String,
+    },
+    /// The name of a variable keeps its case.
+    Define {
+        name: String,
+        value: String,
+    },
+    Undefine {
+        name: String,
+    },
+    /// `CREATE STREAM` or `CREATE TABLE`, with or without `AS`.
+    Create(Box<Create>),
+    CreateConnector {
+        name: Name,
+        is_source: bool,
+        if_not_exists: bool,
+        properties: Vec<Property>,
+    },
+    CreateType {
+        name: Name,
+        if_not_exists: bool,
+        definition: Type,
+    },
+    InsertInto {
+        target: Name,
+        properties: Vec<Property>,
+        query: Box<Query>,
+    },
+    InsertValues(Values),
+    Drop {
+        kind: SourceKind,
+        name: Name,
+        if_exists: bool,
+        delete_topic: bool,
+    },
+    DropConnector {
+        name: Name,
+        if_exists: bool,
+    },
+    DropType {
+        name: Name,
+        if_exists: bool,
+    },
+    Explain(Box<Statement>),
+    /// `EXPLAIN` with the id of a query.
+    ExplainQuery(Name),
+    /// `ALTER STREAM … ADD COLUMN …`
+    Alter {
+        kind: SourceKind,
+        name: Name,
+        added: Vec<(Name, Type)>,
+    },
+    /// The topic keeps its case.
+    AssertTopic {
+        topic: Name,
+        exists: bool,
+        properties: Vec<Property>,
+        timeout_ms: Option<i64>,
+    },
+    /// The subject keeps its case.
+    AssertSchema {
+        subject: Option<Name>,
+        id: Option<i32>,
+        exists: bool,
+        timeout_ms: Option<i64>,
+    },
+    /// `ASSERT VALUES`, in a test's script.
+    AssertValues(Values),
+    /// `ASSERT NULL VALUES … KEY (…)`, in a test's script.
+    AssertTombstone(Values),
+    /// `ASSERT STREAM` or `ASSERT TABLE`, in a test's script.
+    AssertSource(Box<Create>),
+    RunScript(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Show {
+    Properties,
+    Topics {
+        all: bool,
+        extended: bool,
+    },
+    Sources {
+        kind: SourceKind,
+        extended: bool,
+    },
+    Queries {
+        extended: bool,
+    },
+    Functions,
+    /// Both are true unless `SOURCE` or `SINK` is said.
+    Connectors {
+        sources: bool,
+        sinks: bool,
+    },
+    ConnectorPlugins,
+    Types,
+    Variables,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum SourceKind {
+    Stream,
+    Table,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Create {
+    pub kind: SourceKind,
+    pub name: Name,
+    pub or_replace: bool,
+    pub if_not_exists: bool,
+    /// `CREATE SOURCE …`: it cannot be written to.
+    pub is_source: bool,
+    /// Empty if there is a query.
+    pub columns: Vec<ColumnDefinition>,
+    pub properties: Vec<Property>,
+    pub query: Option<Query>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ColumnDefinition {
+    pub name: Name,
+    pub ty: Type,
+    pub constraint: Option<Constraint>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Constraint {
+    Key,
+    PrimaryKey,
+    Headers,
+    Header(String),
+}
+
+/// An entry of `WITH (…)`. A key in single quotes keeps its case, as a quoted name does.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Property {
+    pub key: Name,
+    pub value: Literal,
+    /// Of the value.
+    pub span: Span,
+}
+
+/// `target (columns) VALUES (values)`; no columns means all.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Values {
+    pub target: Name,
+    pub columns: Vec<Name>,
+    pub values: Vec<Expr>,
+}

@@ -1,0 +1,277 @@
+//! SQL's types, and their schemas in Connect's data model.
+
+use std::fmt;
+
+use ottla_schema::{Logical, Schema};
+
+use crate::{Error, ErrorKind, Result, syntax};
+
+/// The most digits that a `DECIMAL` may have.
+pub const MAX_PRECISION: u32 = 1000;
+/// The precision of a decimal whose schema states none.
+const DEFAULT_PRECISION: u32 = 64;
+
+/// The type of a column or an expression. Every type has the value NULL.
+///
+/// `Display` and serde give it as ksqlDB prints it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[allow(missing_docs)]
+pub enum Type {
+    Boolean,
+    /// `Value::Int32`
+    Integer,
+    /// `Value::Int64`
+    BigInt,
+    /// `Value::Float64`
+    Double,
+    /// Its values have exactly `scale` digits behind the point.
+    Decimal {
+        precision: u32,
+        scale: u32,
+    },
+    String,
+    Bytes,
+    Date,
+    Time,
+    Timestamp,
+    Array(Box<Type>),
+    Map(Box<Type>, Box<Type>),
+    Struct(Vec<(String, Type)>),
+}
+
+impl Type {
+    /// `DECIMAL(precision, scale)`, if there is such a type.
+    pub fn decimal(precision: i64, scale: i64) -> Result<Type> {
+        if precision > MAX_PRECISION.into() {
+            let message =
+                format!("A DECIMAL has at most {MAX_PRECISION} digits (MAX_PRECISION), not {precision}.");
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
+        if precision < 1 || !(0..=precision).contains(&scale) {
+            return Err(Error::invalid(format!(
+                "DECIMAL({precision}, {scale}) is no type: the precision is at least 1, and the scale is from 0 to \
+                 the precision."
+            )));
+        }
+        Ok(Type::Decimal { precision: precision as u32, scale: scale as u32 })
+    }
+
+    /// `ARRAY<element>`
+    pub fn array(element: Type) -> Type {
+        Type::Array(Box::new(element))
+    }
+
+    /// `MAP<key, value>`
+    pub fn map(key: Type, value: Type) -> Type {
+        Type::Map(Box::new(key), Box::new(value))
+    }
+
+    /// The name without parameters, such as `ARRAY`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Type::Boolean => "BOOLEAN",
+            Type::Integer => "INTEGER",
+            Type::BigInt => "BIGINT",
+            Type::Double => "DOUBLE",
+            Type::Decimal { .. } => "DECIMAL",
+            Type::String => "STRING",
+            Type::Bytes => "BYTES",
+            Type::Date => "DATE",
+            Type::Time => "TIME",
+            Type::Timestamp => "TIMESTAMP",
+            Type::Array(_) => "ARRAY",
+            Type::Map(..) => "MAP",
+            Type::Struct(_) => "STRUCT",
+        }
+    }
+
+    /// INTEGER, BIGINT, DECIMAL or DOUBLE.
+    pub fn is_number(&self) -> bool {
+        self.number_rank().is_some()
+    }
+
+    /// DATE, TIME or TIMESTAMP.
+    pub fn is_time(&self) -> bool {
+        matches!(self, Type::Date | Type::Time | Type::Timestamp)
+    }
+
+    /// No ARRAY, MAP or STRUCT.
+    pub fn is_primitive(&self) -> bool {
+        !matches!(self, Type::Array(_) | Type::Map(..) | Type::Struct(_))
+    }
+
+    /// A number widens to those of a higher rank without a cast.
+    pub(crate) fn number_rank(&self) -> Option<u8> {
+        match self {
+            Type::Integer => Some(0),
+            Type::BigInt => Some(1),
+            Type::Decimal { .. } => Some(2),
+            Type::Double => Some(3),
+            _ => None,
+        }
+    }
+
+    /// The precision and scale of a decimal that holds every value of an exact number.
+    pub(crate) fn digits(&self) -> Option<(i64, i64)> {
+        match *self {
+            Type::Integer => Some((10, 0)),
+            Type::BigInt => Some((19, 0)),
+            Type::Decimal { precision, scale } => Some((precision.into(), scale.into())),
+            _ => None,
+        }
+    }
+
+    /// The optional schema of this type, without names.
+    pub fn schema(&self) -> Schema {
+        let schema = match self {
+            Type::Boolean => Schema::boolean(),
+            Type::Integer => Schema::int32(),
+            Type::BigInt => Schema::int64(),
+            Type::Double => Schema::float64(),
+            Type::Decimal { precision, scale } => {
+                Schema::decimal(*scale as i32).with_parameter(Schema::PRECISION, precision.to_string())
+            }
+            Type::String => Schema::string(),
+            Type::Bytes => Schema::bytes(),
+            Type::Date => Schema::date(),
+            Type::Time => Schema::time(),
+            Type::Timestamp => Schema::timestamp(),
+            Type::Array(element) => Schema::array(element.schema()),
+            Type::Map(key, value) => Schema::map(key.schema(), value.schema()),
+            Type::Struct(fields) => {
+                Schema::structure(fields.iter().map(|(name, ty)| (name.as_str(), ty.schema())))
+            }
+        };
+        schema.optional()
+    }
+
+    /// The type that holds the values of a schema. Fields keep their case.
+    pub fn of_schema(schema: &Schema) -> Result<Type> {
+        use ottla_schema::Type as Kind;
+        let inner = |inner: Option<&Schema>| match inner {
+            Some(inner) => Type::of_schema(inner),
+            None => Err(Error::invalid(format!(
+                "A schema of the type {} does not say what it holds.",
+                schema.kind()
+            ))),
+        };
+        Ok(match (schema.logical(), schema.kind()) {
+            (Some(Logical::Decimal), _) => {
+                let precision = schema.precision().unwrap_or(DEFAULT_PRECISION);
+                Type::decimal(precision.into(), schema.scale().unwrap_or(0).into())?
+            }
+            (Some(Logical::Date), _) => Type::Date,
+            (Some(Logical::Time), _) => Type::Time,
+            (Some(Logical::Timestamp), _) => Type::Timestamp,
+            (_, Kind::Boolean) => Type::Boolean,
+            (_, Kind::Int8 | Kind::Int16 | Kind::Int32) => Type::Integer,
+            (_, Kind::Int64) => Type::BigInt,
+            (_, Kind::Float32 | Kind::Float64) => Type::Double,
+            (_, Kind::String) => Type::String,
+            (_, Kind::Bytes) => Type::Bytes,
+            (_, Kind::Array) => Type::array(inner(schema.value_schema())?),
+            (_, Kind::Map) => Type::map(inner(schema.key_schema())?, inner(schema.value_schema())?),
+            (_, Kind::Struct) => {
+                let fields = schema.fields().iter();
+                let fields =
+                    fields.map(|field| Ok((field.name().to_owned(), Type::of_schema(field.schema())?)));
+                Type::Struct(fields.collect::<Result<_>>()?)
+            }
+        })
+    }
+
+    /// The same, with the names of all fields in upper case.
+    pub fn folded(&self) -> Type {
+        match self {
+            Type::Array(element) => Type::array(element.folded()),
+            Type::Map(key, value) => Type::map(key.folded(), value.folded()),
+            Type::Struct(fields) => {
+                Type::Struct(fields.iter().map(|(name, ty)| (name.to_uppercase(), ty.folded())).collect())
+            }
+            primitive => primitive.clone(),
+        }
+    }
+
+    /// How many types this one is made of, and how deep they are nested.
+    pub(crate) fn size_and_depth(&self) -> (usize, usize) {
+        let add = |(size, depth): (usize, usize), ty: &Type| {
+            let inner = ty.size_and_depth();
+            (size + inner.0, depth.max(inner.1 + 1))
+        };
+        match self {
+            Type::Array(element) => add((1, 1), element),
+            Type::Map(key, value) => add(add((1, 1), key), value),
+            Type::Struct(fields) => fields.iter().map(|(_, ty)| ty).fold((1, 1), add),
+            _ => (1, 1),
+        }
+    }
+
+    /// Refuses a type that custom types or lambdas have made larger than a statement could spell.
+    pub(crate) fn bounded(self) -> Result<Type> {
+        let (size, depth) = self.size_and_depth();
+        if size > MAX_TYPE_PARTS || depth > syntax::MAX_DEPTH {
+            let message = format!(
+                "A type has at most {MAX_TYPE_PARTS} parts (MAX_TYPE_PARTS) in {} levels (MAX_DEPTH).",
+                syntax::MAX_DEPTH
+            );
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
+        Ok(self)
+    }
+}
+
+/// The most fields and elements of one type, at all levels together.
+const MAX_TYPE_PARTS: usize = 10_000;
+
+/// ``STRUCT<`A` INTEGER>``. The form `{:#}` quotes only the names that need it.
+impl fmt::Display for Type {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())?;
+        match self {
+            Type::Decimal { precision, scale } => return write!(f, "({precision}, {scale})"),
+            Type::Array(element) => f.write_str("<").and_then(|()| element.fmt(f))?,
+            Type::Map(key, value) => {
+                f.write_str("<").and_then(|()| key.fmt(f))?;
+                f.write_str(", ").and_then(|()| value.fmt(f))?;
+            }
+            Type::Struct(fields) => {
+                f.write_str("<")?;
+                for (index, (name, ty)) in fields.iter().enumerate() {
+                    f.write_str(if index > 0 { ", " } else { "" })?;
+                    match f.alternate() {
+                        true => write!(f, "{} {ty:#}", syntax::quoted(name))?,
+                        false => write!(f, "`{}` {ty}", name.replace('`', "``"))?,
+                    }
+                }
+            }
+            _ => return Ok(()),
+        }
+        f.write_str(">")
+    }
+}
+
+impl serde::Serialize for Type {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for Type {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Type, D::Error> {
+        syntax::parse_type(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_type_survives_its_schema_and_its_text() {
+        let text = "STRUCT<`a``b` MAP<STRING, ARRAY<DECIMAL(4, 2)>>, `날짜` DATE, `T` STRUCT<>>";
+        let ty = syntax::parse_type(text).unwrap();
+        assert_eq!(ty.to_string(), text);
+        assert_eq!(Type::of_schema(&ty.schema()), Ok(ty.clone()));
+        assert_eq!(serde_json::from_str::<Type>(&serde_json::to_string(&ty).unwrap()).unwrap(), ty);
+    }
+}

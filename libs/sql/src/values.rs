@@ -1,0 +1,165 @@
+//! Values as text, their order, and their size.
+
+mod time;
+
+use std::cmp::Ordering;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bigdecimal::{BigDecimal, ToPrimitive};
+use ottla_schema::json::Writer;
+use ottla_schema::{decimal, java};
+
+pub(crate) use self::time::DAY_MS;
+pub use self::time::{date_text, parse_date, parse_time, parse_timestamp, time_text, timestamp_text};
+use crate::types::MAX_PRECISION;
+use crate::{Type, Value};
+
+/// As ksqlDB's prompt shows a value: `[1, 2]`, `{A=1, B=null}`, bytes in base64.
+pub fn text(value: &Value, ty: &Type) -> String {
+    let list = |items: &mut dyn Iterator<Item = String>| items.collect::<Vec<_>>().join(", ");
+    match (value, ty) {
+        (Value::Array(elements), Type::Array(ty)) => {
+            format!("[{}]", list(&mut elements.iter().map(|e| text(e, ty))))
+        }
+        (Value::Map(entries), Type::Map(keys, values)) => {
+            let mut entries = entries.iter().map(|(k, v)| format!("{}={}", text(k, keys), text(v, values)));
+            format!("{{{}}}", list(&mut entries))
+        }
+        (Value::Struct(values), Type::Struct(fields)) => {
+            let mut fields =
+                fields.iter().zip(values).map(|((name, ty), v)| format!("{name}={}", text(v, ty)));
+            format!("{{{}}}", list(&mut fields))
+        }
+        _ => primitive_text(value),
+    }
+}
+
+pub(crate) fn primitive_text(value: &Value) -> String {
+    match value {
+        Value::Decimal(number) => java::plain_decimal(number),
+        Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
+        Value::Date(days) => date_text(*days),
+        Value::Time(ms) => time_text(*ms),
+        Value::Timestamp(ms) => timestamp_text(*ms),
+        _ => java::to_string(None, value),
+    }
+}
+
+/// Appends a value as ksqlDB's REST API writes it: times as text, bytes in base64, exact decimals.
+pub fn write_json(json: &mut String, value: &Value, ty: &Type) {
+    let mut writer = Writer::text();
+    write(&mut writer, value, ty);
+    json.push_str(&writer.finish());
+}
+
+/// As [`write_json`], as a part of a larger text.
+pub fn write(out: &mut Writer, value: &Value, ty: &Type) {
+    match (value, ty) {
+        (Value::Null, _) => out.null(),
+        (Value::Boolean(value), _) => out.boolean(*value),
+        (Value::Int32(number), _) => out.integer((*number).into()),
+        (Value::Int64(number), _) => out.integer(*number),
+        (Value::Float64(number), _) => out.double(*number),
+        (Value::Decimal(number), _) => out.raw(&java::plain_decimal(number)),
+        (Value::String(text), _) => out.string(text),
+        (Value::Array(elements), Type::Array(ty)) => {
+            out.begin_array();
+            elements.iter().for_each(|element| write(out, element, ty));
+            out.end_array();
+        }
+        (Value::Map(entries), Type::Map(keys, values)) => {
+            out.begin_object();
+            for (key, value) in entries {
+                out.key(&text(key, keys));
+                write(out, value, values);
+            }
+            out.end_object();
+        }
+        (Value::Struct(values), Type::Struct(fields)) => {
+            out.begin_object();
+            for ((name, ty), value) in fields.iter().zip(values) {
+                out.key(name);
+                write(out, value, ty);
+            }
+            out.end_object();
+        }
+        _ => out.string(&primitive_text(value)),
+    }
+}
+
+/// A decimal that some `DECIMAL` type could hold. Its scale is not negative.
+pub(crate) fn parse_decimal(text: &str) -> Option<BigDecimal> {
+    let number = decimal::parse(text).ok()?;
+    let (scale, max) = (number.fractional_digit_count(), i64::from(MAX_PRECISION));
+    (scale < max && number.digits() as i64 - scale.min(0) <= max).then(|| number.with_scale(scale.max(0)))
+}
+
+/// The nearest double to any number.
+pub(crate) fn to_double(value: &Value) -> Option<f64> {
+    match value {
+        Value::Float64(number) => Some(*number),
+        Value::Decimal(number) => {
+            let (digits, scale) = number.as_bigint_and_scale();
+            // Both operands are exact, so the quotient is rounded once. The library rounds twice.
+            match digits
+                .to_i64()
+                .filter(|digits| digits.unsigned_abs() < 1 << 53 && (0..=18).contains(&scale))
+            {
+                Some(digits) => Some(digits as f64 / 10_i64.pow(scale as u32) as f64),
+                None => format!("{digits}e{}", -scale).parse().ok(),
+            }
+        }
+        _ => value.as_i64().map(|number| number as f64),
+    }
+}
+
+/// An integer or a decimal, exactly; a finite double, as it prints.
+pub(crate) fn to_decimal(value: &Value) -> Option<BigDecimal> {
+    match value {
+        Value::Decimal(number) => Some(number.clone()),
+        Value::Float64(number) => decimal::parse(&java::double(*number)).ok(),
+        _ => value.as_i64().map(BigDecimal::from),
+    }
+}
+
+/// The order of two values of one type. NULL is the greatest, and NaN the greatest number.
+pub fn order(left: &Value, right: &Value) -> Ordering {
+    match (left, right) {
+        (Value::Int64(a), Value::Int64(b)) | (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
+        (Value::String(a), Value::String(b)) => a.cmp(b),
+        (Value::Int32(a), Value::Int32(b))
+        | (Value::Date(a), Value::Date(b))
+        | (Value::Time(a), Value::Time(b)) => a.cmp(b),
+        (Value::Float64(a), Value::Float64(b)) => {
+            a.partial_cmp(b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
+        }
+        (Value::Decimal(a), Value::Decimal(b)) => a.cmp(b),
+        (Value::Boolean(a), Value::Boolean(b)) => a.cmp(b),
+        (Value::Bytes(a), Value::Bytes(b)) => a.cmp(b),
+        (Value::Array(a), Value::Array(b)) | (Value::Struct(a), Value::Struct(b)) => {
+            let first = a.iter().zip(b).map(|(a, b)| order(a, b)).find(|order| order.is_ne());
+            first.unwrap_or_else(|| a.len().cmp(&b.len()))
+        }
+        _ => left.is_null().cmp(&right.is_null()),
+    }
+}
+
+/// About how many bytes of memory a value takes.
+pub fn weight(value: &Value) -> usize {
+    /// The counts of an `Arc`, and what an allocator adds.
+    const ALLOCATION: usize = 24;
+    size_of::<Value>()
+        + match value {
+            Value::String(text) => ALLOCATION + text.len(),
+            Value::Bytes(bytes) => ALLOCATION + bytes.len(),
+            Value::Decimal(number) => ALLOCATION + number.as_bigint_and_scale().0.bits() as usize / 8,
+            Value::Array(values) | Value::Struct(values) => {
+                ALLOCATION + values.iter().map(weight).sum::<usize>()
+            }
+            Value::Map(entries) => {
+                ALLOCATION + entries.iter().map(|(k, v)| weight(k) + weight(v)).sum::<usize>()
+            }
+            _ => 0,
+        }
+}
