@@ -7,10 +7,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use key::Parsed;
+use key::Parsed;
 pub use key::{ConfigKey, ConfigType, Importance};
 
-use crate::{Error, Result};
+use crate::{ConfigValue, Error, Result};
 
 /// Keys and their values, as a user has written them.
 pub type Properties = BTreeMap<String, String>;
@@ -32,6 +32,9 @@ pub struct ConfigDef {
     keys: Vec<ConfigKey>,
     /// Keys of the original that are refused, each with the one value that is harmless, if any.
     not_built: Vec<(String, Option<String>)>,
+    /// The keys are those of a plugin in another process, which parses them itself.
+    #[serde(skip)]
+    pub(crate) is_remote: bool,
 }
 
 impl ConfigDef {
@@ -83,6 +86,9 @@ impl ConfigDef {
 
     /// Fails with the first key that is missing, wrong or not built. Unknown keys are kept.
     pub fn parse(&self, properties: &Properties) -> Result<Config> {
+        if self.is_remote {
+            return Ok(Config { values: BTreeMap::new(), originals: properties.clone() });
+        }
         if let Some(error) = self.refusals(properties).next() {
             return Err(error);
         }
@@ -91,8 +97,23 @@ impl ConfigDef {
         Ok(Config { values, originals: properties.clone() })
     }
 
+    /// Adds the keys of a step, each after `prefix`.
+    pub(crate) fn embed(mut self, prefix: &str, step: &Self) -> Self {
+        self.keys.extend(step.keys.iter().map(|key| key.clone().below(prefix)));
+        self.not_built
+            .extend(step.not_built.iter().map(|(name, only)| (format!("{prefix}{name}"), only.clone())));
+        self
+    }
+
+    /// Each key with its value or its error, and then the keys that are not built.
+    pub(crate) fn values(&self, properties: &Properties) -> Vec<ConfigValue> {
+        let refused = |error: Error| ConfigValue::refused(&error.key.unwrap_or_default(), error.message);
+        let defined = self.keys.iter().map(|key| key.value(properties.get(&key.name)));
+        defined.chain(self.refusals(properties).map(refused)).collect()
+    }
+
     /// An error for each key that is set and not built.
-    pub(crate) fn refusals<'a>(&'a self, properties: &'a Properties) -> impl Iterator<Item = Error> + 'a {
+    fn refusals<'a>(&'a self, properties: &'a Properties) -> impl Iterator<Item = Error> + 'a {
         properties.iter().filter(|(name, _)| self.key(name).is_none()).filter_map(|(name, value)| {
             let covers = |known: &str| known == name || known.ends_with('.') && name.starts_with(known);
             let (_, harmless) = self.not_built.iter().find(|(known, _)| covers(known))?;

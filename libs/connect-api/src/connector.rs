@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::host::Steps;
 use crate::{
-    Config, ConfigDef, Context, Error, Properties, Result, SinkRecord, SourceOffset, SourceRecord,
-    TopicPartition,
+    Config, ConfigDef, ConfigValue, Context, Error, Properties, Result, SinkRecord, SourceOffset,
+    SourceRecord, TopicPartition, validation,
 };
 
 /// A class of connectors. It has no state: each call is given the configuration.
@@ -47,6 +49,12 @@ pub trait Connector: Send + Sync {
         Ok(vec![config.originals().clone(); count])
     }
 
+    /// Called when the connector starts. One that keeps something until it stops, such as a
+    /// connection, returns a new value, which is then asked for the tasks in its place.
+    fn start(&self, _config: &Config, _context: &Context) -> Result<Option<Arc<dyn Connector>>> {
+        Ok(None)
+    }
+
     /// How often [`task_configs`](Self::task_configs) is asked again, to notice new tables or
     /// topics. Tasks restart only if the answer has changed.
     fn reconfiguration_interval(&self, _config: &Config) -> Option<Duration> {
@@ -68,6 +76,24 @@ pub trait Connector: Send + Sync {
     /// Whether a source sets [`SourceRecord::boundary`], for `transaction.boundary=connector`.
     fn defines_transactions(&self, _config: &Config) -> bool {
         false
+    }
+
+    /// All of its own keys with their errors. A connector in another process does that there.
+    #[doc(hidden)]
+    fn validate_keys(&self, config: &Properties, context: &Context) -> Result<Vec<ConfigValue>> {
+        Ok(validation::validate_keys(self, config, context))
+    }
+
+    /// Starts a task that may take over some of its `steps`, to run them in its own process.
+    #[doc(hidden)]
+    fn start_pipeline(
+        &self,
+        config: &Config,
+        _common: &Config,
+        _steps: &mut Steps,
+        context: &Context,
+    ) -> Result<Task> {
+        self.start_task(config, context)
     }
 }
 

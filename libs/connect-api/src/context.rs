@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
+use crate::host::ConsumedRecord;
+use crate::pipeline::{Failure, Stage};
 use crate::{
-    Boundary, Error, Fields, Files, Properties, Result, SinkRecord, SourceOffset, TopicPartition, locked,
+    Boundary, Error, ErrorKind, Fields, Files, Properties, Result, SinkRecord, SourceOffset, TopicPartition,
+    locked,
 };
 
 /// The time of day.
@@ -56,14 +58,17 @@ struct Shared {
 }
 
 /// What a task has asked for during a call. The pipeline acts on it when the call returns.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Request {
+    SaveOffset(SourceOffset),
     EndTransaction(Boundary),
     Seek(TopicPartition, i64),
     Pause(TopicPartition),
     Resume(TopicPartition),
     Commit,
-    Report(TopicPartition, i64, Error),
+    /// In milliseconds.
+    Backoff(i64),
+    Report(Arc<ConsumedRecord>, Failure),
 }
 
 impl Context {
@@ -123,6 +128,12 @@ impl Context {
         locked(&self.0.offsets).values().cloned().collect()
     }
 
+    /// For a source: an offset without a record. It is saved once all records polled so far are in
+    /// Kafka, those of the current poll included.
+    pub fn save_offset(&self, offset: SourceOffset) {
+        self.request(Request::SaveOffset(offset));
+    }
+
     /// For a source: ends the transaction after the records of the current poll, even if it has
     /// none. It counts only where `transaction.boundary=connector`.
     pub fn end_transaction(&self, boundary: Boundary) {
@@ -149,12 +160,22 @@ impl Context {
         self.request(Request::Commit);
     }
 
+    /// For a sink: the pause before the put that is about to fail is tried again.
+    pub fn back_off(&self, pause: Duration) {
+        self.request(Request::Backoff(pause.as_millis().try_into().unwrap_or(i64::MAX)));
+    }
+
     /// For a sink: a record cannot be written. With `errors.tolerance=all` it is skipped, and goes
-    /// to the dead letter queue if there is one. Otherwise this fails with the record's place, and
-    /// the task is to return that error.
+    /// to the dead letter queue if there is one. Otherwise this fails, the task is to return that
+    /// error, and its status names the record's place.
     pub fn report(&self, record: &SinkRecord, error: Error) -> Result<()> {
-        let (partition, offset) = (record.original_partition.clone(), record.original_offset);
-        self.request(Request::Report(partition, offset, error.clone()));
+        let consumed = record.consumed.clone().unwrap_or_else(|| {
+            Arc::new(ConsumedRecord::empty(record.original_partition.clone(), record.original_offset))
+        });
+        let error = Error { kind: ErrorKind::Record, ..error };
+        let failure =
+            Failure { stage: Stage::TaskPut, class: String::new(), error: error.clone(), exception: None };
+        self.request(Request::Report(consumed, failure));
         if self.tolerates_errors() { Ok(()) } else { Err(error) }
     }
 
@@ -167,6 +188,7 @@ impl Context {
         self.0.tolerates_errors.store(tolerates, Ordering::Relaxed);
     }
 
+    #[cfg(feature = "native")]
     pub(crate) fn set_stopping(&self) {
         self.0.stopping.store(true, Ordering::Relaxed);
     }

@@ -70,6 +70,12 @@ impl Error {
         matches!(self.kind, ErrorKind::Setting | ErrorKind::Record)
     }
 
+    /// The same error with one more sentence.
+    pub(crate) fn and(self, sentence: impl fmt::Display) -> Self {
+        let stop = if self.message.ends_with(['.', '?', '!']) { "" } else { "." };
+        Self { message: format!("{}{stop} {sentence}", self.message), ..self }
+    }
+
     /// The error of a plugin whose keys stand below `prefix`, which ends with a dot.
     pub(crate) fn below(self, prefix: &str) -> Self {
         Self { key: self.key.map(|key| format!("{prefix}{key}")), ..self }
@@ -79,8 +85,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(key) = &self.key else { return formatter.write_str(&self.message) };
-        let stop = if self.message.ends_with(['.', '?', '!']) { "" } else { "." };
-        write!(formatter, "{}{stop} The key to change is {key}.", self.message)
+        formatter.write_str(&self.clone().and(format_args!("The key to change is {key}.")).message)
     }
 }
 

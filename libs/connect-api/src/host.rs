@@ -12,9 +12,21 @@
 //! | source | `Started`, then a `Batch` while the unacknowledged ones are within the credit |
 //! | sink | `Started`; `Opened` for each `Open`, `Taken` for each `Put`, `Flushed` for each `Flush`, `Flushed` and `Closed` for each `Close` |
 
-use bytes::Bytes;
+mod inline;
+mod instance;
+#[cfg(feature = "native")]
+mod threads;
+
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+pub use inline::InlineHost;
+pub(crate) use instance::{Parts, Running};
+#[cfg(feature = "native")]
+pub use threads::ThreadHost;
+
+pub use crate::pipeline::Steps;
 use crate::{Boundary, Error, Properties, SinkOffsets, SourceOffset, TopicPartition, Validation, Written};
 
 /// A source is not polled while its unacknowledged batches hold this many bytes.
@@ -172,4 +184,20 @@ pub struct ConsumedRecord {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(String, Option<Bytes>)>,
+}
+
+impl ProducedRecord {
+    /// The bytes of its key, value and headers.
+    pub fn size(&self) -> usize {
+        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers: usize = self.headers.iter().map(|(key, value)| key.len() + size(value)).sum();
+        size(&self.key) + size(&self.value) + headers
+    }
+}
+
+impl ConsumedRecord {
+    /// A record with nothing but its place.
+    pub fn empty(partition: TopicPartition, offset: i64) -> Self {
+        Self { partition, offset, timestamp: None, key: None, value: None, headers: Vec::new() }
+    }
 }

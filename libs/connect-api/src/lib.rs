@@ -3,22 +3,30 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod catalogue;
 mod config;
 mod connector;
 mod context;
 mod converters;
 mod error;
+mod file_stream;
 mod files;
 #[doc(hidden)]
 pub mod fuzz;
 #[doc(hidden)]
 pub mod host;
+mod pipeline;
 mod plugin;
 mod record;
+#[cfg(feature = "native")]
+mod system;
+mod transforms;
 mod validation;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+#[doc(hidden)]
+pub use catalogue::{Catalogue, PluginInfo};
 pub use config::{Config, ConfigDef, ConfigKey, ConfigType, Importance, Properties, properties};
 pub use connector::{Connector, ConnectorKind, SinkOffsets, SinkTask, SourceTask, Task, Written};
 pub use context::{Clock, Context, Environment};

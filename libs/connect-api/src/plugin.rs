@@ -44,6 +44,8 @@ pub enum Role {
 }
 
 impl Role {
+    pub(crate) const ALL: [Self; 3] = [Self::Key, Self::Value, Self::Header];
+
     /// The key that names the converter's class.
     pub fn key(self) -> &'static str {
         match self {

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use ottla_schema::SchemaAndValue;
 use serde::{Deserialize, Serialize};
 
+use crate::host::ConsumedRecord;
+use crate::pipeline::Failure;
+
 /// A header. Several may have the same key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Header {
@@ -93,12 +96,21 @@ pub struct SourceRecord {
     pub source_offset: Option<SourceOffset>,
     /// Ends the transaction after this record.
     pub boundary: Option<Boundary>,
+    pub(crate) verdict: Option<Verdict>,
+}
+
+/// What has become of a record in the steps that its task runs itself, in another process.
+#[derive(Clone, Debug, PartialEq)]
+#[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has other processes"))]
+pub(crate) enum Verdict {
+    Dropped,
+    Failed(Box<Failure>),
 }
 
 impl SourceRecord {
     /// `source_offset` is a [`SourceOffset`], or `None`.
     pub fn new(record: Record, source_offset: impl Into<Option<SourceOffset>>) -> Self {
-        Self { record, source_offset: source_offset.into(), boundary: None }
+        Self { record, source_offset: source_offset.into(), boundary: None, verdict: None }
     }
 }
 
@@ -134,6 +146,8 @@ pub struct SinkRecord {
     pub original_partition: TopicPartition,
     /// Its offset there.
     pub original_offset: i64,
+    /// Kept where a dead letter may be needed.
+    pub(crate) consumed: Option<Arc<ConsumedRecord>>,
 }
 
 impl SinkRecord {
@@ -141,7 +155,7 @@ impl SinkRecord {
     pub fn new(mut record: Record, partition: TopicPartition, offset: i64) -> Self {
         record.partition.get_or_insert(partition.partition);
         record.offset = Some(offset);
-        Self { record, original_partition: partition, original_offset: offset }
+        Self { record, original_partition: partition, original_offset: offset, consumed: None }
     }
 }
 

@@ -1,8 +1,14 @@
 //! The validation of a connector's whole configuration.
 
+use ottla_pattern::JavaPattern;
 use serde::{Deserialize, Serialize};
 
-use crate::ConfigKey;
+use crate::catalogue::{aliases, common};
+use crate::pipeline::Step;
+use crate::{
+    Catalogue, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Plugin, Properties, Result,
+    Role,
+};
 
 /// Serializes as the answer of `PUT /connector-plugins/CLASS/config/validate`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,13 +59,230 @@ impl Validation {
 
     /// Adds an error at a key, for the checks that only the worker can make.
     pub fn add_error(&mut self, key: &str, message: impl Into<String>) {
-        let index = self.configs.iter().position(|config| config.value.name == key).unwrap_or_else(|| {
-            let (name, recommended_values, errors) = (key.to_owned(), Vec::new(), Vec::new());
-            let value = ConfigValue { name, value: None, recommended_values, errors, visible: true };
-            self.configs.push(ConfigInfo { definition: None, value });
-            self.configs.len() - 1
-        });
-        self.configs[index].value.errors.push(message.into());
+        match self.configs.iter_mut().find(|config| config.value.name == key) {
+            Some(config) => config.value.errors.push(message.into()),
+            None => self
+                .configs
+                .push(ConfigInfo { definition: None, value: ConfigValue::refused(key, message.into()) }),
+        }
         self.error_count += 1;
+    }
+}
+
+impl Catalogue {
+    /// Fails only if the connector's class is not found, or cannot be asked.
+    pub(crate) fn validate(&self, config: &Properties, context: &Context) -> Result<Validation> {
+        let connector = self.connector(config)?;
+        let name = config.get("connector.class").cloned().unwrap_or_default();
+        let mut all = Validation { name, error_count: 0, groups: Vec::new(), configs: Vec::new() };
+        let common = common::definition(connector.kind());
+        all.add(&common, common.values(config));
+        all.recommend("connector.plugin.version", Some(connector.version()), vec![connector.version()]);
+        all.report(ConfigDef::new().define(common::runtime()).parse(config).err());
+        self.validate_transforms(&mut all, config, context);
+        match connector.kind() {
+            ConnectorKind::Sink => all.check_subscription(config),
+            ConnectorKind::Source => all.check_exactly_once(&**connector, config, context.worker()),
+        }
+        all.add(&connector.definition(), connector.validate_keys(config, context)?);
+        for role in [Role::Header, Role::Key, Role::Value] {
+            let classes = if role == Role::Header { &self.header_converters } else { &self.converters };
+            let step = self.converter(role, config, context.worker());
+            all.recommend(role.key(), step.as_ref().ok().map(|step| step.plugin.class()), classes.names());
+            match step {
+                Ok(step) if step.is_inherited => {}
+                Ok(step) => all.add_step(&step, None, config, |step| {
+                    step.plugin.create(&step.settings, role, context).err()
+                }),
+                Err(error) => all.report(Some(error)),
+            }
+        }
+        Ok(all)
+    }
+
+    fn validate_transforms(&self, all: &mut Validation, config: &Properties, context: &Context) {
+        for alias in aliases(config, "transforms") {
+            let group = format!("Transforms: {alias}");
+            let key = |name: &str| format!("transforms.{alias}.{name}");
+            let predicate = ConfigKey::string(key("predicate")).optional();
+            let negate = ConfigKey::boolean(key("negate")).default(false);
+            let conditions = [
+                predicate
+                    .doc("The alias of a predicate that decides to which records the transform applies."),
+                negate.doc("Whether the transform applies where the predicate does not hold."),
+            ];
+            all.add_class(&group, &key(""), conditions, self.transforms.names(), config);
+            all.report(self.transform_step(alias, config).err());
+            if let Ok(step) = self.transform(alias, config) {
+                all.add_step(&step, Some(&group), config, |step| {
+                    step.plugin.create(&step.settings, context).err()
+                });
+            }
+        }
+        for alias in aliases(config, "predicates") {
+            let group = format!("Predicates: {alias}");
+            all.add_class(&group, &format!("predicates.{alias}."), [], self.predicates.names(), config);
+            match self.predicate(alias, config) {
+                Ok(step) => all.add_step(&step, Some(&group), config, |step| {
+                    step.plugin.create(&step.settings, context).err()
+                }),
+                Err(error) => all.report(Some(error)),
+            }
+        }
+    }
+}
+
+impl Validation {
+    fn add(&mut self, definition: &ConfigDef, values: Vec<ConfigValue>) {
+        for group in definition.keys().iter().filter_map(|key| key.group.as_ref()) {
+            if !self.groups.contains(group) {
+                self.groups.push(group.clone());
+            }
+        }
+        for mut value in values {
+            let definition = definition.key(&value.name).cloned();
+            // A connector may define a common key again.
+            if let Some(index) = self.configs.iter().position(|config| config.value.name == value.name) {
+                let earlier = self.configs.remove(index).value.errors;
+                self.error_count -= earlier.len();
+                value.errors.retain(|error| !earlier.contains(error));
+                value.errors.splice(..0, earlier);
+            }
+            self.error_count += value.errors.len();
+            self.configs.push(ConfigInfo { definition, value });
+        }
+    }
+
+    /// The keys that choose the class of a transform or a predicate.
+    fn add_class(
+        &mut self,
+        group: &str,
+        prefix: &str,
+        more: impl IntoIterator<Item = ConfigKey>,
+        classes: Vec<&str>,
+        config: &Properties,
+    ) {
+        let class = ConfigKey::class(format!("{prefix}type")).high().doc("The class.").recommend(&classes);
+        let keys = [class, common::version(&format!("{prefix}plugin.version")).high()];
+        let definition = ConfigDef::new().group(group, keys.into_iter().chain(more));
+        self.add(&definition, definition.values(config));
+    }
+
+    /// The keys of a step. If each is good by itself, `create` tries them together.
+    fn add_step<F: ?Sized>(
+        &mut self,
+        step: &Step<Plugin<F>>,
+        group: Option<&str>,
+        config: &Properties,
+        create: impl FnOnce(&Step<Plugin<F>>) -> Option<Error>,
+    ) {
+        let mut definition = ConfigDef::new().embed(&step.prefix, step.plugin.definition());
+        if let Some(group) = group {
+            definition = definition.clone().group(group, definition.keys().to_vec());
+        }
+        let before = self.error_count;
+        self.add(&definition, definition.values(config));
+        if self.error_count == before {
+            self.report(create(step).filter(Error::is_permanent).map(|error| step.blame(error)));
+        }
+    }
+
+    fn recommend(&mut self, key: &str, value: Option<&str>, values: Vec<&str>) {
+        if let Some(config) = self.configs.iter_mut().find(|config| config.value.name == key) {
+            config.value.recommended_values = values.into_iter().map(str::to_owned).collect();
+            config.value.value = value.map(str::to_owned).or(config.value.value.take());
+        }
+    }
+
+    fn report(&mut self, error: Option<Error>) {
+        let Some(Error { key, message, .. }) = error else { return };
+        let key = key.as_deref().unwrap_or("connector.class");
+        if !self.errors().any(|known| known == (key, &message)) {
+            self.add_error(key, message);
+        }
+    }
+
+    fn check_subscription(&mut self, config: &Properties) {
+        let text = |key: &str| config.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
+        let (topics, regex) = (text("topics"), text("topics.regex"));
+        if topics.is_some() == regex.is_some() {
+            let message = match topics {
+                Some(_) => "topics and topics.regex are mutually exclusive options, but both are set.",
+                None => "Must configure one of topics or topics.regex",
+            };
+            self.add_error("topics", message);
+            self.add_error("topics.regex", message);
+        }
+        let Some(queue) = text(common::DEAD_LETTER_TOPIC) else { return };
+        let mut refuse = |key: &str, how: &str, value: Option<&str>| {
+            let value = value.unwrap_or_default();
+            let message = format!(
+                "The DLQ topic '{queue}' may not be {how} topics ('{key}={value}') consumed by the connector"
+            );
+            self.add_error(key, message);
+        };
+        if aliases(config, "topics").any(|topic| topic == queue) {
+            refuse("topics", "included in the list of", topics);
+        }
+        if regex
+            .and_then(|regex| JavaPattern::new(regex).ok())
+            .is_some_and(|regex| regex.matches(queue) == Ok(true))
+        {
+            refuse("topics.regex", "matched by the regex for the", regex);
+        }
+    }
+
+    fn check_exactly_once(&mut self, connector: &dyn Connector, config: &Properties, worker: &Properties) {
+        let is = |properties: &Properties, key: &str, value: &str| {
+            properties.get(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
+        };
+        let parsed = connector.definition().parse(config).ok();
+        let key = "exactly.once.support";
+        if is(config, key, "required") {
+            if !is(worker, "exactly.once.source.support", "enabled") {
+                self.add_error(key, "This worker does not have exactly-once source support enabled.");
+            }
+            if parsed.as_ref().is_some_and(|config| !connector.supports_exactly_once(config)) {
+                let message =
+                    "The connector does not support exactly-once semantics with the provided configuration.";
+                self.add_error(key, message);
+            }
+        }
+        let key = "transaction.boundary";
+        if is(config, key, "connector")
+            && parsed.is_some_and(|config| !connector.defines_transactions(&config))
+        {
+            let message = "The connector does not support connector-defined transaction boundaries with the given \
+                           configuration. Please reconfigure it to use a different transaction boundary definition.";
+            self.add_error(key, message);
+        }
+    }
+}
+
+/// The default of [`Connector::validate_keys`]. The connector is asked once all keys parse.
+pub(crate) fn validate_keys(
+    connector: &(impl Connector + ?Sized),
+    config: &Properties,
+    context: &Context,
+) -> Vec<ConfigValue> {
+    let definition = connector.definition();
+    let mut values = definition.values(config);
+    let errors =
+        definition.parse(config).map(|config| connector.validate(&config, context)).unwrap_or_default();
+    for Error { key, message, .. } in errors {
+        let key = key.as_deref().unwrap_or("connector.class");
+        match values.iter_mut().find(|value| value.name == key) {
+            Some(value) => value.errors.push(message),
+            None => values.push(ConfigValue::refused(key, message)),
+        }
+    }
+    values
+}
+
+impl ConfigValue {
+    /// For a key that has no definition. Its value is not shown: it may be a password.
+    pub(crate) fn refused(key: &str, message: String) -> Self {
+        let (name, errors) = (key.to_owned(), vec![message]);
+        Self { name, value: None, recommended_values: Vec::new(), errors, visible: true }
     }
 }

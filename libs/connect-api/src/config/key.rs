@@ -1,11 +1,12 @@
 //! One key of a definition, and the parsing of its value with Java's rules and sentences.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, Result};
+use crate::{ConfigValue, Error, Result};
 
 /// What REST shows in the place of a password.
 const HIDDEN: &str = "[hidden]";
@@ -57,7 +58,7 @@ pub struct ConfigKey {
     dependents: Vec<String>,
     order: i32,
     #[serde(skip)]
-    pub(crate) recommended: Vec<String>,
+    recommended: Vec<String>,
     #[serde(skip)]
     pub(crate) is_path: bool,
     #[serde(skip)]
@@ -240,11 +241,40 @@ impl ConfigKey {
         self
     }
 
-    pub(crate) fn in_group(self, group: &str, order: i32) -> Self {
+    pub(super) fn in_group(self, group: &str, order: i32) -> Self {
         Self { group: Some(group.to_owned()), order, ..self }
     }
 
-    pub(crate) fn parse(&self, written: Option<&String>) -> Result<Parsed> {
+    pub(crate) fn distinct(self) -> Self {
+        self.validator(|value| match value {
+            Parsed::List(items) if items.iter().collect::<BTreeSet<_>>().len() < items.len() => {
+                Err("Duplicate alias provided.".to_owned())
+            }
+            _ => Ok(()),
+        })
+    }
+
+    pub(super) fn below(self, prefix: &str) -> Self {
+        Self { name: format!("{prefix}{}", self.name), ..self }
+    }
+
+    pub(super) fn value(&self, written: Option<&String>) -> ConfigValue {
+        let typed = written.or(self.default_value.as_ref()).and_then(|text| self.typed(text.trim()).ok());
+        let value = typed.and_then(|value| match value {
+            Parsed::Null => None,
+            _ if self.kind == ConfigType::Password => Some(HIDDEN.to_owned()),
+            Parsed::Boolean(flag) => Some(flag.to_string()),
+            Parsed::Integer(number) => Some(number.to_string()),
+            Parsed::Double(number) => Some(ottla_schema::java::double(number)),
+            Parsed::Text(text) => Some(text),
+            Parsed::List(items) => Some(items.join(",")),
+        });
+        let errors = Vec::from_iter(self.parse(written).err().map(|error| error.message));
+        let recommended_values = self.recommended.clone();
+        ConfigValue { name: self.name.clone(), value, recommended_values, errors, visible: true }
+    }
+
+    pub(super) fn parse(&self, written: Option<&String>) -> Result<Parsed> {
         let name = &self.name;
         let Some(text) = written.or(self.default_value.as_ref()) else {
             let missing = format!("Missing required configuration \"{name}\" which has no default value.");
@@ -293,7 +323,7 @@ impl ConfigKey {
 
 /// A value of one of the [`ConfigType`]s.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Parsed {
+pub(super) enum Parsed {
     Null,
     Boolean(bool),
     Integer(i64),

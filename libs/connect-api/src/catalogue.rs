@@ -1,0 +1,300 @@
+//! The plugins that a worker has, and which of them a connector's configuration means.
+
+mod classes;
+pub(crate) mod common;
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::config::below;
+use crate::pipeline::{Step, Steps, TransformStep};
+use crate::{
+    Config, ConfigDef, ConfigKey, ConfigType, Connector, ConnectorKind, ConverterPlugin, Error, Plugin,
+    PredicatePlugin, Properties, Result, Role, TransformPlugin, converters, file_stream, transforms,
+};
+pub(crate) use classes::{Classes, Origin};
+
+const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
+const HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
+/// The parameters of JDBC URLs that name files.
+const URL_PATHS: [&str; 7] =
+    ["sslrootcert", "sslcert", "sslkey", "serverSslCert", "trustStore", "keyStore", "passfile"];
+
+/// The built-in classes and those of `plugin.path`. Only [`load`](Self::load) blocks.
+#[derive(Clone, Debug, Default)]
+pub struct Catalogue {
+    pub(crate) connectors: Classes<Arc<dyn Connector>>,
+    pub(crate) converters: Classes<ConverterPlugin>,
+    pub(crate) header_converters: Classes<ConverterPlugin>,
+    pub(crate) transforms: Classes<TransformPlugin>,
+    pub(crate) predicates: Classes<PredicatePlugin>,
+    /// Why some of `plugin.path` was not loaded, for the error of a class that is not found.
+    pub(crate) problems: Vec<String>,
+    /// The worker's file has `ottla.runtime=native`.
+    pub(crate) prefers_built_in: bool,
+}
+
+/// An entry of `GET /connector-plugins`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct PluginInfo {
+    /// The full name.
+    pub class: String,
+    /// `sink`, `source`, `transformation`, `predicate`, `converter` or `header_converter`.
+    #[serde(rename = "type")]
+    pub kind: &'static str,
+    /// As the plugin gives it.
+    pub version: String,
+}
+
+impl Catalogue {
+    /// The file connectors, and all built-in converters, transforms and predicates.
+    pub fn built_in() -> Self {
+        let mut catalogue = Self::default();
+        catalogue.add_connector(Arc::new(file_stream::FileStreamSource));
+        catalogue.add_connector(Arc::new(file_stream::FileStreamSink));
+        catalogue.converters.add_all(converters::plugins(), Origin::BuiltIn);
+        catalogue.header_converters.add_all(converters::header_plugins(), Origin::BuiltIn);
+        catalogue.transforms.add_all(transforms::plugins(), Origin::BuiltIn);
+        catalogue.predicates.add_all(transforms::predicates(), Origin::BuiltIn);
+        catalogue
+    }
+
+    /// Adds a built-in connector.
+    pub fn add_connector(&mut self, connector: Arc<dyn Connector>) {
+        self.connectors.add(connector.class(), connector.version(), Origin::BuiltIn, connector.clone());
+    }
+
+    /// All classes in the order of REST, with the version of each that is used by default first.
+    pub fn plugins(&self) -> Vec<PluginInfo> {
+        fn infos<T>(
+            classes: &Classes<T>,
+            kind: impl Fn(&T) -> &'static str,
+        ) -> impl Iterator<Item = PluginInfo> {
+            let info = move |(class, version, plugin): (&str, &str, &T)| PluginInfo {
+                class: class.to_owned(),
+                kind: kind(plugin),
+                version: version.to_owned(),
+            };
+            classes.iter().map(info)
+        }
+        let direction = |connector: &Arc<dyn Connector>| match connector.kind() {
+            ConnectorKind::Sink => "sink",
+            ConnectorKind::Source => "source",
+        };
+        let mut all: Vec<_> = infos(&self.connectors, direction).collect();
+        all.sort_by_key(|info| info.kind);
+        all.extend(infos(&self.transforms, |_| "transformation"));
+        all.extend(infos(&self.predicates, |_| "predicate"));
+        all.extend(infos(&self.converters, |_| "converter"));
+        all.extend(infos(&self.header_converters, |_| "header_converter"));
+        all.dedup();
+        all
+    }
+
+    /// The keys of a class of any kind, given by name or alias. A connector's include the common
+    /// ones.
+    pub fn definition(&self, name: &str) -> Option<ConfigDef> {
+        fn of<F: ?Sized>(classes: &Classes<Plugin<F>>, name: &str, native: bool) -> Option<ConfigDef> {
+            classes.named(name, native).first().map(|entry| entry.plugin.definition.clone())
+        }
+        let native = self.prefers_built_in;
+        if let Some(entry) = self.connectors.named(name, native).first() {
+            let own = entry.plugin.definition();
+            let common = common::definition(entry.plugin.kind());
+            let missing = common.keys().iter().filter(|key| own.key(&key.name).is_none());
+            return Some(missing.cloned().fold(own.clone(), ConfigDef::define));
+        }
+        of(&self.transforms, name, native)
+            .or_else(|| of(&self.predicates, name, native))
+            .or_else(|| of(&self.converters, name, native))
+            .or_else(|| of(&self.header_converters, name, native))
+    }
+
+    /// The class that `connector.class` names.
+    pub fn connector(&self, config: &Properties) -> Result<&Arc<dyn Connector>> {
+        let key = "connector.class";
+        let Some(name) = config.get(key).map(|name| name.trim()) else {
+            return Err(Error::setting(key, "Connector config contains no connector type"));
+        };
+        let found = self.connectors.find(name, config, "connector.plugin.version", self.is_native(config))?;
+        found.ok_or_else(|| {
+            let message = format!(
+                "Failed to find any class that implements Connector and which name matches {name}, \
+                 available connectors are: {}.{}",
+                self.connectors.names().join(", "),
+                self.advice(&self.connectors, name)
+            );
+            Error::setting(key, message)
+        })
+    }
+
+    /// Connect's common keys of a connector's configuration, with their defaults.
+    pub fn common(&self, config: &Properties) -> Result<Config> {
+        common::definition(self.connector(config)?.kind()).parse(config)
+    }
+
+    /// The keys of a configuration whose type is `PASSWORD`, those of its steps included.
+    pub fn passwords(&self, config: &Properties) -> Vec<String> {
+        let keys = self.defined_keys(config).into_iter();
+        keys.filter(|key| key.kind == ConfigType::Password).map(|key| key.name).collect()
+    }
+
+    /// Each file that a configuration names, after its key.
+    pub fn paths(&self, config: &Properties) -> Vec<(String, String)> {
+        let keys = self.defined_keys(config).into_iter().filter(|key| key.is_path);
+        keys.flat_map(|key| paths(&config[&key.name]).into_iter().map(move |path| (key.name.clone(), path)))
+            .collect()
+    }
+
+    /// The definitions of the keys that a configuration sets.
+    fn defined_keys(&self, config: &Properties) -> Vec<ConfigKey> {
+        let mut all = self.connector(config).map(|connector| connector.definition()).unwrap_or_default();
+        for role in Role::ALL {
+            if let Ok(step) = self.converter(role, config, &Properties::new()) {
+                all = all.embed(&step.prefix, &step.plugin.definition);
+            }
+        }
+        for step in aliases(config, "transforms").flat_map(|alias| self.transform(alias, config)) {
+            all = all.embed(&step.prefix, &step.plugin.definition);
+        }
+        for step in aliases(config, "predicates").flat_map(|alias| self.predicate(alias, config)) {
+            all = all.embed(&step.prefix, &step.plugin.definition);
+        }
+        all.keys().iter().filter(|key| config.contains_key(&key.name)).cloned().collect()
+    }
+
+    /// The transforms and converters of a connector.
+    pub(crate) fn steps(&self, config: &Properties, worker: &Properties) -> Result<Steps> {
+        let transforms = aliases(config, "transforms").map(|alias| self.transform_step(alias, config));
+        let converter = |role| self.converter(role, config, worker).map(Some);
+        Ok(Steps {
+            transforms: transforms.collect::<Result<_>>()?,
+            converters: [converter(Role::Key)?, converter(Role::Value)?, converter(Role::Header)?],
+        })
+    }
+
+    pub(crate) fn transform_step(&self, alias: &str, config: &Properties) -> Result<TransformStep> {
+        let mut transform = self.transform(alias, config)?;
+        let (predicate_key, negate_key) = (transform.key("predicate"), transform.key("negate"));
+        let (predicate, negate) =
+            (transform.settings.remove("predicate"), transform.settings.remove("negate"));
+        let predicate = match predicate.as_deref().map(str::trim) {
+            Some(name) if aliases(config, "predicates").any(|alias| alias == name) => {
+                Some(self.predicate(name, config)?)
+            }
+            Some(name) => {
+                let message = format!("The predicate {name} is not listed in predicates.");
+                return Err(Error::setting(predicate_key, message));
+            }
+            None if negate.is_some() => {
+                let message = format!(
+                    "Config '{negate_key}' was provided but there is no config '{predicate_key}' defining a \
+                     predicate to be negated."
+                );
+                return Err(Error::setting(transform.key("type"), message));
+            }
+            None => None,
+        };
+        let negate = negate.is_some_and(|negate| negate.trim().eq_ignore_ascii_case("true"));
+        Ok(TransformStep { transform, predicate, negate })
+    }
+
+    pub(crate) fn transform(&self, alias: &str, config: &Properties) -> Result<Step<TransformPlugin>> {
+        let prefix = format!("transforms.{alias}.");
+        self.step(&self.transforms, &format!("{prefix}type"), prefix, config)
+    }
+
+    pub(crate) fn predicate(&self, alias: &str, config: &Properties) -> Result<Step<PredicatePlugin>> {
+        let prefix = format!("predicates.{alias}.");
+        self.step(&self.predicates, &format!("{prefix}type"), prefix, config)
+    }
+
+    /// As in Java, a connector that names no class of its own gets the worker's with the worker's
+    /// settings, whatever settings it has itself.
+    pub(crate) fn converter(
+        &self,
+        role: Role,
+        config: &Properties,
+        worker: &Properties,
+    ) -> Result<Step<ConverterPlugin>> {
+        let (classes, default) = match role {
+            Role::Header => (&self.header_converters, HEADER_CONVERTER),
+            Role::Key | Role::Value => (&self.converters, JSON_CONVERTER),
+        };
+        let (key, prefix) = (role.key(), format!("{}.", role.key()));
+        if config.contains_key(key) {
+            return self.step(classes, key, prefix, config);
+        }
+        let mut inherited = worker.clone();
+        inherited.entry(key.to_owned()).or_insert_with(|| default.to_owned());
+        inherited
+            .extend(config.get_key_value(common::RUNTIME).map(|(key, value)| (key.clone(), value.clone())));
+        Ok(Step { is_inherited: true, ..self.step(classes, key, prefix, &inherited)? })
+    }
+
+    fn step<P: Clone>(
+        &self,
+        classes: &Classes<P>,
+        class_key: &str,
+        prefix: String,
+        config: &Properties,
+    ) -> Result<Step<P>> {
+        let name = ConfigDef::new().define(ConfigKey::class(class_key)).parse(config)?;
+        let name = name.string(class_key);
+        let version_key = format!("{prefix}plugin.version");
+        let Some(plugin) = classes.find(name, config, &version_key, self.is_native(config))? else {
+            let message = format!(
+                "Invalid value {name} for configuration {class_key}: Class {name} could not be found.{}",
+                self.advice(classes, name)
+            );
+            return Err(Error::setting(class_key, message));
+        };
+        Ok(Step { plugin: plugin.clone(), settings: below(config, &prefix), prefix, is_inherited: false })
+    }
+
+    fn is_native(&self, config: &Properties) -> bool {
+        let own = config.get(common::RUNTIME).map(|runtime| runtime.trim().eq_ignore_ascii_case("native"));
+        own.unwrap_or(self.prefers_built_in)
+    }
+
+    /// Sentences, each after a space, on how to get a class that was not found.
+    fn advice<T>(&self, classes: &Classes<T>, name: &str) -> String {
+        let suggestion = classes.nearest(name).map(|class| format!("Did you mean {class}?"));
+        suggestion.iter().chain(&self.problems).flat_map(|sentence| [" ", sentence]).collect()
+    }
+}
+
+/// The items of the list `key`.
+pub(crate) fn aliases<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    config
+        .get(key)
+        .into_iter()
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+        .filter(|alias| !alias.is_empty())
+}
+
+/// The files in the value of a key that is a path or a URL.
+fn paths(value: &str) -> Vec<String> {
+    let value = value.trim();
+    if !value.starts_with("jdbc:") && !value.starts_with("file:") {
+        return Vec::from_iter((!value.is_empty()).then(|| value.to_owned()));
+    }
+    let (address, parameters) = value.split_once('?').unwrap_or((value, ""));
+    let database = address.strip_prefix("jdbc:sqlite:").or(address.starts_with("file:").then_some(address));
+    let database = database.map(|path| path.strip_prefix("file:").unwrap_or(path));
+    let names_file = |name: &str| URL_PATHS.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let parameters = parameters.split('&').filter_map(|parameter| parameter.split_once('='));
+    let named = parameters.filter(|(name, _)| names_file(&decoded(name))).map(|(_, path)| path);
+    let written = database.into_iter().chain(named).filter(|path| !["", ":memory:"].contains(path));
+    // Some drivers undo the escapes of a URL and some do not, so both readings count.
+    let mut paths: Vec<_> = written.flat_map(|path| [path.to_owned(), decoded(path)]).collect();
+    paths.dedup();
+    paths
+}
+
+fn decoded(text: &str) -> String {
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
+}

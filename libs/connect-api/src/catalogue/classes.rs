@@ -1,0 +1,127 @@
+//! The classes of one kind of plugin, found by name, alias and version.
+
+use std::fmt;
+
+use crate::{Error, Plugin, Properties, Result};
+
+/// Endings of a class's name that an alias may leave out.
+const SUFFIXES: [&str; 4] = ["Connector", "Converter", "Transformation", "Predicate"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    BuiltIn,
+    /// In `plugin.path`.
+    #[cfg_attr(not(feature = "native"), expect(dead_code, reason = "only a native worker has a plugin.path"))]
+    Installed,
+}
+
+#[derive(Clone)]
+pub(crate) struct Entry<T> {
+    class: String,
+    version: String,
+    origin: Origin,
+    pub(crate) plugin: T,
+}
+
+/// Sorted by name; the versions of a class stand in the order of their addition, the latest first.
+#[derive(Clone)]
+pub(crate) struct Classes<T>(Vec<Entry<T>>);
+
+impl<T> Classes<T> {
+    pub(crate) fn add(&mut self, class: &str, version: &str, origin: Origin, plugin: T) {
+        let index = self.0.partition_point(|entry| entry.class.as_str() <= class);
+        self.0.insert(index, Entry { class: class.to_owned(), version: version.to_owned(), origin, plugin });
+    }
+
+    /// Each class with its version.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &T)> {
+        self.0.iter().map(|entry| (entry.class.as_str(), entry.version.as_str(), &entry.plugin))
+    }
+
+    pub(crate) fn names(&self) -> Vec<&str> {
+        let mut names: Vec<_> = self.iter().map(|(class, ..)| class).collect();
+        names.dedup();
+        names
+    }
+
+    /// The versions of the class that `name` means, the preferred one first. An alias of several
+    /// classes means none.
+    pub(crate) fn named(&self, name: &str, prefers_built_in: bool) -> Vec<&Entry<T>> {
+        let mut found: Vec<_> = self.0.iter().filter(|entry| entry.class == name).collect();
+        if found.is_empty() {
+            found = self.0.iter().filter(|entry| aliases(&entry.class).contains(&name)).collect();
+        }
+        if found.iter().any(|entry| entry.class != found[0].class) {
+            return Vec::new();
+        }
+        found.sort_by_key(|entry| {
+            let wants_built_in = prefers_built_in || entry.class.starts_with("org.apache.kafka.");
+            (entry.origin == Origin::BuiltIn) != wants_built_in
+        });
+        found
+    }
+
+    /// The class that `name` means, in the version that `config` asks for at `version_key`.
+    pub(crate) fn find(
+        &self,
+        name: &str,
+        config: &Properties,
+        version_key: &str,
+        prefers_built_in: bool,
+    ) -> Result<Option<&T>> {
+        let versions = self.named(name, prefers_built_in);
+        let wanted = config.get(version_key).map(|version| version.trim());
+        let Some(wanted) = wanted.filter(|wanted| !["", "latest"].contains(wanted) && !versions.is_empty())
+        else {
+            return Ok(versions.first().map(|entry| &entry.plugin));
+        };
+        let exact = wanted.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(wanted);
+        if let Some(entry) = versions.iter().find(|entry| entry.version == exact) {
+            return Ok(Some(&entry.plugin));
+        }
+        let there: Vec<_> = versions.iter().map(|entry| entry.version.as_str()).collect();
+        let problem = match wanted.contains(',') {
+            true => "Ottla supports one exact version, not a range".to_owned(),
+            false => format!("{name} is not there in version {wanted}"),
+        };
+        Err(Error::setting(version_key, format!("{problem}. Its versions are: {}.", there.join(", "))))
+    }
+
+    /// The class that a misspelt name or alias probably means.
+    pub(crate) fn nearest(&self, name: &str) -> Option<&str> {
+        let simple = aliases(name)[0];
+        let nearest =
+            ottla_auth::spelling::nearest(simple, self.0.iter().flat_map(|entry| aliases(&entry.class)));
+        // A transform of a key or a value is often written without its `$Value`.
+        let with_part = format!("{simple}$Value");
+        let alias = nearest.unwrap_or(&with_part);
+        self.names().into_iter().find(|class| aliases(class).contains(&alias))
+    }
+}
+
+impl<F: ?Sized> Classes<Plugin<F>> {
+    pub(crate) fn add_all(&mut self, plugins: impl IntoIterator<Item = Plugin<F>>, origin: Origin) {
+        for plugin in plugins {
+            self.add(&plugin.class, &plugin.version, origin, plugin.clone());
+        }
+    }
+}
+
+/// The name without its package, and that without its ending.
+fn aliases(class: &str) -> [&str; 2] {
+    let simple = class.rsplit('.').next().unwrap_or(class);
+    let pruned = SUFFIXES.iter().find_map(|suffix| simple.strip_suffix(suffix));
+    [simple, pruned.filter(|pruned| !pruned.is_empty()).unwrap_or(simple)]
+}
+
+impl<T> Default for Classes<T> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<T> fmt::Debug for Classes<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.names().fmt(formatter)
+    }
+}

@@ -1,0 +1,69 @@
+//! The host without threads, for the simulator, the playground and unit tests.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use super::instance::Instance;
+use super::{Command, Event, InstanceId};
+use crate::{Catalogue, Environment, Files, Properties};
+
+/// Runs plugins within its own calls, at the times that it is told. They should not block.
+pub struct InlineHost {
+    catalogue: Arc<Catalogue>,
+    clock: Arc<AtomicI64>,
+    environment: Environment,
+    instances: BTreeMap<InstanceId, Instance>,
+    events: VecDeque<(InstanceId, Event)>,
+}
+
+impl InlineHost {
+    /// `worker` is the worker's file.
+    pub fn new(catalogue: Arc<Catalogue>, files: Arc<dyn Files>, worker: Properties) -> Self {
+        let clock = Arc::new(AtomicI64::new(0));
+        let environment = Environment::new(clock.clone(), files, worker);
+        Self { catalogue, clock, environment, instances: BTreeMap::new(), events: VecDeque::new() }
+    }
+
+    /// Handles a command at once. Its events come from [`poll`](Self::poll).
+    pub fn send(&mut self, now_ms: i64, id: InstanceId, command: Command) {
+        self.clock.store(now_ms, Ordering::Relaxed);
+        let mut events = Vec::new();
+        if let Command::Start(start) = command {
+            let context = start.context(&self.environment);
+            self.instances.insert(id, Instance::start(&self.catalogue, start, &context, now_ms, &mut events));
+        } else if let Some(instance) = self.instances.get_mut(&id) {
+            instance.handle(command, now_ms, &mut events);
+        }
+        self.events.extend(events.into_iter().map(|event| (id, event)));
+    }
+
+    /// The next event. If none waits, each instance that is due does one round of its work.
+    pub fn poll(&mut self, now_ms: i64) -> Option<(InstanceId, Event)> {
+        if self.events.is_empty() {
+            self.clock.store(now_ms, Ordering::Relaxed);
+            self.instances.retain(|&id, instance| {
+                let mut events = Vec::new();
+                instance.maybe_work(now_ms, &mut events);
+                self.events.extend(events.into_iter().map(|event| (id, event)));
+                !instance.has_ended()
+            });
+        }
+        self.events.pop_front()
+    }
+
+    /// When to poll next, which is never before the last call.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        let last_ms = self.clock.load(Ordering::Relaxed);
+        let waiting = self.events.front().map(|_| last_ms);
+        let due_ms = self.instances.values().filter_map(Instance::deadline_ms).chain(waiting).min();
+        due_ms.map(|due_ms| due_ms.max(last_ms))
+    }
+}
+
+impl fmt::Debug for InlineHost {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(self.instances.keys()).finish()
+    }
+}

@@ -1,0 +1,212 @@
+//! One instance from its start to its last event, whichever host drives it.
+
+use std::sync::Arc;
+
+use super::{Command, Event, Job, Start};
+use crate::pipeline::{SinkPipeline, SourcePipeline, Steps};
+use crate::{
+    Catalogue, Config, Connector, ConnectorKind, Context, Environment, Error, Properties, Result, Role, Task,
+    properties,
+};
+
+/// A connector or a pipeline. Times are those of the host's steady clock.
+pub(crate) trait Running {
+    fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
+
+    /// When [`work`](Self::work) is due; `None` until a command comes.
+    fn deadline_ms(&self) -> Option<i64>;
+
+    fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()>;
+}
+
+/// What both pipelines are made of, besides the task.
+pub(crate) struct Parts<'a> {
+    pub(crate) steps: Steps,
+    pub(crate) common: &'a Config,
+    pub(crate) task_class: &'a str,
+    pub(crate) context: &'a Context,
+}
+
+/// Empty once it has ended.
+pub(crate) struct Instance(Option<Box<dyn Running>>);
+
+impl Start {
+    pub(crate) fn context(&self, environment: &Environment) -> Context {
+        let task = if let Job::Task { index, .. } = self.job { index } else { 0 };
+        let name = self.config.get("name").map_or("", String::as_str);
+        Context::new(environment.clone(), name, task, &self.offsets)
+    }
+}
+
+impl Instance {
+    pub(crate) fn start(
+        catalogue: &Catalogue,
+        start: Start,
+        context: &Context,
+        now_ms: i64,
+        events: &mut Vec<Event>,
+    ) -> Self {
+        match begin(catalogue, start, context, now_ms) {
+            Ok((event, running)) => {
+                events.push(event);
+                Self(running)
+            }
+            Err(error) => {
+                events.push(Event::Failed(error));
+                Self(None)
+            }
+        }
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub(crate) fn deadline_ms(&self) -> Option<i64> {
+        self.0.as_ref()?.deadline_ms()
+    }
+
+    pub(crate) fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) {
+        match command {
+            Command::Stop => self.end(Event::Stopped, events),
+            command => self.run(events, |running, events| running.handle(command, now_ms, events)),
+        }
+    }
+
+    pub(crate) fn maybe_work(&mut self, now_ms: i64, events: &mut Vec<Event>) {
+        if self.deadline_ms().is_some_and(|due_ms| due_ms <= now_ms) {
+            self.run(events, |running, events| running.work(now_ms, events));
+        }
+    }
+
+    fn run(
+        &mut self,
+        events: &mut Vec<Event>,
+        call: impl FnOnce(&mut dyn Running, &mut Vec<Event>) -> Result<()>,
+    ) {
+        if let Some(Err(error)) = self.0.as_mut().map(|running| call(&mut **running, events)) {
+            self.end(Event::Failed(error), events);
+        }
+    }
+
+    /// The plugins are dropped first, so that a successor finds their files and slots free.
+    fn end(&mut self, last: Event, events: &mut Vec<Event>) {
+        if self.0.take().is_some() {
+            events.push(last);
+        }
+    }
+}
+
+/// The first event, and what goes on running after it.
+fn begin(
+    catalogue: &Catalogue,
+    Start { config, job, .. }: Start,
+    context: &Context,
+    now_ms: i64,
+) -> Result<(Event, Option<Box<dyn Running>>)> {
+    let connector = catalogue.connector(&config)?;
+    let running: Box<dyn Running> = match job {
+        Job::Validate => return Ok((Event::Validated(catalogue.validate(&config, context)?), None)),
+        Job::AlterOffsets(offsets) => {
+            let is_checked =
+                connector.alter_offsets(&connector.definition().parse(&config)?, &offsets, context)?;
+            return Ok((Event::OffsetsChecked(is_checked), None));
+        }
+        Job::Connector => Box::new(RunningConnector::start(connector, &catalogue.common(&config)?, context)?),
+        Job::Task { config: of_task, .. } => start_task(catalogue, &config, &of_task, context, now_ms)?,
+    };
+    Ok((Event::Started { version: connector.version().to_owned() }, Some(running)))
+}
+
+fn start_task(
+    catalogue: &Catalogue,
+    config: &Properties,
+    of_task: &Properties,
+    context: &Context,
+    now_ms: i64,
+) -> Result<Box<dyn Running>> {
+    let (connector, common) = (catalogue.connector(config)?, catalogue.common(config)?);
+    context.set_tolerates_errors(common.string("errors.tolerance") == "all");
+    let mut steps = catalogue.steps(config, context.worker())?;
+    let task =
+        connector.start_pipeline(&connector.definition().parse(of_task)?, &common, &mut steps, context)?;
+    let task_class = of_task.get("task.class").map_or(connector.class(), String::as_str);
+    let parts = Parts { steps, common: &common, task_class, context };
+    match (task, connector.kind()) {
+        (Task::Source(task), ConnectorKind::Source) => {
+            let json = catalogue.converter(Role::Value, &Properties::new(), &Properties::new())?.plugin;
+            let json = json.create(&properties([("schemas.enable", "false")]), Role::Value, context)?;
+            Ok(Box::new(SourcePipeline::new(task, parts, json)?))
+        }
+        (Task::Sink(task), ConnectorKind::Sink) => Ok(Box::new(SinkPipeline::new(task, parts, now_ms)?)),
+        (task, kind) => {
+            let message =
+                format!("{} is a {kind:?} connector, but has started a {task:?}.", connector.class());
+            Err(Error::setting("connector.class", message))
+        }
+    }
+}
+
+/// Asks a connector for the configurations of its tasks, and tells the worker of each change.
+struct RunningConnector {
+    connector: Arc<dyn Connector>,
+    config: Config,
+    common: Config,
+    context: Context,
+    task_configs: Option<Vec<Properties>>,
+    due_ms: Option<i64>,
+}
+
+impl RunningConnector {
+    fn start(class: &Arc<dyn Connector>, common: &Config, context: &Context) -> Result<Self> {
+        let config = class.definition().parse(common.originals())?;
+        let connector = class.start(&config, context)?.unwrap_or_else(|| class.clone());
+        let (common, context) = (common.clone(), context.clone());
+        Ok(Self { connector, config, common, context, task_configs: None, due_ms: Some(i64::MIN) })
+    }
+
+    fn task_configs(&self) -> Result<Vec<Properties>> {
+        let tasks_max = usize::try_from(self.common.int("tasks.max")).unwrap_or(1);
+        let mut configs = self.connector.task_configs(&self.config, tasks_max, &self.context)?;
+        if configs.len() > tasks_max && self.common.boolean("tasks.max.enforce") {
+            let (name, count) = (self.context.connector(), configs.len());
+            let message =
+                format!("The connector {name} has made {count} tasks, and {tasks_max} are allowed.");
+            return Err(Error::setting("tasks.max", message));
+        }
+        // With this key, Java's worker can run the tasks of Kafka's own connectors as they are.
+        let class = self.connector.class();
+        let task_class = format!("{}Task", class.strip_suffix("Connector").unwrap_or(class));
+        for config in &mut configs {
+            config.entry("task.class".to_owned()).or_insert_with(|| task_class.clone());
+            let topics = ["topics", "topics.regex"].map(|key| self.config.originals().get_key_value(key));
+            config.extend(topics.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
+        }
+        Ok(configs)
+    }
+}
+
+impl Running for RunningConnector {
+    fn handle(&mut self, _: Command, _: i64, _: &mut Vec<Event>) -> Result<()> {
+        Ok(())
+    }
+
+    fn deadline_ms(&self) -> Option<i64> {
+        self.due_ms
+    }
+
+    fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        let interval = self.connector.reconfiguration_interval(&self.config);
+        let interval_ms = interval.and_then(|interval| i64::try_from(interval.as_millis()).ok());
+        self.due_ms = interval_ms.map(|interval_ms| now_ms.saturating_add(interval_ms.max(1)));
+        match self.task_configs() {
+            Ok(configs) if self.task_configs.as_ref() == Some(&configs) => {}
+            Ok(configs) => events.push(Event::TaskConfigs(self.task_configs.insert(configs).clone())),
+            Err(error) if error.kind == crate::ErrorKind::Retriable && self.task_configs.is_some() => {
+                events.push(Event::Retrying(error));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}

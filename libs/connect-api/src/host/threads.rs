@@ -1,0 +1,100 @@
+//! The host that gives each instance a thread, so that plugins may block.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::instance::Instance;
+use super::{Command, Event, InstanceId, Start};
+use crate::{Catalogue, Context, Environment, Error, Properties, locked};
+
+/// Values nest as deep as their parsers allow, and are walked by recursion.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Runs each instance on a thread of its own. When the host is dropped, they stop.
+pub struct ThreadHost {
+    environment: Environment,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    catalogue: Arc<Catalogue>,
+    events: Box<dyn Fn(InstanceId, Event) + Send + Sync>,
+    /// The credits bound what waits in these channels.
+    instances: Mutex<HashMap<InstanceId, (Sender<Command>, Context)>>,
+}
+
+impl ThreadHost {
+    /// `worker` is the worker's file. `events` is called on the instances' threads.
+    pub fn new(
+        catalogue: Arc<Catalogue>,
+        worker: Properties,
+        events: impl Fn(InstanceId, Event) + Send + Sync + 'static,
+    ) -> Self {
+        let shared = Shared { catalogue, events: Box::new(events), instances: Mutex::default() };
+        Self { environment: Environment::native(worker), shared: Arc::new(shared) }
+    }
+
+    /// Never blocks.
+    pub fn send(&self, id: InstanceId, command: Command) {
+        if let Command::Start(start) = command {
+            return self.start(id, start);
+        }
+        if let Some((commands, context)) = locked(&self.shared.instances).get(&id) {
+            if command == Command::Stop {
+                context.set_stopping();
+            }
+            commands.send(command).ok();
+        }
+    }
+
+    fn start(&self, id: InstanceId, start: Start) {
+        let (context, shared) = (start.context(&self.environment), self.shared.clone());
+        let (sender, commands) = mpsc::channel();
+        locked(&shared.instances).insert(id, (sender, context.clone()));
+        let name = format!("{}-{}", context.connector().replace('\0', ""), context.task());
+        let thread = std::thread::Builder::new().name(name).stack_size(STACK_BYTES).spawn(move || {
+            shared.run(id, start, &context, &commands);
+            locked(&shared.instances).remove(&id);
+        });
+        if let Err(error) = thread {
+            locked(&self.shared.instances).remove(&id);
+            (self.shared.events)(id, Event::Failed(Error::failed(format!("Cannot start a thread: {error}"))));
+        }
+    }
+}
+
+impl Shared {
+    fn run(&self, id: InstanceId, start: Start, context: &Context, commands: &Receiver<Command>) {
+        let began = Instant::now();
+        let now_ms = || i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let mut events = Vec::new();
+        let mut instance = Instance::start(&self.catalogue, start, context, 0, &mut events);
+        loop {
+            events.drain(..).for_each(|event| (self.events)(id, event));
+            if instance.has_ended() {
+                return;
+            }
+            let wait_ms = instance.deadline_ms().unwrap_or(i64::MAX).saturating_sub(now_ms());
+            match commands.recv_timeout(Duration::from_millis(wait_ms.try_into().unwrap_or(0))) {
+                Ok(command) => instance.handle(command, now_ms(), &mut events),
+                Err(RecvTimeoutError::Timeout) => instance.maybe_work(now_ms(), &mut events),
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+}
+
+impl Drop for ThreadHost {
+    fn drop(&mut self) {
+        locked(&self.shared.instances).drain().for_each(|(_, (_, context))| context.set_stopping());
+    }
+}
+
+impl fmt::Debug for ThreadHost {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_set().entries(locked(&self.shared.instances).keys()).finish()
+    }
+}

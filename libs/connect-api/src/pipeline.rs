@@ -1,0 +1,12 @@
+//! A task with its transforms and converters, between records and bytes.
+
+mod failure;
+mod sink;
+mod source;
+mod steps;
+
+pub(crate) use failure::{Failure, Stage};
+pub(crate) use sink::SinkPipeline;
+pub(crate) use source::SourcePipeline;
+pub use steps::Steps;
+pub(crate) use steps::{Step, TransformStep};

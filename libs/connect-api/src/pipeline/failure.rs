@@ -1,0 +1,232 @@
+//! What becomes of a bad record: the keys `errors.*`, the error's text, and the dead letter.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_schema::java::quoted;
+use ottla_schema::json::Json;
+use serde::{Deserialize, Serialize};
+
+use crate::catalogue::common::DEAD_LETTER_TOPIC;
+use crate::host::{Event, ProducedRecord};
+use crate::{Config, Context, Error, ErrorKind, Role};
+
+/// The first pause before another try, as in Java.
+const RETRY_DELAY_MIN_MS: i64 = 300;
+/// The longest pause before a task's own call is tried again, unless the task asks for another.
+const TASK_RETRY_DELAY_MAX_MS: i64 = 5_000;
+
+/// Where in a pipeline a record has failed. The names are Java's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum Stage {
+    TaskPut,
+    Transformation,
+    KeyConverter,
+    ValueConverter,
+    HeaderConverter,
+}
+
+impl Stage {
+    fn name(self) -> &'static str {
+        match self {
+            Self::TaskPut => "TASK_PUT",
+            Self::Transformation => "TRANSFORMATION",
+            Self::KeyConverter => "KEY_CONVERTER",
+            Self::ValueConverter => "VALUE_CONVERTER",
+            Self::HeaderConverter => "HEADER_CONVERTER",
+        }
+    }
+}
+
+impl From<Role> for Stage {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Key => Self::KeyConverter,
+            Role::Value => Self::ValueConverter,
+            Role::Header => Self::HeaderConverter,
+        }
+    }
+}
+
+/// The error of one record.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    pub(crate) stage: Stage,
+    /// The plugin that has failed; empty for the task.
+    pub(crate) class: String,
+    pub(crate) error: Error,
+    /// The class of the exception, if the plugin is Java's.
+    pub(crate) exception: Option<String>,
+}
+
+/// Where a bad record comes from. A source's partition and offset are JSON.
+pub(super) struct Place {
+    pub(super) topic: Arc<str>,
+    pub(super) partition: Option<String>,
+    pub(super) offset: Option<String>,
+}
+
+/// The keys `errors.*` of a task.
+pub(super) struct Policy {
+    context: Context,
+    task_class: String,
+    retry_timeout_ms: i64,
+    retry_delay_max_ms: i64,
+    logs: bool,
+    logs_values: bool,
+    dead_letter_topic: Option<Arc<str>>,
+    has_context_headers: bool,
+}
+
+/// The tries of a call that has failed.
+#[derive(Default)]
+pub(super) struct Tries {
+    count: u32,
+    first_ms: i64,
+}
+
+impl Policy {
+    pub(super) fn new(common: &Config, task_class: &str, context: &Context) -> Self {
+        Self {
+            context: context.clone(),
+            task_class: task_class.to_owned(),
+            retry_timeout_ms: common.long("errors.retry.timeout"),
+            retry_delay_max_ms: common.long("errors.retry.delay.max.ms").max(1),
+            logs: common.boolean("errors.log.enable"),
+            logs_values: common.boolean("errors.log.include.messages"),
+            dead_letter_topic: common.optional(DEAD_LETTER_TOPIC).map(Arc::from),
+            has_context_headers: common.boolean("errors.deadletterqueue.context.headers.enable"),
+        }
+    }
+
+    /// Whether a record is needed again after a step has failed on it.
+    pub(super) fn needs_originals(&self) -> bool {
+        self.dead_letter_topic.is_some() || self.retry_timeout_ms != 0 || self.logs && self.logs_values
+    }
+
+    /// When to try a step again, if that may help and `errors.retry.timeout` allows it.
+    pub(super) fn step_retry_ms(&self, failure: &Failure, tries: &mut Tries, now_ms: i64) -> Option<i64> {
+        if failure.error.kind != ErrorKind::Retriable {
+            return None;
+        }
+        let next_ms = tries.next_ms(now_ms, self.retry_delay_max_ms);
+        let end_ms = match self.retry_timeout_ms {
+            ..0 => i64::MAX,
+            timeout_ms => tries.first_ms.saturating_add(timeout_ms),
+        };
+        (now_ms < end_ms).then_some(next_ms.min(end_ms))
+    }
+
+    /// When to try a task's call again. As in Java, that never ends.
+    pub(super) fn task_retry_ms(&self, tries: &mut Tries, now_ms: i64) -> i64 {
+        tries.next_ms(now_ms, self.retry_delay_max_ms.min(TASK_RETRY_DELAY_MAX_MS))
+    }
+
+    /// The event for a record that is skipped, or the error that ends the task. Only the record's
+    /// own fault is tolerated: a registry that is away must not empty a topic into nothing.
+    pub(super) fn judge(
+        &self,
+        failure: &Failure,
+        place: &Place,
+        value: Option<&Bytes>,
+    ) -> Result<Event, Error> {
+        let error = self.located(failure, place);
+        match error.kind {
+            ErrorKind::Record if self.context.tolerates_errors() => {
+                let value = value.filter(|_| self.logs_values).map(|bytes| String::from_utf8_lossy(bytes));
+                let value = value.map(|text| format!(" The value is {}.", quoted(&text))).unwrap_or_default();
+                Ok(Event::Skipped { log: self.logs.then(|| format!("{error}{value}")) })
+            }
+            ErrorKind::Record => Err(error.and("With errors.tolerance=all such records are skipped.")),
+            ErrorKind::Retriable => Err(Error { kind: ErrorKind::Failed, ..error }),
+            _ => Err(error),
+        }
+    }
+
+    /// The record for the dead letter queue, if there is one and the record is at fault.
+    pub(super) fn dead_letter(
+        &self,
+        failure: &Failure,
+        place: &Place,
+        original: ProducedRecord,
+    ) -> Option<ProducedRecord> {
+        let topic = self.dead_letter_topic.clone().filter(|_| failure.error.kind == ErrorKind::Record)?;
+        let mut letter = ProducedRecord { topic, partition: None, ..original };
+        if self.has_context_headers {
+            let exception =
+                failure.exception.as_deref().unwrap_or("org.apache.kafka.connect.errors.DataException");
+            let headers = [
+                ("topic", Some(place.topic.to_string())),
+                ("partition", place.partition.clone()),
+                ("offset", place.offset.clone()),
+                ("connector.name", Some(self.context.connector().to_owned())),
+                ("task.id", Some(self.context.task().to_string())),
+                ("stage", Some(failure.stage.name().to_owned())),
+                ("class.name", Some(self.class(failure).to_owned())),
+                ("exception.class.name", Some(exception.to_owned())),
+                ("exception.message", Some(failure.error.message.clone())),
+                ("exception.stacktrace", Some(self.located(failure, place).to_string())),
+            ];
+            let header = |(name, text): (&str, Option<String>)| {
+                (format!("__connect.errors.{name}"), text.map(Bytes::from))
+            };
+            letter.headers.extend(headers.map(header));
+        }
+        Some(letter)
+    }
+
+    fn class<'a>(&'a self, failure: &'a Failure) -> &'a str {
+        if failure.class.is_empty() { &self.task_class } else { &failure.class }
+    }
+
+    fn located(&self, failure: &Failure, Place { topic, partition, offset }: &Place) -> Error {
+        let part = |name, text: &Option<String>| text.as_ref().map(|text| format!(", {name} {text}"));
+        let message = format!(
+            "{} failed at topic {topic}{}{}, in {}: {}",
+            failure.stage.name(),
+            part("partition", partition).unwrap_or_default(),
+            part("offset", offset).unwrap_or_default(),
+            self.class(failure),
+            failure.error.message
+        );
+        Error { message, ..failure.error.clone() }
+    }
+}
+
+impl Tries {
+    fn next_ms(&mut self, now_ms: i64, delay_max_ms: i64) -> i64 {
+        if self.count == 0 {
+            self.first_ms = now_ms;
+        }
+        let delay_ms = (RETRY_DELAY_MIN_MS << self.count.min(20)).min(delay_max_ms);
+        self.count = self.count.saturating_add(1);
+        now_ms.saturating_add(delay_ms)
+    }
+}
+
+/// A sentence on what has probably written these bytes. It shows none of them but a schema's id.
+pub(crate) fn appearance(bytes: &[u8]) -> String {
+    let is_text = |text: &str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
+    let text = std::str::from_utf8(bytes).ok().filter(|text| is_text(text));
+    let is_envelope = |json: &Json| json.get("schema").is_some() && json.get("payload").is_some();
+    let what = match (bytes, text.map(Json::parse)) {
+        ([], _) => return "The bytes are empty.".to_owned(),
+        (_, Some(Ok(json))) if is_envelope(&json) => {
+            "JSON with a schema, which JsonConverter reads with schemas.enable=true".to_owned()
+        }
+        (_, Some(Ok(_))) => {
+            "JSON without a schema, which JsonConverter reads with schemas.enable=false".to_owned()
+        }
+        (_, Some(Err(_))) => "text that is no JSON, which StringConverter reads".to_owned(),
+        ([_, _, _, _], _) => "a number of 4 bytes, which IntegerConverter or FloatConverter reads".to_owned(),
+        ([0, 0, 0, 0, 0, _, _, _], _) => "a number of 8 bytes, which LongConverter reads".to_owned(),
+        ([0, a, b, c, d, ..], _) => format!(
+            "data of the schema registry with the id {}, which AvroConverter, ProtobufConverter or \
+             JsonSchemaConverter reads",
+            i32::from_be_bytes([*a, *b, *c, *d])
+        ),
+        _ => "binary data, which ByteArrayConverter passes on".to_owned(),
+    };
+    format!("The bytes look like {what}.")
+}

@@ -1,0 +1,281 @@
+//! The pipeline of a sink: turns batches of bytes into records, and knows what may be committed.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::failure::{Failure, Place, Policy, Tries};
+use super::steps::Chain;
+use crate::context::Request;
+use crate::host::{Command, ConsumedRecord, Event, Parts, ProducedRecord, Running};
+use crate::{Context, Error, ErrorKind, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+
+/// How often a task that gets no records is called all the same, to act on time.
+const IDLE_PUT_INTERVAL_MS: i64 = 1_000;
+
+pub(crate) struct SinkPipeline {
+    task: Box<dyn SinkTask>,
+    chain: Chain,
+    policy: Policy,
+    context: Context,
+    is_paused: bool,
+    open: BTreeSet<TopicPartition>,
+    /// Behind the records that the task has taken, or that were dropped before it.
+    current: SinkOffsets,
+    /// How many seeks of a partition the worker has yet to answer.
+    seeks: BTreeMap<TopicPartition, usize>,
+    /// One entry for each `Put` that is not taken yet.
+    queue: VecDeque<VecDeque<ConsumedRecord>>,
+    /// What has left the first of the queue, and waits for the task.
+    delivery: Delivery,
+    tries: Tries,
+    /// Set while a call waits for another try.
+    retry_ms: Option<i64>,
+    /// The pause before the next try that the task has asked for.
+    backoff_ms: Option<i64>,
+    last_put_ms: i64,
+}
+
+#[derive(Default)]
+struct Delivery {
+    records: Vec<SinkRecord>,
+    offsets: SinkOffsets,
+    /// A put that is tried again may report the same records again.
+    reported: BTreeSet<(TopicPartition, i64)>,
+}
+
+impl SinkPipeline {
+    pub(crate) fn new(task: Box<dyn SinkTask>, parts: Parts<'_>, now_ms: i64) -> Result<Self> {
+        let Parts { steps, common, task_class, context } = parts;
+        Ok(Self {
+            task,
+            chain: Chain::new(steps, context)?,
+            policy: Policy::new(common, task_class, context),
+            context: context.clone(),
+            is_paused: false,
+            open: BTreeSet::new(),
+            current: SinkOffsets::new(),
+            seeks: BTreeMap::new(),
+            queue: VecDeque::new(),
+            delivery: Delivery::default(),
+            tries: Tries::default(),
+            retry_ms: None,
+            backoff_ms: None,
+            last_put_ms: now_ms,
+        })
+    }
+
+    /// Hands the oldest batch to the task, unless a call has to be tried again.
+    fn deliver(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        self.retry_ms = None;
+        if let Err(error) = self.convert(now_ms, events) {
+            // The next task then begins at the bad record. Its error counts more than any other.
+            if self.put(now_ms).is_ok() {
+                self.act_on_requests(events).and_then(|()| self.flush(None, events)).ok();
+            }
+            return Err(error);
+        }
+        if self.retry_ms.is_some() {
+            return Ok(());
+        }
+        let outcome = self.put(now_ms);
+        self.act_on_requests(events)?;
+        match outcome {
+            Ok(()) => {
+                (self.tries, self.delivery) = Default::default();
+                events.extend(self.queue.pop_front().map(|_| Event::Taken));
+            }
+            Err(error) if error.kind == ErrorKind::Retriable => {
+                let due_ms = self.policy.task_retry_ms(&mut self.tries, now_ms);
+                self.retry_ms =
+                    Some(self.backoff_ms.take().map_or(due_ms, |pause| now_ms.saturating_add(pause)));
+                events.push(Event::Retrying(error));
+            }
+            Err(error) => return Err(self.in_batch(error)),
+        }
+        Ok(())
+    }
+
+    fn convert(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        self.delivery.records.reserve(self.queue.front().map_or(0, VecDeque::len));
+        while let Some(consumed) = self.queue.front_mut().and_then(VecDeque::pop_front) {
+            let record = match self.chain.decode(&consumed) {
+                Ok(record) => record,
+                Err(failure) => {
+                    self.retry_ms = self.policy.step_retry_ms(&failure, &mut self.tries, now_ms);
+                    if self.retry_ms.is_some() {
+                        self.queue[0].push_front(consumed);
+                        events.push(Event::Retrying(failure.error));
+                        return Ok(());
+                    }
+                    self.skip(&failure, &consumed, events)?;
+                    None
+                }
+            };
+            self.tries = Tries::default();
+            match self.delivery.offsets.get_mut(&consumed.partition) {
+                Some(next) => *next = consumed.offset + 1,
+                None => drop(self.delivery.offsets.insert(consumed.partition.clone(), consumed.offset + 1)),
+            }
+            if let Some(record) = record {
+                let consumed_copy = self.policy.needs_originals().then(|| Arc::new(consumed.clone()));
+                let (original_partition, original_offset) = (consumed.partition, consumed.offset);
+                let record =
+                    SinkRecord { record, original_partition, original_offset, consumed: consumed_copy };
+                self.delivery.records.push(record);
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, now_ms: i64) -> Result<()> {
+        self.last_put_ms = now_ms;
+        self.task.put(&self.delivery.records)?;
+        self.delivery.records.clear();
+        self.current.append(&mut self.delivery.offsets);
+        Ok(())
+    }
+
+    fn skip(&self, failure: &Failure, consumed: &ConsumedRecord, events: &mut Vec<Event>) -> Result<()> {
+        let ConsumedRecord { partition, offset, timestamp, key, value, headers } = consumed.clone();
+        let TopicPartition { topic, partition } = partition;
+        let place = Place {
+            topic: topic.clone(),
+            partition: Some(partition.to_string()),
+            offset: Some(offset.to_string()),
+        };
+        let timestamp = timestamp.filter(|timestamp| *timestamp >= 0);
+        let original = ProducedRecord { topic, partition: None, timestamp, key, value, headers };
+        // As in Java, the record that fails a task is written to the queue too.
+        if let Some(letter) = self.policy.dead_letter(failure, &place, original) {
+            events.push(Event::DeadLetters(vec![letter]));
+        }
+        events.push(self.policy.judge(failure, &place, consumed.value.as_ref())?);
+        Ok(())
+    }
+
+    /// The error of a put that has not said which record is at fault.
+    fn in_batch(&self, error: Error) -> Error {
+        let records = &self.delivery.records;
+        let (Some(first), ErrorKind::Record) = (records.first(), error.kind) else { return error };
+        let TopicPartition { topic, partition } = &first.original_partition;
+        let message = format!(
+            "TASK_PUT failed in {} records that begin at topic {topic}, partition {partition}, offset {}: {}",
+            records.len(),
+            first.original_offset,
+            error.message
+        );
+        Error { message, ..error }
+    }
+
+    /// Sends the offsets that the task allows, of `partitions` or of all.
+    fn flush(&mut self, partitions: Option<&[TopicPartition]>, events: &mut Vec<Event>) -> Result<()> {
+        let mut current = self.current.clone();
+        current.retain(|partition, _| partitions.is_none_or(|partitions| partitions.contains(partition)));
+        let allowed =
+            if current.is_empty() { Ok(SinkOffsets::new()) } else { self.task.pre_commit(&current) };
+        // Records that were reported during the flush are in the queue before their offsets count.
+        self.take_requests(events)?;
+        let mut allowed = allowed?;
+        allowed.retain(|partition, offset| {
+            current.contains_key(partition)
+                && self.current.get(partition).is_some_and(|next| *offset <= *next)
+        });
+        events.push(Event::Flushed(allowed));
+        Ok(())
+    }
+
+    fn close(&mut self, partitions: Vec<TopicPartition>, lost: bool, events: &mut Vec<Event>) -> Result<()> {
+        match lost {
+            true => events.push(Event::Flushed(SinkOffsets::new())),
+            false => self.flush(Some(&partitions), events)?,
+        }
+        self.task.close(&partitions)?;
+        for partition in &partitions {
+            self.discard(partition);
+            self.open.remove(partition);
+            self.current.remove(partition);
+        }
+        events.push(Event::Closed(partitions));
+        Ok(())
+    }
+
+    /// Forgets the records of a partition that the task has not taken.
+    fn discard(&mut self, partition: &TopicPartition) {
+        for batch in &mut self.queue {
+            batch.retain(|record| record.partition != *partition);
+        }
+        self.delivery.records.retain(|record| record.original_partition != *partition);
+        self.delivery.offsets.remove(partition);
+    }
+
+    fn act_on_requests(&mut self, events: &mut Vec<Event>) -> Result<()> {
+        if self.take_requests(events)? { self.flush(None, events) } else { Ok(()) }
+    }
+
+    /// Acts on all but a request to commit, and returns whether there was one.
+    fn take_requests(&mut self, events: &mut Vec<Event>) -> Result<bool> {
+        let mut wants_commit = false;
+        for request in self.context.take_requests() {
+            match request {
+                Request::Seek(partition, offset) if self.open.contains(&partition) && offset >= 0 => {
+                    self.discard(&partition);
+                    self.current.insert(partition.clone(), offset);
+                    *self.seeks.entry(partition.clone()).or_default() += 1;
+                    events.push(Event::Seek(partition, offset));
+                }
+                Request::Pause(partition) => events.push(Event::PausePartition(partition)),
+                Request::Resume(partition) => events.push(Event::ResumePartition(partition)),
+                Request::Commit => wants_commit = true,
+                Request::Backoff(pause_ms) => self.backoff_ms = Some(pause_ms),
+                Request::Report(consumed, failure) => {
+                    if self.delivery.reported.insert((consumed.partition.clone(), consumed.offset)) {
+                        self.skip(&failure, &consumed, events)?;
+                    }
+                }
+                Request::Seek(..) | Request::EndTransaction(_) | Request::SaveOffset(_) => {}
+            }
+        }
+        Ok(wants_commit)
+    }
+}
+
+impl Running for SinkPipeline {
+    fn handle(&mut self, command: Command, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        match command {
+            Command::Pause | Command::Resume => self.is_paused = command == Command::Pause,
+            Command::Open(partitions) => {
+                self.open.extend(partitions.iter().cloned());
+                self.task.open(&partitions)?;
+                self.act_on_requests(events)?;
+                events.push(Event::Opened);
+            }
+            Command::Put(mut records) => {
+                if !self.seeks.is_empty() {
+                    records.retain(|record| !self.seeks.contains_key(&record.partition));
+                }
+                self.queue.push_back(records.into());
+                if self.queue.len() == 1 && self.retry_ms.is_none() && !self.is_paused {
+                    self.deliver(now_ms, events)?;
+                }
+            }
+            Command::Flush => self.flush(None, events)?,
+            Command::Close { partitions, lost } => self.close(partitions, lost, events)?,
+            Command::Sought(partition) => {
+                if let Some(count @ 2..) = self.seeks.remove(&partition) {
+                    self.seeks.insert(partition, count - 1);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn deadline_ms(&self) -> Option<i64> {
+        let idle_ms = if self.queue.is_empty() { IDLE_PUT_INTERVAL_MS } else { 0 };
+        (!self.is_paused).then(|| self.retry_ms.unwrap_or(self.last_put_ms + idle_ms))
+    }
+
+    fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        self.deliver(now_ms, events)
+    }
+}

@@ -1,0 +1,272 @@
+//! The pipeline of a source: polls within the credit, and turns each poll into a batch of bytes.
+
+use std::collections::{HashSet, VecDeque};
+use std::mem::take;
+
+use bytes::Bytes;
+use ottla_schema::java;
+
+use super::failure::{Failure, Place, Policy, Tries};
+use super::steps::Chain;
+use crate::context::Request;
+use crate::host::{
+    Command, Event, Parts, ProducedRecord, Running, SOURCE_CREDIT_BATCHES, SOURCE_CREDIT_BYTES, SourceBatch,
+};
+use crate::record::Verdict;
+use crate::{
+    Boundary, Context, Converter, ErrorKind, Fields, Record, Result, SchemaAndValue, SourceOffset,
+    SourceRecord, SourceTask, Value, Written,
+};
+
+/// What a record counts against the credit besides its bytes, so that empty ones are bounded too.
+const RECORD_OVERHEAD_BYTES: usize = 64;
+
+pub(crate) struct SourcePipeline {
+    task: Box<dyn SourceTask>,
+    chain: Chain,
+    policy: Policy,
+    context: Context,
+    /// Writes the keys and values of dead letters.
+    json: Box<dyn Converter>,
+    /// `transaction.boundary=connector`
+    has_boundaries: bool,
+    is_paused: bool,
+    /// The rest of a poll, while a step waits for another try.
+    polled: VecDeque<SourceRecord>,
+    batch: SourceBatch,
+    receipt: Receipt,
+    unacknowledged: VecDeque<Receipt>,
+    unacknowledged_bytes: usize,
+    tries: Tries,
+    due_ms: i64,
+}
+
+/// What is needed of a batch when it is acknowledged.
+#[derive(Default)]
+struct Receipt {
+    bytes: usize,
+    /// For each record of the task.
+    fates: Vec<Fate>,
+    /// Some record has no offset of its own, and relies on that of a later one.
+    lacks_offsets: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Fate {
+    Produced,
+    DeadLetter,
+    Dropped,
+}
+
+impl SourcePipeline {
+    pub(crate) fn new(task: Box<dyn SourceTask>, parts: Parts<'_>, json: Box<dyn Converter>) -> Result<Self> {
+        let Parts { steps, common, task_class, context } = parts;
+        Ok(Self {
+            task,
+            chain: Chain::new(steps, context)?,
+            policy: Policy::new(common, task_class, context),
+            context: context.clone(),
+            json,
+            has_boundaries: common.string("transaction.boundary") == "connector",
+            is_paused: false,
+            polled: VecDeque::new(),
+            batch: SourceBatch::default(),
+            receipt: Receipt::default(),
+            unacknowledged: VecDeque::new(),
+            unacknowledged_bytes: 0,
+            tries: Tries::default(),
+            due_ms: i64::MIN,
+        })
+    }
+
+    /// Returns whether all of the poll is in batches.
+    fn convert(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<bool> {
+        self.batch.records.reserve(self.polled.len());
+        while let Some(SourceRecord { record, source_offset, boundary, verdict }) = self.polled.pop_front() {
+            let topic = record.topic.clone();
+            let original = self.policy.needs_originals().then(|| record.clone());
+            let may_retry = verdict.is_none();
+            let encoded = match verdict {
+                None => self.chain.encode(record),
+                Some(Verdict::Dropped) => Ok(None),
+                Some(Verdict::Failed(failure)) => Err(failure),
+            };
+            let (fate, produced) = match encoded {
+                Ok(produced) => (Fate::Produced, produced),
+                Err(failure) => {
+                    let retry_ms = self.policy.step_retry_ms(&failure, &mut self.tries, now_ms);
+                    if let (Some(due_ms), Some(record), true) = (retry_ms, &original, may_retry) {
+                        let record = record.clone();
+                        self.polled.push_front(SourceRecord {
+                            record,
+                            source_offset,
+                            boundary,
+                            verdict: None,
+                        });
+                        self.due_ms = due_ms;
+                        events.push(Event::Retrying(failure.error));
+                        return Ok(false);
+                    }
+                    let json = |fields: &Fields| serde_json::Value::Object(fields.clone()).to_string();
+                    let partition = source_offset.as_ref().map(|at| json(&at.partition));
+                    let offset = source_offset.as_ref().and_then(|at| at.offset.as_ref()).map(json);
+                    let place = Place { topic, partition, offset };
+                    (Fate::DeadLetter, self.skip(&failure, &place, original, events)?)
+                }
+            };
+            self.tries = Tries::default();
+            self.add(produced, fate, source_offset);
+            if boundary.is_some() && self.has_boundaries {
+                self.send(boundary, events);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Gives the dead letter of a record that is skipped, or fails.
+    fn skip(
+        &mut self,
+        failure: &Failure,
+        place: &Place,
+        original: Option<Record>,
+        events: &mut Vec<Event>,
+    ) -> Result<Option<ProducedRecord>> {
+        let original = original.map(|record| self.readable(record));
+        let value = original.as_ref().and_then(|record| record.value.as_ref());
+        match self.policy.judge(failure, place, value) {
+            Ok(skipped) => events.push(skipped),
+            Err(error) => {
+                // A record without an offset would be written again by the next task.
+                if !self.receipt.lacks_offsets && !self.has_boundaries {
+                    self.send(None, events);
+                }
+                return Err(error);
+            }
+        }
+        Ok(original.and_then(|original| self.policy.dead_letter(failure, place, original)))
+    }
+
+    /// A record that its converters may have refused: texts and bytes as they are, all else as JSON.
+    fn readable(&mut self, Record { topic, key, value, timestamp, headers, .. }: Record) -> ProducedRecord {
+        let mut bytes = |data: &SchemaAndValue| match &data.value {
+            Value::Null => None,
+            Value::Bytes(bytes) => Some(bytes.clone()),
+            Value::String(text) => Some(Bytes::copy_from_slice(text.as_bytes())),
+            value => {
+                let text = |_| Some(java::to_string(data.schema.as_ref(), value).into());
+                self.json.encode(&topic, data).unwrap_or_else(text)
+            }
+        };
+        let (key, value) = (bytes(&key), bytes(&value));
+        let headers = headers.into_iter().map(|header| (header.key, bytes(&header.data))).collect();
+        ProducedRecord { topic, partition: None, timestamp, key, value, headers }
+    }
+
+    fn add(&mut self, produced: Option<ProducedRecord>, fate: Fate, offset: Option<SourceOffset>) {
+        self.receipt.fates.push(if produced.is_some() { fate } else { Fate::Dropped });
+        self.receipt.bytes += RECORD_OVERHEAD_BYTES + produced.as_ref().map_or(0, ProducedRecord::size);
+        self.receipt.lacks_offsets |= offset.is_none();
+        self.batch.records.extend(produced);
+        if let Some(offset) = offset {
+            self.batch.offsets.pop_if(|last| last.partition == offset.partition);
+            self.batch.offsets.push(offset);
+        }
+    }
+
+    fn send(&mut self, boundary: Option<Boundary>, events: &mut Vec<Event>) {
+        if self.receipt.fates.is_empty() && self.batch.offsets.is_empty() && boundary.is_none() {
+            return;
+        }
+        let SourceBatch { records, offsets, .. } = take(&mut self.batch);
+        self.unacknowledged_bytes += self.receipt.bytes;
+        self.unacknowledged.push_back(take(&mut self.receipt));
+        events.push(Event::Batch(SourceBatch {
+            records,
+            offsets: last_of_each_partition(offsets),
+            boundary,
+        }));
+    }
+
+    fn acknowledge(&mut self, written: Vec<Option<Written>>) -> Result<()> {
+        let Some(receipt) = self.unacknowledged.pop_front() else { return Ok(()) };
+        self.unacknowledged_bytes -= receipt.bytes;
+        let mut written = written.into_iter();
+        let of_record = |fate: &Fate| match fate {
+            Fate::Produced => written.next().flatten(),
+            Fate::DeadLetter => written.next().and(None),
+            Fate::Dropped => None,
+        };
+        let of_records: Vec<_> = receipt.fates.iter().map(of_record).collect();
+        if of_records.is_empty() { Ok(()) } else { self.task.acknowledged(&of_records) }
+    }
+}
+
+impl Running for SourcePipeline {
+    fn handle(&mut self, command: Command, _: i64, events: &mut Vec<Event>) -> Result<()> {
+        let outcome = match command {
+            Command::Pause | Command::Resume => {
+                self.is_paused = command == Command::Pause;
+                Ok(())
+            }
+            Command::Acknowledged(written) => self.acknowledge(written),
+            Command::Committed(offsets) => {
+                self.context.store(&offsets);
+                self.task.committed(&offsets)
+            }
+            _ => Ok(()),
+        };
+        match outcome {
+            // The next call of the same kind tells the task all that this one would have.
+            Err(error) if error.kind == ErrorKind::Retriable => events.push(Event::Retrying(error)),
+            other => other?,
+        }
+        Ok(())
+    }
+
+    fn deadline_ms(&self) -> Option<i64> {
+        let has_credit = self.unacknowledged.len() < SOURCE_CREDIT_BATCHES
+            && self.unacknowledged_bytes < SOURCE_CREDIT_BYTES;
+        (has_credit && !self.is_paused).then_some(self.due_ms)
+    }
+
+    fn work(&mut self, now_ms: i64, events: &mut Vec<Event>) -> Result<()> {
+        if self.polled.is_empty() {
+            match self.task.poll() {
+                Ok(records) => self.polled = records.into(),
+                Err(error) if error.kind == ErrorKind::Retriable => {
+                    self.due_ms = self.policy.task_retry_ms(&mut self.tries, now_ms);
+                    events.push(Event::Retrying(error));
+                    return Ok(());
+                }
+                Err(error) => return Err(error),
+            }
+            self.tries = Tries::default();
+            if self.polled.is_empty() {
+                let idle_ms = i64::try_from(self.task.idle().as_millis()).unwrap_or(i64::MAX);
+                self.due_ms = now_ms.saturating_add(idle_ms.max(1));
+            }
+        }
+        if self.convert(now_ms, events)? {
+            let mut boundary = None;
+            for request in self.context.take_requests() {
+                match request {
+                    Request::SaveOffset(offset) => self.batch.offsets.push(offset),
+                    Request::EndTransaction(end) if self.has_boundaries => boundary = Some(end),
+                    _ => {}
+                }
+            }
+            self.send(boundary, events);
+        }
+        Ok(())
+    }
+}
+
+fn last_of_each_partition(mut offsets: Vec<SourceOffset>) -> Vec<SourceOffset> {
+    if offsets.len() > 1 {
+        let mut seen = HashSet::new();
+        let mut is_last: Vec<bool> =
+            offsets.iter().rev().map(|offset| seen.insert(&offset.partition)).collect();
+        offsets.retain(|_| is_last.pop().unwrap_or(true));
+    }
+    offsets
+}

@@ -1,0 +1,201 @@
+//! The transforms and converters of a task: as they are configured, and at work.
+
+use bytes::Bytes;
+
+use super::failure::{Failure, Stage, appearance};
+use crate::host::{ConsumedRecord, ProducedRecord};
+use crate::{
+    Context, Converter, ConverterPlugin, Error, ErrorKind, Header, Plugin, Predicate, PredicatePlugin,
+    Properties, Record, Result, Role, SchemaAndValue, Transform, TransformPlugin,
+};
+
+/// The steps of a task. A task in another process takes out those that it runs itself.
+#[derive(Debug)]
+pub struct Steps {
+    pub(crate) transforms: Vec<TransformStep>,
+    /// In the order of [`Role::ALL`]. Without a converter, the task gives and takes bytes.
+    pub(crate) converters: [Option<Step<ConverterPlugin>>; 3],
+}
+
+#[derive(Debug)]
+pub(crate) struct TransformStep {
+    pub(crate) transform: Step<TransformPlugin>,
+    pub(crate) predicate: Option<Step<PredicatePlugin>>,
+    pub(crate) negate: bool,
+}
+
+/// A class with its settings.
+#[derive(Debug)]
+pub(crate) struct Step<P> {
+    pub(crate) plugin: P,
+    /// Of its keys in the connector's configuration, with the dot.
+    pub(crate) prefix: String,
+    pub(crate) settings: Properties,
+    /// The class and the settings are those of the worker's file.
+    pub(crate) is_inherited: bool,
+}
+
+impl<F: ?Sized> Step<Plugin<F>> {
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// The key that names the class.
+    pub(crate) fn class_key(&self) -> String {
+        match self.prefix.strip_suffix(".converter.") {
+            Some(part) if !part.contains('.') => format!("{part}.converter"),
+            _ => self.key("type"),
+        }
+    }
+
+    /// An error of the plugin, with the whole name of the key to change.
+    pub(crate) fn blame(&self, error: Error) -> Error {
+        let mut error = error.below(&self.prefix);
+        if error.is_permanent() {
+            error.key.get_or_insert_with(|| self.class_key());
+            if self.is_inherited {
+                let key = self.class_key();
+                error = error.and(format_args!(
+                    "The connector has no {key} of its own, so the class and its settings are the worker's."
+                ));
+            }
+        }
+        error
+    }
+
+    fn failure(&self, stage: Stage, error: Error) -> Box<Failure> {
+        Box::new(Failure {
+            stage,
+            class: self.plugin.class.clone(),
+            error: self.blame(error),
+            exception: None,
+        })
+    }
+}
+
+/// The steps at work.
+pub(super) struct Chain {
+    transforms: Vec<Conditional>,
+    key: Conversion,
+    value: Conversion,
+    header: Conversion,
+}
+
+struct Conditional {
+    step: Step<TransformPlugin>,
+    transform: Box<dyn Transform>,
+    predicate: Option<(Step<PredicatePlugin>, Box<dyn Predicate>)>,
+    negate: bool,
+}
+
+struct Conversion {
+    role: Role,
+    converter: Option<(Step<ConverterPlugin>, Box<dyn Converter>)>,
+}
+
+impl Chain {
+    pub(super) fn new(steps: Steps, context: &Context) -> Result<Self> {
+        let transforms = steps.transforms.into_iter().map(|step| Conditional::new(step, context));
+        let [key, value, header] = steps.converters;
+        Ok(Self {
+            transforms: transforms.collect::<Result<_>>()?,
+            key: Conversion::new(Role::Key, key, context)?,
+            value: Conversion::new(Role::Value, value, context)?,
+            header: Conversion::new(Role::Header, header, context)?,
+        })
+    }
+
+    /// A source's record as bytes; `None` if a transform has dropped it.
+    pub(super) fn encode(&mut self, record: Record) -> Result<Option<ProducedRecord>, Box<Failure>> {
+        let Some(Record { topic, partition, key, value, timestamp, headers, .. }) = self.transform(record)?
+        else {
+            return Ok(None);
+        };
+        let header = |Header { key, data }| Ok((key, self.header.encode(&topic, &data)?));
+        let headers = headers.into_iter().map(header).collect::<Result<_, Box<Failure>>>()?;
+        let (key, value) = (self.key.encode(&topic, &key)?, self.value.encode(&topic, &value)?);
+        Ok(Some(ProducedRecord { topic, partition, timestamp, key, value, headers }))
+    }
+
+    /// Bytes as a sink's record; `None` if a transform has dropped it.
+    pub(super) fn decode(&mut self, consumed: &ConsumedRecord) -> Result<Option<Record>, Box<Failure>> {
+        let topic = &consumed.partition.topic;
+        let key = self.key.decode(topic, consumed.key.as_ref())?;
+        let value = self.value.decode(topic, consumed.value.as_ref())?;
+        let header = |(key, bytes): &(String, Option<Bytes>)| {
+            Ok(Header { key: key.clone(), data: self.header.decode(topic, bytes.as_ref())? })
+        };
+        let headers = consumed.headers.iter().map(header).collect::<Result<_, Box<Failure>>>()?;
+        self.transform(Record {
+            topic: topic.clone(),
+            partition: Some(consumed.partition.partition),
+            offset: Some(consumed.offset),
+            key,
+            value,
+            timestamp: consumed.timestamp.filter(|timestamp| *timestamp >= 0),
+            headers,
+        })
+    }
+
+    fn transform(&mut self, mut record: Record) -> Result<Option<Record>, Box<Failure>> {
+        for conditional in &mut self.transforms {
+            match conditional.apply(record)? {
+                Some(changed) => record = changed,
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(record))
+    }
+}
+
+impl Conditional {
+    fn new(
+        TransformStep { transform: step, predicate, negate }: TransformStep,
+        context: &Context,
+    ) -> Result<Self> {
+        let transform = step.plugin.create(&step.settings, context).map_err(|error| step.blame(error))?;
+        let predicate = predicate.map(|step| match step.plugin.create(&step.settings, context) {
+            Ok(predicate) => Ok((step, predicate)),
+            Err(error) => Err(step.blame(error)),
+        });
+        Ok(Self { step, transform, predicate: predicate.transpose()?, negate })
+    }
+
+    fn apply(&mut self, record: Record) -> Result<Option<Record>, Box<Failure>> {
+        if let Some((step, predicate)) = &mut self.predicate
+            && predicate.test(&record).map_err(|error| step.failure(Stage::Transformation, error))?
+                == self.negate
+        {
+            return Ok(Some(record));
+        }
+        self.transform.apply(record).map_err(|error| self.step.failure(Stage::Transformation, error))
+    }
+}
+
+impl Conversion {
+    fn new(role: Role, step: Option<Step<ConverterPlugin>>, context: &Context) -> Result<Self> {
+        let converter = step.map(|step| match step.plugin.create(&step.settings, role, context) {
+            Ok(converter) => Ok((step, converter)),
+            Err(error) => Err(step.blame(error)),
+        });
+        Ok(Self { role, converter: converter.transpose()? })
+    }
+
+    fn encode(&mut self, topic: &str, data: &SchemaAndValue) -> Result<Option<Bytes>, Box<Failure>> {
+        let Some((step, converter)) = &mut self.converter else { return Ok(data.value.as_bytes().cloned()) };
+        converter.encode(topic, data).map_err(|error| step.failure(self.role.into(), error))
+    }
+
+    fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue, Box<Failure>> {
+        let Some((step, converter)) = &mut self.converter else {
+            return Ok(SchemaAndValue::schemaless(bytes.cloned()));
+        };
+        converter.decode(topic, bytes).map_err(|error| {
+            let error = match bytes {
+                Some(bytes) if error.kind == ErrorKind::Record => error.and(appearance(bytes)),
+                _ => error,
+            };
+            step.failure(self.role.into(), error)
+        })
+    }
+}

@@ -1,0 +1,95 @@
+//! The machine's clock and files.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::sync::mpsc::{self, Receiver};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::{Buf, Bytes};
+
+use crate::{Clock, Environment, Files, Properties, locked};
+
+/// How much of standard input is read ahead: this many pieces of this size.
+const INPUT_PIECES_MAX: usize = 16;
+const INPUT_PIECE_BYTES: usize = 64 << 10;
+
+impl Environment {
+    /// With the machine's clock and files.
+    pub fn native(worker: Properties) -> Self {
+        Self::new(Arc::new(System), Arc::new(System), worker)
+    }
+}
+
+#[derive(Debug)]
+struct System;
+
+impl Clock for System {
+    fn now_ms(&self) -> i64 {
+        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        since_1970.as_millis().try_into().unwrap_or(i64::MAX)
+    }
+}
+
+impl Files for System {
+    fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
+        // A read of a pipe or a device could block for ever, and neither has positions.
+        if !fs::metadata(path)?.is_file() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is no regular file"));
+        }
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::Start(position))?;
+        Ok(Box::new(file))
+    }
+
+    fn size(&self, path: &str) -> io::Result<u64> {
+        Ok(fs::metadata(path)?.len())
+    }
+
+    fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {
+        Ok(Box::new(Durable(OpenOptions::new().create(true).append(true).open(path)?)))
+    }
+
+    fn standard_input(&self) -> io::Result<Box<dyn Read>> {
+        Ok(Box::new(StandardInput))
+    }
+
+    fn standard_output(&self) -> io::Result<Box<dyn Write>> {
+        Ok(Box::new(io::stdout()))
+    }
+}
+
+struct Durable(File);
+
+impl Write for Durable {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.0.metadata()?.is_file() { self.0.sync_data() } else { Ok(()) }
+    }
+}
+
+/// A read of it cannot be interrupted, so one thread reads for all tasks that come and go.
+struct StandardInput;
+
+impl Read for StandardInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        static INPUT: LazyLock<Mutex<(Receiver<Bytes>, Bytes)>> = LazyLock::new(|| {
+            let (sender, pieces) = mpsc::sync_channel(INPUT_PIECES_MAX);
+            std::thread::spawn(move || {
+                let mut piece = vec![0; INPUT_PIECE_BYTES];
+                while let Ok(count @ 1..) = io::stdin().read(&mut piece) {
+                    sender.send(Bytes::copy_from_slice(&piece[..count])).ok();
+                }
+            });
+            Mutex::new((pieces, Bytes::new()))
+        });
+        let (pieces, rest) = &mut *locked(&INPUT);
+        if rest.is_empty() {
+            *rest = pieces.try_recv().unwrap_or_default();
+        }
+        rest.reader().read(buffer)
+    }
+}
