@@ -19,7 +19,10 @@ mod pipeline;
 mod plugin;
 mod record;
 #[cfg(feature = "native")]
+mod remote;
+#[cfg(feature = "native")]
 mod system;
+pub mod testing;
 mod transforms;
 mod validation;
 

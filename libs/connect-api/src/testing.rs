@@ -1,0 +1,231 @@
+//! Runs a connector's task in a unit test: without a worker, a broker, threads or real time.
+//!
+//! ```
+//! use ottla_connect_api::testing::SourceHarness;
+//! # use ottla_connect_api::{Catalogue, properties};
+//! # let class = properties([("connector.class", "FileStreamSource")]);
+//! # let catalogue = Catalogue::built_in();
+//! # let connector = &**catalogue.connector(&class)?;
+//!
+//! let mut source = SourceHarness::start(connector, [("file", "a.txt"), ("topic", "lines")])?;
+//! source.files().push("a.txt", b"one\n");
+//! assert_eq!(source.poll()?[0].value.value.as_str(), Some("one"));
+//! source.commit()?;
+//! source.restart()?;
+//! assert!(source.poll()?.is_empty());
+//! # Ok::<(), ottla_connect_api::Error>(())
+//! ```
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use crate::context::Request;
+use crate::{
+    Config, Connector, Context, Environment, Error, MemoryFiles, Properties, Record, Result, SinkOffsets,
+    SinkRecord, SinkTask, SourceOffset, SourceTask, Task, TopicPartition, Written, properties,
+};
+
+/// A connector's first task, with files in memory and a clock that begins in 1970.
+pub struct Harness<'a, T> {
+    connector: &'a dyn Connector,
+    config: Config,
+    context: Context,
+    clock: Arc<AtomicI64>,
+    files: MemoryFiles,
+    state: T,
+}
+
+/// Runs a source.
+pub type SourceHarness<'a> = Harness<'a, Source>;
+/// Runs a sink.
+pub type SinkHarness<'a> = Harness<'a, Sink>;
+
+/// The state of a [`SourceHarness`].
+#[derive(Default)]
+pub struct Source {
+    task: Option<Box<dyn SourceTask>>,
+    unsaved: Vec<SourceOffset>,
+    next_offset: i64,
+}
+
+/// The state of a [`SinkHarness`].
+#[derive(Default)]
+pub struct Sink {
+    task: Option<Box<dyn SinkTask>>,
+    current: SinkOffsets,
+    committed: SinkOffsets,
+    reported: Vec<(TopicPartition, i64, Error)>,
+}
+
+impl<'a, T: Default> Harness<'a, T> {
+    /// Validates the settings as a worker would, and asks for the first task's configuration.
+    fn new(connector: &'a dyn Connector, settings: Properties) -> Result<Self> {
+        let (clock, files) = (Arc::new(AtomicI64::new(0)), MemoryFiles::default());
+        let environment = Environment::new(clock.clone(), Arc::new(files.clone()), Properties::new());
+        let context = Context::new(environment, settings.get("name").map_or("test", String::as_str), 0, &[]);
+        context.set_tolerates_errors(settings.get("errors.tolerance").is_some_and(|value| value == "all"));
+        let config = connector.definition().parse(&settings)?;
+        if let Some(error) = connector.validate(&config, &context).into_iter().next() {
+            return Err(error);
+        }
+        let started = connector.start(&config, &context)?;
+        let of_tasks = started.as_deref().unwrap_or(connector).task_configs(&config, 1, &context)?;
+        let of_task = of_tasks.first().ok_or_else(|| Error::failed("The connector has made no task."))?;
+        let config = connector.definition().parse(of_task)?;
+        Ok(Self { connector, config, context, clock, files, state: T::default() })
+    }
+
+    /// The files that the task sees through its context.
+    pub fn files(&self) -> &MemoryFiles {
+        &self.files
+    }
+
+    /// Moves the context's clock.
+    pub fn advance(&self, time: Duration) {
+        self.clock.fetch_add(time.as_millis().try_into().unwrap_or(i64::MAX), Ordering::Relaxed);
+    }
+}
+
+impl<'a> SourceHarness<'a> {
+    /// Fails as a worker's validation or the task's start would.
+    pub fn start<'s>(
+        connector: &'a dyn Connector,
+        settings: impl IntoIterator<Item = (&'s str, &'s str)>,
+    ) -> Result<Self> {
+        let mut harness = Self::new(connector, properties(settings))?;
+        harness.restart()?;
+        Ok(harness)
+    }
+
+    /// As after a crash: a new task begins at the offsets of the last [`commit`](Self::commit).
+    pub fn restart(&mut self) -> Result<()> {
+        self.state.task = None;
+        self.state.unsaved.clear();
+        let Task::Source(task) = self.connector.start_task(&self.config, &self.context)? else {
+            return Err(Error::setting("connector.class", "The connector is no source."));
+        };
+        self.state.task = Some(task);
+        Ok(())
+    }
+
+    /// One poll, whose records are acknowledged at once.
+    pub fn poll(&mut self) -> Result<Vec<Record>> {
+        let Source { task, unsaved, next_offset } = &mut self.state;
+        let task = running(task)?;
+        let polled = task.poll()?;
+        unsaved.extend(polled.iter().filter_map(|record| record.source_offset.clone()));
+        for request in self.context.take_requests() {
+            if let Request::SaveOffset(offset) = request {
+                unsaved.push(offset);
+            }
+        }
+        let places = polled.iter().zip(*next_offset..).map(|(_, offset)| Some(Written { partition: 0, offset }));
+        let written: Vec<_> = places.collect();
+        if let Some(Some(last)) = written.last() {
+            *next_offset = last.offset + 1;
+            task.acknowledged(&written)?;
+        }
+        Ok(polled.into_iter().map(|polled| polled.record).collect())
+    }
+
+    /// Saves the offsets of all that was polled, and gives all saved offsets.
+    pub fn commit(&mut self) -> Result<Vec<SourceOffset>> {
+        self.context.store(&std::mem::take(&mut self.state.unsaved));
+        let saved = self.context.offsets();
+        running(&mut self.state.task)?.committed(&saved)?;
+        Ok(saved)
+    }
+}
+
+impl<'a> SinkHarness<'a> {
+    /// Fails as a worker's validation or the task's start would.
+    pub fn start<'s>(
+        connector: &'a dyn Connector,
+        settings: impl IntoIterator<Item = (&'s str, &'s str)>,
+    ) -> Result<Self> {
+        let mut harness = Self::new(connector, properties(settings))?;
+        harness.restart()?;
+        Ok(harness)
+    }
+
+    /// As after a crash: a new task, whose next records have the offsets that were last committed.
+    pub fn restart(&mut self) -> Result<()> {
+        self.state.task = None;
+        self.state.current.clear();
+        let Task::Sink(task) = self.connector.start_task(&self.config, &self.context)? else {
+            return Err(Error::setting("connector.class", "The connector is no sink."));
+        };
+        self.state.task = Some(task);
+        Ok(())
+    }
+
+    /// One put. Each record gets the next offset of its partition, which is 0 unless it names one,
+    /// and is opened if it is new.
+    pub fn put(&mut self, records: impl IntoIterator<Item = Record>) -> Result<()> {
+        let (mut batch, mut next) = (Vec::new(), SinkOffsets::new());
+        for record in records {
+            let partition = TopicPartition::new(record.topic.clone(), record.partition.unwrap_or(0));
+            if !self.state.current.contains_key(&partition) {
+                let committed = self.state.committed.get(&partition).copied();
+                self.state.current.insert(partition.clone(), committed.unwrap_or(0));
+                running(&mut self.state.task)?.open(std::slice::from_ref(&partition))?;
+                self.take_requests();
+            }
+            let offset = next.entry(partition.clone()).or_insert(self.state.current[&partition]);
+            batch.push(SinkRecord::new(record, partition, *offset));
+            *offset += 1;
+        }
+        let outcome = running(&mut self.state.task)?.put(&batch).map(|()| self.state.current.extend(next));
+        self.take_requests();
+        outcome
+    }
+
+    /// Flushes, and gives the committed offsets of all partitions.
+    pub fn commit(&mut self) -> Result<&SinkOffsets> {
+        let allowed = running(&mut self.state.task)?.pre_commit(&self.state.current)?;
+        self.state.committed.extend(allowed);
+        self.take_requests();
+        Ok(&self.state.committed)
+    }
+
+    /// The place and the error of each record that the task has reported.
+    pub fn reported(&self) -> &[(TopicPartition, i64, Error)] {
+        &self.state.reported
+    }
+
+    fn take_requests(&mut self) {
+        for request in self.context.take_requests() {
+            match request {
+                Request::Seek(partition, offset) => drop(self.state.current.insert(partition, offset)),
+                Request::Report(record, failure) => {
+                    self.state.reported.push((record.partition.clone(), record.offset, failure.error));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+fn running<T>(task: &mut Option<T>) -> Result<&mut T> {
+    task.as_mut().ok_or_else(|| Error::failed("The task has failed to start."))
+}
+
+impl<T> fmt::Debug for Harness<'_, T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Harness({})", self.connector.class())
+    }
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.unsaved.fmt(formatter)
+    }
+}
+
+impl fmt::Debug for Sink {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.current.fmt(formatter)
+    }
+}
