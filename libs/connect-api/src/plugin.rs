@@ -30,6 +30,16 @@ pub trait Converter {
 
     /// For a sink: Java's `toConnectData`.
     fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue>;
+
+    /// For a key or a value whose format needs the record's headers too.
+    fn decode_with_headers(
+        &mut self,
+        topic: &str,
+        bytes: Option<&Bytes>,
+        _headers: &[(String, Option<Bytes>)],
+    ) -> Result<SchemaAndValue> {
+        self.decode(topic, bytes)
+    }
 }
 
 /// The part of a record that a converter is made for.

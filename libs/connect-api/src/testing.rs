@@ -121,7 +121,8 @@ impl<'a> SourceHarness<'a> {
                 unsaved.push(offset);
             }
         }
-        let places = polled.iter().zip(*next_offset..).map(|(_, offset)| Some(Written { partition: 0, offset }));
+        let places =
+            polled.iter().zip(*next_offset..).map(|(_, offset)| Some(Written { partition: 0, offset }));
         let written: Vec<_> = places.collect();
         if let Some(Some(last)) = written.last() {
             *next_offset = last.offset + 1;

@@ -120,10 +120,10 @@ impl Chain {
     /// Bytes as a sink's record; `None` if a transform has dropped it.
     pub(super) fn decode(&mut self, consumed: &ConsumedRecord) -> Result<Option<Record>, Box<Failure>> {
         let topic = &consumed.partition.topic;
-        let key = self.key.decode(topic, consumed.key.as_ref())?;
-        let value = self.value.decode(topic, consumed.value.as_ref())?;
+        let key = self.key.decode(topic, consumed.key.as_ref(), &consumed.headers)?;
+        let value = self.value.decode(topic, consumed.value.as_ref(), &consumed.headers)?;
         let header = |(key, bytes): &(String, Option<Bytes>)| {
-            Ok(Header { key: key.clone(), data: self.header.decode(topic, bytes.as_ref())? })
+            Ok(Header { key: key.clone(), data: self.header.decode(topic, bytes.as_ref(), &[])? })
         };
         let headers = consumed.headers.iter().map(header).collect::<Result<_, Box<Failure>>>()?;
         self.transform(Record {
@@ -186,11 +186,16 @@ impl Conversion {
         converter.encode(topic, data).map_err(|error| step.failure(self.role.into(), error))
     }
 
-    fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue, Box<Failure>> {
+    fn decode(
+        &mut self,
+        topic: &str,
+        bytes: Option<&Bytes>,
+        headers: &[(String, Option<Bytes>)],
+    ) -> Result<SchemaAndValue, Box<Failure>> {
         let Some((step, converter)) = &mut self.converter else {
             return Ok(SchemaAndValue::schemaless(bytes.cloned()));
         };
-        converter.decode(topic, bytes).map_err(|error| {
+        converter.decode_with_headers(topic, bytes, headers).map_err(|error| {
             let error = match bytes {
                 Some(bytes) if error.kind == ErrorKind::Record => error.and(appearance(bytes)),
                 _ => error,
