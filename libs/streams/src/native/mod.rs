@@ -7,15 +7,16 @@ mod table;
 mod worker;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 
 use ottla_link::link::Dialer;
+use ottla_link::links::wait;
 use ottla_link::process::{rng, wait_for_interrupts};
 
 use self::disk::Disk;
 use self::worker::{Closer, Worker};
-use crate::runtime::StreamThread;
+use crate::runtime::{Share, StreamThread};
 use crate::state::{Depth, Store, Stores, Visit};
 use crate::topology::{Plan, StoreId};
 use crate::{
@@ -26,8 +27,17 @@ use crate::{
 pub struct KafkaStreams {
     plan: Arc<Plan>,
     workers: Vec<Arc<Worker>>,
-    threads: Vec<JoinHandle<Result>>,
+    outcomes: Vec<Arc<OnceLock<Result>>>,
     closer: Closer,
+}
+
+/// Gives a worker an outcome even if it panics, or its pool drops it.
+struct Outcome(Arc<OnceLock<Result>>);
+
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        self.0.get_or_init(|| Err(Error::processing("a stream thread has panicked")));
+    }
 }
 
 impl KafkaStreams {
@@ -50,31 +60,61 @@ impl KafkaStreams {
         config: &StreamsConfig,
         listener: impl Fn(Event) + Shared,
     ) -> Result<Self> {
+        Self::start_by(topology, config, listener, |index, work| {
+            let thread = std::thread::Builder::new().name(format!("StreamThread-{}", index + 1));
+            let thread = thread.spawn(|| wait(work));
+            thread.map(drop).map_err(|cause| ErrorKind::Config.because(cause).at("num.stream.threads"))
+        })
+    }
+
+    /// The same on the threads of a runtime, which many applications may share. Closing blocks, so
+    /// it is not for those threads.
+    #[doc(hidden)]
+    pub fn start_on(
+        pool: &tokio::runtime::Handle,
+        topology: Topology,
+        config: &StreamsConfig,
+        listener: impl Fn(Event) + Shared,
+    ) -> Result<Self> {
+        Self::start_by(topology, config, listener, |_, work| {
+            pool.spawn(work);
+            Ok(())
+        })
+    }
+
+    fn start_by(
+        topology: Topology,
+        config: &StreamsConfig,
+        listener: impl Fn(Event) + Shared,
+        spawn: impl Fn(usize, Pin<Box<dyn Future<Output = ()> + Send>>) -> Result,
+    ) -> Result<Self> {
         let plan = Plan::new(topology, config)?;
         let dialer = Dialer::of_program(&config.0).map_err(|sentence| ErrorKind::Config.because(sentence))?;
         let mut rng = rng();
         let (disk, process_id) = Disk::open(config, &plan.settings, rng.uuid())?;
         let threads = StreamThread::all(&plan, process_id, &(Arc::new(disk) as _), &mut rng)?;
         let (workers, inboxes): (Vec<_>, Vec<_>) = threads.into_iter().map(Worker::new).unzip();
-        let mut streams = Self { plan, closer: Closer::of(&workers), workers, threads: Vec::new() };
+        let mut streams = Self { plan, closer: Closer::of(&workers), workers, outcomes: Vec::new() };
         let listener = Arc::new(listener);
         for (index, inbox) in inboxes.into_iter().enumerate() {
             let (worker, closer) = (streams.workers[index].clone(), streams.closer.clone());
             let (dialer, listener) = (dialer.clone(), listener.clone());
-            let thread =
-                std::thread::Builder::new().name(format!("StreamThread-{}", index + 1)).spawn(move || {
-                    let _ends_the_others = closer;
-                    worker.run(&inbox, dialer, &*listener)
-                });
-            streams
-                .threads
-                .push(thread.map_err(|cause| ErrorKind::Config.because(cause).at("num.stream.threads"))?);
+            let outcome = Outcome(Arc::default());
+            streams.outcomes.push(outcome.0.clone());
+            let work = async move {
+                let ended = worker.run(inbox, dialer, |event| listener(event)).await;
+                // The others end too, and the stores are let go before anybody hears of the end.
+                drop((closer, worker));
+                outcome.0.get_or_init(|| ended);
+                drop(outcome);
+            };
+            spawn(index, Box::pin(work))?;
         }
         Ok(streams)
     }
 
     pub fn state(&self) -> State {
-        if self.threads.iter().all(JoinHandle::is_finished) {
+        if self.outcomes.iter().all(|outcome| outcome.get().is_some()) {
             return State::Closed;
         }
         let states: Vec<_> = self.workers.iter().map(|worker| worker.lock().state()).collect();
@@ -99,6 +139,22 @@ impl KafkaStreams {
         self.workers[0].lock().hosts_of(store, key)
     }
 
+    /// The partitions of a store that this instance runs.
+    #[doc(hidden)]
+    pub fn share_of(&self, store: &str) -> Result<Share> {
+        let mut share = self.workers[0].lock().share_of(store)?;
+        for worker in &self.workers[1..] {
+            share.partitions.extend(worker.lock().share_of(store)?.partitions);
+        }
+        Ok(share)
+    }
+
+    /// The `application.server` of every instance, as of the last heartbeat.
+    #[doc(hidden)]
+    pub fn hosts(&self) -> Vec<ottla_client::Target> {
+        self.workers[0].lock().hosts()
+    }
+
     /// Commits, leaves the group and releases `state.dir`. Returns the error of a failed thread,
     /// or of a commit that the cluster has not taken within 30 s.
     pub fn close(self) -> Result {
@@ -107,14 +163,12 @@ impl KafkaStreams {
     }
 
     /// Blocks until the instance has ended, which by itself it does only with an error.
-    pub fn wait(mut self) -> Result {
+    pub fn wait(self) -> Result {
         self.join()
     }
 
-    fn join(&mut self) -> Result {
-        let panicked = |_| Err(Error::processing("a stream thread has panicked"));
-        let outcomes: Vec<_> =
-            self.threads.drain(..).map(|thread| thread.join().unwrap_or_else(panicked)).collect();
+    fn join(&self) -> Result {
+        let outcomes: Vec<_> = self.outcomes.iter().map(|outcome| outcome.wait().clone()).collect();
         outcomes.into_iter().collect()
     }
 }

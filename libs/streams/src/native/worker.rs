@@ -1,15 +1,17 @@
-//! One thread of the system around one [`StreamThread`].
+//! The loop around one [`StreamThread`], for a thread of its own or as a task of a pool.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ottla_client::LinkEvent;
+use ottla_link::connections::{Connections, Timing};
 use ottla_link::link::Dialer;
-use ottla_link::links::Links;
+use ottla_link::links::wait;
 use ottla_link::process::now;
 use ottla_log::record::Compressors;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedReceiver as Receiver, UnboundedSender as Sender, unbounded_channel};
 
 use crate::runtime::StreamThread;
 use crate::{Error, ErrorKind, Event, Result};
@@ -22,7 +24,8 @@ pub(super) struct Worker {
 }
 
 pub(super) enum Message {
-    Link(LinkEvent),
+    /// With the reason if a handshake or login has failed for good.
+    Link(LinkEvent, Option<String>),
     Close,
 }
 
@@ -32,7 +35,7 @@ pub(super) struct Closer(Vec<Sender<Message>>);
 
 impl Worker {
     pub fn new(thread: StreamThread) -> (Arc<Self>, Receiver<Message>) {
-        let (messages, inbox) = channel();
+        let (messages, inbox) = unbounded_channel();
         (Arc::new(Self { thread: Mutex::new(thread), turnstile: Mutex::new(()), messages }), inbox)
     }
 
@@ -41,21 +44,34 @@ impl Worker {
         self.thread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn run(&self, inbox: &Receiver<Message>, dialer: Dialer, listener: &dyn Fn(Event)) -> Result {
-        let mut links = Links::secured(self.messages.clone(), dialer);
+    pub async fn run(
+        &self,
+        mut inbox: Receiver<Message>,
+        dialer: Dialer,
+        listener: impl Fn(Event),
+    ) -> Result {
+        // The sockets stay on the thread of all links, where no processor holds them up.
+        let (runtime, messages) = (wait(async { Handle::current() }), self.messages.clone());
+        let tell = move |event, refusal| _ = messages.send(Message::Link(event, refusal));
+        let mut links = Connections::new(runtime, dialer, Timing::default(), tell);
         let (compressors, started, mut pause) = (Compressors::default(), Instant::now(), Duration::ZERO);
         let mut has_panicked = false;
         loop {
-            let first = inbox.recv_timeout(pause).ok();
+            tokio::task::yield_now().await;
+            let first = match pause.is_zero() {
+                true => None,
+                false => tokio::time::timeout(pause, inbox.recv()).await.ok().flatten(),
+            };
             let mut thread = self.lock();
-            for message in first.into_iter().chain(inbox.try_iter()) {
+            for message in first.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())) {
                 match message {
-                    Message::Link(event) => thread.receive(event),
+                    Message::Link(event, None) => thread.receive(event),
+                    Message::Link(event, Some(refusal)) => {
+                        thread.receive(event);
+                        thread.fail(ErrorKind::Cluster.because(refusal));
+                    }
                     Message::Close => thread.close(),
                 }
-            }
-            if let Some(refusal) = links.refusal() {
-                thread.fail(ErrorKind::Cluster.because(refusal));
             }
             // A failure drops the tasks, so the half-done work of a panic is never seen.
             if catch_unwind(AssertUnwindSafe(|| thread.tick(now(started), &compressors))).is_err() {
@@ -68,18 +84,12 @@ impl Worker {
             let (deadline, outcome) = (thread.deadline(), thread.outcome());
             drop(thread);
             effects.into_iter().for_each(|effect| links.perform(effect));
-            events.into_iter().for_each(listener);
+            events.into_iter().for_each(&listener);
             if let Some(outcome) = outcome {
                 return outcome;
             }
             pause = deadline.unwrap_or_default() - now(started).monotonic;
         }
-    }
-}
-
-impl From<LinkEvent> for Message {
-    fn from(event: LinkEvent) -> Self {
-        Self::Link(event)
     }
 }
 

@@ -31,7 +31,7 @@ use self::globals::Globals;
 pub(crate) use self::globals::update_global;
 use self::member::Member;
 use self::processing::Pace;
-pub use self::queries::KeyHosts;
+pub use self::queries::{KeyHosts, Share};
 use self::restorer::Restorer;
 use self::writer::Writer;
 use crate::state::Storage;

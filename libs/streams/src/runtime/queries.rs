@@ -19,6 +19,15 @@ pub struct KeyHosts {
     pub standbys: Vec<Target>,
 }
 
+/// The partitions of a store that an instance runs.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Share {
+    pub partitions: Vec<i32>,
+    /// Of the whole store.
+    pub count: usize,
+}
+
 impl StreamThread {
     pub fn stores(&self) -> Stores<'_> {
         Stores::new(&self.plan, self)
@@ -26,21 +35,15 @@ impl StreamThread {
 
     /// As of the last heartbeat. The key of a window or session store is given without its window.
     pub fn hosts_of(&self, store: &str, key: &impl Serde) -> Result<KeyHosts> {
-        let id = self.plan.store_named(store)?;
-        let owner = self.plan.subtopologies.values().find(|it| it.stores.contains(&id));
-        let sources =
-            &owner.ok_or_else(|| ErrorKind::Topology.because(format!("{store} belongs to no task")))?.sources;
-        let counts = sources.keys().map(|topic| self.admin.session().cluster().partition_count(topic));
-        let Some(count @ 1..) = counts.max() else {
-            return Err(ErrorKind::Unavailable.because(format!("the topics of {store} are not known yet")));
-        };
+        let (owner, count) = self.owner_of(store)?;
+        let sources = &self.plan.subtopologies[&owner].sources;
         let partition = partition_for_key(&bytes_of(key)?, count);
         let hosts = |topics: fn(&EndpointToPartitions) -> &[TopicPartition]| {
             let is_it = move |it: &TopicPartition| {
                 sources.contains_key(&it.topic) && it.partitions.contains(&partition)
             };
             let holders = self.member.endpoints.iter().filter(move |it| topics(it).iter().any(is_it));
-            holders.map(|it| Target { host: it.user_endpoint.host.detached(), port: it.user_endpoint.port })
+            holders.map(target_of)
         };
         Ok(KeyHosts {
             partition,
@@ -48,6 +51,35 @@ impl StreamThread {
             standbys: hosts(|it| &it.standby_partitions).collect(),
         })
     }
+
+    #[doc(hidden)]
+    pub fn share_of(&self, store: &str) -> Result<Share> {
+        let (owner, count) = self.owner_of(store)?;
+        let running = self.tasks.iter().filter(|(task, it)| task.subtopology == owner && it.is_running());
+        Ok(Share { partitions: running.map(|(task, _)| task.partition).collect(), count: count as usize })
+    }
+
+    #[doc(hidden)]
+    pub fn hosts(&self) -> Vec<Target> {
+        self.member.endpoints.iter().map(target_of).collect()
+    }
+
+    /// The subtopology of a store, and the count of its tasks.
+    fn owner_of(&self, store: &str) -> Result<(u32, i32)> {
+        let id = self.plan.store_named(store)?;
+        let owner = self.plan.subtopologies.iter().find(|(_, it)| it.stores.contains(&id));
+        let (number, owner) =
+            owner.ok_or_else(|| ErrorKind::Topology.because(format!("{store} belongs to no task")))?;
+        let counts = owner.sources.keys().map(|topic| self.admin.session().cluster().partition_count(topic));
+        match counts.max() {
+            Some(count @ 1..) => Ok((*number, count)),
+            _ => Err(ErrorKind::Unavailable.because(format!("the topics of {store} are not known yet"))),
+        }
+    }
+}
+
+fn target_of(instance: &EndpointToPartitions) -> Target {
+    Target { host: instance.user_endpoint.host.detached(), port: instance.user_endpoint.port }
 }
 
 impl Visit for StreamThread {
