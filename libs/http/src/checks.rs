@@ -51,11 +51,14 @@ pub(crate) async fn check(
     if let Some(host) = head.uri.authority().and_then(|authority| authority.as_str().parse().ok()) {
         head.headers.insert(header::HOST, host);
     }
-    if !hosts::is_own(&head.headers, &checks.own_names) {
+    // No site on the internet has a name without a dot, and the services of Docker all do.
+    let own_names = hosts::local_name(&head.headers).filter(|_| !client.is_loopback()).map(|name| [name]);
+    let own_names = own_names.as_ref().map_or(&*checks.own_names, |names| names);
+    if !hosts::is_own(&head.headers, own_names) {
         let sentence = format!("not a name of this server: add it to {HOST_NAMES}");
         return Err(refuse(StatusCode::MISDIRECTED_REQUEST, &sentence));
     }
-    if !hosts::allows_origin(&head.headers, &checks.own_names) {
+    if !hosts::allows_origin(&head.headers, own_names) {
         return Err(refuse(StatusCode::FORBIDDEN, "a page of another origin"));
     }
     let caller = cluster.log_in(client, &head.headers).await;

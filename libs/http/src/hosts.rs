@@ -15,6 +15,12 @@ pub fn is_own(headers: &HeaderMap, own_names: &[String]) -> bool {
     name.parse::<IpAddr>().is_ok() || is_loopback(&name) || own_names.contains(&name)
 }
 
+/// The `Host` in lower case, if it is a name without a dot.
+pub(crate) fn local_name(headers: &HeaderMap) -> Option<String> {
+    let name = host_of(authority(headers));
+    (!name.is_empty() && !name.contains('.')).then(|| name.to_ascii_lowercase())
+}
+
 /// Whether the page that sends a request, if one does, is this server's own or on its machine.
 pub fn allows_origin(headers: &HeaderMap, own_names: &[String]) -> bool {
     let mut origins = headers.get_all(header::ORIGIN).iter();
