@@ -1,12 +1,39 @@
-//! A schema registry with Confluent's REST API.
+//! A schema registry with Confluent's REST API, on Confluent's topic `_schemas`.
+//!
+//! The [`Store`] replays the topic and answers each [`Request`] without IO. An [`Answer`] is sent
+//! once its records are committed, which `ottla-state-topic` does for any number of instances.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod api;
+mod config;
+mod content;
+mod error;
 #[doc(hidden)]
 pub mod fuzz;
+mod parser;
+mod records;
+mod request;
+mod rules;
+#[cfg(feature = "native")]
+mod server;
+#[cfg(feature = "native")]
+mod settings;
+mod store;
+mod subject;
+
+#[doc(hidden)]
+pub use self::{
+    api::{Answer, Need, Scene},
+    error::Error,
+    request::Request,
+    store::{Defaults, Store},
+    subject::topic_of,
+};
 
 /// The commands of the binary.
 #[cfg(feature = "native")]
 #[doc(hidden)]
-pub const COMMANDS: &[ottla_link::command::Command] = &[];
+pub const COMMANDS: &[ottla_link::command::Command] =
+    &[ottla_link::command::Command { name: "schema-registry-start", help: settings::HELP, run: server::run }];

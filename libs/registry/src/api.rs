@@ -1,0 +1,277 @@
+//! The answer to each request, and the records that have to be committed before it is sent.
+
+mod deletions;
+mod ids;
+mod registrations;
+mod settings;
+mod subjects;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use ottla_schema::{Format, Reference};
+use ottla_state_topic::Record;
+use serde::Serialize;
+use serde_json::json;
+
+use self::registrations::Submitted;
+use crate::content::{Guid, Metadata};
+use crate::error::{Code, Error};
+use crate::parser::Parser;
+use crate::records::encode;
+use crate::request::{Request, Route, SubjectRoute, Verb};
+use crate::rules::RuleSet;
+use crate::store::{Store, Version};
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+/// The release of Confluent's registry whose API this is.
+const API_VERSION: &str = "8.5.0";
+
+/// The outcome of a request that is not refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Answer {
+    /// The body; empty for the status 204.
+    pub body: Vec<u8>,
+    /// The answer holds once these are committed behind the state that it was decided on.
+    pub records: Vec<Record>,
+}
+
+/// The surroundings of a request.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Scene {
+    /// The id of the Kafka cluster.
+    pub cluster_id: String,
+    /// Those of [`Store::subjects_in_question`] that the caller may read; `None` for all subjects.
+    pub readable: Option<BTreeSet<String>>,
+}
+
+/// A permission that a request needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// To read a subject.
+    Describe(String),
+    /// To register a version.
+    Write(String),
+    /// To delete versions.
+    Delete(String),
+    /// To change a subject's settings.
+    Alter(String),
+    /// To change the settings of a context, or to choose an id.
+    AlterCluster,
+}
+
+impl Store {
+    /// The same request for the subject that its subject is an alias of.
+    pub fn without_alias(&self, mut request: Request) -> Request {
+        if let Route::Subject(name, _) | Route::Id { subject: name, .. } = &mut request.route
+            && let Some(alias) = self.configs.get(name).and_then(|config| config.get("alias")?.as_str())
+            && !alias.is_empty()
+            && !subject::split(name).1.is_empty()
+        {
+            *name = subject::within(subject::context_of(name), alias);
+        }
+        request
+    }
+
+    /// Whether the answer is a schema by an id that is known, which no later record changes.
+    pub fn knows_answer(&self, request: &Request) -> bool {
+        match &request.route {
+            Route::Root | Route::Types | Route::ClusterId | Route::ServerVersion => true,
+            _ => ids::is_known(self, request),
+        }
+    }
+
+    /// The subjects that an answer may tell of, where the request names none.
+    pub fn subjects_in_question(&self, request: &Request) -> BTreeSet<&str> {
+        match &request.route {
+            Route::Subjects { prefix } | Route::Schemas { prefix } => self
+                .subjects
+                .keys()
+                .map(|name| &**name)
+                .filter(|name| subject::has_prefix(name, prefix))
+                .collect(),
+            _ => ids::uses(self, request).into_iter().map(|(subject, _)| subject).collect(),
+        }
+    }
+
+    /// Decides a request whose [needs](Request::needs) the caller has.
+    ///
+    /// # Errors
+    /// The refusal, with Confluent's code.
+    pub fn answer(&self, request: &Request, scene: &Scene) -> Result<Answer, Error> {
+        let call = Call { store: self, request, scene };
+        match &request.route {
+            Route::Root => answer(&json!({})),
+            Route::Types => answer(&["JSON", "PROTOBUF", "AVRO"]),
+            Route::ClusterId => {
+                let clusters = json!({"kafka-cluster": scene.cluster_id, "schema-registry-cluster": self.defaults.group_id});
+                answer(&json!({"scope": {"path": [], "clusters": clusters}, "id": ""}))
+            }
+            Route::ServerVersion => answer(
+                &json!({"version": API_VERSION, "commitId": concat!("ottla-", env!("CARGO_PKG_VERSION"))}),
+            ),
+            Route::Contexts => call.list_contexts(),
+            Route::DeleteContext(context) => call.delete_context(context),
+            Route::Subjects { prefix } => call.list_subjects(prefix),
+            Route::Schemas { prefix } => call.list_schemas(prefix),
+            Route::Id { id, subject, view } => call.by_id(*id, subject, *view),
+            Route::Guid { guid, lists_ids } => call.by_guid(guid, *lists_ids),
+            Route::Config(scope, verb) => call.config(scope, *verb),
+            Route::Mode(scope, verb) => call.mode(scope, *verb),
+            Route::Subject(name, route) => match *route {
+                SubjectRoute::Versions => call.list_versions(name),
+                SubjectRoute::Version(version) => call.get_version(name, version),
+                SubjectRoute::Text(version) => call.get_text(name, version),
+                SubjectRoute::ReferencedBy(version) => call.referenced_by(name, version),
+                SubjectRoute::ByMetadata => call.by_metadata(name),
+                SubjectRoute::LookUp => call.look_up(name),
+                SubjectRoute::Register => call.register(name),
+                SubjectRoute::Compatibility(version) => call.test_compatibility(name, version),
+                SubjectRoute::Delete => call.delete_subject(name),
+                SubjectRoute::DeleteVersion(version) => call.delete_version(name, version),
+            },
+        }
+    }
+}
+
+impl Request {
+    /// The permissions that the caller has to have, all of them.
+    pub fn needs(&self) -> Vec<Need> {
+        match &self.route {
+            Route::DeleteContext(_) => vec![Need::AlterCluster],
+            Route::Config(scope, verb) | Route::Mode(scope, verb) => {
+                match (subject::split(scope).1.is_empty(), *verb == Verb::Get) {
+                    (true, true) => Vec::new(),
+                    (true, false) => vec![Need::AlterCluster],
+                    (false, true) => vec![Need::Describe(scope.clone())],
+                    (false, false) => vec![Need::Alter(scope.clone())],
+                }
+            }
+            Route::Subject(name, route) => {
+                let own = match route {
+                    SubjectRoute::Register => Need::Write,
+                    SubjectRoute::Delete | SubjectRoute::DeleteVersion(_) => Need::Delete,
+                    _ => Need::Describe,
+                };
+                let submitted: Submitted = self.body().unwrap_or_default();
+                // A refusal or a resolved text would tell of the schemas that are referred to.
+                let referred = submitted.references.iter().map(|it| Need::Describe(it.subject.clone()));
+                // The highest id, once taken, would keep everybody from registering.
+                let chosen_id = submitted.id().filter(|_| matches!(route, SubjectRoute::Register));
+                [own(name.clone())]
+                    .into_iter()
+                    .chain(referred)
+                    .chain(chosen_id.map(|_| Need::AlterCluster))
+                    .collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// One request at one state.
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    store: &'a Store,
+    request: &'a Request,
+    scene: &'a Scene,
+}
+
+/// A version as responses show it. Routes leave out the members that they do not have.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Shown<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<i32>,
+    guid: Guid,
+    schema_type: Format,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    references: Vec<Reference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<&'a Metadata>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_set: Option<&'a RuleSet>,
+    schema: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ts: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<bool>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    aliases: Vec<&'a str>,
+}
+
+impl<'a> Call<'a> {
+    fn may_read(self, subject: &str) -> bool {
+        self.scene.readable.as_ref().is_none_or(|readable| readable.contains(subject))
+    }
+
+    fn show<'v>(self, subject: &'v str, version: &'v Version) -> Result<Shown<'v>, Error> {
+        let (content, format) = (&*version.content, self.request.parameter("format").unwrap_or_default());
+        let mut references = content.references.clone();
+        if self.request.parameter("referenceFormat") == Some("qualified") {
+            let context = subject::context_of(subject);
+            references.iter_mut().for_each(|it| it.subject = subject::within(context, &it.subject));
+        }
+        Ok(Shown {
+            subject: Some(subject),
+            version: Some(version.number),
+            id: Some(version.id),
+            guid: version.guid,
+            schema_type: content.format,
+            references,
+            metadata: content.metadata.as_deref(),
+            rule_set: content.rule_set.as_deref(),
+            schema: Parser::new(self.store).formatted(subject, content, format)?,
+            max_id: None,
+            ts: Some(version.timestamp),
+            deleted: Some(version.is_deleted),
+            aliases: Vec::new(),
+        })
+    }
+
+    /// The subject itself; and if it names no context, the subject of its name in each other one.
+    fn in_all_contexts(self, name: &str) -> impl Iterator<Item = &'a str> {
+        let others = self.store.contexts.keys().filter(move |context| {
+            *context != DEFAULT_CONTEXT && subject::context_of(name) == DEFAULT_CONTEXT
+        });
+        let names =
+            [name.to_owned()].into_iter().chain(others.map(move |context| subject::join(context, name)));
+        names.filter_map(move |name| Some(&**self.store.subjects.get_key_value(&*name)?.0))
+    }
+
+    /// The refusal for something that a subject lacks, unless the subject itself is missing.
+    fn lacking(self, subject: &str, with_deleted: bool, code: Code, message: String) -> Error {
+        match self.store.versions(subject).iter().any(|version| with_deleted || !version.is_deleted) {
+            true => Error::new(code, message),
+            false => Error::subject_not_found(subject),
+        }
+    }
+
+    fn refuse_read_only(self, scope: &str) -> Result<(), Error> {
+        match self.store.mode_in_scope(scope).is_read_only() {
+            true => Err(Error::new(Code::NotPermitted, format!("Subject {scope} is in read-only mode"))),
+            false => Ok(()),
+        }
+    }
+}
+
+fn answer(body: &impl Serialize) -> Result<Answer, Error> {
+    answer_after(Vec::new(), body)
+}
+
+fn answer_after(records: Vec<Record>, body: &impl Serialize) -> Result<Answer, Error> {
+    Ok(Answer { body: encode(body), records })
+}
+
+fn text(text: String) -> Result<Answer, Error> {
+    Ok(Answer { body: text.into_bytes(), records: Vec::new() })
+}

@@ -1,0 +1,112 @@
+//! `/schemas/ids` and `/schemas/guids`: the routes that consumers ask.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::{Answer, Call, Shown, answer, text};
+use crate::content::Guid;
+use crate::error::{Code, Error};
+use crate::request::{IdView, Request, Route};
+use crate::store::{Store, Version};
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+type Use<'a> = (&'a str, &'a Version);
+
+/// The versions that have the id or the GUID of a request.
+pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<Use<'a>> {
+    match &request.route {
+        Route::Id { id, subject, .. } => store.uses(context_of_id(store, *id, subject), *id).collect(),
+        Route::Guid { guid, .. } => {
+            let Some(guid) = Guid::parse(guid) else { return Vec::new() };
+            let in_context =
+                |context: &'a String| store.ids_of_guid(context, guid).flat_map(|id| store.uses(context, id));
+            store.contexts.keys().flat_map(in_context).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+pub(super) fn is_known(store: &Store, request: &Request) -> bool {
+    match &request.route {
+        Route::Id { id, subject, view: IdView::Whole | IdView::Text } => {
+            // A record that is still to be read may put the id into this subject in another context.
+            let is_certain = |(name, _): Use<'_>| {
+                let (context, wanted) = subject::split(subject);
+                name == subject
+                    || wanted.is_empty()
+                    || context != DEFAULT_CONTEXT
+                    || store.contexts.len() == 1
+            };
+            store.uses(subject::context_of(subject), *id).any(is_certain) && !request.flag("fetchMaxId")
+        }
+        Route::Guid { lists_ids: false, .. } => !uses(store, request).is_empty(),
+        _ => false,
+    }
+}
+
+/// A consumer that names no context gets the id from the first one that has it in its subject.
+fn context_of_id<'a>(store: &'a Store, id: i32, subject: &'a str) -> &'a str {
+    let (named, name) = subject::split(subject);
+    let has_it = |context: &&str| {
+        let subject = subject::join(context, name);
+        store.versions(&subject).iter().any(|version| version.id == id)
+    };
+    let is_searched = named == DEFAULT_CONTEXT && store.contexts.len() > 1;
+    store.contexts.keys().map(|context| &**context).filter(|_| is_searched).find(has_it).unwrap_or(named)
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn by_id(self, id: i32, subject: &str, view: IdView) -> Result<Answer, Error> {
+        let uses = self.readable_uses(&id)?;
+        let is_named = |(name, _): &&Use<'_>| subject::split(name).1 == subject::split(subject).1;
+        let (name, version) = *uses.iter().rfind(is_named).unwrap_or(&uses[0]);
+        let listed = uses.iter().filter(|(_, version)| self.request.flag("deleted") || !version.is_deleted);
+        match view {
+            IdView::Text => text(self.show(name, version)?.schema),
+            IdView::Whole => {
+                let context = self.store.contexts.get(subject::context_of(name));
+                let max_id = context.map(|it| it.highest_id).filter(|_| self.request.flag("fetchMaxId"));
+                answer(&Shown { id: None, max_id, ..self.show(name, version)? })
+            }
+            IdView::Subjects => {
+                let names: BTreeSet<&str> = listed.map(|(name, _)| *name).collect();
+                answer(&self.request.page(names.into_iter(), usize::MAX)?)
+            }
+            IdView::Versions => {
+                let places =
+                    listed.map(|(name, version)| json!({"subject": name, "version": version.number}));
+                answer(&self.request.page(places, usize::MAX)?)
+            }
+        }
+    }
+
+    pub(super) fn by_guid(self, guid: &str, lists_ids: bool) -> Result<Answer, Error> {
+        let uses = self.readable_uses(&format_args!("{guid:.40}"));
+        if lists_ids {
+            let uses = uses.unwrap_or_default().into_iter();
+            let ids: BTreeSet<_> =
+                uses.map(|(name, version)| (subject::context_of(name), version.id)).collect();
+            return answer(
+                &ids.iter().map(|(context, id)| json!({"context": context, "id": id})).collect::<Vec<_>>(),
+            );
+        }
+        let (name, version) = uses?[0];
+        answer(&Shown { subject: None, version: None, id: None, ..self.show(name, version)? })
+    }
+
+    /// At least one.
+    fn readable_uses(self, name: &dyn std::fmt::Display) -> Result<Vec<Use<'a>>, Error> {
+        let mut uses = uses(self.store, self.request);
+        if uses.is_empty() {
+            return Err(Error::new(Code::SchemaNotFound, format!("Schema {name} not found")));
+        }
+        uses.retain(|(subject, _)| self.may_read(subject));
+        if uses.is_empty() {
+            let sentence =
+                format!("Schema {name} needs the permission Describe on the topic of one of its subjects");
+            return Err(Error::new(Code::Forbidden, sentence));
+        }
+        Ok(uses)
+    }
+}

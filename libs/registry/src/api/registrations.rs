@@ -1,0 +1,389 @@
+//! The routes that take a schema: registering it, looking it up, and testing its compatibility.
+
+use std::sync::{Arc, OnceLock};
+
+use ottla_schema::{Format, ParsedSchema, Reference};
+use ottla_state_topic::Record;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{Answer, Call, Shown, answer, answer_after};
+use crate::config::{Config, Mode};
+use crate::content::{Content, Guid, Metadata, or_default};
+use crate::error::{Code, Error};
+use crate::parser::{Parser, missing};
+use crate::records::{Key, TENANT, encode};
+use crate::request::VersionId;
+use crate::rules::RuleSet;
+use crate::store::Version;
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+/// The body of these routes.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Submitted {
+    /// Any JSON, so that a schema that was not quoted gets a sentence of its own.
+    schema: Value,
+    schema_type: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(super) references: Vec<Reference>,
+    metadata: Option<Box<Metadata>>,
+    rule_set: Option<Box<RuleSet>>,
+    id: Option<i32>,
+    /// 0 leaves it to the registry. -1 does too, and makes a new version of an older schema.
+    #[serde(deserialize_with = "or_default")]
+    version: i32,
+    #[serde(deserialize_with = "or_default")]
+    schema_tags_to_add: Vec<Value>,
+    #[serde(deserialize_with = "or_default")]
+    schema_tags_to_remove: Vec<Value>,
+}
+
+/// A submitted schema in the form in which it would be stored.
+struct Candidate {
+    content: Content,
+    parsed: ParsedSchema,
+    /// Its other spellings count as the same schema.
+    is_normalized: bool,
+}
+
+impl Submitted {
+    pub(super) fn id(&self) -> Option<i32> {
+        self.id.filter(|id| *id >= 0)
+    }
+
+    /// Without a text it takes the schema of `previous`, to give that other metadata or rules.
+    fn content(&self, previous: Option<&Version>) -> Result<Content, Error> {
+        if !self.schema_tags_to_add.is_empty() || !self.schema_tags_to_remove.is_empty() {
+            return Err(Error::not_built("tags in schemas (schemaTagsToAdd, schemaTagsToRemove)"));
+        }
+        self.rule_set.as_deref().map(RuleSet::validate).transpose()?;
+        let (metadata, rule_set) = (self.metadata.clone(), self.rule_set.clone());
+        let text = match &self.schema {
+            Value::Null => "",
+            Value::String(text) => text.trim_start_matches('\u{feff}'),
+            _ => {
+                let advice = "\"schema\" is a string that holds the schema's text, with its quotes escaped";
+                return Err(Error::invalid_schema(advice));
+            }
+        };
+        if text.trim().is_empty() {
+            let previous = previous.filter(|_| metadata.is_some() || rule_set.is_some() || self.version != 0);
+            let previous = previous.ok_or_else(|| Error::new(Code::InvalidSchema, "Empty schema"))?;
+            return Ok(Content { metadata, rule_set, forms: OnceLock::new(), ..(*previous.content).clone() });
+        }
+        let format = match self.schema_type.as_deref().filter(|name| !name.is_empty()) {
+            None => Format::Avro,
+            Some(name) => name.parse().map_err(|_| {
+                Error::new(
+                    Code::InvalidSchema,
+                    format!("Invalid schema type {name:.40}: AVRO, JSON or PROTOBUF"),
+                )
+            })?,
+        };
+        let references = self.references.clone();
+        Ok(Content { format, text: text.into(), references, metadata, rule_set, forms: OnceLock::new() })
+    }
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn register(self, subject: &str) -> Result<Answer, Error> {
+        if !subject::is_valid(subject) {
+            return Err(Error::invalid_subject(subject));
+        }
+        let submitted: Submitted = self.request.body()?;
+        let (config, mode) = (self.store.config_in_scope(subject), self.store.mode_in_scope(subject));
+        let (previous, is_import) = (self.store.latest(subject), mode == Mode::Import);
+        let content = submitted.content(previous)?;
+        // Producers register their schema at every start, also in a registry that is read only.
+        let mut candidate = self.candidate(subject, &config, content, false)?;
+        let has_own_contract = config.override_metadata.is_none() && config.override_rule_set.is_none();
+        let known =
+            self.registered(subject, &submitted, &candidate).filter(|_| has_own_contract || is_import);
+        if let Some(known) = known {
+            return self.answer_registration(Vec::new(), subject, known);
+        }
+        if !is_import {
+            inherit(&mut candidate.content, &config, previous);
+            if let Some(known) = self.registered(subject, &submitted, &candidate) {
+                return self.answer_registration(Vec::new(), subject, known);
+            }
+        }
+        self.check_mode(subject, mode, &submitted)?;
+        let number = self.new_version(subject, &submitted, is_import)?;
+        if !is_import {
+            self.check_new(subject, &config, &submitted.content(previous)?)?;
+            let metadata = &mut candidate.content.metadata;
+            if submitted.version != 0 || metadata.as_ref().is_some_and(|metadata| metadata.has_version()) {
+                metadata.get_or_insert_default().set_version(number);
+            }
+        }
+        if !is_import && !self.request.flag("force") {
+            let earlier = self.store.versions(subject).iter().filter(|version| !version.is_deleted);
+            let messages = self.incompatibilities(subject, &config, &candidate, earlier.collect())?;
+            if !messages.is_empty() {
+                let message = format!(
+                    "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", \
+                     details: [{}]",
+                    messages.join(", ")
+                );
+                return Err(Error::new(Code::Incompatible, message));
+            }
+        }
+        self.add_version(subject, number, submitted.id(), candidate.content)
+    }
+
+    pub(super) fn look_up(self, subject: &str) -> Result<Answer, Error> {
+        let (submitted, with_deleted) = (self.request.body::<Submitted>()?, self.request.flag("deleted"));
+        for name in self.in_all_contexts(subject) {
+            let config = self.store.config_in_scope(name);
+            let mut candidate = match self.candidate(name, &config, submitted.content(None)?, false) {
+                Err(error) if name == subject => return Err(error),
+                Err(_) => continue,
+                Ok(candidate) => Candidate { is_normalized: true, ..candidate },
+            };
+            let versions = || self.store.versions(name).iter().filter(|it| with_deleted || !it.is_deleted);
+            let found = self.matching(name, &candidate, versions()).or_else(|| {
+                inherit(&mut candidate.content, &config, self.store.latest(name));
+                self.matching(name, &candidate, versions())
+            });
+            if let Some(version) = found {
+                return answer(&self.show(name, version)?);
+            }
+        }
+        Err(self.lacking(subject, with_deleted, Code::SchemaNotFound, "Schema not found".into()))
+    }
+
+    pub(super) fn test_compatibility(
+        self,
+        subject: &str,
+        version: Option<VersionId>,
+    ) -> Result<Answer, Error> {
+        let earlier = match version {
+            None => self.store.versions(subject).iter().filter(|version| !version.is_deleted).collect(),
+            Some(VersionId::Latest) => Vec::from_iter(self.store.latest(subject)),
+            Some(id) => {
+                let missing =
+                    || Error::new(Code::VersionNotFound, format!("Version {} not found.", id.number()));
+                vec![self.version(subject, id, false).ok_or_else(missing)?]
+            }
+        };
+        let (config, is_verbose) = (self.store.config_in_scope(subject), self.request.flag("verbose"));
+        let content = self.request.body::<Submitted>()?.content(None);
+        let is_checked = config.validate_new_schemas != Some(false);
+        let messages = match content.and_then(|content| self.candidate(subject, &config, content, is_checked))
+        {
+            Ok(candidate) => self.incompatibilities(subject, &config, &candidate, earlier)?,
+            Err(error) if is_verbose => vec![error.message],
+            Err(error) => return Err(error),
+        };
+        answer(&match is_verbose {
+            true => json!({"is_compatible": messages.is_empty(), "messages": messages}),
+            false => json!({"is_compatible": messages.is_empty()}),
+        })
+    }
+
+    fn candidate(
+        self,
+        subject: &str,
+        config: &Config,
+        mut content: Content,
+        is_new: bool,
+    ) -> Result<Candidate, Error> {
+        // The latest version of today is not that of tomorrow.
+        for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
+            let latest =
+                self.store.latest(&subject::within(subject::context_of(subject), &reference.subject));
+            reference.version = latest.ok_or_else(|| missing(reference))?.number;
+        }
+        let parsed = Parser::new(self.store).parse(subject, &content, is_new)?;
+        let is_wanted = self.request.flag("normalize") || config.normalize;
+        let is_normalized = is_wanted && self.store.mode_in_scope(subject) != Mode::Import;
+        content.text = if is_normalized { parsed.normalized().into() } else { parsed.canonical().into() };
+        Ok(Candidate { content, parsed, is_normalized })
+    }
+
+    /// The version that a registration would only repeat.
+    fn registered(self, subject: &str, submitted: &Submitted, candidate: &Candidate) -> Option<&'a Version> {
+        let latest = self.store.latest(subject)?.number;
+        let versions = self.store.versions(subject).iter().filter(|version| {
+            let is_meant = match submitted.version {
+                0 => true,
+                -1 => version.number == latest,
+                number => version.number == number,
+            };
+            is_meant && !version.is_deleted && submitted.id().is_none_or(|id| id == version.id)
+        });
+        self.matching(subject, candidate, versions)
+    }
+
+    /// The latest version with this text, or else with another spelling of it.
+    fn matching(
+        self,
+        subject: &str,
+        candidate: &Candidate,
+        versions: impl DoubleEndedIterator<Item = &'a Version> + Clone,
+    ) -> Option<&'a Version> {
+        let given = &candidate.content;
+        let mut versions = versions.filter(|Version { content, .. }| {
+            content.format == given.format
+                && content.rule_set == given.rule_set
+                && Metadata::matches(given.metadata.as_deref(), content.metadata.as_deref())
+        });
+        let has_references = |version: &Version| version.content.references == given.references;
+        if let Some(same) = versions.clone().rfind(|it| it.content.text == given.text && has_references(it)) {
+            return Some(same);
+        }
+        let (mut parser, canonical) = (Parser::new(self.store), Guid::of_text(candidate.parsed.canonical()));
+        let normal = candidate.is_normalized.then(|| Guid::of_text(&candidate.parsed.normalized()));
+        versions.rfind(|version| {
+            parser.forms(subject, &version.content).is_some_and(|forms| match has_references(version) {
+                true => forms.canonical == canonical || Some(forms.normal) == normal,
+                false => given.references.is_empty() && forms.resolved == Some(canonical),
+            })
+        })
+    }
+
+    fn check_mode(self, subject: &str, mode: Mode, submitted: &Submitted) -> Result<(), Error> {
+        self.refuse_read_only(subject)?;
+        let fault = match (mode == Mode::Import, submitted.id()) {
+            (false, Some(_)) => "is not in import mode: leave out the id, or set the mode IMPORT",
+            (true, None) => "is not in read-write mode: give an id, or set the mode READWRITE",
+            _ => return Ok(()),
+        };
+        Err(Error::new(Code::NotPermitted, format!("Subject {subject} {fault}")))
+    }
+
+    /// The checks that a schema has to pass only when it is first stored.
+    fn check_new(self, subject: &str, config: &Config, content: &Content) -> Result<(), Error> {
+        for reference in &content.references {
+            let target = subject::within(subject::context_of(subject), &reference.subject);
+            if self.store.version(&target, reference.version).is_some_and(|version| version.is_deleted) {
+                return Err(missing(reference));
+            }
+        }
+        if content.format == Format::Avro && config.validate_new_schemas != Some(false) {
+            Parser::new(self.store).parse(subject, content, true)?;
+        }
+        Ok(())
+    }
+
+    fn new_version(self, subject: &str, submitted: &Submitted, is_import: bool) -> Result<i32, Error> {
+        let last = self.store.versions(subject).last().map_or(0, |version| version.number);
+        let next =
+            last.checked_add(1).ok_or_else(|| Error::invalid_schema("the subject has its last version"));
+        match submitted.version {
+            ..=0 => next,
+            number if is_import || Ok(number) == next => Ok(number),
+            _ => Err(Error::invalid_schema(format!("Version is not one more than previous version {last}"))),
+        }
+    }
+
+    fn incompatibilities(
+        self,
+        subject: &str,
+        config: &Config,
+        candidate: &Candidate,
+        mut earlier: Vec<&Version>,
+    ) -> Result<Vec<String>, Error> {
+        if let Some(group) = &config.compatibility_group {
+            let group_of = |content: &Content| content.metadata.as_ref()?.properties.get(group).cloned();
+            earlier.retain(|version| group_of(&version.content) == group_of(&candidate.content));
+        }
+        let level = config.compatibility_level;
+        let compared = match level {
+            ottla_schema::Compatibility::None => 0,
+            level if level.is_transitive() => earlier.len(),
+            _ => 1,
+        };
+        let mut parser = Parser::new(self.store);
+        let earlier = earlier[earlier.len().saturating_sub(compared)..].iter().map(|version| {
+            let parsed = parser.parse(subject, &version.content, false).map_err(|error| Error {
+                message: format!("Version {} cannot be compared with: {}", version.number, error.message),
+                ..error
+            });
+            Ok((version.number, parsed?))
+        });
+        let earlier = earlier.collect::<Result<Vec<_>, Error>>()?;
+        let mut messages = level.check(&candidate.parsed, &earlier, config.policy().unwrap_or_default());
+        if !messages.is_empty() {
+            messages.push(format!("{{validateFields: 'false', compatibility: '{level}'}}"));
+        }
+        Ok(messages)
+    }
+
+    fn add_version(
+        self,
+        subject: &str,
+        number: i32,
+        id: Option<i32>,
+        content: Content,
+    ) -> Result<Answer, Error> {
+        let (context, guid) = (subject::context_of(subject), content.guid());
+        let id = self.id_for(context, id, guid, &content)?;
+        // An import may repeat a version, but the schemas that refer to it must keep their meaning.
+        if self.store.version(subject, number).is_some_and(|version| version.id != id) {
+            let message =
+                format!("Subject {subject} has another schema as version {number}: delete that first");
+            return Err(Error::new(Code::NotPermitted, message));
+        }
+        // A schema that comes back takes the place of its deleted versions.
+        let replaced = self.store.versions(subject).iter().filter(|version| {
+            let is_older = version.is_deleted && version.id == id && version.number < number;
+            is_older && self.store.referrers(subject, version.number).next().is_none()
+        });
+        let mut records = self.store.tombstones(replaced.map(|version| version.key(subject)));
+        if context != DEFAULT_CONTEXT && !self.store.contexts.get(context).is_some_and(|it| it.is_listed) {
+            let value = encode(&json!({"tenant": TENANT, "context": context}));
+            records.push(Record::new(Key::Context(context.to_owned()).encode(), value));
+        }
+        let content = Arc::new(content);
+        let version =
+            Version { number, id, guid, is_deleted: false, timestamp: 0, content, unknown: [].into() };
+        // First, so that the id is never unknown to a consumer.
+        records.insert(0, version.to_record(subject));
+        self.answer_registration(records, subject, &version)
+    }
+
+    fn id_for(self, context: &str, chosen: Option<i32>, guid: Guid, content: &Content) -> Result<i32, Error> {
+        let has_content =
+            |id: i32| self.store.uses(context, id).next().map(|(_, it)| *it.content == *content);
+        match chosen {
+            Some(id) if has_content(id) == Some(false) => Err(Error::new(
+                Code::NotPermitted,
+                format!("Overwrite new schema with id {id} is not permitted."),
+            )),
+            Some(id) => Ok(id),
+            None => {
+                let known = self.store.ids_of_guid(context, guid).find(|id| has_content(*id) == Some(true));
+                let highest = self.store.contexts.get(context).map_or(0, |context| context.highest_id);
+                let used_up = || Error::new(Code::NotPermitted, "All ids of this context are used up.");
+                known.or(highest.checked_add(1)).ok_or_else(used_up)
+            }
+        }
+    }
+
+    fn answer_registration(
+        self,
+        records: Vec<Record>,
+        subject: &str,
+        version: &Version,
+    ) -> Result<Answer, Error> {
+        answer_after(
+            records,
+            &Shown { subject: None, ts: None, deleted: None, ..self.show(subject, version)? },
+        )
+    }
+}
+
+/// A version without metadata or rules has those of the one before it, between the configuration's
+/// defaults and overrides.
+fn inherit(content: &mut Content, config: &Config, previous: Option<&Version>) {
+    let previous = previous.map(|version| &*version.content);
+    let own = content.metadata.take().or_else(|| previous?.metadata.clone());
+    let layers = [config.default_metadata.clone(), own, config.override_metadata.clone()];
+    content.metadata = layers.into_iter().flatten().reduce(|earlier, later| earlier.merged(*later));
+    let own = content.rule_set.take().or_else(|| previous?.rule_set.clone());
+    let layers = [config.default_rule_set.clone(), own, config.override_rule_set.clone()];
+    content.rule_set = layers.into_iter().flatten().reduce(|earlier, later| earlier.merged(*later));
+}

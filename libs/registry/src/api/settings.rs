@@ -1,0 +1,158 @@
+//! `/config` and `/mode`, for a subject, for a context, or for the registry.
+
+use ottla_schema::Compatibility;
+use ottla_state_topic::Record;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::{Answer, Call, answer, answer_after};
+use crate::config::{Config, LEVEL, LEVEL_IN_UPDATE, Members, Mode, SETTABLE};
+use crate::error::{Code, Error};
+use crate::records::{Key, ModeValue, encode};
+use crate::request::Verb;
+use crate::subject::{self, GLOBAL_SCOPE};
+
+impl Call<'_> {
+    pub(super) fn config(self, scope: &str, verb: Verb) -> Result<Answer, Error> {
+        let inherited = self.store.members_in_scope(scope);
+        let own = self.store.configs.get(scope).cloned().or_else(|| has_default(scope).then(Members::new));
+        let own = own.map(|mut own| {
+            own.extend(inherited.get(LEVEL).map(|level| (LEVEL.to_owned(), level.clone())));
+            own
+        });
+        match verb {
+            Verb::Get if self.request.flag("defaultToGlobal") => answer(&inherited),
+            Verb::Get => answer(&own.ok_or_else(|| not_set(Code::ConfigNotSet, scope, "compatibility"))?),
+            Verb::Put => self.update_config(scope),
+            Verb::Delete => {
+                let own = own.ok_or_else(|| Error::subject_not_found(scope))?;
+                self.refuse_read_only(scope)?;
+                answer_after(self.store.tombstones([Key::Config(scope.to_owned())]), &own)
+            }
+        }
+    }
+
+    /// Members that the request leaves out stay, and `null` removes one.
+    fn update_config(self, scope: &str) -> Result<Answer, Error> {
+        let mut given: Members = self.request.body()?;
+        let mut members = self.store.configs.get(scope).cloned().unwrap_or_default();
+        // Some clients send back the name that a GET has given them.
+        if let Some(level) = given.remove(LEVEL_IN_UPDATE).or_else(|| given.remove(LEVEL)) {
+            members.insert(LEVEL.to_owned(), checked_level(&level)?);
+        }
+        members.extend(given.into_iter().filter(|(name, _)| SETTABLE.contains(&&**name)));
+        members.retain(|_, value| !value.is_null());
+        let config = Config::of(&members)
+            .map_err(|error| Error::new(Code::BadRequest, format!("Invalid configuration: {error:.300}")))?;
+        check(&config)?;
+        if !subject::is_valid_scope(scope) {
+            return Err(Error::invalid_subject(scope));
+        }
+        self.refuse_read_only(scope)?;
+        let mut stored = members.clone();
+        stored.extend((!scope.is_empty()).then(|| ("subject".to_owned(), scope.into())));
+        let level = members.remove(LEVEL);
+        members.extend(level.map(|level| (LEVEL_IN_UPDATE.to_owned(), level)));
+        answer_after(vec![Record::new(Key::Config(scope.to_owned()).encode(), encode(&stored))], &members)
+    }
+
+    pub(super) fn mode(self, scope: &str, verb: Verb) -> Result<Answer, Error> {
+        let inherited = self.store.mode_in_scope(scope);
+        let own = self.store.modes.get(scope).copied().or(has_default(scope).then_some(inherited));
+        if verb != Verb::Get && !self.store.defaults.is_mode_mutable {
+            return Err(Error::new(
+                Code::NotPermitted,
+                "Mode changes are not allowed: mode.mutability is false",
+            ));
+        }
+        match verb {
+            Verb::Get if self.request.flag("defaultToGlobal") => answer(&json!({"mode": inherited})),
+            Verb::Get => {
+                answer(&json!({"mode": own.ok_or_else(|| not_set(Code::ModeNotSet, scope, "mode"))?}))
+            }
+            Verb::Put => self.update_mode(scope),
+            Verb::Delete => {
+                let is_recursive = self.request.flag("recursive");
+                if own.is_none() && !is_recursive {
+                    return Err(Error::subject_not_found(scope));
+                }
+                let is_meant =
+                    |name: &&String| *name == scope || is_recursive && subject::is_in_scope(name, scope);
+                let keys = self.store.modes.keys().filter(is_meant).cloned().map(Key::Mode);
+                answer_after(self.store.tombstones(keys), &json!({"mode": own}))
+            }
+        }
+    }
+
+    fn update_mode(self, scope: &str) -> Result<Answer, Error> {
+        if !subject::is_valid_scope(scope) {
+            return Err(Error::invalid_subject(scope));
+        }
+        let (given, key) = (self.request.body::<Members>()?.remove("mode"), Key::Mode(scope.to_owned()));
+        if given == Some(Value::Null) {
+            return answer_after(self.store.tombstones([key]), &json!({}));
+        }
+        let name = given.as_ref().and_then(Value::as_str).unwrap_or_default().to_ascii_uppercase();
+        let mode = Mode::deserialize(Value::from(name)).map_err(|_| {
+            let message = "Invalid mode. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.";
+            Error::new(Code::InvalidMode, message)
+        })?;
+        let is_begun = mode == Mode::Import && self.store.mode_in_scope(scope) != Mode::Import;
+        let mut records =
+            if is_begun && !self.request.flag("force") { self.clear(scope)? } else { Vec::new() };
+        let value = ModeValue { subject: (!scope.is_empty()).then(|| scope.to_owned()), mode };
+        records.push(Record::new(key.encode(), encode(&value)));
+        answer_after(records, &json!({"mode": mode}))
+    }
+
+    /// An import begins in a scope without versions, so the deleted ones go for good.
+    fn clear(self, scope: &str) -> Result<Vec<Record>, Error> {
+        let subjects = self.store.subjects.iter().filter(|(name, _)| subject::is_in_scope(name, scope));
+        for (name, versions) in subjects {
+            for version in versions {
+                if !version.is_deleted {
+                    let message =
+                        "Cannot import since found existing subjects: delete them, or add ?force=true";
+                    return Err(Error::new(Code::NotPermitted, message));
+                }
+                self.refuse_referred(name, version.number, |referrer, _| {
+                    !subject::is_in_scope(referrer, scope)
+                })?;
+            }
+        }
+        Ok(self.store.tombstones(self.store.deleted_in_scope(scope)))
+    }
+}
+
+/// The registry's own scopes answer with the defaults of its file.
+fn has_default(scope: &str) -> bool {
+    scope.is_empty() || scope == GLOBAL_SCOPE
+}
+
+fn not_set(code: Code, subject: &str, setting: &str) -> Error {
+    Error::new(code, format!("Subject '{subject}' does not have subject-level {setting} configured"))
+}
+
+fn checked_level(level: &Value) -> Result<Value, Error> {
+    match level.as_str().map(str::parse::<Compatibility>) {
+        Some(Ok(level)) => Ok(level.name().into()),
+        None if level.is_null() => Ok(Value::Null),
+        _ => Err(Error::new(
+            Code::InvalidCompatibility,
+            "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, \
+             forward_transitive, and full_transitive",
+        )),
+    }
+}
+
+fn check(config: &Config) -> Result<(), Error> {
+    if config.policy().is_none() {
+        let message = "Invalid compatibility policy. Valid values are STRICT and LENIENT";
+        return Err(Error::new(Code::InvalidCompatibility, message));
+    } else if config.validate_fields {
+        return Err(Error::not_built("the check of reserved fields (validateFields)"));
+    } else if let Some(alias) = config.alias.as_ref().filter(|it| !it.is_empty() && !subject::is_valid(it)) {
+        return Err(Error::invalid_subject(alias));
+    }
+    config.default_rule_set.iter().chain(&config.override_rule_set).try_for_each(|rules| rules.validate())
+}

@@ -1,0 +1,144 @@
+//! The routes that list and show subjects, versions and contexts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Answer, Call, Shown, answer, text};
+use crate::error::{Code, Error};
+use crate::request::VersionId;
+use crate::store::Version;
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+/// `/schemas` has whole texts, and its callers ask page by page.
+const SCHEMAS_PER_PAGE_MAX: usize = 1_000;
+
+impl<'a> Call<'a> {
+    pub(super) fn list_contexts(self) -> Result<Answer, Error> {
+        let named = self.store.contexts.iter().filter(|(name, it)| it.is_listed && *name != DEFAULT_CONTEXT);
+        let all = [DEFAULT_CONTEXT].into_iter().chain(named.map(|(name, _)| &**name));
+        let prefix = self.request.parameter("contextPrefix").unwrap_or_default();
+        answer(&self.request.page(all.filter(|name| name.starts_with(prefix)), usize::MAX)?)
+    }
+
+    pub(super) fn list_subjects(self, prefix: &str) -> Result<Answer, Error> {
+        let is_wanted = self.wanted();
+        let subjects = self.subjects_with(prefix);
+        let subjects = subjects.filter(|(_, versions)| is_wanted(versions.iter().all(|it| it.is_deleted)));
+        answer(&self.request.page(subjects.map(|(name, _)| name), usize::MAX)?)
+    }
+
+    pub(super) fn list_schemas(self, prefix: &str) -> Result<Answer, Error> {
+        let (with_deleted, is_latest_only) = (self.request.flag("deleted"), self.request.flag("latestOnly"));
+        let rule_type = self.request.parameter("ruleType").filter(|name| !name.is_empty());
+        let versions = self.subjects_with(prefix).flat_map(|(name, versions)| {
+            let shown = move |version: &&Version| with_deleted || !version.is_deleted;
+            let first = if is_latest_only { versions.iter().rposition(|it| shown(&it)) } else { None };
+            versions[first.unwrap_or(0)..].iter().filter(shown).map(move |version| (name, version))
+        });
+        let versions = versions.filter(|(_, version)| {
+            rule_type.is_none_or(|name| version.content.rule_set.as_ref().is_some_and(|it| it.has_type(name)))
+        });
+        let aliases = self.aliases();
+        let shown = self.request.page(versions, SCHEMAS_PER_PAGE_MAX)?.into_iter().map(|(name, version)| {
+            Ok(Shown { aliases: aliases.get(name).cloned().unwrap_or_default(), ..self.show(name, version)? })
+        });
+        answer(&shown.collect::<Result<Vec<_>, Error>>()?)
+    }
+
+    pub(super) fn list_versions(self, subject: &str) -> Result<Answer, Error> {
+        let (versions, as_negative) = (self.store.versions(subject), self.request.flag("deletedAsNegative"));
+        let is_wanted = self.wanted();
+        if !versions.iter().any(|version| !version.is_deleted || is_wanted(true)) {
+            return Err(Error::subject_not_found(subject));
+        }
+        let versions = versions.iter().filter(|version| as_negative || is_wanted(version.is_deleted));
+        let numbers = versions.map(|it| if as_negative && it.is_deleted { -it.number } else { it.number });
+        answer(&self.request.page(numbers, usize::MAX)?)
+    }
+
+    pub(super) fn get_version(self, subject: &str, version: VersionId) -> Result<Answer, Error> {
+        let (subject, version) = self.find_version(subject, version, self.request.flag("deleted"))?;
+        answer(&self.show(subject, version)?)
+    }
+
+    pub(super) fn get_text(self, subject: &str, version: VersionId) -> Result<Answer, Error> {
+        let (subject, version) = self.find_version(subject, version, self.request.flag("deleted"))?;
+        text(self.show(subject, version)?.schema)
+    }
+
+    pub(super) fn referenced_by(self, subject: &str, version: VersionId) -> Result<Answer, Error> {
+        let (subject, version) = self.find_version(subject, version, true)?;
+        let referrers = self.store.referrers(subject, version.number).map(|(_, version)| version);
+        let referrers = referrers.filter(|version| self.request.flag("deleted") || !version.is_deleted);
+        let ids: BTreeSet<i32> = referrers.map(|version| version.id).collect();
+        answer(&self.request.page(ids.into_iter(), usize::MAX)?)
+    }
+
+    /// The latest version that has all these properties.
+    pub(super) fn by_metadata(self, subject: &str) -> Result<Answer, Error> {
+        let with_deleted = self.request.flag("deleted");
+        let has_properties = |version: &Version| {
+            version.content.metadata.as_ref().is_some_and(|metadata| {
+                let mut wanted = self.request.parameters("key").zip(self.request.parameters("value"));
+                wanted.all(|(key, value)| metadata.properties.get(key).is_some_and(|own| own == value))
+            })
+        };
+        let mut versions = self.store.versions(subject).iter();
+        match versions.rfind(|version| (with_deleted || !version.is_deleted) && has_properties(version)) {
+            Some(version) => answer(&self.show(subject, version)?),
+            None => Err(self.lacking(subject, with_deleted, Code::SchemaNotFound, "Schema not found".into())),
+        }
+    }
+
+    /// `latest` is never a deleted version.
+    pub(super) fn version(
+        self,
+        subject: &str,
+        version: VersionId,
+        with_deleted: bool,
+    ) -> Option<&'a Version> {
+        match version {
+            VersionId::Latest => self.store.latest(subject),
+            VersionId::Number(number) => {
+                self.store.version(subject, number).filter(|version| with_deleted || !version.is_deleted)
+            }
+        }
+    }
+
+    pub(super) fn version_not_found(self, subject: &str, version: VersionId, with_deleted: bool) -> Error {
+        let message = format!("Version {} not found.", version.number());
+        self.lacking(subject, with_deleted, Code::VersionNotFound, message)
+    }
+
+    fn find_version(
+        self,
+        subject: &str,
+        version: VersionId,
+        with_deleted: bool,
+    ) -> Result<(&'a str, &'a Version), Error> {
+        self.in_all_contexts(subject)
+            .find_map(|subject| Some((subject, self.version(subject, version, with_deleted)?)))
+            .ok_or_else(|| self.version_not_found(subject, version, with_deleted))
+    }
+
+    fn subjects_with(self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a [Version])> {
+        let subjects = self.store.subjects.iter().map(|(name, versions)| (&**name, &**versions));
+        subjects.filter(move |(name, _)| subject::has_prefix(name, prefix) && self.may_read(name))
+    }
+
+    /// Whether a listing has an item that is deleted, or one that is not.
+    fn wanted(self) -> impl Fn(bool) -> bool {
+        let (with_deleted, only_deleted) = (self.request.flag("deleted"), self.request.flag("deletedOnly"));
+        move |is_deleted| if is_deleted { with_deleted || only_deleted } else { !only_deleted }
+    }
+
+    /// The aliases of each subject, if the request asks for them.
+    fn aliases(self) -> BTreeMap<String, Vec<&'a str>> {
+        let mut aliases = BTreeMap::<String, Vec<&str>>::new();
+        for (name, config) in self.store.configs.iter().filter(|_| self.request.flag("aliases")) {
+            if let Some(target) = config.get("alias").and_then(|alias| alias.as_str()) {
+                aliases.entry(subject::within(subject::context_of(name), target)).or_default().push(name);
+            }
+        }
+        aliases
+    }
+}

@@ -1,0 +1,79 @@
+//! The configuration and the mode of a subject, of a context, or of the whole registry.
+
+use ottla_schema::{Compatibility, JsonPolicy};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::content::Metadata;
+use crate::rules::RuleSet;
+
+/// The settings that the registry acts on, read from a stored [`Members`].
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Config {
+    pub(crate) compatibility_level: Compatibility,
+    compatibility_policy: Option<String>,
+    /// The property of metadata whose value tells which versions are compared.
+    pub(crate) compatibility_group: Option<String>,
+    pub(crate) alias: Option<String>,
+    pub(crate) normalize: bool,
+    pub(crate) validate_fields: bool,
+    pub(crate) validate_new_schemas: Option<bool>,
+    pub(crate) default_metadata: Option<Box<Metadata>>,
+    pub(crate) override_metadata: Option<Box<Metadata>>,
+    pub(crate) default_rule_set: Option<Box<RuleSet>>,
+    pub(crate) override_rule_set: Option<Box<RuleSet>>,
+}
+
+/// A configuration as it is stored and served, with the members of later releases.
+pub(crate) type Members = Map<String, Value>;
+
+/// The members that a request may set, besides the level.
+pub(crate) const SETTABLE: [&str; 12] = [
+    "alias",
+    "aliasForDeks",
+    "normalize",
+    "validateFields",
+    "validateNewSchemas",
+    "validateRules",
+    "compatibilityPolicy",
+    "compatibilityGroup",
+    "defaultMetadata",
+    "overrideMetadata",
+    "defaultRuleSet",
+    "overrideRuleSet",
+];
+/// The level's name in the topic and in the answer to a GET.
+pub(crate) const LEVEL: &str = "compatibilityLevel";
+/// Its name in a PUT and in the answer to that.
+pub(crate) const LEVEL_IN_UPDATE: &str = "compatibility";
+
+impl Config {
+    pub(crate) fn of(members: &Members) -> serde_json::Result<Self> {
+        Self::deserialize(members)
+    }
+
+    /// `None` for a policy that this registry does not have.
+    pub(crate) fn policy(&self) -> Option<JsonPolicy> {
+        self.compatibility_policy.as_ref().map_or(Some(JsonPolicy::default()), |name| name.parse().ok())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Mode {
+    #[default]
+    ReadWrite,
+    ReadOnly,
+    /// Read only, whatever the modes of the subjects below.
+    #[serde(rename = "READONLY_OVERRIDE")]
+    ReadOnlyOverride,
+    /// Registrations bring their ids and versions, and are not checked.
+    Import,
+}
+
+impl Mode {
+    pub(crate) fn is_read_only(self) -> bool {
+        matches!(self, Self::ReadOnly | Self::ReadOnlyOverride)
+    }
+}

@@ -1,0 +1,142 @@
+//! The content of a version, which decides its id: text, references, metadata and rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::OnceLock;
+
+use md5::{Digest as _, Md5};
+use ottla_schema::{Format, Reference};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::rules::RuleSet;
+
+/// The property of metadata that holds the version, if a registration has named one.
+const VERSION_PROPERTY: &str = "confluent:version";
+
+#[derive(Clone, Debug)]
+pub(crate) struct Content {
+    pub(crate) format: Format,
+    pub(crate) text: Box<str>,
+    pub(crate) references: Vec<Reference>,
+    pub(crate) metadata: Option<Box<Metadata>>,
+    pub(crate) rule_set: Option<Box<RuleSet>>,
+    /// Filled at the first lookup that misses by text. `None` if the text cannot be parsed.
+    pub(crate) forms: OnceLock<Option<Box<Forms>>>,
+}
+
+/// Digests of a schema's other spellings.
+#[derive(Clone, Debug)]
+pub(crate) struct Forms {
+    pub(crate) canonical: Guid,
+    pub(crate) normal: Guid,
+    /// With its references written out, as Java's Avro serializer sends it.
+    pub(crate) resolved: Option<Guid>,
+}
+
+impl Content {
+    /// The MD5 of Confluent's registry. Clients find a schema by it in the header of a record.
+    pub(crate) fn guid(&self) -> Guid {
+        let mut md5 = Md5::new_with_prefix(&*self.text);
+        for Reference { name, subject, version, .. } in &self.references {
+            md5.update(name);
+            md5.update(subject);
+            md5.update(version.to_be_bytes());
+        }
+        if let Some(Metadata { tags, properties, sensitive }) = self.metadata.as_deref() {
+            md5.update([1]);
+            let tags = tags.iter().flat_map(|(path, tags)| std::iter::once(path).chain(tags));
+            let properties = properties.iter().flat_map(|(key, value)| [key, value]);
+            tags.chain(properties).chain(sensitive).for_each(|text| md5.update(text));
+        }
+        if let Some(rule_set) = &self.rule_set {
+            md5.update([1]);
+            rule_set.digest(&mut md5);
+        }
+        Guid(md5.finalize().into())
+    }
+}
+
+/// Equal digests are not enough: a collision of MD5 can be made on purpose.
+impl PartialEq for Content {
+    fn eq(&self, other: &Self) -> bool {
+        (self.format, &self.text, &self.references) == (other.format, &other.text, &other.references)
+            && (&self.metadata, &self.rule_set) == (&other.metadata, &other.rule_set)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Guid(pub(crate) [u8; 16]);
+
+impl Guid {
+    pub(crate) fn of_text(text: &str) -> Self {
+        Self(Md5::digest(text).into())
+    }
+
+    /// Hexadecimal, with or without the hyphens of a UUID.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let digits = text.replace('-', "");
+        let is_hex = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+        u128::from_str_radix(&digits, 16).ok().filter(|_| is_hex).map(|number| Self(number.to_be_bytes()))
+    }
+}
+
+impl fmt::Display for Guid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
+        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    }
+}
+
+impl Serialize for Guid {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Metadata {
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
+    tags: BTreeMap<String, BTreeSet<String>>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) properties: BTreeMap<String, String>,
+    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeSet::is_empty")]
+    sensitive: BTreeSet<String>,
+}
+
+impl Metadata {
+    /// The entries of `later` win.
+    pub(crate) fn merged(mut self: Box<Self>, later: Self) -> Box<Self> {
+        self.tags.extend(later.tags);
+        self.properties.extend(later.properties);
+        self.sensitive.extend(later.sensitive);
+        self
+    }
+
+    pub(crate) fn has_version(&self) -> bool {
+        self.properties.contains_key(VERSION_PROPERTY)
+    }
+
+    pub(crate) fn set_version(&mut self, version: i32) {
+        self.properties.insert(VERSION_PROPERTY.to_owned(), version.to_string());
+    }
+
+    /// Whether `stored` is `given`, but for a version that only `stored` has.
+    pub(crate) fn matches(given: Option<&Self>, stored: Option<&Self>) -> bool {
+        match stored {
+            Some(stored) if stored.has_version() && !given.is_some_and(Self::has_version) => {
+                let mut stored = stored.clone();
+                stored.properties.remove(VERSION_PROPERTY);
+                stored == given.cloned().unwrap_or_default()
+            }
+            _ => given == stored,
+        }
+    }
+}
+
+/// Clients send `null` where they have an empty list.
+pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}

@@ -1,0 +1,112 @@
+//! Parses schemas together with the versions that they refer to.
+
+use std::collections::BTreeMap;
+
+use ottla_schema::{Format, ParsedSchema, Reference};
+
+use crate::content::{Content, Forms, Guid};
+use crate::error::Error;
+use crate::store::Store;
+use crate::subject;
+
+/// The longest chain of references. It also ends a circle, which only an import can make.
+const REFERENCE_DEPTH_MAX: usize = 64;
+
+/// Lives for one request, and parses each version that is referred to once.
+pub(crate) struct Parser<'a> {
+    store: &'a Store,
+    parsed: BTreeMap<(String, i32), ParsedSchema>,
+    depth: usize,
+}
+
+impl<'a> Parser<'a> {
+    pub(crate) fn new(store: &'a Store) -> Self {
+        Self { store, parsed: BTreeMap::new(), depth: 0 }
+    }
+
+    /// Only a new schema has its names and defaults checked: an older registry may have been laxer.
+    pub(crate) fn parse(
+        &mut self,
+        subject: &str,
+        content: &Content,
+        is_new: bool,
+    ) -> Result<ParsedSchema, Error> {
+        let context = subject::context_of(subject);
+        let referred =
+            content.references.iter().map(|reference| self.referred(context, content.format, reference));
+        let referred = referred.collect::<Result<Vec<_>, _>>()?;
+        let names = content.references.iter().map(|reference| &*reference.name);
+        let references: Vec<_> = names.zip(&referred).collect();
+        let parse = if is_new { ParsedSchema::parse } else { ParsedSchema::parse_stored };
+        parse(content.format, &content.text, &references).map_err(Error::invalid_schema)
+    }
+
+    /// The text in the form that the parameter `format` names, if the schema's type has that.
+    pub(crate) fn formatted(
+        &mut self,
+        subject: &str,
+        content: &Content,
+        format: &str,
+    ) -> Result<String, Error> {
+        if format.eq_ignore_ascii_case("logical") {
+            return Err(Error::not_built("the format logical"));
+        }
+        let formatted = match format.trim() {
+            "" => None,
+            format => self.parse(subject, content, false)?.formatted(format),
+        };
+        Ok(formatted.unwrap_or_else(|| content.text.to_string()))
+    }
+
+    /// Kept with a stored version, so that a lookup parses a subject's versions only once.
+    pub(crate) fn forms<'c>(&mut self, subject: &str, content: &'c Content) -> Option<&'c Forms> {
+        let digest = || {
+            let parsed = self.parse(subject, content, false).ok()?;
+            let has_references = content.format == Format::Avro && !content.references.is_empty();
+            let resolved = has_references.then(|| parsed.formatted("resolved")).flatten();
+            Some(Box::new(Forms {
+                canonical: Guid::of_text(parsed.canonical()),
+                normal: Guid::of_text(&parsed.normalized()),
+                resolved: resolved.as_deref().map(Guid::of_text),
+            }))
+        };
+        content.forms.get_or_init(digest).as_deref()
+    }
+
+    fn referred(
+        &mut self,
+        context: &str,
+        format: Format,
+        reference: &Reference,
+    ) -> Result<ParsedSchema, Error> {
+        let place = (subject::within(context, &reference.subject), reference.version);
+        if let Some(parsed) = self.parsed.get(&place) {
+            return Ok(parsed.clone());
+        }
+        // Older registries have stored -1 for the latest version.
+        let version = match reference.version {
+            -1 => self.store.latest(&place.0),
+            number => self.store.version(&place.0, number),
+        };
+        let version = version.ok_or_else(|| missing(reference))?;
+        let refused =
+            |fault: &str| Err(Error::invalid_schema(format!("the reference {} {fault}", reference.name)));
+        if version.content.format != format {
+            return refused(&format!("is of the type {}, not {format}", version.content.format));
+        } else if self.depth == REFERENCE_DEPTH_MAX {
+            return refused(&format!("is circular, or more than {REFERENCE_DEPTH_MAX} references deep"));
+        }
+        self.depth += 1;
+        let parsed = self.parse(&place.0, &version.content, false);
+        self.depth -= 1;
+        self.parsed.insert(place, parsed.clone()?);
+        parsed
+    }
+}
+
+pub(crate) fn missing(Reference { name, subject, version, .. }: &Reference) -> Error {
+    Error::invalid_schema(format!(
+        "No schema reference found for subject \"{subject}\" and version {version} (the reference {name}): \
+         register that schema first"
+    ))
+}

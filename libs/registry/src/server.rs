@@ -1,0 +1,218 @@
+//! `ottla schema-registry-start`: the REST API on the topic.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
+use axum::{Extension, Router};
+use ottla_http::{Caller, Cluster, Operation, Refusal, Server};
+use ottla_link::link::Dialer;
+use ottla_link::process::interrupted;
+use ottla_state_topic::SharedState;
+
+use crate::api::{Answer, Need, Scene};
+use crate::error::{Code, Error};
+use crate::records::encode;
+use crate::request::Request;
+use crate::settings::Settings;
+use crate::store::Store;
+use crate::subject::topic_of;
+
+const PORT: u16 = 8081;
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// Threads that parse and compare schemas, beside the one that serves known ids.
+const DECIDING_THREADS_MAX: usize = 4;
+/// Room for the deepest schema that is allowed, in a build without optimisation too.
+const STACK_BYTES: usize = 16 << 20;
+
+#[derive(Debug)]
+struct Registry {
+    state: SharedState<Store>,
+    cluster: Arc<Cluster>,
+    /// Responses by the first digit of their status: 2, 4 and 5.
+    responses: [AtomicU64; 3],
+}
+
+/// Serves until Ctrl-C or SIGTERM.
+pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
+    let settings = Settings::read(arguments)?;
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().max_blocking_threads(DECIDING_THREADS_MAX).thread_stack_size(STACK_BYTES);
+    let runtime = runtime.build().map_err(|error| format!("no thread can be started: {error}"))?;
+    let ended = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            () = interrupted() => Ok(()),
+            ended = serve(settings) => ended,
+        }
+    });
+    runtime.shutdown_background();
+    ended
+}
+
+async fn serve(settings: Settings) -> Result<(), String> {
+    let Settings { listener, client, topic, defaults, host_name } = settings;
+    let (cluster, dialer) = (Arc::new(Cluster::new(&client)?), Dialer::of_program(&client)?);
+    let server = Server::bind(&listener, PORT).await?.with_error_format(refusal_of_server);
+    let server = host_name.iter().fold(server, |server, name| server.with_name(name));
+    let cannot = |error| format!("the schema registry cannot go on: {error}");
+    let state = SharedState::open(topic, dialer, Store::new(defaults)).await.map_err(cannot)?;
+    let registry = Arc::new(Registry { state, cluster: Arc::clone(&cluster), responses: Default::default() });
+    let (subjects, versions, _) = registry.state.read().counts();
+    tracing::info!(
+        "the schema registry is ready at {}, with {subjects} subjects and {versions} versions",
+        server.urls().join(", ")
+    );
+    let routes = Router::new().fallback(respond).with_state(Arc::clone(&registry));
+    let scraped = Arc::clone(&registry);
+    tokio::select! {
+        () = server.serve(cluster, routes, move || scraped.metrics()) => Ok(()),
+        () = registry.log_skipped_records() => Ok(()),
+        error = registry.state.failure() => Err(cannot(error)),
+    }
+}
+
+async fn respond(
+    State(registry): State<Arc<Registry>>,
+    Extension(caller): Extension<Caller>,
+    (method, uri, headers): (Method, Uri, HeaderMap),
+    body: Bytes,
+) -> Response<Body> {
+    let target = uri.path_and_query().map_or("/", |target| target.as_str());
+    let answered = async { registry.answer(&caller, Request::parse(method.as_str(), target, body)?).await };
+    let mut response = match answered.await {
+        Ok(body) if body.is_empty() => response(StatusCode::NO_CONTENT, body),
+        Ok(body) => response(StatusCode::OK, body),
+        Err(error) => error_response(&error),
+    };
+    let accepted =
+        headers.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
+    if accepted.contains("application/json") && !accepted.contains(CONTENT_TYPE) {
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    }
+    let class = usize::from(response.status().is_client_error())
+        + 2 * usize::from(response.status().is_server_error());
+    registry.responses[class].fetch_add(1, Ordering::Relaxed);
+    response
+}
+
+impl Registry {
+    async fn answer(self: &Arc<Self>, caller: &Caller, request: Request) -> Result<Vec<u8>, Error> {
+        // So consumers go on while the brokers are away.
+        let is_known = self.state.read().knows_answer(&request);
+        if !is_known {
+            self.state.catch_up().await?;
+        }
+        let request = self.state.read().without_alias(request);
+        let readable =
+            if self.cluster.has_logins() { Some(self.authorize(caller, &request).await?) } else { None };
+        let scene = Scene { cluster_id: self.state.cluster_id(), readable };
+        if is_known && request.parameter("format").is_none_or(str::is_empty) {
+            return Ok(self.state.read().answer(&request, &scene)?.body);
+        }
+        // Most registrations repeat a known schema, and need not wait for their turn to write.
+        let call = Arc::new((request, scene));
+        let Answer { body, records } = self.decide(&call).await?;
+        if records.is_empty() {
+            return Ok(body);
+        }
+        self.state.write(|| async { self.decide(&call).await.map(|it| (it.records, it.body)) }).await
+    }
+
+    async fn decide(self: &Arc<Self>, call: &Arc<(Request, Scene)>) -> Result<Answer, Error> {
+        let (registry, call) = (Arc::clone(self), Arc::clone(call));
+        let decided = tokio::task::spawn_blocking(move || registry.state.read().answer(&call.0, &call.1));
+        decided.await.map_err(|error| Error::new(Code::Store, error.to_string()))?
+    }
+
+    /// Checks the request's needs, and returns the subjects that its answer may tell of.
+    async fn authorize(&self, caller: &Caller, request: &Request) -> Result<BTreeSet<String>, Refusal> {
+        let subjects: BTreeSet<String> =
+            self.state.read().subjects_in_question(request).into_iter().map(str::to_owned).collect();
+        match caller.need_on_cluster(Operation::Alter).await {
+            Err(Refusal::Lacks(_)) => {}
+            verdict => return verdict.map(|()| subjects),
+        }
+        for need in request.needs() {
+            let (operation, subject) = match &need {
+                Need::Describe(subject) => (Operation::Describe, subject),
+                Need::Write(subject) => (Operation::Write, subject),
+                Need::Delete(subject) => (Operation::Delete, subject),
+                Need::Alter(subject) => (Operation::Alter, subject),
+                Need::AlterCluster => {
+                    return caller.need_on_cluster(Operation::Alter).await.map(|()| subjects);
+                }
+            };
+            caller.need_on_topic(operation, topic_of(subject)).await?;
+        }
+        let topics = subjects.iter().map(|subject| topic_of(subject));
+        let allowed = caller.topics_allowing(Operation::Describe, topics).await?;
+        Ok(subjects.iter().filter(|subject| allowed.contains(topic_of(subject))).cloned().collect())
+    }
+
+    async fn log_skipped_records(&self) {
+        let (mut versions, mut logged) = (self.state.versions(), 0);
+        loop {
+            for sentence in self.state.read().warnings().iter().skip(logged) {
+                tracing::warn!("{sentence}");
+                logged += 1;
+            }
+            if versions.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn metrics(&self) -> String {
+        let (subjects, versions, skipped) = self.state.read().counts();
+        let mut text = format!(
+            "# TYPE ottla_registry_subjects gauge\nottla_registry_subjects {subjects}\n\
+             # TYPE ottla_registry_versions gauge\nottla_registry_versions {versions}\n\
+             # TYPE ottla_registry_skipped_records_total counter\nottla_registry_skipped_records_total {skipped}\n\
+             # TYPE ottla_registry_responses_total counter\n"
+        );
+        for (class, count) in ["2xx", "4xx", "5xx"].iter().zip(&self.responses) {
+            _ = writeln!(
+                text,
+                "ottla_registry_responses_total{{status=\"{class}\"}} {}",
+                count.load(Ordering::Relaxed)
+            );
+        }
+        text
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        let error_code = match refusal {
+            Refusal::Lacks(_) => Code::Forbidden as u16,
+            Refusal::NoLogin => StatusCode::UNAUTHORIZED.as_u16(),
+            _ => StatusCode::SERVICE_UNAVAILABLE.as_u16(),
+        };
+        Self { error_code, message: refusal.to_string() }
+    }
+}
+
+/// Only a schema makes a body too large, and clients know that as 42209.
+fn refusal_of_server(status: StatusCode, sentence: &str) -> Response<Body> {
+    let error_code = match status {
+        StatusCode::PAYLOAD_TOO_LARGE => Code::SchemaTooLarge as u16,
+        status => status.as_u16(),
+    };
+    error_response(&Error { error_code, message: sentence.to_owned() })
+}
+
+fn error_response(error: &Error) -> Response<Body> {
+    response(StatusCode::from_u16(error.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), encode(error))
+}
+
+fn response(status: StatusCode, body: Vec<u8>) -> Response<Body> {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
+    response
+}

@@ -1,0 +1,384 @@
+//! The state that the records of `_schemas` add up to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use ottla_schema::Compatibility;
+use ottla_state_topic::{ConsumerRecord, Record, State};
+use serde::de::DeserializeOwned;
+
+use crate::config::{Config, LEVEL, Members, Mode};
+use crate::content::{Content, Guid};
+use crate::records::{DeleteSubjectValue, HighestIds, Key, ModeValue, SchemaValue, encode};
+use crate::subject::{self, GLOBAL_SCOPE};
+
+/// The reasons of so many skipped records wait for the log.
+const WARNINGS_MAX: usize = 20;
+
+/// The settings of the registry's file that its answers depend on.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Defaults {
+    /// `schema.compatibility.level`
+    pub compatibility: Compatibility,
+    /// `mode.mutability`
+    pub is_mode_mutable: bool,
+    /// `schema.registry.group.id`
+    pub group_id: String,
+}
+
+impl Default for Defaults {
+    fn default() -> Self {
+        Self {
+            compatibility: Compatibility::Backward,
+            is_mode_mutable: true,
+            group_id: "schema-registry".into(),
+        }
+    }
+}
+
+/// Subjects with their versions, ids, configurations and modes.
+#[derive(Debug, Default)]
+pub struct Store {
+    pub(crate) defaults: Defaults,
+    /// The versions of each are sorted, and there is at least one.
+    pub(crate) subjects: BTreeMap<Arc<str>, Vec<Version>>,
+    pub(crate) contexts: BTreeMap<String, Context>,
+    /// By subject, by context, or by the empty name for the default context.
+    pub(crate) configs: BTreeMap<String, Members>,
+    pub(crate) modes: BTreeMap<String, Mode>,
+    /// Pairs of a version and one that refers to it.
+    references: BTreeSet<(Place, Place)>,
+    /// The bytes of keys that other writers have spelt in their own way.
+    spellings: BTreeMap<Key, Vec<Bytes>>,
+    skipped: u64,
+    warnings: Vec<String>,
+}
+
+/// A subject and one of its versions.
+pub(crate) type Place = (Arc<str>, i32);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Version {
+    pub(crate) number: i32,
+    pub(crate) id: i32,
+    pub(crate) guid: Guid,
+    pub(crate) is_deleted: bool,
+    pub(crate) timestamp: i64,
+    /// Shared by the versions of an id.
+    pub(crate) content: Arc<Content>,
+    pub(crate) unknown: BTreeMap<String, serde_json::Value>,
+}
+
+/// A space of ids.
+#[derive(Debug, Default)]
+pub(crate) struct Context {
+    pub(crate) highest_id: i32,
+    /// False after the context was deleted. Its highest id stays.
+    pub(crate) is_listed: bool,
+    uses: BTreeSet<(i32, Place)>,
+    guids: BTreeSet<(Guid, i32)>,
+}
+
+impl Store {
+    /// The state before the first record.
+    pub fn new(defaults: Defaults) -> Self {
+        Self { defaults, ..Self::default() }
+    }
+
+    /// The subjects and the versions that it holds, and the records that it has skipped.
+    pub fn counts(&self) -> (usize, usize, u64) {
+        (self.subjects.len(), self.contexts.values().map(|context| context.uses.len()).sum(), self.skipped)
+    }
+
+    /// The reasons for the first skipped records.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    pub(crate) fn versions(&self, subject: &str) -> &[Version] {
+        self.subjects.get(subject).map_or(&[], Vec::as_slice)
+    }
+
+    /// Also one that is deleted softly.
+    pub(crate) fn version(&self, subject: &str, number: i32) -> Option<&Version> {
+        let versions = self.versions(subject);
+        versions.get(versions.binary_search_by_key(&number, |version| version.number).ok()?)
+    }
+
+    pub(crate) fn latest(&self, subject: &str) -> Option<&Version> {
+        self.versions(subject).iter().rfind(|version| !version.is_deleted)
+    }
+
+    /// The versions that have an id, each with its subject.
+    pub(crate) fn uses(&self, context: &str, id: i32) -> impl Iterator<Item = (&str, &Version)> + use<'_> {
+        let from = self.contexts.get(context).map(|context| context.uses.range((id, (Arc::default(), 0))..));
+        let uses = from.into_iter().flatten().take_while(move |(other, _)| *other == id);
+        uses.filter_map(|(_, (subject, number))| Some((&**subject, self.version(subject, *number)?)))
+    }
+
+    pub(crate) fn ids_of_guid(&self, context: &str, guid: Guid) -> impl Iterator<Item = i32> + use<'_> {
+        let found =
+            self.contexts.get(context).map(|context| context.guids.range((guid, 0)..=(guid, i32::MAX)));
+        found.into_iter().flatten().map(|(_, id)| *id)
+    }
+
+    /// The versions that refer to this one, each with its subject.
+    pub(crate) fn referrers(
+        &self,
+        subject: &str,
+        number: i32,
+    ) -> impl Iterator<Item = (&str, &Version)> + use<'_> {
+        let target: Place = (subject.into(), number);
+        let pairs = self.references.range((target.clone(), (Arc::default(), 0))..);
+        let pairs = pairs.take_while(move |(other, _)| *other == target);
+        pairs.filter_map(|(_, (subject, number))| Some((&**subject, self.version(subject, *number)?)))
+    }
+
+    /// The members that hold in a scope: its own, and the inherited ones that it lacks.
+    pub(crate) fn members_in_scope(&self, scope: &str) -> Members {
+        let mut members = Members::from_iter([(LEVEL.to_owned(), self.defaults.compatibility.name().into())]);
+        for scope in enclosing(scope).iter().rev() {
+            members.extend(self.configs.get(scope).cloned().unwrap_or_default());
+        }
+        members
+    }
+
+    pub(crate) fn config_in_scope(&self, scope: &str) -> Config {
+        // Each stored configuration was read once before it was kept.
+        Config::of(&self.members_in_scope(scope)).unwrap_or_default()
+    }
+
+    pub(crate) fn mode_in_scope(&self, scope: &str) -> Mode {
+        let modes = enclosing(scope).map(|scope| self.modes.get(&scope).copied());
+        match modes.contains(&Some(Mode::ReadOnlyOverride)) {
+            true => Mode::ReadOnlyOverride,
+            false => modes.into_iter().flatten().next().unwrap_or_default(),
+        }
+    }
+
+    /// Tombstones for every spelling of these keys, or compaction would bring an older one back.
+    pub(crate) fn tombstones(&self, keys: impl IntoIterator<Item = Key>) -> Vec<Record> {
+        let (mut records, mut has_schema) = (Vec::new(), false);
+        for key in keys {
+            has_schema |= matches!(key, Key::Schema { .. });
+            records.extend(self.spellings.get(&key).into_iter().flatten().cloned().map(Record::tombstone));
+            records.push(Record::tombstone(key.encode()));
+        }
+        if has_schema {
+            let highest_ids = self.contexts.iter().map(|(name, it)| (name.clone(), it.highest_id)).collect();
+            let value = HighestIds { version: HighestIds::VERSION, highest_ids };
+            records.insert(0, Record::new(Key::Noop.encode(), encode(&value)));
+        }
+        records
+    }
+
+    fn replay(&mut self, record: &ConsumerRecord) -> Result<(), String> {
+        let bytes = record.key.as_deref().ok_or("it has no key")?;
+        let (key, expected_offset) = Key::decode(bytes).map_err(|reason| format!("its key: {reason}"))?;
+        self.note_spelling(&key, bytes, record.value.is_some());
+        let Some(value) = record.value.as_deref() else {
+            self.remove(&key);
+            return Ok(());
+        };
+        if expected_offset.is_some_and(|offset| offset != record.offset) {
+            return Ok(());
+        }
+        match key {
+            Key::Schema { subject, version } => {
+                self.put_version(&subject, version, value, record.timestamp)?
+            }
+            Key::Config(scope) => {
+                let mut members: Members = decode(value)?;
+                members.retain(|name, value| {
+                    !value.is_null() && !matches!(&**name, "subject" | "offset" | "ts")
+                });
+                Config::of(&members).map_err(|error| format!("its value: {error}"))?;
+                self.configs.insert(scope, members);
+            }
+            Key::Mode(scope) => _ = self.modes.insert(scope, decode::<ModeValue>(value)?.mode),
+            Key::DeleteSubject(subject) => {
+                let last = decode::<DeleteSubjectValue>(value)?.version;
+                let versions = self.subjects.get_mut(&*subject).into_iter().flatten();
+                versions
+                    .filter(|version| version.number <= last)
+                    .for_each(|version| version.is_deleted = true);
+            }
+            Key::ClearSubject(scope) => self.deleted_in_scope(&scope).iter().for_each(|key| self.remove(key)),
+            Key::Context(name) => self.context_mut(&name).is_listed = true,
+            Key::Noop => {
+                for (name, id) in decode::<HighestIds>(value).unwrap_or_default().highest_ids {
+                    let context = self.context_mut(&name);
+                    context.highest_id = context.highest_id.max(id);
+                }
+            }
+            Key::Other => {}
+        }
+        Ok(())
+    }
+
+    /// The keys of the versions in a scope that are deleted softly.
+    pub(crate) fn deleted_in_scope(&self, scope: &str) -> Vec<Key> {
+        let subjects = self.subjects.iter().filter(|(name, _)| subject::is_in_scope(name, scope));
+        let versions =
+            subjects.flat_map(|(name, versions)| versions.iter().map(move |version| (name, version)));
+        versions.filter(|(_, version)| version.is_deleted).map(|(name, version)| version.key(name)).collect()
+    }
+
+    fn note_spelling(&mut self, key: &Key, bytes: &[u8], has_value: bool) {
+        let can_be_deleted =
+            matches!(key, Key::Schema { .. } | Key::Config(_) | Key::Mode(_) | Key::Context(_));
+        if !can_be_deleted || bytes == key.encode() {
+            return;
+        }
+        let spellings = self.spellings.entry(key.clone()).or_default();
+        spellings.retain(|spelling| spelling != bytes);
+        // A copy, since a slice would keep the whole fetch in memory.
+        spellings.extend(has_value.then(|| Bytes::copy_from_slice(bytes)));
+        if spellings.is_empty() {
+            self.spellings.remove(key);
+        }
+    }
+
+    fn put_version(
+        &mut self,
+        subject: &str,
+        number: i32,
+        value: &[u8],
+        timestamp: i64,
+    ) -> Result<(), String> {
+        let (mut version, context) =
+            (Version::decode(number, value, timestamp)?, subject::context_of(subject));
+        let id = version.id;
+        if let Some((_, other)) = self.uses(context, id).next() {
+            if other.content.text != version.content.text {
+                return Err(format!("an earlier record has given the id {id} to another schema"));
+            } else if other.content == version.content {
+                version.content = Arc::clone(&other.content);
+            }
+        }
+        self.remove_version(subject, number);
+        let name =
+            self.subjects.get_key_value(subject).map_or_else(|| subject.into(), |(name, _)| name.clone());
+        self.references.extend(version.references(&name));
+        let context = self.context_mut(context);
+        (context.highest_id, context.is_listed) = (context.highest_id.max(id), true);
+        context.uses.insert((id, (name.clone(), number)));
+        context.guids.insert((version.guid, id));
+        let versions = self.subjects.entry(name).or_insert_with(|| Vec::with_capacity(1));
+        versions.insert(versions.partition_point(|other| other.number < number), version);
+        Ok(())
+    }
+
+    fn remove(&mut self, key: &Key) {
+        match key {
+            Key::Schema { subject, version } => self.remove_version(subject, *version),
+            Key::Config(scope) => _ = self.configs.remove(scope),
+            Key::Mode(scope) => _ = self.modes.remove(scope),
+            Key::Context(name) => self.context_mut(name).is_listed = false,
+            Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop | Key::Other => {}
+        }
+    }
+
+    fn remove_version(&mut self, subject: &str, number: i32) {
+        let Some(versions) = self.subjects.get_mut(subject) else { return };
+        let Ok(index) = versions.binary_search_by_key(&number, |version| version.number) else { return };
+        let (version, name) = (versions.remove(index), Arc::<str>::from(subject));
+        if versions.is_empty() {
+            self.subjects.remove(subject);
+        }
+        version.references(&name).for_each(|pair| _ = self.references.remove(&pair));
+        let context = subject::context_of(subject);
+        self.context_mut(context).uses.remove(&(version.id, (name, number)));
+        if self.uses(context, version.id).all(|(_, other)| other.guid != version.guid) {
+            self.context_mut(context).guids.remove(&(version.guid, version.id));
+        }
+    }
+
+    fn context_mut(&mut self, name: &str) -> &mut Context {
+        self.contexts.entry(name.to_owned()).or_default()
+    }
+}
+
+impl State for Store {
+    fn apply(&mut self, record: ConsumerRecord) {
+        if let Err(reason) = self.replay(&record) {
+            self.skipped += 1;
+            if self.warnings.len() < WARNINGS_MAX {
+                let ConsumerRecord { topic, offset, .. } = record;
+                self.warnings
+                    .push(format!("the record at offset {offset} of {topic} is skipped: {reason:.300}"));
+            }
+        }
+    }
+}
+
+impl Version {
+    pub(crate) fn key(&self, subject: &str) -> Key {
+        Key::Schema { subject: subject.to_owned(), version: self.number }
+    }
+
+    pub(crate) fn to_record(&self, subject: &str) -> Record {
+        let value = SchemaValue {
+            subject: subject.into(),
+            version: self.number,
+            id: self.id,
+            schema_type: self.content.format,
+            references: self.content.references.clone(),
+            metadata: self.content.metadata.clone(),
+            rule_set: self.content.rule_set.clone(),
+            schema: (*self.content.text).into(),
+            deleted: self.is_deleted,
+            unknown: self.unknown.clone(),
+        };
+        Record::new(self.key(subject).encode(), encode(&value))
+    }
+
+    fn decode(number: i32, value: &[u8], timestamp: i64) -> Result<Self, String> {
+        let mut value: SchemaValue<'_> = decode(value)?;
+        if value.id < 0 {
+            return Err("its id is negative".to_owned());
+        }
+        let content = Content {
+            format: value.schema_type,
+            text: value.schema.into(),
+            references: value.references,
+            metadata: value.metadata,
+            rule_set: value.rule_set,
+            forms: OnceLock::new(),
+        };
+        // Confluent stores the digest if it has encrypted sensitive metadata.
+        let stored = value.unknown.get("md5").and_then(|md5| BASE64_STANDARD.decode(md5.as_str()?).ok());
+        let guid = stored.and_then(|bytes| bytes.try_into().ok()).map_or_else(|| content.guid(), Guid);
+        let unknown = std::mem::take(&mut value.unknown).into_iter();
+        let unknown = unknown.filter(|(name, _)| !matches!(&**name, "offset" | "ts")).collect();
+        Ok(Self {
+            number,
+            id: value.id,
+            guid,
+            is_deleted: value.deleted,
+            timestamp,
+            content: content.into(),
+            unknown,
+        })
+    }
+
+    /// Its entries in [`Store::references`].
+    fn references(&self, subject: &Arc<str>) -> impl Iterator<Item = (Place, Place)> {
+        self.content.references.iter().map(|reference| {
+            let target = subject::within(subject::context_of(subject), &reference.subject);
+            ((target.into(), reference.version), (Arc::clone(subject), self.number))
+        })
+    }
+}
+
+/// A scope and those that it inherits from, the nearest first.
+fn enclosing(scope: &str) -> [String; 3] {
+    [scope.to_owned(), subject::join(subject::context_of(scope), ""), GLOBAL_SCOPE.to_owned()]
+}
+
+fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(value).map_err(|error| format!("its value: {error}"))
+}

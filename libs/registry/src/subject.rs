@@ -1,0 +1,98 @@
+//! The names of subjects, and the contexts in them: `:.context:subject`.
+
+/// The context of every subject that names none.
+pub(crate) const DEFAULT_CONTEXT: &str = ".";
+/// Its settings hold in every context that has none of its own.
+pub(crate) const GLOBAL_SCOPE: &str = ":.__GLOBAL:";
+/// A prefix of subjects that begins with this is meant in all contexts.
+pub(crate) const ANY_CONTEXT: &str = ":*:";
+/// Longer names are refused, so that a key stays small.
+const SUBJECT_BYTES_MAX: usize = 4_096;
+
+/// The context and the name within it.
+pub(crate) fn split(subject: &str) -> (&str, &str) {
+    match subject.strip_prefix(':').filter(|rest| rest.starts_with('.')) {
+        Some(rest) => rest.split_once(':').unwrap_or((rest, "")),
+        None => (DEFAULT_CONTEXT, subject),
+    }
+}
+
+pub(crate) fn context_of(subject: &str) -> &str {
+    split(subject).0
+}
+
+/// The name under which a subject is stored. With an empty name it stands for the context.
+pub(crate) fn join(context: &str, name: &str) -> String {
+    if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
+}
+
+/// `:.:orders` and `orders` are one subject.
+pub(crate) fn normalized(subject: &str) -> String {
+    let (context, name) = split(subject);
+    join(context, name)
+}
+
+/// A reference or an alias that names no context is meant in that of its owner.
+pub(crate) fn within(context: &str, subject: &str) -> String {
+    if subject.starts_with(":.") || subject.starts_with(ANY_CONTEXT) {
+        normalized(subject)
+    } else {
+        join(context, subject)
+    }
+}
+
+/// Whether a subject lies in a scope of settings: itself, its context, or all.
+pub(crate) fn is_in_scope(subject: &str, scope: &str) -> bool {
+    let (context, name) = split(scope);
+    subject == scope || scope == GLOBAL_SCOPE || name.is_empty() && context_of(subject) == context
+}
+
+/// Whether a listing with this `subjectPrefix` has the subject.
+pub(crate) fn has_prefix(subject: &str, prefix: &str) -> bool {
+    let (context, name) = split(subject);
+    match prefix.strip_prefix(ANY_CONTEXT) {
+        Some(prefix) => name.starts_with(prefix),
+        None => context == context_of(prefix) && name.starts_with(split(prefix).1),
+    }
+}
+
+/// Whether settings may be stored under this name.
+pub(crate) fn is_valid_scope(scope: &str) -> bool {
+    scope.len() <= SUBJECT_BYTES_MAX
+        && !scope.contains(char::is_control)
+        && !scope.starts_with(ANY_CONTEXT)
+        && !matches!(split(scope).1, "__GLOBAL" | "__EMPTY")
+}
+
+/// Whether schemas may be stored under this name.
+pub(crate) fn is_valid(subject: &str) -> bool {
+    is_valid_scope(subject) && !split(subject).1.is_empty() && !subject.starts_with(GLOBAL_SCOPE)
+}
+
+/// The topic whose ACLs hold for a subject.
+pub fn topic_of(subject: &str) -> &str {
+    let name = split(subject).1;
+    let topic = name.strip_suffix("-value").or_else(|| name.strip_suffix("-key"));
+    topic.filter(|topic| !topic.is_empty()).unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_may_begin_with_its_context() {
+        assert_eq!(split(":.dev:a:b"), (".dev", "a:b"));
+        assert_eq!(split(":.dev"), (".dev", ""));
+        assert_eq!(split(":a"), (".", ":a"));
+        assert_eq!(normalized(":.:orders"), "orders");
+        assert_eq!(within(".dev", "orders"), ":.dev:orders");
+        assert_eq!(within(".dev", ":.:orders"), "orders");
+    }
+
+    #[test]
+    fn a_subject_has_the_topic_of_its_name() {
+        let topics = ["a-key", ":.dev:a-value", "a-key-value", "-key", "com.shop.Order"].map(topic_of);
+        assert_eq!(topics, ["a", "a", "a-key", "-key", "com.shop.Order"]);
+    }
+}
