@@ -4,13 +4,23 @@
 use std::sync::OnceLock;
 
 use libfuzzer_sys::fuzz_target;
-use ottla_tests::fuzz::ENTRIES;
+use ottla_tests::fuzz::Entry;
+
+const ENTRIES: [&[Entry]; 7] = [
+    ottla_tests::fuzz::ENTRIES,
+    ottla_connect::fuzz::ENTRIES,
+    ottla_connect_api::fuzz::ENTRIES,
+    ottla_connectors::fuzz::ENTRIES,
+    ottla_registry::fuzz::ENTRIES,
+    ottla_schema::fuzz::ENTRIES,
+    ottla_sql::fuzz::ENTRIES,
+];
 
 fuzz_target!(|input: &[u8]| {
     static ENTRY: OnceLock<fn(&[u8])> = OnceLock::new();
     let entry = ENTRY.get_or_init(|| {
         let name = std::env::var("OTTLA_FUZZ_ENTRY").expect("OTTLA_FUZZ_ENTRY");
-        ENTRIES.iter().find(|(other, _)| *other == name).expect("an entry").1
+        ENTRIES.into_iter().flatten().find(|(other, _)| *other == name).expect("an entry").1
     });
     entry(input);
 });

@@ -53,11 +53,17 @@ pub fn phase(given: &Given) -> Outcome {
     })
 }
 
-/// The names in `ottla_tests::fuzz::ENTRIES`, read from its source: xtask has no dependencies.
+/// The names in each `fuzz::ENTRIES`, read from the sources: xtask has no dependencies.
 fn known_entries() -> Outcome<Vec<String>> {
-    let source = fs::read_to_string(root().join("tests/src/fuzz/mod.rs"))?;
-    let name = |line: &str| Some(line.strip_prefix("    (\"")?.split_once('"')?.0.to_owned());
-    Ok(source.lines().filter_map(name).collect())
+    let parts = ["connect", "connect-api", "connectors", "registry", "schema", "sql"];
+    let of_parts = parts.map(|part| format!("libs/{part}/src/fuzz.rs"));
+    let mut names = Vec::new();
+    for path in ["tests/src/fuzz/mod.rs".to_owned()].into_iter().chain(of_parts) {
+        let source = fs::read_to_string(root().join(path))?;
+        let list = source.split("const ENTRIES").nth(1).and_then(|rest| rest.split("];").next());
+        names.extend(list.unwrap_or_default().split('"').skip(1).step_by(2).map(str::to_owned));
+    }
+    Ok(names)
 }
 
 fn build() -> Outcome<PathBuf> {
@@ -92,5 +98,6 @@ mod tests {
     fn the_entries_are_found_in_their_source() {
         let entries = super::known_entries().unwrap();
         assert!(entries.len() > 13 && entries[0] == "messages", "{entries:?}");
+        assert!(entries.iter().any(|name| name == "registry"), "{entries:?}");
     }
 }
