@@ -10,7 +10,7 @@ use ottla_tools::CHECK;
 use crate::help::HELP;
 use crate::output::{refuse, say};
 use crate::serve::serve;
-use crate::{certs, container, format, install, keys, scripts, tools, up};
+use crate::{certs, container, format, install, keys, parts, scripts, tools, up};
 
 /// Does what the arguments (the program's name first) ask for.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -43,7 +43,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             say(&format!("ottla {}\n", crate::VERSION))
         }
         Some((option, [])) if ["--help", "-h", "help"].contains(&option.as_str()) => {
-            say(&format!("{HELP}\nTools: {}\n", tools::names().collect::<Vec<_>>().join(", ")))
+            let names = tools::names().chain(parts::commands().map(|command| command.name));
+            say(&format!("{HELP}\nTools: {}\n", names.collect::<Vec<_>>().join(", ")))
         }
         Some((command, rest)) => {
             let name = command.strip_suffix(".sh").unwrap_or(command);

@@ -1,10 +1,13 @@
 //! `ottla entrypoint`: a container's entry point. It reads the environment variables of the apache,
 //! confluentinc, bitnami and wurstmeister images, and runs any other command unchanged.
 
+mod parts;
 mod security;
 mod variables;
 mod volumes;
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
@@ -48,12 +51,14 @@ const CREATION_ATTEMPTS: u32 = 8;
 
 /// Runs a command, the container's own with what its variables say.
 pub fn run(command: &[String]) -> ExitCode {
-    let mut variables =
-        Variables::new(std::env::vars_os().map(|(name, value)| {
-            (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned())
-        }));
+    let lossy = |text: OsString| text.to_string_lossy().into_owned();
+    let all: BTreeMap<_, _> = std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect();
     let named = command.first().map_or("", |program| program.rsplit('/').next().unwrap_or(program));
     let script = named.strip_suffix(".sh").unwrap_or(named);
+    if let Some(part) = parts::meant(script, &all) {
+        return parts::run(part, script, command.get(1..).unwrap_or_default(), &all);
+    }
+    let mut variables = Variables::new(all);
     let is_zookeeper = match script {
         "" | KAFKA_START => variables.are_of_zookeeper(),
         ZOOKEEPER_START => true,

@@ -3,12 +3,16 @@
 pub(crate) const HELP: &str = "\
 Ottla: Apache Kafka's protocol and log format, in one binary.
 
-  ottla up [--override [broker.]KEY=VALUE]... [--log LEVELS]
-      Runs all that this binary has on 127.0.0.1, with its data in ./data, until Ctrl-C: Kafka on 9092, ZooKeeper's protocol
-      on 2181, the playground on http://127.0.0.1:8080.
+  ottla up [--without PART]... [--override [PART.]KEY=VALUE]... [--log LEVELS]
+      Runs a node and its parts on 127.0.0.1, with their data in ./data, until Ctrl-C: Kafka on 9092, ZooKeeper's protocol on
+      2181, the playground on http://127.0.0.1:8080, and the parts registry (8081), connect (8083) and sql (8088).
   ottla server [FILE] [--override KEY=VALUE]... [--log LEVELS]
       Runs a node as FILE says, a server.properties of Kafka's. Without FILE: a node of its own on 127.0.0.1:9092 with
       its data in ./data, formatted when it is not there, and its page on http://127.0.0.1:8080.
+  ottla schema-registry-start [FILE], ottla connect-distributed [FILE], ottla ksql-server-start [FILE]
+      Runs one part, beside any Kafka: a schema registry, a worker of Connect, a server of SQL. Each has its own --help.
+  ottla sql [QUERY]
+      Asks any topic in SQL, with nothing set up. Without QUERY: a prompt.
   ottla format --config FILE [--cluster-id ID] [...]
       Prepares the log directories that FILE names: kafka-storage format with defaults. See ottla format --help.
   ottla certs DIR [--host NAME]... [--client NAME]...
@@ -22,7 +26,7 @@ Ottla: Apache Kafka's protocol and log format, in one binary.
       with or without .sh, is that tool.
   ottla install-tools DIR
       Lays out DIR as Kafka's archive is: bin/kafka-topics.sh and all other scripts as such links, config/server.properties
-      and config/zookeeper.properties.
+      and the other sample files.
   ottla entrypoint COMMAND...
       What a container begins with: COMMAND, and where that starts a server, one that KAFKA_NUM_PARTITIONS and all such
       variables configure.

@@ -1,17 +1,25 @@
 //! `ottla install-tools`: Kafka's directory as its archive has it, `bin` and `config`.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::output::{refuse, say};
-use crate::{scripts, tools};
+use crate::{parts, scripts, tools};
 
 /// What `config` holds.
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 11] = [
+    ("connect-distributed.properties", include_str!("../deploy/config/connect-distributed.properties")),
+    ("connect-file-sink.properties", include_str!("../deploy/config/connect-file-sink.properties")),
+    ("connect-file-source.properties", include_str!("../deploy/config/connect-file-source.properties")),
+    ("connect-mirror-maker.properties", include_str!("../deploy/config/connect-mirror-maker.properties")),
+    ("connect-standalone.properties", include_str!("../deploy/config/connect-standalone.properties")),
     ("consumer.properties", include_str!("../deploy/config/consumer.properties")),
+    ("ksql-server.properties", include_str!("../deploy/config/ksql-server.properties")),
     ("producer.properties", include_str!("../deploy/config/producer.properties")),
+    ("schema-registry.properties", include_str!("../deploy/config/schema-registry.properties")),
     ("server.properties", include_str!("../deploy/config/server.properties")),
     ("zookeeper.properties", include_str!("../deploy/config/zookeeper.properties")),
 ];
@@ -43,8 +51,10 @@ fn this_binary() -> io::Result<PathBuf> {
 /// without, and Java's `jps`. Links that are there already are replaced, other files are not.
 fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
-    let scripts: Vec<&str> =
-        tools::names().chain(scripts::SCRIPTS).chain([scripts::SECURITY_MIGRATION]).collect();
+    // `sql` is too general a name for a program on the path.
+    let of_parts = parts::commands().map(|command| command.name).filter(|name| *name != "sql");
+    let scripts: BTreeSet<&str> =
+        tools::names().chain(scripts::SCRIPTS).chain([scripts::SECURITY_MIGRATION]).chain(of_parts).collect();
     let names = scripts.iter().flat_map(|name| [format!("{name}.sh"), (*name).to_owned()]);
     for name in names.chain([scripts::JPS.to_owned()]) {
         let link = bin.join(name);

@@ -45,8 +45,13 @@ pub(crate) const SECURITY_MIGRATION: &str = "zookeeper-security-migration";
 
 /// Runs a script, if there is one of this name.
 pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
-    if let Some(ended) = parts::run(name, arguments) {
-        return Some(ended);
+    if let Some(command) = parts::command(name) {
+        return Some(match arguments.split_first() {
+            Some((first, rest)) if first == "-daemon" => {
+                daemon(name, rest).unwrap_or_else(|why| refuse(&why))
+            }
+            _ => parts::run(command, arguments),
+        });
     }
     Some(match name {
         KAFKA_START | ZOOKEEPER_START => start(name, arguments),
@@ -59,9 +64,8 @@ pub fn run(name: &str, arguments: &[String]) -> Option<ExitCode> {
             "{name} has changed nothing: ACLs of znodes do not protect Ottla's metadata. Close ZooKeeper's port \
              instead, with clientPortAddress=127.0.0.1 or with secureClientPort in the place of clientPort"
         )),
-        _ if SCRIPTS.contains(&name) => {
-            refuse(&format!("{name} is not built yet: Apache Kafka's own {name}.sh works with this cluster"))
-        }
+        "kafka-mirror-maker" => refuse(&format!("{name} is gone, as in Kafka 4: use connect-mirror-maker")),
+        _ if SCRIPTS.contains(&name) => refuse(&format!("{name}: this binary was built without Connect")),
         _ => return None,
     })
 }
@@ -87,7 +91,13 @@ fn start(name: &str, arguments: &[String]) -> ExitCode {
 /// The same in the background: what it says goes where Kafka's scripts put it.
 fn daemon(name: &str, arguments: &[String]) -> Result<ExitCode, String> {
     let logs = std::env::var_os("LOG_DIR").map_or_else(|| installation(name).join("logs"), PathBuf::from);
-    let out = logs.join(if name == KAFKA_START { "kafkaServer.out" } else { "zookeeper.out" });
+    let out = logs.join(match name {
+        KAFKA_START => "kafkaServer.out".to_owned(),
+        ZOOKEEPER_START => "zookeeper.out".to_owned(),
+        "connect-standalone" => "connectStandalone.out".to_owned(),
+        "connect-distributed" => "connectDistributed.out".to_owned(),
+        _ => format!("{name}.out"),
+    });
     let failed = |error: std::io::Error| format!("{}: {error}", out.display());
     fs::create_dir_all(&logs).map_err(failed)?;
     let file = OpenOptions::new().create(true).append(true).open(&out).map_err(failed)?;

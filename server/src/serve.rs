@@ -23,6 +23,16 @@ pub(crate) struct ServerArguments {
 
 /// Runs a node; the file may be a `zookeeper.properties`.
 pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) -> ExitCode {
+    serve_with(arguments, is_zookeeper, started, |_| ())
+}
+
+/// The same with clients of the node, which `start` starts and its result stops.
+pub(crate) fn serve_with<T>(
+    arguments: &[String],
+    is_zookeeper: bool,
+    started: Instant,
+    start: impl FnOnce(&BrokerConfig) -> T,
+) -> ExitCode {
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
     }
@@ -48,10 +58,7 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
                     resolve(arguments.file.as_deref(), &overrides, false).map(|(resolved, _)| resolved.config)
                 }
             });
-            match numbered {
-                Ok(config) => run(config, started),
-                Err(sentence) => refuse(&sentence),
-            }
+            end(numbered.and_then(|config| node::run_with(config, started, start)))
         }
         Err(sentences) => refuse(&sentences),
     }
@@ -59,7 +66,11 @@ pub(crate) fn serve(arguments: &[String], is_zookeeper: bool, started: Instant) 
 
 /// Runs a node until it is told to stop.
 pub fn run(config: BrokerConfig, started: Instant) -> ExitCode {
-    node::run(config, started).map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
+    end(node::run(config, started))
+}
+
+fn end(outcome: Result<(), String>) -> ExitCode {
+    outcome.map_or_else(|sentence| refuse(&sentence), |()| ExitCode::SUCCESS)
 }
 
 /// The keys of each provider have no row in the core's table, so the core calls them unknown.

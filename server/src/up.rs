@@ -1,59 +1,149 @@
-//! `ottla up`: a node and every part of this binary on loopback, without a file.
+//! `ottla up`: a node and every part on loopback, without a file.
 
+mod children;
+
+use std::net::TcpListener;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use ottla_node::config::{Scope, key};
+use ottla_node::config::{BrokerConfig, Scope, SecurityProtocol, key};
 
+use self::children::Children;
 use crate::help::HELP;
 use crate::output::{refuse, say};
-use crate::serve::serve;
+use crate::parts::{self, CONNECT, PARTS, Part, REGISTRY, SQL};
+use crate::serve::serve_with;
 
 /// The name of the node in `--override PART.KEY=VALUE`.
 const BROKER: &str = "broker.";
+/// Names another binary for the parts, which need not exist yet.
+const PARTS_BINARY: &str = "OTTLA_PARTS";
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Options {
+    /// As `ottla server` takes them.
+    of_node: Vec<String>,
+    /// The parts to run, each with its `KEY=VALUE`.
+    parts: Vec<(&'static Part, Vec<String>)>,
+}
 
 /// Runs until Ctrl-C.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
+    let started = Instant::now();
     if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
         return say(HELP);
     }
-    match node_arguments(arguments) {
-        Ok(arguments) => serve(&arguments, false, Instant::now()),
-        Err(sentence) => refuse(&sentence),
+    let Options { of_node, mut parts } = match parse(arguments) {
+        Ok(options) => options,
+        Err(sentence) => return refuse(&sentence),
+    };
+    let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
+    parts.retain(|(part, _)| other_binary.is_some() || parts::command(part.command).is_some());
+    match other_binary.map_or_else(std::env::current_exe, Ok) {
+        Ok(binary) => {
+            serve_with(&of_node, false, started, |node| Children::start(&binary, plan(node, parts)))
+        }
+        Err(error) => refuse(&format!("this program cannot find itself: {error}")),
     }
 }
 
-/// The same options as `ottla server` takes them.
-fn node_arguments(arguments: &[String]) -> Result<Vec<String>, String> {
-    let (mut passed, mut rest) = (Vec::new(), arguments.iter().map(String::as_str));
+fn parse(arguments: &[String]) -> Result<Options, String> {
+    let mut options = Options { of_node: Vec::new(), parts: PARTS.map(|part| (part, Vec::new())).into() };
+    let (mut without, mut rest) = (Vec::new(), arguments.iter().map(String::as_str));
     while let Some(argument) = rest.next() {
         let (option, attached) =
             argument.split_once('=').map_or((argument, None), |(option, value)| (option, Some(value)));
         let mut value = || attached.or_else(|| rest.next()).ok_or_else(|| format!("{option} needs a value"));
         match option {
-            "--log" => passed.push(format!("--log={}", value()?)),
-            "--override" => passed.push(format!("--override={}", without_part(value()?))),
-            "--without" => {
-                return Err(format!("--without {}: this binary has no such part beside the node", value()?));
-            }
+            "--log" => options.of_node.push(format!("--log={}", value()?)),
+            "--override" => options.add_override(value()?)?,
+            "--without" => without.extend(value()?.split(',')),
             _ => return Err(format!("{argument} is no option of ottla up; a file is for ottla server FILE")),
         }
     }
-    Ok(passed)
+    let names = PARTS.map(|part| part.name);
+    if let Some(name) = without.iter().find(|name| !names.contains(name)) {
+        return Err(format!("--without {name}: the parts are {}", names.join(", ")));
+    }
+    options.parts.retain(|(part, _)| !without.contains(&part.name));
+    Ok(options)
 }
 
-/// Some of the node's own keys begin with its name, as `broker.rack` does.
-fn without_part(setting: &str) -> &str {
-    let name = setting.split_once('=').map_or(setting, |(name, _)| name);
-    setting.strip_prefix(BROKER).filter(|_| key(Scope::Broker, name).is_none()).unwrap_or(setting)
+impl Options {
+    fn add_override(&mut self, setting: &str) -> Result<(), String> {
+        let (name, _) =
+            setting.split_once('=').ok_or_else(|| format!("--override {setting}: it is not KEY=VALUE"))?;
+        let (first, rest) = setting.split_once('.').unwrap_or_default();
+        match self.parts.iter_mut().find(|(part, _)| part.name == first) {
+            Some((_, settings)) => settings.push(rest.to_owned()),
+            None => {
+                // Some of the node's own keys begin with its name, as `broker.rack` does.
+                let own = setting.strip_prefix(BROKER).filter(|_| key(Scope::Broker, name).is_none());
+                self.of_node.push(format!("--override={}", own.unwrap_or(setting)));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The parts that can start, with all their settings. The user's come last, and so win.
+fn plan(node: &BrokerConfig, wanted: Vec<(&'static Part, Vec<String>)>) -> Vec<(&'static Part, Vec<String>)> {
+    let listeners = || node.advertised_listeners.iter().filter(|it| !node.is_controller_listener(&it.name));
+    let plain = listeners().find(|listener| listener.security_protocol == SecurityProtocol::Plaintext);
+    let Some(broker) = plain.or_else(|| listeners().next()) else { return Vec::new() };
+    let (mut planned, mut of_sql) = (Vec::new(), Vec::new());
+    of_sql.extend(
+        node.log_dirs
+            .first()
+            .map(|data| format!("ksql.streams.state.dir={}-sql", data.trim_end_matches('/'))),
+    );
+    for (part, given) in wanted {
+        let has_login = given.iter().any(|setting| setting.contains("security.protocol="));
+        let url = match plain.is_some() || has_login {
+            true => free_url(part, &given),
+            false => Err("no listener of the node is PLAINTEXT, and it has no security.protocol".to_owned()),
+        };
+        let url = match url {
+            Ok(url) => url,
+            Err(reason) => {
+                eprintln!("The part {} is skipped: {reason}.", part.name);
+                continue;
+            }
+        };
+        let mut settings = vec![format!("{}={}:{}", part.bootstrap_key, broker.host, broker.port)];
+        match *part {
+            REGISTRY => of_sql.push(format!("ksql.schema.registry.url={url}")),
+            CONNECT => of_sql.push(format!("ksql.connect.url={url}")),
+            SQL => settings.append(&mut of_sql),
+            _ => {}
+        }
+        planned.push((part, [settings, given].concat()));
+    }
+    planned
+}
+
+/// The part's first listener, unless another program has its port.
+fn free_url(part: &Part, settings: &[String]) -> Result<String, String> {
+    let given = settings.iter().rev().find_map(|setting| setting.strip_prefix("listeners="));
+    let url = given.and_then(|urls| urls.split(',').next());
+    let url = url.map_or_else(|| format!("http://127.0.0.1:{}", part.port), str::to_owned);
+    let address = url.split_once("://").map_or(&*url, |(_, address)| address.trim_end_matches('/'));
+    match TcpListener::bind(address) {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(format!(
+            "{address} is taken; choose another with --override {}.listeners=http://127.0.0.1:PORT",
+            part.name
+        )),
+        _ => Ok(url),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(line: &str) -> Result<String, String> {
-        node_arguments(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).map(|passed| passed.join(" "))
+    fn parse(line: &str) -> Result<Options, String> {
+        super::parse(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
     }
 
     #[test]
@@ -61,13 +151,24 @@ mod tests {
         let line =
             "--override broker.num.partitions=3 --override=broker.rack=a --override log.dirs=b --log warn";
         let passed = "--override=num.partitions=3 --override=broker.rack=a --override=log.dirs=b --log=warn";
-        assert_eq!(parse(line).as_deref(), Ok(passed));
+        assert_eq!(parse(line).unwrap().of_node.join(" "), passed);
+    }
+
+    #[test]
+    fn a_key_goes_to_the_part_that_it_names() {
+        let options = parse("--override connect.plugin.path=a.b --without sql,registry").unwrap();
+        let parts = vec![(&CONNECT, vec!["plugin.path=a.b".to_owned()])];
+        assert_eq!(options, Options { of_node: Vec::new(), parts });
     }
 
     #[test]
     fn files_and_unknown_parts_are_refused() {
         assert!(parse("server.properties").unwrap_err().contains("ottla server FILE"));
-        assert!(parse("--without mail").unwrap_err().starts_with("--without mail: "));
+        assert_eq!(
+            parse("--without mail").unwrap_err(),
+            "--without mail: the parts are registry, connect, sql"
+        );
         assert_eq!(parse("--override").unwrap_err(), "--override needs a value");
+        assert!(parse("--override sql.listeners").unwrap_err().ends_with("it is not KEY=VALUE"));
     }
 }

@@ -40,6 +40,17 @@ const SPARE_WORKERS: usize = 2;
 
 /// Runs a node until it is told to stop. The error is a sentence.
 pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
+    run_with(config, started, |_| ())
+}
+
+/// The same, and calls `start` once clients can connect, with the ports that were bound. Its
+/// result is dropped before the node stops, so the clients that it has started can end cleanly.
+#[doc(hidden)]
+pub fn run_with<T>(
+    config: BrokerConfig,
+    started: Instant,
+    start: impl FnOnce(&BrokerConfig) -> T,
+) -> Result<(), String> {
     system::keep_few_heaps();
     logging::end_on_panic();
     metrics::begin();
@@ -52,7 +63,7 @@ pub fn run(config: BrokerConfig, started: Instant) -> Result<(), String> {
         .enable_all()
         .build()
         .map_err(|error| format!("no threads: {error}"))?;
-    let lived = runtime.block_on(live(config, started));
+    let lived = runtime.block_on(live(config, started, start));
     // What still runs waits for clients that are gone.
     runtime.shutdown_background();
     lived
@@ -69,7 +80,11 @@ fn raise_descriptor_limit() {
     }
 }
 
-async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> {
+async fn live<T>(
+    mut config: BrokerConfig,
+    started: Instant,
+    start: impl FnOnce(&BrokerConfig) -> T,
+) -> Result<(), String> {
     lock::unify_metadata_dir(&mut config);
     let _locks = DirectoryLocks::for_start(&config)?;
 
@@ -165,10 +180,12 @@ async fn live(mut config: BrokerConfig, started: Instant) -> Result<(), String> 
         });
     }
     announce(&config, &addresses, &pages, started);
+    let clients = start(&config);
 
     let signal = signals.next().await;
     tracing::info!(target: "kafka.server", signal, "stopping");
     end_at_once_on_the_next(signals);
+    tokio::task::block_in_place(|| drop(clients));
     if tokio::time::timeout(STOP_MAX, driver.leave()).await.is_err() {
         tracing::warn!(target: "kafka.server", "stopping while it still leads partitions");
     }

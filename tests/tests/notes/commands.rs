@@ -28,11 +28,9 @@ pub enum Then {
     Shows(&'static str, &'static str),
     /// The same of a consumer that reads what comes from now on: until it is there one types again.
     ShowsSoon(&'static str, &'static str),
-    /// It does not work yet: it fails and says this, for this reason.
-    Fails(&'static str, &'static str),
 }
 
-use Then::{Ends, Fails, Says, Shows, ShowsSoon, Waits};
+use Then::{Ends, Says, Shows, ShowsSoon, Waits};
 
 const fn at(line: u32, terminal: &'static str, text: &'static str, then: Then) -> Command {
     Command { line, terminal, text, then }
@@ -91,20 +89,25 @@ pub const CONNECT: Note = Note {
     file: "002_c07298e1c094adc4.txt",
     directory: "/opt/kafka",
     commands: &[
+        at(171, "one", "ottla install-tools . && echo 첫 줄 > test.txt", Ends("")),
+        at(171, "broker", "kafka-server-start.sh config/server.properties", Says("Kafka Server started")),
         at(
             171,
             "one",
             "connect-standalone.sh config/connect-standalone.properties config/connect-file-source.properties",
-            Fails(
-                "connect-standalone is not built yet",
-                "Connect's workers are not built; Apache Kafka's own work",
-            ),
+            Waits,
+        ),
+        at(
+            171,
+            "two",
+            "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic connect-test --from-beginning",
+            Says(r#""payload":"첫 줄""#),
         ),
         at(
             176,
-            "one",
-            "connect-distributed.sh config/connect-distributed.properties",
-            Fails("connect-distributed is not built yet", "the same"),
+            "three",
+            "connect-distributed.sh config/connect-distributed.properties --override listeners=http://localhost:8084",
+            Says("ready"),
         ),
     ],
 };

@@ -28,13 +28,6 @@ fn replay(note: &Note) {
                 let (code, said) = terminal.run(command.text);
                 assert!(code == 0 && said.contains(text), "{place}\nended with {code}:\n{said}");
             }
-            Then::Fails(text, reason) => {
-                let (code, said) = terminal.run(command.text);
-                assert!(
-                    code != 0 && said.contains(text),
-                    "{place}\nworks now, or fails otherwise than because {reason}: {code}:\n{said}"
-                );
-            }
             Then::Shows(there, text) => {
                 terminal.enter(command.text);
                 terminals.get_mut(there).expect("an open terminal").sees(text);

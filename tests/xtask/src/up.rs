@@ -36,8 +36,14 @@ Ottla listens on localhost:9092. Ctrl-C stops it; its data stays in ./data. Try,
     if release.is_empty() {
         println!("This build is quick to make and slow to run. For loads: cargo xtask up --release\n");
     }
-    let mut server = command([binary]);
-    let mut server = server.arg("up").args(arguments).env("OTTLA_PAGE", root().join("dist")).spawn()?;
+    // The node starts the parts from this file as soon as it is there.
+    let with_parts = binary.with_file_name("ottla-with-parts");
+    if with_parts.exists() {
+        fs::remove_file(&with_parts)?;
+    }
+    let mut server = command([&binary]);
+    server.arg("up").args(arguments).env("OTTLA_PAGE", root().join("dist")).env("OTTLA_PARTS", &with_parts);
+    let mut server = server.spawn()?;
     let xtask = std::env::current_exe()?.display().to_string();
     let mut has_page = !page::is_stale();
     if !has_page {
@@ -49,8 +55,9 @@ Ottla listens on localhost:9092. Ctrl-C stops it; its data stays in ./data. Try,
             "The playground is http://localhost:8080, and http://localhost:8080/?attach shows this very server."
         );
     }
+    println!("[3/3] the schema registry, Connect and SQL: they start when they are built");
     if build_beside(&mut server, "parts", &build(profile))? {
-        println!("[3/3] the binary has all its parts now, Streams' demos among them");
+        fs::hard_link(&binary, &with_parts)?;
     }
     let status = server.wait()?;
     match status.success() {

@@ -1,0 +1,90 @@
+//! A container of a part, which reads the variables of Confluent's image for that part.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::ExitCode;
+
+use ottla_link::providers::property_line;
+
+use super::{file_and_rest, own_file, write};
+use crate::output::refuse;
+use crate::parts::{self, PARTS, Part};
+use crate::scripts::KAFKA_START;
+
+/// Beginnings of names that are of a Java machine, of an image, or of Kubernetes' services.
+const NO_SETTINGS: [&str; 7] = ["LOG4J", "JMX", "HEAP", "JVM", "GC_", "SERVICE_HOST", "SERVICE_PORT"];
+
+/// The part that the command names; with the image's own command, the one whose brokers are named.
+pub(super) fn meant(script: &str, variables: &BTreeMap<String, String>) -> Option<&'static Part> {
+    let has_brokers = |part: &Part| {
+        let name = part.bootstrap_key.to_ascii_uppercase().replace('.', "_");
+        variables.contains_key(&format!("{}{name}", part.variable_prefix))
+    };
+    // Compose files share one `env_file` among services.
+    let is_broker = ["KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENERS"];
+    let is_broker = is_broker.iter().any(|name| variables.contains_key(*name));
+    let is_unnamed = ["", KAFKA_START].contains(&script) && !is_broker;
+    PARTS.into_iter().find(|part| script == part.command || is_unnamed && has_brokers(part))
+}
+
+/// A file that the part's own command names holds beneath the variables.
+pub(super) fn run(
+    part: &Part,
+    script: &str,
+    arguments: &[String],
+    variables: &BTreeMap<String, String>,
+) -> ExitCode {
+    let (file, rest) = file_and_rest(if script == part.command { arguments } else { &[] });
+    let written = own_file(file, &[]).and_then(|own| {
+        let own = own.map(|(_, text)| text).unwrap_or_default();
+        write(file.map(Path::new), &properties(part, &own, variables))
+    });
+    match (parts::command(part.command), written) {
+        (None, _) => refuse(&format!("this binary was built without the part {}", part.name)),
+        (_, Err(sentence)) => refuse(&sentence),
+        (Some(command), Ok(path)) => parts::run(command, &[&[path.display().to_string()], rest].concat()),
+    }
+}
+
+fn properties(part: &Part, own: &str, variables: &BTreeMap<String, String>) -> String {
+    let settings = variables.iter().filter_map(|(name, value)| {
+        let name = name.strip_prefix(part.variable_prefix)?;
+        let is_setting = !NO_SETTINGS.iter().any(|other| name.starts_with(other)) && !name.ends_with("OPTS");
+        let key = name.to_ascii_lowercase().replace("___", "-").replace('_', ".").replace("..", "_");
+        (is_setting && !value.starts_with("tcp://")).then_some((key, &**value))
+    });
+    let settings: BTreeMap<String, &str> = settings.collect();
+    // Loopback is of no use in a container.
+    let port = settings.get("rest.port").map_or_else(|| part.port.to_string(), |port| (*port).to_owned());
+    let lines =
+        settings.iter().filter(|(key, _)| *key != "rest.port").map(|(key, value)| property_line(key, value));
+    format!("listeners=http://0.0.0.0:{port}\n{own}\n{}", lines.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::parts::{CONNECT, REGISTRY, SQL};
+
+    fn variables(lines: &str) -> BTreeMap<String, String> {
+        let pairs = lines.split_whitespace().filter_map(|line| line.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn the_variable_that_names_the_brokers_chooses_the_part() {
+        let of_registry = variables("SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS=kafka:9092");
+        assert_eq!(meant(KAFKA_START, &of_registry), Some(&REGISTRY));
+        assert_eq!(meant("ksql-server-start", &of_registry), Some(&SQL));
+        assert_eq!(meant("bash", &of_registry), None);
+        assert_eq!(meant("", &variables("KSQL_BOOTSTRAP_SERVERS=a KAFKA_LISTENERS=b")), None);
+    }
+
+    #[test]
+    fn variables_become_keys_as_in_confluents_images() {
+        let given = "CONNECT_GROUP_ID=g CONNECT_REST_PORT=1 CONNECT_A__B___C=x CONNECT_LOG4J_LOGGERS=y \
+            CONNECT_PORT=tcp://10.0.0.1:8083 KSQL_LISTENERS=z";
+        let text = properties(&CONNECT, "group.id=own", &variables(given));
+        assert_eq!(text, "listeners=http://0.0.0.0:1\ngroup.id=own\na_b-c=x\ngroup.id=g\n");
+    }
+}

@@ -1,0 +1,99 @@
+//! The processes of the parts: started again when they end, and stopped with the node.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use crate::parts::{IS_CHILD, Part, STOP_MAX};
+
+const POLL: Duration = Duration::from_millis(200);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+/// Also the time after which a part counts as having run well.
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+
+/// Dropping it stops the parts, and waits for them.
+#[derive(Debug)]
+pub(super) struct Children(Vec<(Sender<()>, JoinHandle<()>)>);
+
+impl Children {
+    pub(super) fn start(binary: &Path, parts: Vec<(&'static Part, Vec<String>)>) -> Self {
+        let start = |(part, settings)| {
+            let (running, stopped) = mpsc::channel();
+            let supervisor = Supervisor { binary: binary.to_owned(), part, settings, stopped };
+            (running, thread::spawn(move || _ = supervisor.run()))
+        };
+        Self(parts.into_iter().map(start).collect())
+    }
+}
+
+impl Drop for Children {
+    fn drop(&mut self) {
+        let threads: Vec<_> = self.0.drain(..).map(|(_, thread)| thread).collect();
+        threads.into_iter().for_each(|thread| _ = thread.join());
+    }
+}
+
+struct Supervisor {
+    binary: PathBuf,
+    part: &'static Part,
+    settings: Vec<String>,
+    /// Its sender is dropped when the node stops.
+    stopped: Receiver<()>,
+}
+
+impl Supervisor {
+    /// Ends only when the node stops.
+    fn run(&self) -> Option<()> {
+        while !self.binary.exists() {
+            self.pause(POLL)?;
+        }
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let started = Instant::now();
+            let reason = match self.command().spawn() {
+                Ok(child) => self.watch(child)?,
+                Err(error) => error.to_string(),
+            };
+            if started.elapsed() > BACKOFF_MAX {
+                backoff = BACKOFF_MIN;
+            }
+            eprintln!("The part {} has ended ({reason}), and starts again in {backoff:?}.", self.part.name);
+            self.pause(backoff)?;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    fn command(&self) -> Command {
+        let mut command = Command::new(&self.binary);
+        command
+            .arg(self.part.command)
+            .args(self.settings.iter().map(|setting| format!("--override={setting}")));
+        // A Ctrl-C reaches only the node, which stops the parts while it still serves them.
+        command.env(IS_CHILD, "1").stdin(Stdio::piped()).process_group(0);
+        command
+    }
+
+    /// The reason why the child has ended by itself.
+    fn watch(&self, mut child: Child) -> Option<String> {
+        while self.pause(POLL).is_some() {
+            if let Ok(Some(status)) = child.try_wait() {
+                return Some(status.to_string());
+            }
+        }
+        drop(child.stdin.take());
+        let asked = Instant::now();
+        while matches!(child.try_wait(), Ok(None)) && asked.elapsed() < STOP_MAX {
+            thread::sleep(Duration::from_millis(10));
+        }
+        _ = (child.kill(), child.wait());
+        None
+    }
+
+    /// `None` if the node stops meanwhile.
+    fn pause(&self, duration: Duration) -> Option<()> {
+        (self.stopped.recv_timeout(duration) == Err(RecvTimeoutError::Timeout)).then_some(())
+    }
+}
