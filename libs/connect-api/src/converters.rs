@@ -3,16 +3,20 @@
 mod header;
 mod json;
 mod plain;
+#[cfg(feature = "native")]
+mod registry;
 mod string;
 
 pub(crate) use header::{convert_to_string, parse_string};
-use ottla_schema::json::Json;
 
 use crate::{ConfigDef, ConfigKey, ConverterPlugin, Error};
 
 /// The classes for `key.converter` and `value.converter`.
 pub(crate) fn plugins() -> Vec<ConverterPlugin> {
-    kafka_plugins().collect()
+    let plugins = kafka_plugins();
+    #[cfg(feature = "native")]
+    let plugins = plugins.chain(registry::plugins());
+    plugins.collect()
 }
 
 /// The classes for `header.converter`.
@@ -29,23 +33,30 @@ fn common_keys() -> ConfigDef {
     ConfigDef::new().define(role.doc("The worker sets this by the key that names the converter."))
 }
 
-/// Adds the converter that would read `bytes`, if that is not `class`.
+/// Confluent's converter for one of a registry's `schemaType`s.
+fn registry_class(format: &str) -> &'static str {
+    match format {
+        "AVRO" => "io.confluent.connect.avro.AvroConverter",
+        "PROTOBUF" => "io.confluent.connect.protobuf.ProtobufConverter",
+        _ => "io.confluent.connect.json.JsonSchemaConverter",
+    }
+}
+
+/// Adds the converter that would read `bytes`, unless that is `class`.
 fn or_mix_up(mut error: Error, bytes: &[u8], class: &str) -> Error {
-    let (fitting, more) = match bytes {
-        [0, _, _, _, _, b'{', ..] => {
-            ("io.confluent.connect.json.JsonSchemaConverter", " with schema.registry.url")
-        }
-        [0, 0, _, _, _, _, ..] if class.ends_with("JsonConverter") => (
-            "io.confluent.connect.avro.AvroConverter",
-            " or io.confluent.connect.protobuf.ProtobufConverter, with schema.registry.url",
-        ),
-        _ if Json::parse(bytes).is_ok() || bytes.starts_with(b"{\"") => (json::CLASS, ""),
-        _ if str::from_utf8(bytes).is_ok_and(|text| !text.contains('\0')) => (string::CLASS, ""),
+    let [avro, protobuf, json_schema] = ["AVRO", "PROTOBUF", "JSON"].map(registry_class);
+    let has_registry = [avro, protobuf, json_schema].contains(&class);
+    let fitting = match bytes {
+        [0, _, _, _, _, ..] if has_registry => return error.with_key("schema.registry.url"),
+        [0, _, _, _, _, b'{', ..] => format!("{json_schema}, with schema.registry.url"),
+        [0, 0, _, _, _, _, ..] if class == json::CLASS => format!("{avro} or {protobuf}, with schema.registry.url"),
+        [b'{' | b'[', ..] => json::CLASS.to_owned(),
+        _ if str::from_utf8(bytes).is_ok_and(|text| !text.contains('\0')) => string::CLASS.to_owned(),
         _ => return error,
     };
-    if fitting != class && error.key.is_none() {
+    if fitting != class {
         let stop = if error.message.ends_with('.') { "" } else { "." };
-        error.message += &format!("{stop} The converter for such bytes is {fitting}{more}.");
+        error.message += &format!("{stop} The converter for such bytes is {fitting}.");
     }
     error
 }

@@ -41,6 +41,12 @@ pub fn to_bytes(value: &BigDecimal) -> Vec<u8> {
     value.as_bigint_and_scale().0.to_signed_bytes_be()
 }
 
+/// Bytes of [`to_bytes`] with their sign extended to `size`, or to [`MAX_BYTES`] at most.
+pub fn padded(bytes: Vec<u8>, size: usize) -> Vec<u8> {
+    let sign = if bytes.first().is_some_and(|byte| *byte >= 0x80) { 0xff } else { 0 };
+    std::iter::repeat_n(sign, size.min(MAX_BYTES).saturating_sub(bytes.len())).chain(bytes).collect()
+}
+
 /// The same number with another scale, if no digit is lost.
 pub fn rescale(value: &BigDecimal, scale: i64) -> Result<BigDecimal, DataError> {
     let own = value.fractional_digit_count();

@@ -4,6 +4,10 @@
 #![warn(missing_docs, unreachable_pub)]
 
 mod budget;
+#[doc(hidden)]
+pub mod cache;
+#[cfg(feature = "formats")]
+pub mod codec;
 #[cfg(feature = "formats")]
 mod compatibility;
 mod data_error;
@@ -15,9 +19,13 @@ pub mod java;
 pub mod json;
 #[cfg(feature = "formats")]
 pub mod parsed;
+#[cfg(feature = "formats")]
+pub mod registry;
 mod schema;
 pub mod time_pattern;
 mod value;
+mod varint;
+pub mod wire;
 
 pub use bigdecimal::{self, BigDecimal};
 pub use budget::{MAX_SPARE_VALUES, MAX_VALUE_DEPTH};

@@ -212,6 +212,14 @@ impl Schema {
         })
     }
 
+    /// The same, with parameters added or replaced.
+    pub fn with_parameters(self, parameters: impl IntoIterator<Item = (String, String)>) -> Self {
+        self.change(|inner| {
+            let all: indexmap::IndexMap<_, _> = inner.parameters.drain(..).chain(parameters).collect();
+            inner.parameters = all.into_iter().collect();
+        })
+    }
+
     /// The same struct, with one more field.
     pub fn with_field(self, name: impl Into<Arc<str>>, schema: Schema) -> Self {
         self.change(|inner| inner.fields.push(Field { name: name.into(), index: inner.fields.len(), schema }))
@@ -235,7 +243,7 @@ impl Schema {
         };
         let schema =
             named.change(|inner| (inner.version, inner.doc) = (other.0.version, other.0.doc.clone()));
-        other.parameters().iter().fold(schema, |schema, (key, value)| schema.with_parameter(key, value))
+        schema.with_parameters(other.parameters().iter().cloned())
     }
 
     fn change(mut self, change: impl FnOnce(&mut Inner)) -> Self {
@@ -354,6 +362,13 @@ impl Schema {
             _ => value.kind() == self.type_name(),
         };
         if fits { Ok(()) } else { Err(DataError::mismatch(self, value)) }
+    }
+
+    /// Whether both have the same type and the same types inside, whatever else they state.
+    #[cfg(feature = "formats")]
+    pub(crate) fn has_shape_of(&self, other: &Self) -> bool {
+        let (a, b) = (&self.0, &other.0);
+        (a.kind, &a.fields, &a.key, &a.value) == (b.kind, &b.fields, &b.key, &b.value)
     }
 
     /// The same struct, if its fields have distinct names.

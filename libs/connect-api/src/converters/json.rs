@@ -1,9 +1,8 @@
 //! Kafka's `JsonConverter`: JSON alone, or in an envelope with its schema.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use ottla_schema::DataError;
+use ottla_schema::cache::Cache;
 use ottla_schema::json::{Json, Mapping, Reader, Token, Writer};
 
 use super::{common_keys, or_mix_up};
@@ -12,8 +11,6 @@ use crate::{Config, ConfigKey, Converter, ConverterPlugin, Error, Result, Schema
 pub(super) const CLASS: &str = "org.apache.kafka.connect.json.JsonConverter";
 const SCHEMAS_ENABLE: &str = "schemas.enable";
 const SCHEMA_CONTENT: &str = "schema.content";
-/// The bytes of schema texts that one converter keeps in each direction.
-const MAX_CACHED_BYTES: usize = 4 << 20;
 
 pub(super) fn plugin() -> ConverterPlugin {
     let schemas =
@@ -72,7 +69,7 @@ impl JsonConverter {
     }
 
     fn write_schema(&mut self, out: &mut Writer, schema: &Schema) -> Result<(), DataError> {
-        if let Some(text) = self.texts.entries.get(schema) {
+        if let Some(text) = self.texts.get(schema) {
             out.raw(text);
             return Ok(());
         }
@@ -85,7 +82,7 @@ impl JsonConverter {
     }
 
     fn read_schema(&mut self, text: &[u8]) -> Result<Option<Schema>, DataError> {
-        if let Some(schema) = self.schemas.entries.get(text) {
+        if let Some(schema) = self.schemas.get(text) {
             return Ok(schema.clone());
         }
         let schema = parse_schema(self.mapping, text)?;
@@ -131,7 +128,8 @@ impl Converter for JsonConverter {
 
     fn decode(&mut self, _: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
-        self.read(bytes).map_err(|error| or_mix_up(error, bytes, CLASS))
+        let is_json = || Reader::of_record(bytes).skip().is_ok() && bytes.trim_ascii().starts_with(b"{");
+        self.read(bytes).map_err(|error| if is_json() { error } else { or_mix_up(error, bytes, CLASS) })
     }
 }
 
@@ -168,25 +166,4 @@ fn no_envelope() -> Error {
          additional fields. For plain JSON, set schemas.enable=false, or give its schema in schema.content.",
     )
     .with_key(SCHEMAS_ENABLE)
-}
-
-/// A table that starts anew when it is full.
-struct Cache<K, V> {
-    entries: HashMap<K, V>,
-    capacity: usize,
-    bytes: usize,
-}
-
-impl<K: Eq + std::hash::Hash, V> Cache<K, V> {
-    fn new(capacity: usize) -> Self {
-        Self { entries: HashMap::new(), capacity, bytes: 0 }
-    }
-
-    fn insert(&mut self, bytes: usize, key: K, value: V) {
-        if self.entries.len() >= self.capacity || self.bytes + bytes > MAX_CACHED_BYTES {
-            *self = Self::new(self.capacity);
-        }
-        self.bytes += bytes;
-        self.entries.insert(key, value);
-    }
 }

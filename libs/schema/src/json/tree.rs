@@ -157,6 +157,7 @@ impl Json {
         match self {
             Self::Null => serde_json::Value::Null,
             Self::Bool(value) => (*value).into(),
+            Self::Number(number) if !number.is_integer() => number.to_f64().clamp(f64::MIN, f64::MAX).into(),
             Self::Number(number) => {
                 let beyond = || f64::MAX.copysign(number.to_f64()).into();
                 number.0.parse().map_or_else(|_| beyond(), serde_json::Value::Number)

@@ -1,0 +1,299 @@
+//! The records of one Avro, Protobuf or JSON schema, as values and as JSON.
+//!
+//! Types are translated as Confluent's converters translate them, so that schemas and records can
+//! pass between those and these. A payload is a record without the registry's prefix.
+
+mod avro;
+mod fields;
+mod json_schema;
+mod options;
+mod protobuf;
+
+use prost_reflect::MessageDescriptor;
+
+pub use self::options::{Flag, Options};
+use crate::budget::{Budget, MAX_VALUE_DEPTH};
+use crate::json::Json;
+use crate::parsed::avro::AvroSchema;
+use crate::parsed::json::JsonSchema;
+use crate::{DataError, Format, ParsedSchema, Schema, SchemaError, Value};
+
+/// Reads and writes the payloads of one schema.
+///
+/// ```
+/// use ottla_schema::codec::{Codec, Options};
+/// use ottla_schema::{Format, Schema, Value};
+///
+/// let schema = Schema::structure([("city", Schema::string())]).with_name("Visit");
+/// let codec = Codec::for_schema(Format::Avro, Some(&schema), Options::default())?;
+/// let mut payload = Vec::new();
+/// codec.encode(Some(&schema), &Value::Struct(vec!["Seoul".into()]), &mut payload)?;
+/// assert_eq!(codec.to_json(&payload)?, r#"{"city":"Seoul"}"#);
+/// # Ok::<(), ottla_schema::DataError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Codec {
+    parsed: ParsedSchema,
+    message: Option<MessageDescriptor>,
+    schema: Result<Schema, DataError>,
+    options: Options,
+}
+
+enum Target<'a> {
+    Avro(&'a AvroSchema),
+    Protobuf(&'a MessageDescriptor),
+    Json(&'a JsonSchema),
+}
+
+impl Codec {
+    /// The codec of a schema; in Protobuf, of its first message.
+    pub fn new(parsed: &ParsedSchema, options: Options) -> Result<Self, DataError> {
+        Self::of_indexes(parsed, &[0], options)
+    }
+
+    /// The codec of the Protobuf message that has this full name. Other formats ignore the name.
+    pub fn of_message(parsed: &ParsedSchema, name: &str, options: Options) -> Result<Self, DataError> {
+        Self::of(parsed, parsed.protobuf().map(|file| protobuf::named(file, name)).transpose()?, options)
+    }
+
+    /// The codec of the Protobuf message at these indexes. Other formats ignore them.
+    pub fn of_indexes(parsed: &ParsedSchema, indexes: &[u32], options: Options) -> Result<Self, DataError> {
+        Self::of(parsed, parsed.protobuf().map(|file| protobuf::at(file, indexes)).transpose()?, options)
+    }
+
+    /// Translates a schema to a format. Only Avro has a schema for values that have none.
+    pub fn for_schema(format: Format, schema: Option<&Schema>, options: Options) -> Result<Self, DataError> {
+        let (text, message) = match (format, schema) {
+            (Format::Avro, _) => (avro::describe(schema, options)?.to_string(), None),
+            (Format::Protobuf, Some(schema)) => protobuf::describe(schema, options)?,
+            (Format::Json, Some(schema)) => (json_schema::describe(schema, options)?.to_string(), None),
+            (_, None) => {
+                return Err(DataError::new(format_args!("{format} needs a schema, and the value has none")));
+            }
+        };
+        let invalid =
+            |error: SchemaError| DataError::new(format_args!("the schema is not valid in {format}: {error}"));
+        let parsed = ParsedSchema::parse(format, &text, &[]).map_err(invalid)?;
+        match message {
+            Some(name) => Self::of_message(&parsed, name, options),
+            None => Self::new(&parsed, options),
+        }
+    }
+
+    fn of(
+        parsed: &ParsedSchema,
+        message: Option<MessageDescriptor>,
+        options: Options,
+    ) -> Result<Self, DataError> {
+        let schema = match target(parsed, message.as_ref())? {
+            Target::Avro(avro) => avro::translate(avro, options),
+            Target::Protobuf(message) => protobuf::translate(message, options),
+            Target::Json(json) => json_schema::translate(json, options),
+        };
+        Ok(Self { parsed: parsed.clone(), message, schema, options })
+    }
+
+    /// The codec of the message that has the name of `other`'s, or else of the first.
+    pub(crate) fn like(
+        parsed: &ParsedSchema,
+        other: Option<&Self>,
+        options: Options,
+    ) -> Result<Self, DataError> {
+        let name = other.and_then(Self::name).unwrap_or_default();
+        Self::of_message(parsed, name, options).or_else(|_| Self::new(parsed, options))
+    }
+
+    /// The same, and a translated schema that states no version has this one.
+    pub(crate) fn with_version(self, version: Option<i32>) -> Self {
+        let versioned = |schema: Schema| match schema.version() {
+            None if schema.logical().is_none() => schema.with_version(version),
+            _ => schema,
+        };
+        Self { schema: self.schema.map(versioned), ..self }
+    }
+
+    /// The schema in its own format.
+    pub fn parsed(&self) -> &ParsedSchema {
+        &self.parsed
+    }
+
+    /// The schema of the values that [`Codec::decode`] gives, or the reason why there is none:
+    /// a type contains itself, or is not stated. Records are then maps without a schema.
+    pub fn schema(&self) -> Result<&Schema, &DataError> {
+        self.schema.as_ref()
+    }
+
+    /// The full name of the record or the message, or the title.
+    pub fn name(&self) -> Option<&str> {
+        self.message.as_ref().map(MessageDescriptor::full_name).or(self.parsed.name())
+    }
+
+    /// The place of a Protobuf message in its file, as a record states it.
+    pub fn message_indexes(&self) -> Option<Vec<u32>> {
+        self.message.as_ref().map(protobuf::indexes)
+    }
+
+    /// Reads a payload.
+    pub fn decode(&self, payload: &[u8]) -> Result<Value, DataError> {
+        let schema = self.schema.as_ref().ok();
+        match self.target()? {
+            Target::Avro(avro) => avro::decode(avro, schema, payload),
+            Target::Protobuf(message) => protobuf::decode(message, schema, self.options, payload),
+            Target::Json(json) => {
+                self.validate(json, payload)?;
+                json_schema::mapping(self.options).replace_null_with_default(true).decode(schema, payload)
+            }
+        }
+    }
+
+    /// Reads a payload of another version of the schema. Fields that this one lacks are dropped,
+    /// and those that the writer's lacks get their defaults.
+    pub fn decode_from(&self, writer: &Self, payload: &[u8]) -> Result<Value, DataError> {
+        let (own, written) = (self.parsed.format(), writer.parsed.format());
+        match self.target()? {
+            _ if own != written => Err(DataError::new(format_args!("the record is {written}, not {own}"))),
+            _ if std::ptr::eq(self, writer) => self.decode(payload),
+            Target::Avro(avro)
+                if self.parsed.canonical() != writer.parsed.canonical()
+                    || !self.parsed.references().is_empty() =>
+            {
+                avro::resolve(avro, self.schema().ok(), (writer.schema().ok(), &writer.decode(payload)?))
+            }
+            // Records of Protobuf and JSON name their fields themselves.
+            _ => self.decode(payload),
+        }
+    }
+
+    /// Appends the payload of a value, whose own schema is `schema`.
+    ///
+    /// The two schemas need not be the same. Fields are matched by name, a map serves as a record,
+    /// absent fields get their defaults, and numbers are converted if no digit is lost. A field
+    /// that is not null and has no place is an error.
+    pub fn encode(&self, schema: Option<&Schema>, value: &Value, out: &mut Vec<u8>) -> Result<(), DataError> {
+        match (self.target()?, value) {
+            (Target::Avro(avro), Value::Bytes(bytes)) if avro::is_raw(avro) => out.extend_from_slice(bytes),
+            (Target::Avro(avro), _) if avro::is_raw(avro) => {
+                let mut datum = Vec::new();
+                self.encode_datum(schema, value, &mut datum)?;
+                out.extend_from_slice(avro::without_length(&datum)?);
+            }
+            _ => self.encode_datum(schema, value, out)?,
+        }
+        Ok(())
+    }
+
+    /// The same as [`Codec::encode`], but Avro's `bytes` have their length, as in a file.
+    #[doc(hidden)]
+    pub fn encode_datum(
+        &self,
+        schema: Option<&Schema>,
+        value: &Value,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DataError> {
+        match self.target()? {
+            Target::Avro(avro) => avro::encode(avro, self.options, (schema, value), out),
+            Target::Protobuf(message) => protobuf::encode(message, self.options, (schema, value), out),
+            Target::Json(json) => {
+                let text = json_schema::mapping(self.options).encode(schema, value)?;
+                self.validate(json, &text).map(|()| out.extend(text))
+            }
+        }
+    }
+
+    /// A payload in Avro's JSON encoding or Protobuf's JSON mapping, or as compact JSON.
+    pub fn to_json(&self, payload: &[u8]) -> Result<String, DataError> {
+        match self.target()? {
+            Target::Avro(avro) => avro::to_json(avro, payload),
+            Target::Protobuf(message) => protobuf::to_json(message, payload),
+            Target::Json(json) => {
+                self.validate(json, payload).and_then(|()| Ok(Json::parse(payload)?.to_string()))
+            }
+        }
+    }
+
+    /// Appends the payload of a text such as [`Codec::to_json`] gives.
+    pub fn from_json(&self, text: &[u8], out: &mut Vec<u8>) -> Result<(), DataError> {
+        let tree = Json::parse(text)?;
+        match self.target()? {
+            Target::Avro(avro) => avro::from_json(avro, &tree, out),
+            Target::Protobuf(message) => protobuf::from_json(message, &tree, out),
+            Target::Json(json) => self.validate(json, text).map(|()| out.extend(tree.to_string().bytes())),
+        }
+    }
+
+    fn validate(&self, schema: &JsonSchema, text: &[u8]) -> Result<(), DataError> {
+        if !self.options.validate_json {
+            return Ok(());
+        }
+        let invalid = |error| DataError::new(format_args!("the JSON does not fit its schema: {error}"));
+        schema.validate(&Json::parse(text)?).map_err(invalid)
+    }
+
+    fn target(&self) -> Result<Target<'_>, DataError> {
+        target(&self.parsed, self.message.as_ref())
+    }
+}
+
+/// Whether the bits of an `INT64` are those of Protobuf's `uint64` or `fixed64`.
+pub(crate) fn is_unsigned(schema: &Schema) -> bool {
+    matches!(schema.parameter(protobuf::SCALAR_TYPE), Some("uint64" | "fixed64"))
+}
+
+/// Whether a struct stands for one of Avro's unions.
+pub(crate) fn is_avro_union(schema: &Schema) -> bool {
+    schema.name() == Some(avro::UNION)
+}
+
+fn target<'a>(
+    parsed: &'a ParsedSchema,
+    message: Option<&'a MessageDescriptor>,
+) -> Result<Target<'a>, DataError> {
+    let target =
+        message.map(Target::Protobuf).or(parsed.avro().map(Target::Avro)).or(parsed.json().map(Target::Json));
+    target.ok_or_else(|| DataError::new("the schema has no message"))
+}
+
+/// The bounds of a translation. A named type is translated once for each of its uses, so a short
+/// schema can stand for a vast one.
+struct Translation<Id> {
+    budget: Budget,
+    /// The types that the current one lies in.
+    open: Vec<Id>,
+}
+
+impl<Id: PartialEq> Translation<Id> {
+    fn new() -> Self {
+        Self { budget: Budget::new(0), open: Vec::new() }
+    }
+
+    fn enter(&mut self, id: Id, name: &str) -> Result<(), DataError> {
+        if self.open.contains(&id) {
+            return Err(DataError::new(format_args!("the type {name} contains itself")));
+        }
+        check_depth(self.open.len())?;
+        self.open.push(id);
+        Ok(())
+    }
+
+    fn leave(&mut self, schema: Schema) -> Result<Schema, DataError> {
+        self.open.pop();
+        self.pay(&schema).map(|()| schema)
+    }
+
+    /// Counts the memory of a type, without that of the types inside.
+    fn pay(&mut self, schema: &Schema) -> Result<(), DataError> {
+        let parameters = schema.parameters().iter().map(|(key, value)| 64 + key.len() + value.len());
+        let names = schema.fields().iter().map(|field| field.name()).chain(schema.name()).chain(schema.doc());
+        let bytes = 256 + parameters.chain(names.map(str::len)).sum::<usize>();
+        let spent =
+            self.budget.spend(bytes / size_of::<Value>() + schema.default_value().map_or(0, Budget::cost));
+        spent.map_err(|_| DataError::new("the schema is too large once each named type is written out"))
+    }
+}
+
+fn check_depth(depth: usize) -> Result<(), DataError> {
+    match depth < MAX_VALUE_DEPTH {
+        true => Ok(()),
+        false => Err(DataError::new(format_args!("it is nested more than {MAX_VALUE_DEPTH} deep"))),
+    }
+}

@@ -1,0 +1,120 @@
+//! The pieces of Avro's binary encoding.
+
+use crate::budget::Budget;
+use crate::parsed::avro::{AvroSchema, NodeId};
+use crate::{DataError, varint};
+
+/// The rest of a payload, and what it may still become.
+pub(super) struct Input<'a> {
+    rest: &'a [u8],
+    pub budget: Budget,
+    /// The payload is the content of `bytes`, without a length.
+    is_raw: bool,
+}
+
+impl<'a> Input<'a> {
+    pub(super) fn of_payload(avro: &AvroSchema, payload: &'a [u8]) -> Self {
+        Self { is_raw: super::is_raw(avro), ..Self::of_datum(payload) }
+    }
+
+    pub(super) fn of_datum(datum: &'a [u8]) -> Self {
+        Self { rest: datum, budget: Budget::new(datum.len()), is_raw: false }
+    }
+
+    pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DataError> {
+        self.rest.split_off(..count).ok_or_else(too_short)
+    }
+
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DataError> {
+        self.take(N)?.try_into().map_err(|_| too_short())
+    }
+
+    pub(super) fn boolean(&mut self) -> Result<bool, DataError> {
+        match self.array()? {
+            [byte @ (0 | 1)] => Ok(byte == 1),
+            [byte] => Err(invalid(format_args!("a boolean is {byte}"))),
+        }
+    }
+
+    pub(super) fn long(&mut self) -> Result<i64, DataError> {
+        varint::read_signed(&mut self.rest).ok_or_else(too_short)
+    }
+
+    pub(super) fn int(&mut self) -> Result<i32, DataError> {
+        let long = self.long()?;
+        long.try_into().map_err(|_| invalid(format_args!("an int is {long}")))
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8], DataError> {
+        let length = if self.is_raw { self.rest.len() as i64 } else { self.long()? };
+        self.take(length.try_into().map_err(|_| invalid(format_args!("a length is {length}")))?)
+    }
+
+    pub(super) fn string(&mut self) -> Result<&'a str, DataError> {
+        str::from_utf8(self.bytes()?).map_err(|_| invalid("a string is not UTF-8"))
+    }
+
+    pub(super) fn symbol<'s>(&mut self, symbols: &'s [String]) -> Result<&'s str, DataError> {
+        let symbol = &symbols[self.index(symbols.len(), "symbols")?];
+        self.budget.spend_text(symbol).map(|()| symbol.as_str())
+    }
+
+    pub(super) fn member(&mut self, members: &[NodeId]) -> Result<usize, DataError> {
+        self.index(members.len(), "members of a union")
+    }
+
+    fn index(&mut self, count: usize, of: &str) -> Result<usize, DataError> {
+        let index = self.long()?;
+        let valid = usize::try_from(index).ok().filter(|index| *index < count);
+        valid.ok_or_else(|| invalid(format_args!("{index} is no index among {count} {of}")))
+    }
+
+    /// Whether an array or a map has another item. `left` counts those of the current block, from 0.
+    pub(super) fn has_item(&mut self, left: &mut u64) -> Result<bool, DataError> {
+        if *left == 0 {
+            let count = self.long()?;
+            if count < 0 {
+                self.long()?;
+            }
+            *left = count.unsigned_abs();
+        }
+        Ok(left.checked_sub(1).map(|rest| *left = rest).is_some())
+    }
+}
+
+fn too_short() -> DataError {
+    invalid("it ends too soon")
+}
+
+fn invalid(reason: impl std::fmt::Display) -> DataError {
+    DataError::new(format_args!("the record is not Avro of this schema: {reason}"))
+}
+
+pub(in crate::codec) fn without_length(datum: &[u8]) -> Result<&[u8], DataError> {
+    Input::of_datum(datum).bytes()
+}
+
+pub(super) fn write_count(out: &mut Vec<u8>, count: usize) {
+    varint::write_signed(out, count as i64);
+}
+
+pub(super) fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    write_count(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+/// Writes the items of an array or a map as one block.
+pub(super) fn write_items<T>(
+    out: &mut Vec<u8>,
+    items: impl ExactSizeIterator<Item = T>,
+    mut write: impl FnMut(&mut Vec<u8>, T) -> Result<(), DataError>,
+) -> Result<(), DataError> {
+    if items.len() > 0 {
+        write_count(out, items.len());
+    }
+    for item in items {
+        write(out, item)?;
+    }
+    out.push(0);
+    Ok(())
+}

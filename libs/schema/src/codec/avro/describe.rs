@@ -1,0 +1,270 @@
+//! A schema of Connect as an Avro schema.
+
+use std::collections::HashMap;
+
+use super::json::bytes_text;
+use super::{
+    ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
+    FIXED_SIZE, MAP_ENTRY, RECORD_DOC, UNION, scrubbed,
+};
+use crate::codec::Options;
+use crate::codec::fields::{self, has_named_keys, inner};
+use crate::json::{Json, Object};
+use crate::{DataError, Logical, Schema, Type, Value, decimal};
+
+pub(in crate::codec) fn describe(schema: Option<&Schema>, options: Options) -> Result<Json, DataError> {
+    let mut describing =
+        Describing { options, defined: HashMap::new(), unnamed: Vec::new(), entries: Vec::new() };
+    schema.map_or_else(|| Ok(anything()), |schema| describing.schema(schema))
+}
+
+struct Describing {
+    options: Options,
+    /// Avro defines a named type at its first use.
+    defined: HashMap<String, Schema>,
+    /// Structs and maps that have got a name by their positions here.
+    unnamed: Vec<Schema>,
+    entries: Vec<Schema>,
+}
+
+impl Describing {
+    fn schema(&mut self, schema: &Schema) -> Result<Json, DataError> {
+        let null = schema.is_optional().then(|| Json::from("null"));
+        if schema.name() == Some(UNION) {
+            let members = schema.fields().iter().map(|field| self.required(field.schema()));
+            return null.map(Ok).into_iter().chain(members).collect::<Result<_, _>>().map(Json::Array);
+        }
+        let required = self.required(schema)?;
+        Ok(match null {
+            // A field's default is of the first member.
+            Some(null) if schema.default_value().is_some() => Json::array([required, null]),
+            Some(null) => Json::array([null, required]),
+            None => required,
+        })
+    }
+
+    fn required(&mut self, schema: &Schema) -> Result<Json, DataError> {
+        let name = self.type_name(schema);
+        if let Some(name) = name.as_ref().filter(|_| schema.kind() != Type::Map)
+            && !self.define(name, schema)?
+        {
+            return Ok(name.into());
+        }
+        let mut object = self.structure(schema, name.as_deref())?;
+        if let Some(scale) = schema.scale().filter(|_| schema.logical() == Some(Logical::Decimal)) {
+            object.insert("scale".into(), scale.into());
+            object.insert("precision".into(), schema.precision().unwrap_or(DEFAULT_PRECISION).into());
+        }
+        if self.options.connect_meta_data {
+            object.extend(self.meta_data(schema)?);
+        }
+        let logical = schema.logical().map(|logical| match logical {
+            Logical::Decimal => "decimal",
+            Logical::Date => "date",
+            Logical::Time => "time-millis",
+            Logical::Timestamp => "timestamp-millis",
+        });
+        object.extend(present([("logicalType", logical.into())]));
+        let own = schema.parameters().iter().filter(|(key, _)| key.starts_with("avro"));
+        object.extend(own.map(|(key, value)| (key.clone(), value.into())));
+        Ok(Json::Object(object))
+    }
+
+    /// The full name of a record, an enum, a fixed, or the entries of a map that is an array.
+    fn type_name(&mut self, schema: &Schema) -> Option<String> {
+        let numbered = |seen: &mut Vec<Schema>, name: &str| {
+            let schema = schema.clone().with_optional(false);
+            let position = seen.iter().position(|known| *known == schema).unwrap_or(seen.len());
+            seen.extend((position == seen.len()).then_some(schema));
+            if position == 0 { name.to_owned() } else { format!("{name}{}", position + 1) }
+        };
+        let name = match (schema.kind(), schema.name()) {
+            (Type::String, _) => schema.parameter(ENUM).filter(|_| self.options.enhanced_avro)?,
+            (Type::Bytes, name) => schema.parameter(FIXED_SIZE).and(name)?,
+            (Type::Map, _) if has_named_keys(schema, self.options.allow_optional_map_keys) => return None,
+            (Type::Struct | Type::Map, Some(name)) if !name.is_empty() => name,
+            (Type::Struct, _) => return Some(numbered(&mut self.unnamed, DEFAULT_NAME)),
+            (Type::Map, _) => return Some(numbered(&mut self.entries, MAP_ENTRY)),
+            _ => return None,
+        };
+        let name = name.split('.').map(|part| scrubbed(part, self.options)).collect::<Vec<_>>().join(".");
+        // All decimals have one name, and a fixed must differ from those of other sizes and scales.
+        Some(if schema.logical().is_some() && self.defined.contains_key(&name) {
+            format!("{name}{}", self.defined.len())
+        } else {
+            name
+        })
+    }
+
+    /// Whether this is the first use of `name`.
+    fn define(&mut self, name: &str, schema: &Schema) -> Result<bool, DataError> {
+        match self.defined.insert(name.to_owned(), schema.clone()) {
+            Some(known) if !known.has_shape_of(schema) => {
+                Err(DataError::new(format_args!("two different types are named {name}")))
+            }
+            known => Ok(known.is_none()),
+        }
+    }
+
+    fn structure(&mut self, schema: &Schema, name: Option<&str>) -> Result<Object, DataError> {
+        let of = |kind: &str| present([("type", kind.into())]);
+        let holding = |kind: &str, key, inner| present([("type", kind.into()), (key, inner)]);
+        Ok(match (schema.kind(), name) {
+            (Type::Int8 | Type::Int16 | Type::Int32, _) => of("int"),
+            (Type::Int64, _) => of("long"),
+            (Type::Float32, _) => of("float"),
+            (Type::Float64, _) => of("double"),
+            (Type::Boolean, _) => of("boolean"),
+            (Type::String, None) => of("string"),
+            (Type::Bytes, None) => of("bytes"),
+            (Type::String, Some(name)) => {
+                let note = |key| schema.parameter(&format!("{key}{}", split(name).1)).into();
+                let symbols = Json::array(fields::symbols(schema, ENUM).map(|(symbol, _)| symbol));
+                named(
+                    "enum",
+                    name,
+                    [("doc", note(ENUM_DOC)), ("symbols", symbols), ("default", note(ENUM_DEFAULT))],
+                )
+            }
+            (Type::Bytes, Some(name)) => named(
+                "fixed",
+                name,
+                [("size", schema.parameter(FIXED_SIZE).and_then(|it| it.parse::<u32>().ok()).into())],
+            ),
+            (Type::Array, _) => holding("array", "items", self.schema(inner(schema.value_schema())?)?),
+            (Type::Map, None) => holding("map", "values", self.schema(inner(schema.value_schema())?)?),
+            (Type::Map, Some(name)) => holding("array", "items", self.entry(schema, name)?),
+            (Type::Struct, name) => {
+                let fields = schema.fields().iter().map(|field| {
+                    let doc = schema.parameter(&format!("{FIELD_DOC}{}", field.name()));
+                    self.field(field.name(), field.schema(), doc).map_err(|error| error.within(field.name()))
+                });
+                let fields = Json::Array(fields.collect::<Result<_, _>>()?);
+                named(
+                    "record",
+                    name.unwrap_or(DEFAULT_NAME),
+                    [("doc", schema.parameter(RECORD_DOC).into()), ("fields", fields)],
+                )
+            }
+        })
+    }
+
+    fn entry(&mut self, map: &Schema, name: &str) -> Result<Json, DataError> {
+        if !self.define(name, map)? {
+            return Ok(name.into());
+        }
+        let fields = [
+            self.field("key", inner(map.key_schema())?, None)?,
+            self.field("value", inner(map.value_schema())?, None)?,
+        ];
+        let mark = (name != MAP_ENTRY).then_some("MapEntry");
+        Ok(named("record", name, [("fields", Json::array(fields)), ("connect.internal.type", mark.into())])
+            .into())
+    }
+
+    fn field(&mut self, name: &str, schema: &Schema, doc: Option<&str>) -> Result<Json, DataError> {
+        let name = scrubbed(name, self.options);
+        let mut field =
+            present([("name", name.as_ref().into()), ("type", self.schema(schema)?), ("doc", doc.into())]);
+        let default = schema.default_value().filter(|_| schema.name() != Some(UNION));
+        if let Some(default) = default.or(schema.is_optional().then_some(&Value::Null)) {
+            field.insert("default".into(), self.default(schema, default)?);
+        }
+        Ok(field.into())
+    }
+
+    fn meta_data(&self, schema: &Schema) -> Result<Object, DataError> {
+        let parameters = schema.parameters().iter().filter(|(key, _)| key != FIELD_DEFAULT);
+        let parameters: Object = parameters.map(|(key, value)| (key.clone(), value.into())).collect();
+        let default = schema.default_value().filter(|_| schema.parameter(FIELD_DEFAULT).is_none());
+        let narrow = [(Type::Int8, "int8"), (Type::Int16, "int16")]
+            .into_iter()
+            .find(|(kind, _)| *kind == schema.kind());
+        Ok(present([
+            ("connect.doc", schema.doc().into()),
+            ("connect.version", schema.version().into()),
+            ("connect.parameters", Some(parameters).filter(|it| !it.is_empty()).into()),
+            ("connect.default", default.map(|default| self.default(schema, default)).transpose()?.into()),
+            ("connect.name", schema.name().into()),
+            ("connect.type", narrow.map(|(_, name)| name).into()),
+        ]))
+    }
+
+    fn default(&self, schema: &Schema, value: &Value) -> Result<Json, DataError> {
+        let element = |value| self.default(inner(schema.value_schema())?, value);
+        Ok(match value {
+            Value::Boolean(value) => (*value).into(),
+            Value::Float32(value) => (*value).into(),
+            Value::Float64(value) => (*value).into(),
+            Value::String(text) => (**text).into(),
+            Value::Bytes(bytes) => bytes_text(bytes).into(),
+            Value::Decimal(value) => {
+                let bytes = decimal::to_bytes(&decimal::rescale(value, schema.scale().unwrap_or(0).into())?);
+                let size = schema.parameter(FIXED_SIZE).and_then(|size| size.parse().ok());
+                bytes_text(&decimal::padded(bytes, size.unwrap_or(0))).into()
+            }
+            Value::Array(values) => Json::Array(values.iter().map(element).collect::<Result<_, _>>()?),
+            Value::Map(entries) if has_named_keys(schema, self.options.allow_optional_map_keys) => {
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| Ok((key.as_str().unwrap_or_default().into(), element(value)?)));
+                Json::Object(entries.collect::<Result<_, DataError>>()?)
+            }
+            Value::Map(entries) => {
+                let key = |key| self.default(inner(schema.key_schema())?, key);
+                let entries = entries
+                    .iter()
+                    .map(|entry| Ok(Json::object([("key", key(&entry.0)?), ("value", element(&entry.1)?)])));
+                Json::Array(entries.collect::<Result<_, DataError>>()?)
+            }
+            Value::Struct(values) if schema.name() == Some(UNION) => match fields::member(schema, values) {
+                Some((_, (Some(schema), value))) => self.default(schema, value)?,
+                _ => Json::Null,
+            },
+            Value::Struct(values) => {
+                let fields = schema.fields().iter().zip(values).map(|(field, value)| {
+                    let default = self.default(field.schema(), field.schema().or_default(value))?;
+                    Ok((scrubbed(field.name(), self.options).into_owned(), default))
+                });
+                Json::Object(fields.collect::<Result<_, DataError>>()?)
+            }
+            _ => fields::integer(value).into(),
+        })
+    }
+}
+
+/// An object of the fields that are not null.
+fn present<'a>(fields: impl IntoIterator<Item = (&'a str, Json)>) -> Object {
+    fields.into_iter().filter(|(_, json)| !json.is_null()).map(|(key, json)| (key.to_owned(), json)).collect()
+}
+
+fn split(full_name: &str) -> (&str, &str) {
+    full_name.rsplit_once('.').unwrap_or(("", full_name))
+}
+
+fn named<'a>(kind: &str, full_name: &str, rest: impl IntoIterator<Item = (&'a str, Json)>) -> Object {
+    let (namespace, name) = split(full_name);
+    present(
+        [("type", kind.into()), ("name", name.into()), ("namespace", namespace.into())]
+            .into_iter()
+            .chain(rest),
+    )
+}
+
+/// A record with an optional field for each kind of value.
+fn anything() -> Json {
+    let array = |items: Json| Json::object([("type", "array".into()), ("items", items)]);
+    let plain = |name: &str| Json::object([("name", name.into()), ("type", ANYTHING.into())]);
+    let entry = named("record", MAP_ENTRY, [("fields", Json::array([plain("key"), plain("value")]))]);
+    let scalars =
+        ["boolean", "bytes", "double", "float", "int", "long", "string"].map(|name| (name, name.into()));
+    let fields = scalars.into_iter().chain([("array", array(ANYTHING.into())), ("map", array(entry.into()))]);
+    let fields = fields.map(|(name, kind)| {
+        Json::object([
+            ("name", name.into()),
+            ("type", Json::array(["null".into(), kind])),
+            ("default", Json::Null),
+        ])
+    });
+    named("record", ANYTHING, [("fields", Json::array(fields))]).into()
+}

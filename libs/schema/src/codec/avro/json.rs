@@ -1,0 +1,261 @@
+//! Avro's JSON encoding, which console tools read and print, and the JSON of defaults.
+
+use super::binary::{Input, write_bytes, write_count, write_items};
+use super::{is_null, is_raw, without_length};
+use crate::budget::Budget;
+use crate::codec::{check_depth, fields};
+use crate::json::mapping::misfit;
+use crate::json::{Json, Object, Writer};
+use crate::parsed::avro::{AvroSchema, Field, Kind, NodeId};
+use crate::{DataError, java, varint};
+
+pub(in crate::codec) fn to_json(avro: &AvroSchema, payload: &[u8]) -> Result<String, DataError> {
+    let mut printing = Printing { avro, input: Input::of_payload(avro, payload), out: Writer::text() };
+    printing.value(avro.root(), 0)?;
+    Ok(printing.out.finish())
+}
+
+pub(in crate::codec) fn from_json(
+    avro: &AvroSchema,
+    json: &Json,
+    out: &mut Vec<u8>,
+) -> Result<(), DataError> {
+    let mut datum = Vec::new();
+    Parsing { avro, budget: Budget::new(0), is_default: false }.value(&mut datum, avro.root(), json, 0)?;
+    out.extend_from_slice(if is_raw(avro) { without_length(&datum)? } else { &datum });
+    Ok(())
+}
+
+/// Writes the default of a field, in which a union does not name its member.
+pub(super) fn write_default(
+    avro: &AvroSchema,
+    id: NodeId,
+    json: &Json,
+    out: &mut Vec<u8>,
+) -> Result<(), DataError> {
+    Parsing { avro, budget: Budget::new(0), is_default: true }.value(out, id, json, 0)
+}
+
+/// Each byte is the character of its number.
+pub(super) fn bytes_text(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
+struct Printing<'a> {
+    avro: &'a AvroSchema,
+    input: Input<'a>,
+    out: Writer,
+}
+
+impl Printing<'_> {
+    fn value(&mut self, id: NodeId, depth: usize) -> Result<(), DataError> {
+        let (avro, input, out) = (self.avro, &mut self.input, &mut self.out);
+        check_depth(depth)?;
+        input.budget.spend(1)?;
+        let mut left = 0;
+        match &avro[id].kind {
+            Kind::Null => out.null(),
+            Kind::Boolean => out.boolean(input.boolean()?),
+            Kind::Int => out.integer(input.int()?.into()),
+            Kind::Long => out.integer(input.long()?),
+            Kind::Float => out.float(f32::from_le_bytes(input.array()?)),
+            Kind::Double => out.double(f64::from_le_bytes(input.array()?)),
+            Kind::Bytes => out.string(&bytes_text(input.bytes()?)),
+            Kind::Fixed { size, .. } => out.string(&bytes_text(input.take(*size)?)),
+            Kind::String => out.string(input.string()?),
+            Kind::Enum { symbols, .. } => out.string(input.symbol(symbols)?),
+            Kind::Union(members) => match members[input.member(members)?] {
+                member if is_null(avro, member) => out.null(),
+                member => self.object([(avro[member].branch_name(), member)], depth)?,
+            },
+            Kind::Record { fields, .. } => {
+                self.object(fields.iter().map(|it| (&*it.name, it.schema)), depth + 1)?
+            }
+            Kind::Array(element) => {
+                out.begin_array();
+                while self.input.has_item(&mut left)? {
+                    self.value(*element, depth + 1)?;
+                }
+                self.out.end_array();
+            }
+            Kind::Map(values) => {
+                out.begin_object();
+                while self.input.has_item(&mut left)? {
+                    self.out.key(self.input.string()?);
+                    self.value(*values, depth + 1)?;
+                }
+                self.out.end_object();
+            }
+        }
+        Ok(())
+    }
+
+    fn object<'n>(
+        &mut self,
+        fields: impl IntoIterator<Item = (&'n str, NodeId)>,
+        depth: usize,
+    ) -> Result<(), DataError> {
+        self.out.begin_object();
+        for (name, id) in fields {
+            self.input.budget.spend_text(name)?;
+            self.out.key(name);
+            self.value(id, depth).map_err(|error| error.within(name))?;
+        }
+        self.out.end_object();
+        Ok(())
+    }
+}
+
+struct Parsing<'a> {
+    avro: &'a AvroSchema,
+    /// Pays for defaults, which can hold records that have defaults again.
+    budget: Budget,
+    is_default: bool,
+}
+
+impl Parsing<'_> {
+    fn value(&mut self, out: &mut Vec<u8>, id: NodeId, json: &Json, depth: usize) -> Result<(), DataError> {
+        check_depth(depth)?;
+        if self.is_default {
+            self.budget.spend_text(json.as_str().unwrap_or_default())?;
+        }
+        let node = &self.avro[id];
+        match (&node.kind, json) {
+            (Kind::Union(members), _) if self.is_default => self.first_fitting(out, members, json, depth),
+            (Kind::Union(members), _) => self.named_member(out, members, json, depth),
+            (Kind::Record { name, fields, .. }, Json::Object(object)) => {
+                self.record(out, &name.full, fields, object, depth + 1)
+            }
+            (Kind::Array(element), Json::Array(items)) => {
+                write_items(out, items.iter(), |out, item| self.value(out, *element, item, depth + 1))
+            }
+            (Kind::Map(values), Json::Object(entries)) => {
+                write_items(out, entries.iter(), |out, (key, value)| {
+                    write_bytes(out, key.as_bytes());
+                    self.value(out, *values, value, depth + 1)
+                })
+            }
+            (kind, _) => scalar(out, kind, json)
+                .ok_or_else(|| misfit(&expectation(kind, node.branch_name()), shown(json))),
+        }
+    }
+
+    fn record(
+        &mut self,
+        out: &mut Vec<u8>,
+        name: &str,
+        fields: &[Field],
+        object: &Object,
+        depth: usize,
+    ) -> Result<(), DataError> {
+        let given = fields.iter().filter(|field| object.contains_key(&field.name)).count();
+        if given < object.len() && !self.is_default {
+            let unknown = object.keys().find(|key| fields.iter().all(|field| field.name != **key));
+            return Err(fields::no_place(name, unknown.map_or("", |key| key)));
+        }
+        let was_default = self.is_default;
+        for field in fields {
+            let json = object.get(&field.name);
+            self.is_default = was_default || json.is_none();
+            let json = json
+                .or(field.default.as_ref())
+                .ok_or_else(|| DataError::new("it is missing, and has no default"));
+            json.and_then(|json| self.value(out, field.schema, json, depth))
+                .map_err(|error| error.within(&field.name))?;
+        }
+        self.is_default = was_default;
+        Ok(())
+    }
+
+    fn first_fitting(
+        &mut self,
+        out: &mut Vec<u8>,
+        members: &[NodeId],
+        json: &Json,
+        depth: usize,
+    ) -> Result<(), DataError> {
+        let start = out.len();
+        for (index, member) in members.iter().enumerate() {
+            write_count(out, index);
+            if self.value(out, *member, json, depth).is_ok() {
+                return Ok(());
+            }
+            out.truncate(start);
+            self.budget.spend(1)?;
+        }
+        Err(DataError::new("its default fits no member of the union"))
+    }
+
+    fn named_member(
+        &mut self,
+        out: &mut Vec<u8>,
+        members: &[NodeId],
+        json: &Json,
+        depth: usize,
+    ) -> Result<(), DataError> {
+        let named = match json {
+            Json::Null => Some(("null", json)),
+            Json::Object(object) if object.len() == 1 => {
+                object.first().map(|(name, json)| (name.as_str(), json))
+            }
+            _ => None,
+        };
+        let names = members.iter().map(|member| self.avro[*member].branch_name());
+        let Some((index, json)) =
+            named.and_then(|(name, json)| Some((names.clone().position(|it| it == name)?, json)))
+        else {
+            let forms: Vec<_> = names
+                .map(|name| if name == "null" { name.into() } else { format!("{{\"{name}\": …}}") })
+                .collect();
+            return Err(DataError::new(format_args!(
+                "a union is written as {}, not as {}",
+                forms.join(" or "),
+                shown(json)
+            )));
+        };
+        write_count(out, index);
+        self.value(out, members[index], json, depth)
+    }
+}
+
+fn scalar(out: &mut Vec<u8>, kind: &Kind, json: &Json) -> Option<()> {
+    let not_finite = || java::parse_double(json.as_str()?).filter(|number| !number.is_finite());
+    let bytes = || json.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect::<Option<Vec<_>>>();
+    let whole = || json.as_i64().or_else(|| crate::decimal::to_i64(&json.as_number()?.to_decimal()?));
+    match kind {
+        Kind::Null if json.is_null() => {}
+        Kind::Boolean => out.push(json.as_bool()?.into()),
+        Kind::Int => varint::write_signed(out, i32::try_from(whole()?).ok()?.into()),
+        Kind::Long => varint::write_signed(out, whole()?),
+        Kind::Float => {
+            let number = json.as_number().and_then(|number| number.as_str().parse().ok());
+            out.extend(number.or_else(|| Some(not_finite()? as f32))?.to_le_bytes());
+        }
+        Kind::Double => out.extend(json.as_f64().or_else(not_finite)?.to_le_bytes()),
+        Kind::Bytes => write_bytes(out, &bytes()?),
+        Kind::Fixed { size, .. } => out.extend(bytes().filter(|bytes| bytes.len() == *size)?),
+        Kind::String => write_bytes(out, json.as_str()?.as_bytes()),
+        Kind::Enum { symbols, .. } => {
+            write_count(out, symbols.iter().position(|it| Some(&**it) == json.as_str())?)
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+fn expectation(kind: &Kind, name: &str) -> String {
+    match kind {
+        Kind::Enum { symbols, .. } => format!("one of {}", crate::parsed::shortened(symbols.join(", "))),
+        Kind::Fixed { size, .. } => format!("{size} bytes, as characters up to \\u00ff"),
+        Kind::Bytes => "bytes, as characters up to \\u00ff".into(),
+        _ => name.into(),
+    }
+}
+
+fn shown(json: &Json) -> String {
+    match json {
+        Json::String(text) => java::quoted(text),
+        Json::Array(_) | Json::Object(_) => json.token().to_string(),
+        _ => json.to_string(),
+    }
+}

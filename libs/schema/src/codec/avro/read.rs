@@ -1,0 +1,149 @@
+//! Reads Avro's binary encoding into values.
+
+use bytes::Bytes;
+
+use super::binary::Input;
+use super::{ANYTHING, decimal_scale, is_null, is_plain_union, map_entry};
+use crate::codec::check_depth;
+use crate::parsed::avro::{AvroSchema, Field, Kind, Node, NodeId};
+use crate::{DataError, Logical, Schema, Value, decimal, java};
+
+/// `schema` is the translation of `avro`. As in Java, bytes after the value are ignored.
+pub(in crate::codec) fn decode(
+    avro: &AvroSchema,
+    schema: Option<&Schema>,
+    payload: &[u8],
+) -> Result<Value, DataError> {
+    Reading { avro, input: Input::of_payload(avro, payload) }.value(avro.root(), schema, 0)
+}
+
+/// Reads a value of one type inside a schema.
+pub(super) fn decode_datum(
+    avro: &AvroSchema,
+    id: NodeId,
+    schema: Option<&Schema>,
+    datum: &[u8],
+) -> Result<Value, DataError> {
+    Reading { avro, input: Input::of_datum(datum) }.value(id, schema, 0)
+}
+
+struct Reading<'a> {
+    avro: &'a AvroSchema,
+    input: Input<'a>,
+}
+
+impl Reading<'_> {
+    fn value(&mut self, id: NodeId, schema: Option<&Schema>, depth: usize) -> Result<Value, DataError> {
+        let (node, input) = (&self.avro[id], &mut self.input);
+        input.budget.spend(1)?;
+        Ok(match &node.kind {
+            Kind::Null => Value::Null,
+            Kind::Boolean => input.boolean()?.into(),
+            Kind::Int => integer(schema, input.int()?.into())?,
+            Kind::Long => integer(schema, input.long()?.into())?,
+            Kind::Float => f32::from_le_bytes(input.array()?).into(),
+            Kind::Double => f64::from_le_bytes(input.array()?).into(),
+            Kind::Bytes => bytes(node, schema, input.bytes()?)?,
+            Kind::Fixed { size, .. } => bytes(node, schema, input.take(*size)?)?,
+            Kind::String => input.string()?.into(),
+            Kind::Enum { symbols, .. } => input.symbol(symbols)?.into(),
+            Kind::Union(members) => self.union(members, schema, depth)?,
+            Kind::Array(element) => match map_entry(self.avro, *element) {
+                Some((key, value)) => self.map(Some(key.schema), value.schema, schema, depth + 1)?,
+                None => self.array(*element, schema, depth + 1)?,
+            },
+            Kind::Map(values) => self.map(None, *values, schema, depth + 1)?,
+            Kind::Record { name, fields, .. } => match (self.record(fields, schema, depth + 1)?, schema) {
+                (values, Some(_)) => Value::Struct(values),
+                (values, None) if name.full == ANYTHING => values.into_iter().find(|it| !it.is_null()).into(),
+                (values, None) => {
+                    fields.iter().try_for_each(|field| self.input.budget.spend_text(&field.name))?;
+                    Value::Map(fields.iter().map(|field| field.name.as_str().into()).zip(values).collect())
+                }
+            },
+        })
+    }
+
+    fn union(
+        &mut self,
+        members: &[NodeId],
+        schema: Option<&Schema>,
+        depth: usize,
+    ) -> Result<Value, DataError> {
+        let index = self.input.member(members)?;
+        let as_struct =
+            schema.filter(|_| !is_plain_union(self.avro, members) && !is_null(self.avro, members[index]));
+        let Some(fields) = as_struct.map(Schema::fields) else {
+            return self.value(members[index], schema, depth);
+        };
+        self.input.budget.spend(fields.len())?;
+        let position = members[..index].iter().filter(|member| !is_null(self.avro, **member)).count();
+        let mut values = vec![Value::Null; fields.len()];
+        values[position] = self.value(members[index], Some(fields[position].schema()), depth + 1)?;
+        Ok(Value::Struct(values))
+    }
+
+    fn array(&mut self, element: NodeId, schema: Option<&Schema>, depth: usize) -> Result<Value, DataError> {
+        check_depth(depth)?;
+        let (mut values, mut left) = (Vec::new(), 0);
+        while self.input.has_item(&mut left)? {
+            values.push(self.value(element, schema.and_then(Schema::value_schema), depth)?);
+        }
+        Ok(Value::Array(values))
+    }
+
+    /// Without `keys`, they are strings.
+    fn map(
+        &mut self,
+        keys: Option<NodeId>,
+        values: NodeId,
+        schema: Option<&Schema>,
+        depth: usize,
+    ) -> Result<Value, DataError> {
+        check_depth(depth)?;
+        let (mut entries, mut left) = (Vec::new(), 0);
+        while self.input.has_item(&mut left)? {
+            let key = match keys {
+                Some(keys) => self.value(keys, schema.and_then(Schema::key_schema), depth)?,
+                None => self.input.string()?.into(),
+            };
+            entries.push((key, self.value(values, schema.and_then(Schema::value_schema), depth)?));
+        }
+        Ok(Value::Map(java::hash_map(entries)))
+    }
+
+    fn record(
+        &mut self,
+        fields: &[Field],
+        schema: Option<&Schema>,
+        depth: usize,
+    ) -> Result<Vec<Value>, DataError> {
+        check_depth(depth)?;
+        let mut values = Vec::with_capacity(fields.len());
+        for (position, field) in fields.iter().enumerate() {
+            let schema = schema.and_then(|schema| schema.fields().get(position)).map(|field| field.schema());
+            values.push(self.value(field.schema, schema, depth).map_err(|error| error.within(&field.name))?);
+        }
+        Ok(values)
+    }
+}
+
+fn integer(schema: Option<&Schema>, value: Value) -> Result<Value, DataError> {
+    let (Some(schema), Some(number)) = (schema, value.as_i64()) else { return Ok(value) };
+    schema
+        .integer(number)
+        .ok_or_else(|| DataError::new(format_args!("{number} is no {}", schema.type_name())))
+}
+
+fn bytes(node: &Node, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
+    let scale = match schema {
+        Some(schema) => {
+            schema.logical().filter(|it| *it == Logical::Decimal).map(|_| schema.scale().unwrap_or(0))
+        }
+        None => decimal_scale(node),
+    };
+    match scale {
+        Some(scale) => decimal::from_bytes(bytes, scale.into()).map(Value::Decimal),
+        None => Ok(Bytes::copy_from_slice(bytes).into()),
+    }
+}

@@ -1,0 +1,153 @@
+//! An Avro schema as a schema of Connect.
+
+use super::json::write_default;
+use super::read::decode_datum;
+use super::{
+    ANYTHING, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
+    FIXED_SIZE, RECORD_DOC, UNION, decimal_scale, is_null, is_plain_union, map_entry, property,
+};
+use crate::codec::{Options, Translation};
+use crate::json::Json;
+use crate::parsed::avro::{AvroSchema, Field, Kind, Name, Node, NodeId};
+use crate::{DataError, Schema};
+
+pub(in crate::codec) fn translate(avro: &AvroSchema, options: Options) -> Result<Schema, DataError> {
+    Translating { avro, options, bounds: Translation::new() }.schema(avro.root(), None)
+}
+
+struct Translating<'a> {
+    avro: &'a AvroSchema,
+    options: Options,
+    bounds: Translation<NodeId>,
+}
+
+impl Translating<'_> {
+    fn schema(&mut self, id: NodeId, field_default: Option<&Json>) -> Result<Schema, DataError> {
+        let node = &self.avro[id];
+        if let Kind::Union(members) = &node.kind
+            && is_plain_union(self.avro, members)
+            && let Some(member) = members.iter().find(|member| !is_null(self.avro, **member))
+        {
+            // As in Confluent's converter, the field's default is not that of its member.
+            return Ok(self.schema(*member, None)?.with_optional(members.len() == 2));
+        }
+        self.bounds.enter(id, node.branch_name())?;
+        let schema = self.structure(node)?;
+        let schema = self.with_properties(schema, node);
+        let schema = self.with_default(schema, id, field_default);
+        self.bounds.leave(schema)
+    }
+
+    fn structure(&mut self, node: &Node) -> Result<Schema, DataError> {
+        let is_logical =
+            |name: &str| property(node, "logicalType").is_some_and(|it| it.eq_ignore_ascii_case(name));
+        Ok(match &node.kind {
+            Kind::Null => return Err(DataError::new("the type null stands outside of a union")),
+            Kind::Boolean => Schema::boolean(),
+            Kind::Int if is_logical("date") => Schema::date(),
+            Kind::Int if is_logical("time-millis") => Schema::time(),
+            Kind::Int if property(node, "connect.type") == Some("int8") => Schema::int8(),
+            Kind::Int if property(node, "connect.type") == Some("int16") => Schema::int16(),
+            Kind::Int => Schema::int32(),
+            Kind::Long if is_logical("timestamp-millis") => Schema::timestamp(),
+            Kind::Long => Schema::int64(),
+            Kind::Float => Schema::float32(),
+            Kind::Double => Schema::float64(),
+            Kind::String => Schema::string(),
+            Kind::Bytes => bytes(node),
+            Kind::Fixed { size, .. } => bytes(node).with_parameter(FIXED_SIZE, size.to_string()),
+            Kind::Enum { name, symbols, default } => self.enumeration(name, symbols, default.as_ref()),
+            Kind::Array(element) => match map_entry(self.avro, *element) {
+                Some((key, value)) => {
+                    Schema::map(self.schema(key.schema, None)?, self.schema(value.schema, None)?)
+                }
+                None => Schema::array(self.schema(*element, None)?),
+            },
+            Kind::Map(values) => Schema::map(Schema::string(), self.schema(*values, None)?),
+            Kind::Union(members) => self.union(members)?,
+            Kind::Record { name, .. } if name.full == ANYTHING => {
+                return Err(DataError::new("the value has no schema"));
+            }
+            Kind::Record { name, fields, .. } => self.record(name, fields)?,
+        })
+    }
+
+    fn enumeration(&self, name: &Name, symbols: &[String], default: Option<&String>) -> Schema {
+        let notes = [(ENUM_DOC, name.doc.as_ref()), (ENUM_DEFAULT, default)].into_iter();
+        let notes = notes.filter_map(|(key, text)| Some((format!("{key}{}", name.simple()), text?.clone())));
+        let symbols = symbols.iter().map(|symbol| (format!("{ENUM}.{symbol}"), symbol.clone()));
+        let notes = notes.filter(|_| self.options.connect_meta_data);
+        Schema::string().with_parameters(notes.chain([(ENUM.into(), name.full.clone())]).chain(symbols))
+    }
+
+    fn union(&mut self, members: &[NodeId]) -> Result<Schema, DataError> {
+        let avro = self.avro;
+        let mut fields = Vec::new();
+        for member in members.iter().filter(|member| !is_null(avro, **member)) {
+            let simple = avro[*member].name().filter(|_| !self.options.enhanced_avro).map(Name::simple);
+            fields.push((
+                simple.unwrap_or(avro[*member].branch_name()),
+                self.schema(*member, None)?.optional(),
+            ));
+        }
+        let is_optional = fields.len() < members.len();
+        Schema::structure(fields).with_name(UNION).with_optional(is_optional).distinct()
+    }
+
+    fn record(&mut self, name: &Name, fields: &[Field]) -> Result<Schema, DataError> {
+        let mut translated = Vec::new();
+        for field in fields {
+            let schema = self
+                .schema(field.schema, field.default.as_ref())
+                .map_err(|error| error.within(&field.name))?;
+            translated.push((field.name.as_str(), schema));
+        }
+        let docs = fields.iter().filter_map(|field| Some((field.doc.clone()?, &field.name)));
+        let docs = docs.map(|(doc, field)| (format!("{FIELD_DOC}{field}"), doc));
+        let docs = name.doc.clone().map(|doc| (RECORD_DOC.to_owned(), doc)).into_iter().chain(docs);
+        Ok(Schema::structure(translated).with_parameters(docs.filter(|_| self.options.connect_meta_data)))
+    }
+
+    fn with_properties(&self, mut schema: Schema, node: &Node) -> Schema {
+        let has_meta_data = self.options.connect_meta_data;
+        if let Some(doc) = property(node, "connect.doc").filter(|_| has_meta_data) {
+            schema = schema.with_doc(doc);
+        }
+        if let Some(version) = node.properties.get("connect.version").and_then(Json::as_i64) {
+            schema = schema.with_version(i32::try_from(version).ok());
+        }
+        let stated =
+            node.properties.get("connect.parameters").and_then(Json::as_object).filter(|_| has_meta_data);
+        let own = node.properties.iter().filter(|(key, _)| key.starts_with("avro"));
+        let text = |json: &Json| json.as_str().map_or_else(|| json.to_string(), str::to_owned);
+        schema = schema.with_parameters(
+            stated.into_iter().flatten().chain(own).map(|(key, json)| (key.clone(), text(json))),
+        );
+        let name = property(node, "connect.name").or(node.name().map(|name| &*name.full));
+        match name.filter(|name| schema.name().is_none() && !name.starts_with(DEFAULT_NAME)) {
+            Some(name) => schema.with_name(name),
+            None => schema,
+        }
+    }
+
+    /// A default that does not fit is ignored, since registries hold such schemas.
+    fn with_default(&self, mut schema: Schema, id: NodeId, field_default: Option<&Json>) -> Schema {
+        let stated = self.avro[id].properties.get("connect.default");
+        let Some(json) = field_default.or(stated).filter(|json| !json.is_null()) else { return schema };
+        if stated.is_none() && self.options.connect_meta_data {
+            schema = schema.with_parameter(FIELD_DEFAULT, "true");
+        }
+        let mut datum = Vec::new();
+        let default = write_default(self.avro, id, json, &mut datum)
+            .and_then(|()| decode_datum(self.avro, id, Some(&schema), &datum));
+        schema.with_default(default.ok())
+    }
+}
+
+fn bytes(node: &Node) -> Schema {
+    let Some(scale) = decimal_scale(node) else { return Schema::bytes() };
+    let precision =
+        node.properties.get("precision").and_then(Json::as_i64).filter(|it| *it != i64::from(DEFAULT_PRECISION));
+    Schema::decimal(scale)
+        .with_parameters(precision.map(|precision| (Schema::PRECISION.into(), precision.to_string())))
+}

@@ -1,0 +1,119 @@
+//! A value as the writers of Avro and Protobuf take it: fields by name, numbers of any width.
+
+use std::borrow::Cow;
+
+use bigdecimal::{BigDecimal, ToPrimitive};
+
+use super::Options;
+use crate::{DataError, Schema, Type, Value, decimal, java};
+
+/// A value with its own schema, which may differ from the one that it is written in.
+pub(super) type Typed<'a> = (Option<&'a Schema>, &'a Value);
+
+/// The fields of a struct, or the entries of a map whose keys are strings.
+pub(super) fn fields((schema, value): Typed<'_>, options: Options) -> Option<Vec<(Cow<'_, str>, Typed<'_>)>> {
+    match value {
+        Value::Struct(values) => {
+            let fields = schema?.fields().iter().zip(values).map(|(field, value)| {
+                let keeps_null = options.ignore_default_for_nullables && field.schema().is_optional();
+                let value = if keeps_null { value } else { field.schema().or_default(value) };
+                (Cow::Borrowed(field.name()), (Some(field.schema()), value))
+            });
+            Some(fields.collect())
+        }
+        Value::Map(entries) => {
+            let values = schema.and_then(Schema::value_schema);
+            entries.iter().map(|(key, value)| Some((key.as_str()?.into(), (values, value)))).collect()
+        }
+        _ => None,
+    }
+}
+
+/// The one member of a union that is set.
+pub(super) fn member<'a>(schema: &'a Schema, values: &'a [Value]) -> Option<(&'a str, Typed<'a>)> {
+    let (field, value) = schema.fields().iter().zip(values).find(|(_, value)| !value.is_null())?;
+    Some((field.name(), (Some(field.schema()), value)))
+}
+
+pub(super) fn integer(value: &Value) -> Option<i64> {
+    match value {
+        Value::Date(value) | Value::Time(value) => Some((*value).into()),
+        Value::Timestamp(ms) => Some(*ms),
+        Value::Decimal(value) => decimal::to_i64(value),
+        _ => value.as_i64(),
+    }
+}
+
+pub(super) fn float(value: &Value) -> Option<f64> {
+    match value {
+        Value::Decimal(value) => value.to_f64(),
+        _ => value.as_f64().or_else(|| Some(value.as_i64()? as f64)),
+    }
+}
+
+pub(super) fn decimal(value: &Value) -> Option<BigDecimal> {
+    match value {
+        Value::Decimal(value) => Some(value.clone()),
+        Value::String(text) => decimal::parse(text).ok(),
+        Value::Float32(value) => decimal::parse(&java::float(*value)).ok(),
+        Value::Float64(value) => decimal::parse(&java::double(*value)).ok(),
+        _ => value.as_i64().map(BigDecimal::from),
+    }
+}
+
+/// Serde gives a `Vec<u8>` as an array of numbers.
+pub(super) fn bytes(value: &Value) -> Option<Cow<'_, [u8]>> {
+    match value {
+        Value::Bytes(bytes) => Some(Cow::Borrowed(bytes)),
+        Value::Array(values) => values.iter().map(|value| u8::try_from(value.as_i64()?).ok()).collect(),
+        _ => None,
+    }
+}
+
+pub(super) fn misfit(expected: &str, value: &Value) -> DataError {
+    let found = match value {
+        Value::String(text) => java::quoted(text),
+        Value::Null | Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+            value.kind().into()
+        }
+        _ => format!("the {} {}", value.kind(), java::to_string(None, value)),
+    };
+    DataError::new(format_args!("the schema says {expected}, but the value is {found}"))
+}
+
+pub(super) fn no_place(record: &str, field: &str) -> DataError {
+    DataError::new(format_args!("{record} has no such field")).within(field)
+}
+
+/// The schema of an array's elements or a map's values, which only parsed headers lack.
+pub(super) fn inner(schema: Option<&Schema>) -> Result<&Schema, DataError> {
+    schema.ok_or_else(|| DataError::new("an array or a map does not say what it holds"))
+}
+
+/// Whether a map is written with its keys as names, and not as a list of entries.
+pub(super) fn has_named_keys(map: &Schema, may_be_optional: bool) -> bool {
+    map.key_schema().is_some_and(|key| key.kind() == Type::String && (may_be_optional || !key.is_optional()))
+}
+
+/// The symbols of an enum with their values, which are the parameters below `prefix`.
+pub(super) fn symbols<'a>(schema: &'a Schema, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let parameters = schema.parameters().iter();
+    parameters
+        .filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.strip_prefix('.')?, value.as_str())))
+}
+
+/// `scrub.invalid.names`: a name in URL encoding, with `_` for all but letters and digits, and
+/// with an `x` before it if it would begin with a character that is not `first`.
+pub(super) fn scrubbed(name: &str, options: Options, first: fn(char) -> bool) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    if !options.scrub_invalid_names || name.bytes().all(is_plain) && name.starts_with(first) {
+        return name.into();
+    }
+    let encoded = name.bytes().map(|byte| match byte {
+        _ if is_plain(byte) => char::from(byte).to_string(),
+        b' ' | b'.' | b'-' | b'*' => "_".into(),
+        _ => format!("_{byte:02X}"),
+    });
+    let needs_prefix = name.starts_with(|it: char| u8::try_from(it).is_ok_and(is_plain) && !first(it));
+    format!("{}{}", if needs_prefix { "x" } else { "" }, encoded.collect::<String>()).into()
+}

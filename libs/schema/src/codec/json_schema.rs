@@ -1,0 +1,19 @@
+//! JSON Schema: its types as Connect's. Its records are JSON in a dialect of [`Mapping`].
+
+mod describe;
+mod translate;
+
+pub(super) use self::describe::describe;
+pub(super) use self::translate::translate;
+use super::Options;
+use crate::json::Mapping;
+
+/// The start of the parameters that are the translation's own.
+const NAMESPACE: &str = "io.confluent.connect.json";
+const ENUM: &str = "io.confluent.connect.json.Enum";
+
+pub(super) fn mapping(options: Options) -> Mapping {
+    Mapping::of_json_schema()
+        .numeric_decimals(options.numeric_decimals)
+        .replace_null_with_default(!options.ignore_default_for_nullables)
+}

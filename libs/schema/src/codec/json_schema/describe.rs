@@ -1,0 +1,120 @@
+//! A schema of Connect as a JSON Schema, with its keywords in the order of Confluent's.
+
+use super::{ENUM, NAMESPACE, mapping};
+use crate::codec::Options;
+use crate::codec::fields::{has_named_keys, inner, symbols};
+use crate::json::mapping::ONE_OF;
+use crate::json::{Json, Object};
+use crate::{DataError, Logical, Schema, Type, java};
+
+pub(in crate::codec) fn describe(schema: &Schema, options: Options) -> Result<Json, DataError> {
+    Describing(options).schema(schema, None)
+}
+
+struct Describing(Options);
+
+impl Describing {
+    /// `index` is the position of a field, since the properties of an object have no order.
+    fn schema(&self, schema: &Schema, index: Option<usize>) -> Result<Json, DataError> {
+        let members = match schema.name() {
+            Some(ONE_OF) => {
+                schema.fields().iter().map(|it| self.required(it.schema(), Some(it.index()))).collect()
+            }
+            _ if schema.is_optional() => self.required(schema, None).map(|required| vec![required]),
+            _ => return self.required(schema, index),
+        };
+        let null = schema.is_optional().then(|| Json::object([("type", "null".into())]));
+        Ok(object([
+            ("connect.index", index.into()),
+            ("oneOf", Json::array(null.into_iter().chain(members?))),
+        ]))
+    }
+
+    fn required(&self, schema: &Schema, index: Option<usize>) -> Result<Json, DataError> {
+        let (kind, connect_type) = self.types(schema);
+        let default = schema.default_value().map(|default| mapping(self.0).encode(Some(schema), default));
+        let basics = [
+            ("type", kind.into()),
+            ("title", schema.name().into()),
+            ("description", schema.doc().into()),
+            ("default", default.transpose()?.map(Json::parse).transpose()?.into()),
+        ];
+        let parameters = schema.parameters().iter().filter(|(key, _)| !key.starts_with(NAMESPACE));
+        let parameters: Vec<_> = parameters.map(|(key, value)| (key.as_str(), value.into())).collect();
+        let own = [
+            ("connect.index", index.into()),
+            ("connect.version", schema.version().into()),
+            ("connect.type", connect_type.into()),
+            ("connect.parameters", (!parameters.is_empty()).then(|| hash_map(parameters)).into()),
+        ];
+        Ok(object(basics.into_iter().chain(own).chain(self.contents(schema)?)))
+    }
+
+    fn types(&self, schema: &Schema) -> (&'static str, Option<&'static str>) {
+        match schema.kind() {
+            Type::Int8 => ("integer", Some("int8")),
+            Type::Int16 => ("integer", Some("int16")),
+            Type::Int32 => ("integer", Some("int32")),
+            Type::Int64 => ("integer", Some("int64")),
+            Type::Float32 => ("number", Some("float32")),
+            Type::Float64 => ("number", Some("float64")),
+            Type::Boolean => ("boolean", None),
+            Type::String => ("string", None),
+            Type::Bytes if self.0.numeric_decimals && schema.logical() == Some(Logical::Decimal) => {
+                ("number", Some("bytes"))
+            }
+            Type::Bytes => ("string", Some("bytes")),
+            Type::Array => ("array", None),
+            Type::Map if has_named_keys(schema, false) => ("object", Some("map")),
+            Type::Map => ("array", Some("map")),
+            Type::Struct => ("object", None),
+        }
+    }
+
+    fn contents(&self, schema: &Schema) -> Result<Vec<(&'static str, Json)>, DataError> {
+        let values = |index| self.schema(inner(schema.value_schema())?, index);
+        Ok(match schema.kind() {
+            Type::String if schema.parameter(ENUM).is_some() => {
+                vec![("enum", Json::array(symbols(schema, ENUM).map(|(symbol, _)| symbol)))]
+            }
+            Type::Array => vec![("items", values(None)?)],
+            Type::Map if has_named_keys(schema, false) => vec![("additionalProperties", values(None)?)],
+            Type::Map => {
+                let entry = vec![
+                    ("key", self.schema(inner(schema.key_schema())?, Some(0))?),
+                    ("value", values(Some(1))?),
+                ];
+                vec![("items", object([("type", "object".into()), ("properties", hash_map(entry))]))]
+            }
+            Type::Struct => {
+                let fields = schema.fields().iter().map(|field| {
+                    let described = self.schema(field.schema(), Some(field.index()));
+                    Ok((field.name(), described.map_err(|error| error.within(field.name()))?))
+                });
+                let fields = fields.collect::<Result<Vec<_>, DataError>>()?;
+                let closed = (!self.0.additional_properties).then_some(false);
+                vec![
+                    ("properties", (!fields.is_empty()).then(|| hash_map(fields)).into()),
+                    ("additionalProperties", closed.into()),
+                ]
+            }
+            _ => Vec::new(),
+        })
+    }
+}
+
+/// An object of the keywords that are not null.
+fn object(keywords: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
+    Json::Object(
+        keywords
+            .into_iter()
+            .filter(|(_, json)| !json.is_null())
+            .map(|(key, json)| (key.into(), json))
+            .collect::<Object>(),
+    )
+}
+
+fn hash_map(mut entries: Vec<(&str, Json)>) -> Json {
+    java::sort_as_hash_map(&mut entries, 16, |(key, _)| java::string_hash(key));
+    Json::object(entries)
+}

@@ -1,0 +1,259 @@
+//! A schema of Connect as the text of a Protobuf schema.
+
+use std::fmt::Write;
+
+use indexmap::{IndexMap, IndexSet};
+
+use super::{ENUM, LOGICAL_TYPES, SCALAR_TYPE, TAG, UNION, WRAPPER, WRAPPERS, scrubbed};
+use crate::codec::Options;
+use crate::codec::fields::{inner, symbols};
+use crate::{DataError, Logical, Schema, Type, java};
+
+/// The text, and the name of the message if it is not the first.
+pub(in crate::codec) fn describe(
+    schema: &Schema,
+    options: Options,
+) -> Result<(String, Option<&'static str>), DataError> {
+    let mut describing = Describing { options, imports: IndexSet::new(), unnamed: 0 };
+    match schema.kind() {
+        Type::Struct => describing.file(schema).map(|text| (text, None)),
+        kind if kind.is_primitive() && schema.logical().is_none() => {
+            Ok((wrappers_file(), wrapper(scalar(schema))))
+        }
+        _ => Err(DataError::new(format_args!("a Protobuf record cannot be only a {}", schema.type_name()))),
+    }
+}
+
+struct Describing {
+    options: Options,
+    imports: IndexSet<&'static str>,
+    /// The structs and maps so far that have no name.
+    unnamed: usize,
+}
+
+/// The inside of a message.
+#[derive(Default)]
+struct Body {
+    fields: String,
+    /// By name: the schema of a nested type, and its text.
+    types: IndexMap<String, (Schema, String)>,
+    /// The last number that a field without a tag of its own has got.
+    number: u32,
+}
+
+impl Describing {
+    fn file(&mut self, schema: &Schema) -> Result<String, DataError> {
+        let mut text = "syntax = \"proto3\";\n".to_owned();
+        if let Some((package, _)) = schema.name().and_then(|name| name.rsplit_once('.')) {
+            let parts =
+                package.split('.').map(|part| self.identifier(part)).collect::<Result<Vec<_>, _>>()?;
+            let _ = writeln!(text, "package {};", parts.join("."));
+        }
+        let name = self.simple_name(schema)?;
+        let message =
+            self.message(&name, schema.fields().iter().map(|field| (field.name(), field.schema())))?;
+        text.extend(self.imports.iter().map(|file| format!("import \"{file}\";\n")));
+        Ok(text + &message)
+    }
+
+    fn message<'a>(
+        &mut self,
+        name: &str,
+        fields: impl Iterator<Item = (&'a str, &'a Schema)>,
+    ) -> Result<String, DataError> {
+        let mut body = Body::default();
+        for (name, schema) in fields {
+            match schema.name().and_then(|name| name.strip_prefix(UNION)) {
+                Some(oneof) => self.oneof(&mut body, oneof, schema),
+                None => self.field(&mut body, name, schema, false),
+            }
+            .map_err(|error| error.within(name))?;
+        }
+        let types: String = body.types.into_values().map(|(_, text)| text).collect();
+        Ok(format!("message {name} {{\n{}{types}}}\n", body.fields))
+    }
+
+    fn oneof(&mut self, body: &mut Body, name: &str, schema: &Schema) -> Result<(), DataError> {
+        let _ = writeln!(body.fields, "oneof {} {{", self.identifier(last_part(name))?);
+        schema
+            .fields()
+            .iter()
+            .try_for_each(|member| self.field(body, member.name(), member.schema(), true))?;
+        body.fields.push_str("}\n");
+        Ok(())
+    }
+
+    fn field(
+        &mut self,
+        body: &mut Body,
+        name: &str,
+        schema: &Schema,
+        is_member: bool,
+    ) -> Result<(), DataError> {
+        let name = self.identifier(name)?;
+        let number = schema.parameter(TAG).and_then(|tag| tag.parse().ok()).unwrap_or_else(|| {
+            body.number += 1;
+            body.number
+        });
+        let (label, element) = match schema.kind() {
+            Type::Array => ("repeated ", inner(schema.value_schema())?),
+            Type::Map => ("repeated ", schema),
+            _ if self.options.optional_for_nullables && schema.is_optional() && !is_member => {
+                ("optional ", schema)
+            }
+            _ => ("", schema),
+        };
+        if schema.kind() == Type::Array && matches!(element.kind(), Type::Array | Type::Map) {
+            return Err(DataError::new(format_args!("Protobuf has no ARRAY of {}", element.kind())));
+        }
+        let kind = self.field_type(body, &name, element, is_member)?;
+        let _ = writeln!(body.fields, "{label}{kind} {name} = {number}{};", field_meta(element));
+        Ok(())
+    }
+
+    fn field_type(
+        &mut self,
+        body: &mut Body,
+        field: &str,
+        schema: &Schema,
+        is_member: bool,
+    ) -> Result<String, DataError> {
+        if let Some((_, name, file)) =
+            LOGICAL_TYPES.iter().find(|(logical, ..)| schema.logical() == Some(*logical))
+        {
+            self.imports.insert(file);
+            return Ok((*name).to_owned());
+        }
+        if !schema.kind().is_primitive() || schema.parameter(ENUM).is_some() {
+            return self.nested_type(body, field, schema);
+        }
+        let is_wrapped = self.options.wrapper_for_nullables
+            && schema.is_optional()
+            && (!is_member || schema.parameter(WRAPPER).is_some());
+        let wrapped = wrapper(scalar(schema)).filter(|_| is_wrapped);
+        self.imports.extend(wrapped.map(|_| "google/protobuf/wrappers.proto"));
+        Ok(wrapped.unwrap_or(scalar(schema)).to_owned())
+    }
+
+    /// Defines a message or an enum, unless `body` has it already, and gives its name.
+    fn nested_type(&mut self, body: &mut Body, field: &str, schema: &Schema) -> Result<String, DataError> {
+        let simple = self.simple_name(schema)?;
+        let (stem, suffix) = match schema.kind() {
+            Type::Map if simple.contains('_') || simple.starts_with(char::is_lowercase) => {
+                (upper_camel(&simple), "Entry")
+            }
+            Type::Map => (simple, "Entry"),
+            _ if simple == field => (simple, "Message"),
+            _ => (simple, ""),
+        };
+        let name = match body.types.get(&format!("{stem}{suffix}")) {
+            Some((known, _)) if known.has_shape_of(schema) => return Ok(format!("{stem}{suffix}")),
+            Some(_) => format!("{stem}{}{suffix}", body.types.len()),
+            None => format!("{stem}{suffix}"),
+        };
+        let text = match schema.kind() {
+            Type::Struct => {
+                self.message(&name, schema.fields().iter().map(|field| (field.name(), field.schema())))?
+            }
+            Type::Map => self.message(
+                &name,
+                [("key", inner(schema.key_schema())?), ("value", inner(schema.value_schema())?)].into_iter(),
+            )?,
+            _ => {
+                let values = symbols(schema, ENUM).map(|(symbol, number)| {
+                    Ok(format!(
+                        "{} = {};\n",
+                        checked(symbol)?,
+                        number.parse::<i32>().map_err(DataError::new)?
+                    ))
+                });
+                format!("enum {name} {{\n{}}}\n", values.collect::<Result<String, DataError>>()?)
+            }
+        };
+        body.types.insert(name.clone(), (schema.clone(), text));
+        Ok(name)
+    }
+
+    fn simple_name(&mut self, schema: &Schema) -> Result<String, DataError> {
+        match schema.name().filter(|name| !name.is_empty()) {
+            Some(name) => self.identifier(last_part(name)),
+            None => {
+                self.unnamed += 1;
+                Ok(format!("ConnectDefault{}", self.unnamed))
+            }
+        }
+    }
+
+    fn identifier(&self, name: &str) -> Result<String, DataError> {
+        checked(&scrubbed(name, self.options)).map(str::to_owned)
+    }
+}
+
+/// A name becomes part of a text, so it must be nothing but a name.
+fn checked(name: &str) -> Result<&str, DataError> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    match is_plain && name.starts_with(|first: char| !first.is_ascii_digit()) {
+        true => Ok(name),
+        false => Err(DataError::new(format_args!(
+            "{} is no name in Protobuf; see scrub.invalid.names",
+            java::quoted(name)
+        ))),
+    }
+}
+
+fn last_part(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or(name)
+}
+
+fn upper_camel(name: &str) -> String {
+    let capitalized =
+        |word: &str| word.split_at_checked(1).map(|(first, rest)| first.to_ascii_uppercase() + rest);
+    name.split('_').filter_map(capitalized).collect()
+}
+
+fn scalar(schema: &Schema) -> &'static str {
+    let among = |names: &[&'static str]| {
+        names.iter().copied().find(|name| schema.parameter(SCALAR_TYPE) == Some(name))
+    };
+    match schema.kind() {
+        Type::Int8 | Type::Int16 | Type::Int32 => among(&["sint32", "sfixed32"]).unwrap_or("int32"),
+        Type::Int64 => {
+            among(&["uint32", "fixed32", "uint64", "sint64", "fixed64", "sfixed64"]).unwrap_or("int64")
+        }
+        Type::Float32 => "float",
+        Type::Float64 => "double",
+        Type::Boolean => "bool",
+        Type::String => "string",
+        _ => "bytes",
+    }
+}
+
+fn wrapper(scalar: &str) -> Option<&'static str> {
+    let plain = scalar.replace("sfixed", "int").replace("sint", "int").replace("fixed", "uint");
+    WRAPPERS.iter().find(|(_, inside, _)| *inside == plain).map(|(name, ..)| *name)
+}
+
+fn wrappers_file() -> String {
+    let messages =
+        WRAPPERS.map(|(name, inside, _)| format!("message {} {{ {inside} value = 1; }}\n", last_part(name)));
+    format!("syntax = \"proto3\";\npackage google.protobuf;\n{}", messages.concat())
+}
+
+/// The option that holds what Protobuf's types cannot say.
+fn field_meta(schema: &Schema) -> String {
+    let parameters = match (schema.kind(), schema.logical()) {
+        (Type::Int8, _) => vec![("connect.type", Some("int8".into()))],
+        (Type::Int16, _) => vec![("connect.type", Some("int16".into()))],
+        (_, Some(Logical::Decimal)) => {
+            vec![
+                ("precision", schema.precision().map(|it| it.to_string())),
+                ("scale", schema.scale().map(|it| it.to_string())),
+            ]
+        }
+        _ => return String::new(),
+    };
+    let entries = parameters
+        .into_iter()
+        .filter_map(|(key, value)| Some(format!("{{ key: \"{key}\", value: \"{}\" }}", value?)));
+    format!(" [(confluent.field_meta) = {{ params: [{}] }}]", entries.collect::<Vec<_>>().join(", "))
+}

@@ -1,0 +1,184 @@
+//! Reads Protobuf's binary encoding into values.
+
+use jiff::civil::Date;
+use prost_reflect::{
+    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Syntax, Value as Reflected,
+};
+
+use super::{is_union, logical_type, map_entry, parse, wrapped_type};
+use crate::budget::Budget;
+use crate::codec::Options;
+use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
+
+/// The start of the name that Java gives a number which its enum lacks.
+pub(super) const UNKNOWN_SYMBOL: &str = "UNKNOWN_ENUM_VALUE_";
+
+/// `schema` is the translation of `message`. The library bounds the depth.
+pub(in crate::codec) fn decode(
+    message: &MessageDescriptor,
+    schema: Option<&Schema>,
+    options: Options,
+    payload: &[u8],
+) -> Result<Value, DataError> {
+    Reading { options, budget: Budget::new(payload.len()) }.message(&parse(message, payload)?, schema)
+}
+
+struct Reading {
+    options: Options,
+    budget: Budget,
+}
+
+impl Reading {
+    fn message(&mut self, message: &DynamicMessage, schema: Option<&Schema>) -> Result<Value, DataError> {
+        let descriptor = message.descriptor();
+        if let Some(schema) = schema.filter(|schema| schema.kind() == Type::Struct) {
+            return self.structure(message, schema).map(Value::Struct);
+        }
+        if let Some(logical) =
+            logical_type(&descriptor).filter(|it| schema.is_some() || *it == Logical::Decimal)
+        {
+            return logical_value(logical, message);
+        }
+        let is_unwrapped = schema.is_some() || self.options.wrapper_for_nullables;
+        if let Some(field) =
+            wrapped_type(&descriptor).filter(|_| is_unwrapped).and_then(|_| descriptor.get_field(1))
+        {
+            return self.single(&field, &message.get_field(&field), schema);
+        }
+        let entries = descriptor.fields().map(|field| {
+            self.budget.spend_text(field.name())?;
+            Ok((field.name().into(), self.field(message, &field, None)?))
+        });
+        entries.collect::<Result<_, _>>().map(Value::Map)
+    }
+
+    fn structure(&mut self, message: &DynamicMessage, schema: &Schema) -> Result<Vec<Value>, DataError> {
+        self.budget.spend(schema.fields().len())?;
+        let descriptor = message.descriptor();
+        let values = schema.fields().iter().map(|own| match descriptor.get_field_by_name(own.name()) {
+            Some(field) if !is_union(own.schema()) => self.field(message, &field, Some(own.schema())),
+            _ => {
+                let members = self.structure(message, own.schema())?;
+                Ok(if members.iter().all(Value::is_null) { Value::Null } else { Value::Struct(members) })
+            }
+        });
+        values.collect()
+    }
+
+    fn field(
+        &mut self,
+        message: &DynamicMessage,
+        field: &FieldDescriptor,
+        schema: Option<&Schema>,
+    ) -> Result<Value, DataError> {
+        if field.supports_presence() && !message.has_field(field) && self.is_nullable(field, schema) {
+            return Ok(Value::Null);
+        }
+        let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
+        let value = match (&*message.get_field(field), map_entry(field)) {
+            (Reflected::Map(map), Some((key_field, value_field))) => {
+                // The library's order differs from run to run.
+                let mut entries: Vec<_> = map.iter().collect();
+                entries.sort_by_key(|(key, _)| *key);
+                let entries = entries.into_iter().map(|(key, value)| {
+                    Ok((
+                        self.single(&key_field, &key.clone().into(), keys)?,
+                        self.single(&value_field, value, values)?,
+                    ))
+                });
+                entries.collect::<Result<_, _>>().map(java::hash_map).map(Value::Map)
+            }
+            (Reflected::List(list), Some((key_field, value_field))) => {
+                let entries = list.iter().filter_map(Reflected::as_message);
+                let entries = entries.map(|entry| {
+                    Ok((self.field(entry, &key_field, keys)?, self.field(entry, &value_field, values)?))
+                });
+                entries.collect::<Result<_, _>>().map(java::hash_map).map(Value::Map)
+            }
+            (Reflected::List(list), _) => list
+                .iter()
+                .map(|element| self.single(field, element, values))
+                .collect::<Result<_, _>>()
+                .map(Value::Array),
+            (value, _) => self.single(field, value, schema),
+        };
+        value.map_err(|error| error.within(field.name()))
+    }
+
+    /// Whether a field that is absent is null, and not its default.
+    fn is_nullable(&self, field: &FieldDescriptor, schema: Option<&Schema>) -> bool {
+        let is_plain = field.containing_oneof().is_none() && field.kind().as_message().is_none();
+        let has_default =
+            is_plain && field.parent_file().syntax() == Syntax::Proto2 && !self.options.optional_for_proto2;
+        !has_default && schema.is_none_or(Schema::is_optional)
+    }
+
+    fn single(
+        &mut self,
+        field: &FieldDescriptor,
+        value: &Reflected,
+        schema: Option<&Schema>,
+    ) -> Result<Value, DataError> {
+        let value = match value {
+            Reflected::Message(message) => return self.message(message, schema),
+            Reflected::Bool(value) => (*value).into(),
+            Reflected::I32(number) => match schema {
+                Some(schema) => schema
+                    .integer((*number).into())
+                    .ok_or_else(|| DataError::new(format_args!("{number} is no {}", schema.type_name())))?,
+                None => (*number).into(),
+            },
+            Reflected::I64(number) => (*number).into(),
+            Reflected::U32(number) => i64::from(*number).into(),
+            // Connect has no unsigned type. The bits are kept, as in Java.
+            Reflected::U64(number) if schema.is_some() || i64::try_from(*number).is_ok() => {
+                number.cast_signed().into()
+            }
+            Reflected::U64(number) => Value::Decimal((*number).into()),
+            Reflected::F32(number) => (*number).into(),
+            Reflected::F64(number) => (*number).into(),
+            Reflected::String(text) => text.as_str().into(),
+            Reflected::Bytes(bytes) => bytes.clone().into(),
+            Reflected::EnumNumber(number) => match field.kind() {
+                Kind::Enum(symbols) if !self.options.int_for_enums => match symbols.get_value(*number) {
+                    Some(symbol) => symbol.name().into(),
+                    None => format!("{UNKNOWN_SYMBOL}{}_{number}", symbols.name()).into(),
+                },
+                _ => (*number).into(),
+            },
+            Reflected::List(_) | Reflected::Map(_) => {
+                return Err(DataError::new("a list lies directly in another"));
+            }
+        };
+        self.budget.spend(Budget::cost(&value)).map(|()| value)
+    }
+}
+
+fn logical_value(logical: Logical, message: &DynamicMessage) -> Result<Value, DataError> {
+    let number = |name: &str| {
+        let value = message.get_field_by_name(name);
+        value.and_then(|value| value.as_i64().or(value.as_i32().map(i64::from))).unwrap_or(0)
+    };
+    let ms = |seconds: i64| seconds.checked_mul(1000)?.checked_add(number("nanos") / 1_000_000);
+    let value = match logical {
+        Logical::Decimal => {
+            let bytes = message
+                .get_field_by_name("value")
+                .and_then(|value| value.as_bytes().cloned())
+                .unwrap_or_default();
+            return decimal::from_bytes(if bytes.is_empty() { &[0] } else { &bytes }, number("scale"))
+                .map(Value::Decimal);
+        }
+        Logical::Date => days(number("year"), number("month"), number("day")).map(Value::Date),
+        Logical::Time => ms(number("hours") * 3600 + number("minutes") * 60 + number("seconds"))
+            .and_then(|ms| Schema::time().integer(ms)),
+        Logical::Timestamp => ms(number("seconds")).map(Value::Timestamp),
+    };
+    value
+        .ok_or_else(|| DataError::new(format_args!("a {} is out of range", message.descriptor().full_name())))
+}
+
+fn days(year: i64, month: i64, day: i64) -> Option<i32> {
+    let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    Some(date.since(jiff::civil::date(1970, 1, 1)).ok()?.get_days())
+}

@@ -1,0 +1,169 @@
+//! A Protobuf message as a schema of Connect.
+
+use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MapKey, MessageDescriptor, OneofDescriptor};
+
+use super::{ENUM, SCALAR_TYPE, TAG, UNION, WRAPPER, logical_type, map_entry, wrapped_type};
+use crate::codec::{Options, Translation};
+use crate::{DataError, Logical, Schema};
+
+pub(in crate::codec) fn translate(
+    message: &MessageDescriptor,
+    options: Options,
+) -> Result<Schema, DataError> {
+    match wrapped_type(message).filter(|_| options.wrapper_for_raw_primitives) {
+        Some(kind) => Ok(Schema::of(kind)),
+        None => Translating { options, bounds: Translation::new() }.message(message),
+    }
+}
+
+struct Translating {
+    options: Options,
+    bounds: Translation<MessageDescriptor>,
+}
+
+impl Translating {
+    /// Oneofs come first, then the other fields in the order of the text.
+    fn message(&mut self, message: &MessageDescriptor) -> Result<Schema, DataError> {
+        self.bounds.enter(message.clone(), message.full_name())?;
+        let mut fields = Vec::new();
+        for (index, oneof) in message.oneofs().enumerate().filter(|(_, oneof)| !oneof.is_synthetic()) {
+            let members = self.fields(oneof.fields())?;
+            match self.options.flatten_unions {
+                true => fields.extend(members),
+                false => fields.push(self.union(&oneof, index, members)),
+            }
+        }
+        let declared =
+            message.descriptor_proto().field.iter().filter_map(|it| message.get_field_by_name(it.name()));
+        fields.extend(self.fields(declared.filter(|field| !is_member(field)))?);
+        let name = self.name(message.name(), message.full_name());
+        self.bounds.leave(Schema::structure(fields).with_name(name).distinct()?)
+    }
+
+    fn union(
+        &self,
+        oneof: &OneofDescriptor,
+        index: usize,
+        members: Vec<(String, Schema)>,
+    ) -> (String, Schema) {
+        let suffix = if self.options.generate_index_for_unions { format!("_{index}") } else { String::new() };
+        let name = format!("{UNION}{}", self.name(oneof.name(), oneof.full_name()));
+        (format!("{}{suffix}", oneof.name()), Schema::structure(members).with_name(name).optional())
+    }
+
+    fn fields(
+        &mut self,
+        fields: impl Iterator<Item = FieldDescriptor>,
+    ) -> Result<Vec<(String, Schema)>, DataError> {
+        fields
+            .map(|it| Ok((it.name().to_owned(), self.field(&it).map_err(|error| error.within(it.name()))?)))
+            .collect()
+    }
+
+    fn field(&mut self, field: &FieldDescriptor) -> Result<Schema, DataError> {
+        let options = self.options;
+        let mut schema = match (map_entry(field), field.kind()) {
+            (Some((key, value)), Kind::Message(entry)) => {
+                self.bounds.enter(entry.clone(), entry.full_name())?;
+                let map = Schema::map(self.field(&key)?, self.field(&value)?).optional();
+                self.bounds.leave(map.with_name(map_name(self.name(entry.name(), entry.full_name()))))?
+            }
+            _ if field.is_list() => Schema::array(self.element(field)?.optional()).optional(),
+            _ => self.element(field)?,
+        };
+        let has_label = field.supports_presence();
+        if is_member(field)
+            || if options.optional_for_nullables { has_label } else { !options.wrapper_for_nullables }
+        {
+            schema = schema.optional();
+        }
+        if is_member(field)
+            && options.wrapper_for_nullables
+            && field.kind().as_message().and_then(wrapped_type).is_some()
+        {
+            schema = schema.with_parameter(WRAPPER, "true");
+        }
+        Ok(schema.with_parameter(TAG, field.number().to_string()))
+    }
+
+    fn element(&mut self, field: &FieldDescriptor) -> Result<Schema, DataError> {
+        let marked = |schema: Schema, name: &str| schema.with_parameter(SCALAR_TYPE, name);
+        let schema = match field.kind() {
+            Kind::Int32 => match parameter(field, "connect.type").as_deref() {
+                Some("int8") => Schema::int8(),
+                Some("int16") => Schema::int16(),
+                _ => Schema::int32(),
+            },
+            Kind::Sint32 => marked(Schema::int32(), "sint32"),
+            Kind::Sfixed32 => marked(Schema::int32(), "sfixed32"),
+            Kind::Int64 => Schema::int64(),
+            Kind::Uint32 => marked(Schema::int64(), "uint32"),
+            Kind::Fixed32 => marked(Schema::int64(), "fixed32"),
+            Kind::Uint64 => marked(Schema::int64(), "uint64"),
+            Kind::Sint64 => marked(Schema::int64(), "sint64"),
+            Kind::Fixed64 => marked(Schema::int64(), "fixed64"),
+            Kind::Sfixed64 => marked(Schema::int64(), "sfixed64"),
+            Kind::Float => Schema::float32(),
+            Kind::Double => Schema::float64(),
+            Kind::Bool => Schema::boolean(),
+            Kind::String => Schema::string(),
+            Kind::Bytes => Schema::bytes(),
+            Kind::Enum(enumeration) => self.enumeration(&enumeration).optional(),
+            Kind::Message(message) => self.nested(field, &message)?.optional(),
+        };
+        self.bounds.pay(&schema).map(|()| schema)
+    }
+
+    fn nested(&mut self, field: &FieldDescriptor, message: &MessageDescriptor) -> Result<Schema, DataError> {
+        Ok(match (logical_type(message), wrapped_type(message)) {
+            (Some(Logical::Decimal), _) => {
+                let scale = parameter(field, "scale").and_then(|scale| scale.parse().ok());
+                let precision =
+                    parameter(field, "precision").map(|precision| (Schema::PRECISION.into(), precision));
+                Schema::decimal(scale.unwrap_or(0)).with_parameters(precision)
+            }
+            (Some(Logical::Date), _) => Schema::date(),
+            (Some(Logical::Time), _) => Schema::time(),
+            (Some(Logical::Timestamp), _) => Schema::timestamp(),
+            (_, Some(kind)) if self.options.wrapper_for_nullables => Schema::of(kind),
+            _ => self.message(message)?,
+        })
+    }
+
+    fn enumeration(&self, enumeration: &EnumDescriptor) -> Schema {
+        let values = enumeration.enum_descriptor_proto().value.iter();
+        let symbols = values.map(|value| (format!("{ENUM}.{}", value.name()), value.number().to_string()));
+        if self.options.int_for_enums { Schema::int32() } else { Schema::string() }
+            .with_name(self.name(enumeration.name(), enumeration.full_name()))
+            .with_parameter(ENUM, enumeration.name())
+            .with_parameters(symbols)
+    }
+
+    fn name<'a>(&self, simple: &'a str, full: &'a str) -> &'a str {
+        if self.options.enhanced_protobuf { full } else { simple }
+    }
+}
+
+fn is_member(field: &FieldDescriptor) -> bool {
+    field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic())
+}
+
+/// `shop.ItemCountsEntry` becomes `shop.item_counts`.
+fn map_name(entry: &str) -> String {
+    let (scope, simple) = entry.split_at(entry.rfind('.').map_or(0, |dot| dot + 1));
+    let mut name = scope.to_owned();
+    for (position, character) in simple.strip_suffix("Entry").unwrap_or(simple).char_indices() {
+        name.extend((position > 0 && character.is_ascii_uppercase()).then_some('_'));
+        name.push(character.to_ascii_lowercase());
+    }
+    name
+}
+
+/// One of the `params` in a field's option `confluent.field_meta`.
+fn parameter(field: &FieldDescriptor, key: &str) -> Option<String> {
+    let options = field.options();
+    let (_, meta) =
+        options.extensions().find(|(extension, _)| extension.full_name() == "confluent.field_meta")?;
+    let parameters = meta.as_message()?.get_field_by_name("params")?;
+    Some(parameters.as_map()?.get(&MapKey::String(key.into()))?.as_str()?.to_owned())
+}

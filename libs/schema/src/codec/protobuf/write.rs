@@ -1,0 +1,239 @@
+//! Writes values in Protobuf's binary encoding. The library would write a map in an order that
+//! differs from run to run, and equal keys must have equal bytes.
+
+use bigdecimal::ToPrimitive;
+use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
+
+use super::read::UNKNOWN_SYMBOL;
+use super::{is_union, logical_type, map_entry, scrubbed, wrapped_type};
+use crate::codec::fields::{self, Typed, misfit};
+use crate::codec::{Options, check_depth};
+use crate::{DataError, Logical, Schema, Value, decimal, varint};
+
+const LENGTH_DELIMITED: u8 = 2;
+const START_GROUP: u8 = 3;
+const END_GROUP: u8 = 4;
+
+pub(in crate::codec) fn encode(
+    message: &MessageDescriptor,
+    options: Options,
+    data: Typed<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), DataError> {
+    Writing { options, depth: 0 }.message(out, message, data)
+}
+
+#[derive(Clone, Copy)]
+struct Writing {
+    options: Options,
+    depth: usize,
+}
+
+impl Writing {
+    fn message(
+        self,
+        out: &mut Vec<u8>,
+        message: &MessageDescriptor,
+        data: Typed<'_>,
+    ) -> Result<(), DataError> {
+        check_depth(self.depth)?;
+        let inside = Self { depth: self.depth + 1, ..self };
+        let Some(given) = fields::fields(data, self.options) else {
+            let parts = parts(message, data.1).ok_or_else(|| misfit(message.full_name(), data.1))?;
+            return inside.message(out, message, (None, &parts));
+        };
+        let mut placed = Vec::with_capacity(given.len());
+        for (name, data) in &given {
+            let (name, data) = match data {
+                (Some(schema), Value::Struct(members)) if is_union(schema) => {
+                    fields::member(schema, members).unwrap_or((name, (None, &Value::Null)))
+                }
+                _ => (&**name, *data),
+            };
+            if !data.1.is_null() {
+                let field = message
+                    .get_field_by_name(name)
+                    .or_else(|| message.get_field_by_name(&scrubbed(name, self.options)));
+                placed.push((field.ok_or_else(|| fields::no_place(message.full_name(), name))?, data));
+            }
+        }
+        placed.sort_by_key(|(field, _)| field.number());
+        check_presence(message, &placed)?;
+        placed.iter().try_for_each(|(field, data)| {
+            inside.field(out, field, *data).map_err(|error| error.within(field.name()))
+        })
+    }
+
+    fn field(
+        self,
+        out: &mut Vec<u8>,
+        field: &FieldDescriptor,
+        data @ (schema, value): Typed<'_>,
+    ) -> Result<(), DataError> {
+        let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
+        match (value, map_entry(field)) {
+            (Value::Map(entries), Some((key_field, value_field))) => {
+                entries.iter().try_for_each(|(key, value)| {
+                    let mut entry = Vec::new();
+                    for (field, data) in [(&key_field, (keys, key)), (&value_field, (values, value))] {
+                        if !data.1.is_null() {
+                            self.field(&mut entry, field, data)?;
+                        }
+                    }
+                    write_delimited(out, field, &entry);
+                    Ok(())
+                })
+            }
+            (Value::Array(elements), _) if field.is_list() && field.is_packed() => {
+                let mut packed = Vec::new();
+                elements.iter().try_for_each(|element| scalar(&mut packed, &field.kind(), element))?;
+                if !packed.is_empty() {
+                    write_delimited(out, field, &packed);
+                }
+                Ok(())
+            }
+            (Value::Array(elements), _) if field.is_list() => {
+                elements.iter().try_for_each(|element| self.single(out, field, (values, element)))
+            }
+            _ if field.cardinality() == Cardinality::Repeated => Err(misfit("repeated", value)),
+            _ => self.single(out, field, data),
+        }
+    }
+
+    fn single(self, out: &mut Vec<u8>, field: &FieldDescriptor, data: Typed<'_>) -> Result<(), DataError> {
+        match field.kind() {
+            Kind::Message(message) if field.is_group() => {
+                write_tag(out, field, START_GROUP);
+                self.message(out, &message, data)?;
+                write_tag(out, field, END_GROUP);
+            }
+            Kind::Message(message) => {
+                let mut inner = Vec::new();
+                self.message(&mut inner, &message, data)?;
+                write_delimited(out, field, &inner);
+            }
+            kind => {
+                let start = out.len();
+                write_tag(out, field, kind.wire_type() as u8);
+                let content = out.len();
+                scalar(out, &kind, data.1)?;
+                let is_implicit =
+                    !field.supports_presence() && !field.is_list() && !field.parent_message().is_map_entry();
+                if is_implicit && out[content..].iter().all(|byte| *byte == 0) {
+                    out.truncate(start);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_presence(
+    message: &MessageDescriptor,
+    placed: &[(FieldDescriptor, Typed<'_>)],
+) -> Result<(), DataError> {
+    let is_placed =
+        |field: &FieldDescriptor| placed.binary_search_by_key(&field.number(), |(it, _)| it.number()).is_ok();
+    if let Some(field) =
+        message.fields().find(|field| field.cardinality() == Cardinality::Required && !is_placed(field))
+    {
+        return Err(DataError::new("it is required, and has no value").within(field.name()));
+    }
+    match message.oneofs().find(|oneof| oneof.fields().filter(is_placed).count() > 1) {
+        Some(oneof) => Err(DataError::new("several members of the oneof have values").within(oneof.name())),
+        None => Ok(()),
+    }
+}
+
+/// The fields of a well-known message that stands for one value.
+fn parts(message: &MessageDescriptor, value: &Value) -> Option<Value> {
+    let parts: Vec<(&str, Value)> = match logical_type(message) {
+        Some(Logical::Decimal) => {
+            let number = fields::decimal(value)?;
+            let (precision, scale) = (i64::try_from(number.digits()).ok()?, number.fractional_digit_count());
+            vec![
+                ("value", decimal::to_bytes(&number).into()),
+                ("precision", precision.into()),
+                ("scale", scale.into()),
+            ]
+        }
+        Some(Logical::Date) => {
+            let days = jiff::Span::new().try_days(fields::integer(value)?).ok()?;
+            let date = jiff::civil::date(1970, 1, 1).checked_add(days).ok()?;
+            vec![("year", date.year().into()), ("month", date.month().into()), ("day", date.day().into())]
+        }
+        Some(Logical::Time) => {
+            let ms = fields::integer(value)?;
+            let parts = [
+                ("hours", ms / 3_600_000),
+                ("minutes", ms / 60_000 % 60),
+                ("seconds", ms / 1000 % 60),
+                ("nanos", ms % 1000 * 1_000_000),
+            ];
+            parts.map(|(name, part)| (name, part.into())).into()
+        }
+        Some(Logical::Timestamp) => {
+            let ms = fields::integer(value)?;
+            vec![("seconds", ms.div_euclid(1000).into()), ("nanos", (ms.rem_euclid(1000) * 1_000_000).into())]
+        }
+        None => vec![("value", wrapped_type(message).filter(|_| !value.is_null()).map(|_| value.clone())?)],
+    };
+    Some(Value::Map(parts.into_iter().map(|(name, value)| (name.into(), value)).collect()))
+}
+
+fn scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Result<(), DataError> {
+    write_scalar(out, kind, value).ok_or_else(|| misfit(&format!("{kind:?}"), value))
+}
+
+fn write_scalar(out: &mut Vec<u8>, kind: &Kind, value: &Value) -> Option<()> {
+    let long = || fields::integer(value);
+    let int = || i32::try_from(long()?).ok();
+    let unsigned_int = || u32::try_from(long()?).ok();
+    let unsigned_long = || {
+        long()
+            .map(i64::cast_unsigned)
+            .or_else(|| decimal::rescale(&fields::decimal(value)?, 0).ok()?.to_u64())
+    };
+    match kind {
+        Kind::Int32 => varint::write(out, i64::from(int()?).cast_unsigned()),
+        Kind::Int64 => varint::write(out, long()?.cast_unsigned()),
+        Kind::Uint32 => varint::write(out, unsigned_int()?.into()),
+        Kind::Uint64 => varint::write(out, unsigned_long()?),
+        Kind::Sint32 => varint::write_signed(out, int()?.into()),
+        Kind::Sint64 => varint::write_signed(out, long()?),
+        Kind::Fixed32 => out.extend(unsigned_int()?.to_le_bytes()),
+        Kind::Fixed64 => out.extend(unsigned_long()?.to_le_bytes()),
+        Kind::Sfixed32 => out.extend(int()?.to_le_bytes()),
+        Kind::Sfixed64 => out.extend(long()?.to_le_bytes()),
+        Kind::Float => out.extend((fields::float(value)? as f32).to_le_bytes()),
+        Kind::Double => out.extend(fields::float(value)?.to_le_bytes()),
+        Kind::Bool => out.push(value.as_bool()?.into()),
+        Kind::String => write_bytes(out, value.as_str()?.as_bytes()),
+        Kind::Bytes => write_bytes(out, &fields::bytes(value)?),
+        Kind::Enum(symbols) => {
+            let number = int().or_else(|| symbol_number(symbols, value.as_str()?))?;
+            varint::write(out, i64::from(number).cast_unsigned());
+        }
+        Kind::Message(_) => return None,
+    }
+    Some(())
+}
+
+fn symbol_number(symbols: &EnumDescriptor, name: &str) -> Option<i32> {
+    let unknown = || name.strip_prefix(UNKNOWN_SYMBOL)?.rsplit('_').next()?.parse().ok();
+    symbols.get_value_by_name(name).map(|symbol| symbol.number()).or_else(unknown)
+}
+
+fn write_tag(out: &mut Vec<u8>, field: &FieldDescriptor, wire_type: u8) {
+    varint::write(out, u64::from(field.number()) << 3 | u64::from(wire_type));
+}
+
+fn write_delimited(out: &mut Vec<u8>, field: &FieldDescriptor, bytes: &[u8]) {
+    write_tag(out, field, LENGTH_DELIMITED);
+    write_bytes(out, bytes);
+}
+
+fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    varint::write(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}

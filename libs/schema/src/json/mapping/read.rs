@@ -1,0 +1,225 @@
+//! Reads JSON into values.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use super::{Mapping, ONE_OF, misfit, scale};
+use crate::budget::Budget;
+use crate::json::{Json, Reader, Token};
+use crate::{DataError, Logical, Schema, Type, Value, decimal, java};
+
+impl Mapping {
+    /// Reads a record that is only a value. Without a schema, an object becomes a map in the order
+    /// of Java's `HashMap`, and a number an `INT64`, a `FLOAT64`, or a decimal if it is an integer
+    /// too large for those.
+    pub fn decode(self, schema: Option<&Schema>, bytes: &[u8]) -> Result<Value, DataError> {
+        let mut reading =
+            Reading { mapping: self, json: Reader::of_record(bytes), budget: Budget::new(bytes.len()) };
+        let value = if reading.json.at_end() { reading.null(schema)? } else { reading.value(schema)? };
+        reading.json.end()?;
+        Ok(value)
+    }
+}
+
+struct Reading<'a> {
+    mapping: Mapping,
+    json: Reader<'a>,
+    budget: Budget,
+}
+
+impl Reading<'_> {
+    fn value(&mut self, schema: Option<&Schema>) -> Result<Value, DataError> {
+        let token = self.json.peek()?;
+        let (keys, values) = (schema.and_then(Schema::key_schema), schema.and_then(Schema::value_schema));
+        let by_name = keys.is_none_or(|keys| self.mapping.names_keys(keys));
+        Ok(match (token, schema.map(|schema| (schema.kind(), schema))) {
+            (Token::Null, _) => self.json.null().map_err(DataError::from).and_then(|()| self.null(schema))?,
+            (_, Some((Type::Struct, schema)))
+                if self.mapping.is_json_schema && schema.name() == Some(ONE_OF) =>
+            {
+                self.union(schema)?
+            }
+            (Token::Bool, None | Some((Type::Boolean, _))) => self.json.boolean()?.into(),
+            (Token::String, None | Some((Type::String, _))) => self.json.string()?.as_ref().into(),
+            (Token::String, Some((_, schema))) => from_string(schema, &self.json.string()?)?,
+            (Token::Number, None) => inferred_number(self.json.number()?)?,
+            (Token::Number, Some((_, schema))) => from_number(schema, self.json.number()?)?,
+            (Token::Array, None | Some((Type::Array, _))) => {
+                let mut elements = Vec::new();
+                self.json.begin_array()?;
+                while self.json.next_element()? {
+                    elements.push(self.value(values)?);
+                }
+                Value::Array(elements)
+            }
+            (Token::Object, None | Some((Type::Map, _))) if by_name => self.object(values)?,
+            (Token::Array, Some((Type::Map, _))) if !by_name => self.entries(keys, values)?,
+            (Token::Object, Some((Type::Struct, schema))) => self.structure(schema)?,
+            _ => return Err(misfit(schema.map_or("a value", Schema::type_name), token)),
+        })
+    }
+
+    fn null(&mut self, schema: Option<&Schema>) -> Result<Value, DataError> {
+        let Some(schema) = schema else { return Ok(Value::Null) };
+        match schema.default_value() {
+            Some(default) if self.mapping.replace_null_with_default => self.budget.copy(default),
+            _ => schema.validate_outermost(&Value::Null).map(|()| Value::Null),
+        }
+    }
+
+    fn object(&mut self, values: Option<&Schema>) -> Result<Value, DataError> {
+        let mut entries = Vec::new();
+        self.json.begin_object()?;
+        while let Some(key) = self.json.next_key()? {
+            entries.push((key.as_ref().into(), self.value(values)?));
+        }
+        Ok(Value::Map(java::hash_map(entries)))
+    }
+
+    fn entries(&mut self, keys: Option<&Schema>, values: Option<&Schema>) -> Result<Value, DataError> {
+        let mut entries = Vec::new();
+        self.json.begin_array()?;
+        while self.json.next_element()? {
+            entries.push(if self.mapping.is_json_schema {
+                self.entry(keys, values)?
+            } else {
+                self.pair(keys, values)?
+            });
+        }
+        Ok(Value::Map(java::hash_map(entries)))
+    }
+
+    fn pair(&mut self, keys: Option<&Schema>, values: Option<&Schema>) -> Result<(Value, Value), DataError> {
+        let expect = |json: &mut Reader<'_>, more: bool| match json.next_element()? == more {
+            true => Ok(()),
+            false => Err(DataError::new("an entry of a map is not a pair [key, value]")),
+        };
+        self.json.begin_array()?;
+        expect(&mut self.json, true)?;
+        let key = self.value(keys)?;
+        expect(&mut self.json, true)?;
+        let value = self.value(values)?;
+        expect(&mut self.json, false).map(|()| (key, value))
+    }
+
+    fn entry(&mut self, keys: Option<&Schema>, values: Option<&Schema>) -> Result<(Value, Value), DataError> {
+        let mut entry = (Value::Null, Value::Null);
+        self.json.begin_object()?;
+        while let Some(name) = self.json.next_key()? {
+            match &*name {
+                "key" => entry.0 = self.value(keys)?,
+                "value" => entry.1 = self.value(values)?,
+                _ => return Err(DataError::new("an entry of a map has more than a key and a value")),
+            }
+        }
+        Ok(entry)
+    }
+
+    fn union(&mut self, schema: &Schema) -> Result<Value, DataError> {
+        let json = Json::read(&mut self.json.clone())?;
+        self.budget.spend(schema.fields().len())?;
+        let fits = schema.fields().iter().rev().map(|field| (fit(field.schema(), &json), field));
+        let member = fits.filter(|(fit, _)| *fit > 0).max_by_key(|(fit, _)| *fit).map(|(_, field)| field);
+        let member =
+            member.ok_or_else(|| misfit("oneOf", format_args!("{}, which fits no member", json.token())))?;
+        drop(json);
+        let mut values = vec![Value::Null; schema.fields().len()];
+        values[member.index()] = self.value(Some(member.schema()))?;
+        Ok(Value::Struct(values))
+    }
+
+    fn structure(&mut self, schema: &Schema) -> Result<Value, DataError> {
+        let fields = schema.fields();
+        self.budget.spend(fields.len())?;
+        let mut values = vec![Value::Null; fields.len()];
+        let mut next = 0;
+        self.json.begin_object()?;
+        while let Some(key) = self.json.next_key()? {
+            let expected = fields.get(next).filter(|field| field.name() == key);
+            let Some(field) = expected.or_else(|| schema.field(&key)) else {
+                self.json.skip()?;
+                continue;
+            };
+            values[field.index()] = self.value(Some(field.schema())).map_err(|error| error.within(&key))?;
+            next = field.index() + 1;
+        }
+        for (field, value) in fields.iter().zip(&mut values).filter(|(_, value)| value.is_null()) {
+            if !self.mapping.is_json_schema || field.schema().default_value().is_some() {
+                *value = self.null(Some(field.schema())).map_err(|error| error.within(field.name()))?;
+            }
+        }
+        Ok(Value::Struct(values))
+    }
+}
+
+/// How well JSON suits a member of a `oneOf`; 0 if not at all. For a struct, each property counts
+/// that it has.
+fn fit(schema: &Schema, json: &Json) -> usize {
+    match (schema.kind(), json) {
+        (Type::Struct, _) if schema.name() == Some(ONE_OF) => {
+            schema.fields().iter().map(|field| fit(field.schema(), json)).max().unwrap_or(0)
+        }
+        (Type::Struct, Json::Object(object)) => {
+            let shared = schema
+                .fields()
+                .iter()
+                .filter_map(|field| Some(1 + fit(field.schema(), object.get(field.name())?)));
+            1 + shared.sum::<usize>()
+        }
+        (Type::Boolean, Json::Bool(_))
+        | (Type::Array, Json::Array(_))
+        | (Type::Map, Json::Array(_) | Json::Object(_)) => 2,
+        (Type::String, Json::String(text)) => {
+            1 + usize::from(schema.parameters().iter().any(|(_, symbol)| symbol == text))
+        }
+        (_, Json::String(text)) => from_string(schema, text).is_ok().into(),
+        (_, Json::Number(number)) => from_number(schema, number.as_str()).is_ok().into(),
+        _ => 0,
+    }
+}
+
+fn inferred_number(text: &str) -> Result<Value, DataError> {
+    match text.parse() {
+        Ok(integer) => Ok(Value::Int64(integer)),
+        // Java reads a decimal first, which has no negative zero.
+        Err(_) if text.contains(['.', 'e', 'E']) => {
+            Ok(Value::Float64(text.parse().unwrap_or(f64::NAN) + 0.0))
+        }
+        Err(_) => decimal::parse(text).map(Value::Decimal),
+    }
+}
+
+/// The value of a JSON number. An integer that would lose a digit is refused.
+fn from_number(schema: &Schema, text: &str) -> Result<Value, DataError> {
+    let value = match schema.kind() {
+        Type::Bytes if schema.logical().is_some() => return decimal::parse(text).map(Value::Decimal),
+        Type::Float32 => text.parse().ok().map(Value::Float32),
+        Type::Float64 => text.parse().ok().map(Value::Float64),
+        _ => text
+            .parse()
+            .ok()
+            .or_else(|| decimal::to_i64(&decimal::parse(text).ok()?))
+            .and_then(|it| schema.integer(it)),
+    };
+    value.ok_or_else(|| misfit(schema.type_name(), format_args!("the number {text}")))
+}
+
+/// The value of a JSON string whose schema is not `STRING`.
+pub(in crate::json) fn from_string(schema: &Schema, text: &str) -> Result<Value, DataError> {
+    let refusal = || misfit(schema.type_name(), format_args!("the string {}", java::quoted(text)));
+    let not_finite = java::parse_double(text).filter(|number| !number.is_finite());
+    match schema.kind() {
+        Type::Float32 => not_finite.map(|number| Value::Float32(number as f32)).ok_or_else(refusal),
+        Type::Float64 => not_finite.map(Value::Float64).ok_or_else(refusal),
+        Type::Bytes => {
+            let bytes = BASE64_STANDARD.decode(text.replace(['\n', '\r', ' '], ""));
+            let bytes =
+                bytes.map_err(|_| DataError::new(format_args!("{}, which is not base64", refusal())))?;
+            match schema.logical() {
+                Some(Logical::Decimal) => decimal::from_bytes(&bytes, scale(schema)?).map(Value::Decimal),
+                _ => Ok(bytes.into()),
+            }
+        }
+        _ => Err(refusal()),
+    }
+}

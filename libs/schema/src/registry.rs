@@ -1,0 +1,151 @@
+//! A client of a schema registry, and the records whose schemas are there.
+//!
+//! [`SchemaSerde`] writes and reads the types of the crate `serde`. [`Serializer`] and
+//! [`Deserializer`] do so for a [`Value`](crate::Value). All of them ask the registry once for each
+//! schema, and block while they do.
+
+mod deserializer;
+mod error;
+#[cfg(feature = "native")]
+mod http;
+mod memory;
+mod serializer;
+mod settings;
+#[cfg(feature = "streams")]
+pub mod streams;
+mod typed;
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use ottla_auth::Keys;
+
+pub use self::deserializer::{Deserializer, Opened};
+pub use self::error::{Error, ErrorKind, Result};
+#[cfg(feature = "native")]
+pub use self::http::HttpRegistry;
+pub use self::memory::MemoryRegistry;
+pub use self::serializer::{Serializer, Writer};
+pub use self::settings::{Settings, Strategy};
+pub use self::typed::SchemaSerde;
+use crate::parsed::MAX_REFERENCES;
+use crate::wire::{Guid, SchemaId};
+use crate::{Format, MAX_VALUE_DEPTH, ParsedSchema, Reference};
+
+/// The schemas that a client keeps, unless `max.schemas.per.subject` says otherwise.
+const CACHED_SCHEMAS: usize = 1000;
+
+/// The calls of a schema registry. Each blocks until it has its answer.
+pub trait Registry: Debug + Send + Sync {
+    /// The schema that a record names. `subject` helps a registry that has several contexts.
+    fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Definition>;
+
+    /// Adds a version to a subject, unless the subject has this schema already.
+    fn register(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered>;
+
+    /// The version of a subject that has this schema.
+    fn lookup(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered>;
+
+    /// A version of a subject; without a number, the latest.
+    fn version(&self, subject: &str, version: Option<i32>) -> Result<Registered>;
+
+    /// The subjects that have versions.
+    fn subjects(&self) -> Result<Vec<String>>;
+
+    /// The versions of a subject, from the oldest.
+    fn versions(&self, subject: &str) -> Result<Vec<i32>>;
+
+    /// Deletes one version or all, and gives their numbers. Their ids can still be read until a
+    /// second call with `permanent`.
+    fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Vec<i32>>;
+
+    /// The reasons why a subject would refuse this schema. None if it would take it.
+    fn test_compatibility(&self, subject: &str, definition: &Definition) -> Result<Vec<String>>;
+
+    /// Parses a schema, and fetches its references to do so.
+    fn parse(&self, definition: &Definition) -> Result<ParsedSchema> {
+        resolve(self, definition, &mut HashMap::new(), 0)
+    }
+}
+
+/// A schema as a registry takes and gives it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Definition {
+    /// The language of the text.
+    pub format: Format,
+    /// The text.
+    pub text: String,
+    /// The other schemas that the text names.
+    pub references: Vec<Reference>,
+}
+
+/// A version of a subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Registered {
+    /// The id that records begin with.
+    pub id: i32,
+    /// Older registries have none.
+    pub guid: Option<Guid>,
+    /// From 1.
+    pub version: i32,
+    /// The schema.
+    pub definition: Definition,
+}
+
+impl Definition {
+    /// A schema without references.
+    pub fn new(format: Format, text: impl Into<String>) -> Self {
+        Self { format, text: text.into(), references: Vec::new() }
+    }
+
+    /// The same schema with these references.
+    #[must_use]
+    pub fn with_references(self, references: Vec<Reference>) -> Self {
+        Self { references, ..self }
+    }
+}
+
+impl Registered {
+    /// The answer of a [`Registry`] that has no GUIDs.
+    pub fn new(id: i32, version: i32, definition: Definition) -> Self {
+        Self { id, guid: None, version, definition }
+    }
+}
+
+/// Without references, since a parsed schema does not know their subjects.
+impl From<&ParsedSchema> for Definition {
+    fn from(parsed: &ParsedSchema) -> Self {
+        Self::new(parsed.format(), parsed.canonical())
+    }
+}
+
+fn resolve<R: Registry + ?Sized>(
+    registry: &R,
+    definition: &Definition,
+    fetched: &mut HashMap<(String, i32), ParsedSchema>,
+    depth: usize,
+) -> Result<ParsedSchema> {
+    let mut references = Vec::new();
+    for Reference { name, subject, version } in &definition.references {
+        let key = (subject.clone(), *version);
+        if !fetched.contains_key(&key) {
+            if depth == MAX_VALUE_DEPTH || fetched.len() >= MAX_REFERENCES {
+                return Err(ErrorKind::Refused.because("The schema's references are circular, or too many."));
+            }
+            let referenced = registry.version(subject, Some(*version).filter(|version| *version != -1))?;
+            let parsed = resolve(registry, &referenced.definition, fetched, depth + 1)?;
+            fetched.insert(key.clone(), parsed);
+        }
+        references.push((name.as_str(), fetched[&key].clone()));
+    }
+    let references: Vec<_> = references.iter().map(|(name, parsed)| (*name, parsed)).collect();
+    Ok(ParsedSchema::parse_stored(definition.format, &definition.text, &references)?)
+}
+
+/// No lock here guards an invariant that a panic could break.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

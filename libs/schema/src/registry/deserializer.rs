@@ -1,0 +1,125 @@
+//! Reads records that name their schemas.
+
+use std::sync::{Arc, Mutex};
+
+use super::{ErrorKind, Registry, Result, Settings, locked};
+use crate::cache::Cache;
+use crate::codec::Codec;
+use crate::wire::{self, SchemaId};
+use crate::{DataError, Format, SchemaAndValue};
+
+/// Reads records of all three formats, and keeps the codecs of their schemas.
+#[derive(Debug)]
+pub struct Deserializer {
+    registry: Arc<dyn Registry>,
+    settings: Settings,
+    /// The schema that all records are read as.
+    reader: Option<Arc<Codec>>,
+    /// By topic, id and message indexes.
+    known: Mutex<Cache<(String, SchemaId, Vec<u32>), Known>>,
+}
+
+/// A record whose schema has been found.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Opened<'a> {
+    /// The schema that the record names.
+    pub id: SchemaId,
+    /// The codec of that schema.
+    pub codec: Arc<Codec>,
+    /// The record without its prefix.
+    pub payload: &'a [u8],
+    reader: Option<Arc<Codec>>,
+}
+
+#[derive(Clone, Debug)]
+struct Known {
+    codec: Arc<Codec>,
+    reader: Option<Arc<Codec>>,
+}
+
+impl Deserializer {
+    /// Reads each record in its own schema, or with `use_latest` in the latest of its subject.
+    pub fn new(registry: Arc<dyn Registry>, settings: Settings) -> Self {
+        let known = Mutex::new(Cache::new(settings.cached_schemas));
+        Self { registry, settings, reader: None, known }
+    }
+
+    /// Reads every record as one of this schema; see [`Codec::decode_from`].
+    #[must_use]
+    pub fn with_reader(self, reader: Codec) -> Self {
+        Self { reader: Some(Arc::new(reader)), ..self }
+    }
+
+    /// Reads a record. `header` is the value of [`wire::header_name`], if the record has that.
+    pub fn deserialize(&self, topic: &str, bytes: &[u8], header: Option<&[u8]>) -> Result<SchemaAndValue> {
+        Ok(self.open(topic, bytes, header)?.read()?)
+    }
+
+    /// Finds the schema of a record.
+    pub fn open<'a>(&self, topic: &str, bytes: &'a [u8], header: Option<&[u8]>) -> Result<Opened<'a>> {
+        let (id, mut rest) = wire::split(header.unwrap_or(bytes))?;
+        let mut known = self.known(topic, id, Vec::new())?;
+        if known.codec.parsed().format() == Format::Protobuf {
+            let indexes;
+            (indexes, rest) = wire::split_indexes(rest)?;
+            if indexes != [0] {
+                known = self.known(topic, id, indexes)?;
+            }
+        }
+        let payload = if header.is_some() { bytes } else { &bytes[bytes.len() - rest.len()..] };
+        Ok(Opened { id, codec: known.codec, payload, reader: known.reader })
+    }
+
+    /// Whether [`Deserializer::open`] has the record's schema already, or needs none.
+    #[cfg(feature = "native")]
+    pub(super) fn is_ready(&self, topic: &str, bytes: &[u8], header: Option<&[u8]>) -> bool {
+        let Ok((id, _)) = wire::split(header.unwrap_or(bytes)) else { return true };
+        locked(&self.known).get(&(topic.to_owned(), id, Vec::new())).is_some()
+    }
+
+    /// Without indexes, the codec is that of the first message.
+    fn known(&self, topic: &str, id: SchemaId, indexes: Vec<u32>) -> Result<Known> {
+        let key = (topic.to_owned(), id, indexes);
+        if let Some(known) = locked(&self.known).get(&key) {
+            return Ok(known.clone());
+        }
+        let known = self.fetch(topic, id, if key.2.is_empty() { &[0] } else { &key.2 })?;
+        locked(&self.known).insert(known.codec.parsed().canonical().len(), key, known.clone());
+        Ok(known)
+    }
+
+    fn fetch(&self, topic: &str, id: SchemaId, indexes: &[u32]) -> Result<Known> {
+        let (registry, settings) = (&self.registry, &self.settings);
+        let definition = registry.schema(id, settings.subject(topic, None).ok().as_deref());
+        let definition = definition
+            .map_err(|error| error.after(format_args!("The record's schema {id} cannot be fetched")))?;
+        let mut codec = Codec::of_indexes(&registry.parse(&definition)?, indexes, settings.options)?;
+        let subject = settings.subject(topic, codec.name());
+        let mut reader = self.reader.clone();
+        if reader.is_none() && settings.use_latest {
+            let latest = registry.version(&subject?, None)?;
+            let own = Codec::like(&registry.parse(&latest.definition)?, Some(&codec), settings.options)?;
+            reader = Some(Arc::new(own.with_version(Some(latest.version))));
+        } else if let Some(subject) = subject.ok().filter(|_| settings.fetch_versions) {
+            // A copy of a topic has records whose schemas are under other subjects.
+            codec = match registry.lookup(&subject, &definition, false) {
+                Ok(registered) => codec.with_version(Some(registered.version)),
+                Err(error) if error.kind == ErrorKind::Unreachable => return Err(error),
+                Err(_) => codec,
+            };
+        }
+        Ok(Known { codec: Arc::new(codec), reader })
+    }
+}
+
+impl Opened<'_> {
+    /// The record's value with its schema, if [`Codec::schema`] has one.
+    pub fn read(&self) -> Result<SchemaAndValue, DataError> {
+        let reader = self.reader.as_ref().unwrap_or(&self.codec);
+        Ok(SchemaAndValue {
+            schema: reader.schema().ok().cloned(),
+            value: reader.decode_from(&self.codec, self.payload)?,
+        })
+    }
+}

@@ -1,0 +1,86 @@
+//! The error of a registry's client. Its kind tells whether another try can help.
+
+use std::fmt;
+
+use crate::{DataError, SchemaError};
+
+/// The result of a call that may ask a registry.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// A kind and a sentence, which holds no password.
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+#[non_exhaustive]
+pub struct Error {
+    /// Whether another try can help.
+    pub kind: ErrorKind,
+    /// The registry's `error_code`, such as 40401.
+    pub code: Option<i32>,
+    /// The reason.
+    pub message: String,
+    /// The key of the settings that mends it.
+    pub key: Option<String>,
+}
+
+/// The reasons why a call fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// No registry gave an answer. Nothing is known about the record, so it must not be skipped.
+    Unreachable,
+    /// The registry does not have the schema, subject or version.
+    NotFound,
+    /// The login is wrong, or lacks the right.
+    Denied,
+    /// The schema is invalid or incompatible, or the registry's mode forbids the change.
+    Refused,
+    /// A setting is missing or wrong.
+    Setting,
+    /// The record or the value does not fit its schema.
+    Data,
+}
+
+impl ErrorKind {
+    /// An error of this kind.
+    pub fn because(self, message: impl fmt::Display) -> Error {
+        Error { kind: self, code: None, message: message.to_string(), key: None }
+    }
+}
+
+impl Error {
+    pub(super) fn setting(key: &str, message: impl fmt::Display) -> Self {
+        ErrorKind::Setting.because(message).with_key(key)
+    }
+
+    pub(super) fn with_key(self, key: &str) -> Self {
+        Self { key: Some(key.to_owned()), ..self }
+    }
+
+    pub(super) fn with_code(self, code: i32) -> Self {
+        Self { code: Some(code), ..self }
+    }
+
+    /// The same error after a sentence on what was being done.
+    pub(super) fn after(self, context: impl fmt::Display) -> Self {
+        Self { message: format!("{context}: {}", self.message), ..self }
+    }
+}
+
+/// A `main` that fails prints this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {self}", self.kind)
+    }
+}
+
+impl From<DataError> for Error {
+    fn from(error: DataError) -> Self {
+        ErrorKind::Data.because(error)
+    }
+}
+
+impl From<SchemaError> for Error {
+    fn from(error: SchemaError) -> Self {
+        ErrorKind::Refused.because(format_args!("Invalid schema: {error}")).with_code(42201)
+    }
+}

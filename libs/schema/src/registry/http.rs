@@ -1,0 +1,187 @@
+//! A registry behind Confluent's REST API.
+
+mod servers;
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use self::servers::{Servers, URL};
+use super::{CACHED_SCHEMAS, Definition, Error, ErrorKind, Keys, Registered, Registry, Result, locked};
+use crate::cache::Cache;
+use crate::wire::SchemaId;
+use crate::{Format, Reference};
+
+/// How long an unknown id is not asked for again. A topic can hold millions of its records.
+const MISSING_ID_TTL: Duration = Duration::from_secs(1);
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// A client of Ottla's registry, of Confluent's, or of any other with that API.
+///
+/// It makes no connection until it is asked something. Its calls block, also inside an async
+/// runtime, where they belong in `spawn_blocking`.
+#[derive(Debug)]
+pub struct HttpRegistry {
+    servers: Servers,
+    /// By path: a schema never changes, but a missing one may appear.
+    schemas: Mutex<Cache<String, Result<Definition, (Instant, Error)>>>,
+}
+
+/// The fields of all answers that hold a schema or an id.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Answer {
+    id: Option<i32>,
+    guid: Option<String>,
+    version: Option<i32>,
+    schema_type: Option<Format>,
+    schema: Option<String>,
+    references: Option<Vec<Reference>>,
+}
+
+#[derive(Deserialize)]
+struct Verdict {
+    is_compatible: bool,
+    messages: Option<Vec<String>>,
+}
+
+impl HttpRegistry {
+    /// `urls` are separated by commas, and may hold a login: `https://kim:secret@registry:8081`.
+    pub fn new(urls: &str) -> Result<Self> {
+        Self::with_settings([(URL, urls)])
+    }
+
+    /// Takes Confluent's keys: `schema.registry.url`, `basic.auth.user.info`, `bearer.auth.*`,
+    /// `schema.registry.ssl.*`, `max.retries` and the others of the manual.
+    pub fn with_settings<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Self> {
+        let mut keys = Keys::default();
+        settings.into_iter().for_each(|(key, value)| keys.set(key, value, "settings"));
+        Self::from_keys(&keys)
+    }
+
+    /// The same for keys that know their files and lines.
+    pub fn from_keys(keys: &Keys) -> Result<Self> {
+        Ok(Self { servers: Servers::new(keys)?, schemas: Mutex::new(Cache::new(CACHED_SCHEMAS)) })
+    }
+
+    fn ask<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        definition: Option<&Definition>,
+    ) -> Result<T> {
+        let body =
+            definition.map(|Definition { format, text, references }| match (format, references.is_empty()) {
+                // Registries from before Protobuf refuse the other fields.
+                (Format::Avro, true) => json!({"schema": text}),
+                _ => json!({"schemaType": format, "references": references, "schema": text}),
+            });
+        let answer =
+            self.servers.send(&method, path, body.map(|body| body.to_string()).unwrap_or_default().into())?;
+        serde_json::from_slice(&answer).map_err(strange)
+    }
+}
+
+impl Registry for HttpRegistry {
+    fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Definition> {
+        let path = match (id, subject) {
+            (SchemaId::Guid(guid), _) => format!("/schemas/guids/{guid}"),
+            (_, Some(subject)) => format!("/schemas/ids/{id}?subject={}", escaped(subject)),
+            (_, None) => format!("/schemas/ids/{id}"),
+        };
+        match locked(&self.schemas).get(&path) {
+            Some(Ok(definition)) => return Ok(definition.clone()),
+            Some(Err((asked, error))) if asked.elapsed() < MISSING_ID_TTL => return Err(error.clone()),
+            _ => {}
+        }
+        let found = self.ask(Method::GET, &path, None).and_then(Answer::definition);
+        match &found {
+            Ok(definition) => {
+                locked(&self.schemas).insert(definition.text.len(), path, Ok(definition.clone()))
+            }
+            Err(error) if error.kind == ErrorKind::NotFound => {
+                locked(&self.schemas).insert(0, path, Err((Instant::now(), error.clone())))
+            }
+            Err(_) => {}
+        }
+        found
+    }
+
+    fn register(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered> {
+        let path = format!("/subjects/{}/versions?normalize={normalize}", escaped(subject));
+        match self.ask(Method::POST, &path, Some(definition))? {
+            answer @ Answer { version: Some(1..), schema: Some(_), .. } => answer.registered(),
+            // Older registries answer with the id alone.
+            _ => self.lookup(subject, definition, normalize),
+        }
+    }
+
+    fn lookup(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered> {
+        let path = format!("/subjects/{}?normalize={normalize}", escaped(subject));
+        self.ask(Method::POST, &path, Some(definition)).and_then(Answer::registered)
+    }
+
+    fn version(&self, subject: &str, version: Option<i32>) -> Result<Registered> {
+        // A schema stays readable after the versions that it refers to are deleted.
+        let version = version.map_or("latest".into(), |version| format!("{version}?deleted=true"));
+        self.ask(Method::GET, &format!("/subjects/{}/versions/{version}", escaped(subject)), None)
+            .and_then(Answer::registered)
+    }
+
+    fn subjects(&self) -> Result<Vec<String>> {
+        self.ask(Method::GET, "/subjects", None)
+    }
+
+    fn versions(&self, subject: &str) -> Result<Vec<i32>> {
+        self.ask(Method::GET, &format!("/subjects/{}/versions", escaped(subject)), None)
+    }
+
+    fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Vec<i32>> {
+        let subject = escaped(subject);
+        match version {
+            Some(version) => {
+                let path = format!("/subjects/{subject}/versions/{version}?permanent={permanent}");
+                self.ask(Method::DELETE, &path, None).map(|version| vec![version])
+            }
+            None => self.ask(Method::DELETE, &format!("/subjects/{subject}?permanent={permanent}"), None),
+        }
+    }
+
+    fn test_compatibility(&self, subject: &str, definition: &Definition) -> Result<Vec<String>> {
+        let path = format!("/compatibility/subjects/{}/versions?verbose=true", escaped(subject));
+        match self.ask(Method::POST, &path, Some(definition)) {
+            Ok(Verdict { is_compatible: true, .. }) | Err(Error { code: Some(40401), .. }) => Ok(Vec::new()),
+            Ok(Verdict { messages, .. }) => Ok(messages
+                .filter(|it| !it.is_empty())
+                .unwrap_or_else(|| vec!["The schema is incompatible.".into()])),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Answer {
+    fn definition(self) -> Result<Definition> {
+        let text = self.schema.ok_or_else(|| strange("it has no schema"))?;
+        Ok(Definition::new(self.schema_type.unwrap_or_default(), text)
+            .with_references(self.references.unwrap_or_default()))
+    }
+
+    fn registered(self) -> Result<Registered> {
+        let (id, version) = self.id.zip(self.version).ok_or_else(|| strange("it has no id or no version"))?;
+        let guid = self.guid.as_ref().and_then(|guid| guid.parse().ok());
+        Ok(Registered { id, guid, version, definition: self.definition()? })
+    }
+}
+
+fn escaped(text: &str) -> impl std::fmt::Display {
+    utf8_percent_encode(text, ESCAPED)
+}
+
+fn strange(reason: impl std::fmt::Display) -> Error {
+    Error::setting(URL, format_args!("The answer is not that of a schema registry: {reason}"))
+}

@@ -1,0 +1,270 @@
+//! The addresses of a registry, its login, and the retries of a request.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{fmt, thread};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
+use ottla_auth::jaas::Module;
+use ottla_link::identity_provider::Tokens;
+use ottla_link::tls::Connector;
+use percent_encoding::percent_decode_str;
+
+use crate::json::Json;
+use crate::parsed::shortened;
+use crate::registry::settings::{choice, number};
+use crate::registry::{Error, ErrorKind, Keys, Result};
+
+pub(super) const URL: &str = "schema.registry.url";
+const USER_INFO: &str = "basic.auth.user.info";
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// The longest answer: a schema of the largest size with every character escaped, or many subjects.
+const MAX_ANSWER_BYTES: usize = 32 << 20;
+
+pub(super) struct Servers {
+    servers: Vec<Server>,
+    /// The server that has answered last.
+    current: AtomicUsize,
+    tokens: Option<Tokens>,
+    timeout: Duration,
+    retries: u32,
+    pause: Duration,
+    max_pause: Duration,
+}
+
+struct Server {
+    /// Without a login, and without a slash at its end.
+    url: String,
+    tls: Option<Connector>,
+    headers: HeaderMap,
+}
+
+impl Servers {
+    /// Each key may have `schema.registry.` before it.
+    pub(super) fn new(keys: &Keys) -> Result<Self> {
+        let keys = &keys.within("schema.registry");
+        let servers =
+            keys.list(URL).into_iter().map(|url| Server::new(url, keys)).collect::<Result<Vec<_>>>()?;
+        if servers.is_empty() {
+            return Err(Error::setting(
+                URL,
+                "The address of the schema registry is missing, such as http://localhost:8081.",
+            ));
+        }
+        let ms = |key, default| number(keys, key, default).map(Duration::from_millis);
+        Ok(Self {
+            servers,
+            current: AtomicUsize::new(0),
+            tokens: tokens(keys)?,
+            timeout: ms("http.read.timeout.ms", 60_000)?,
+            retries: number(keys, "max.retries", 3)?,
+            pause: ms("retries.wait.ms", 1000)?,
+            max_pause: ms("retries.max.wait.ms", 20_000)?,
+        })
+    }
+
+    /// The body of a successful answer. The request has a thread of its own, since a runtime cannot
+    /// be entered from within the caller's.
+    pub(super) fn send(&self, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
+        let no_thread = |error| {
+            ErrorKind::Unreachable.because(format_args!("The schema registry cannot be asked: {error}"))
+        };
+        let run = || {
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_thread)?;
+            let answer = runtime.block_on(self.with_retries(method, path, body));
+            // The lookup of a host name may outlast the timeout.
+            runtime.shutdown_background();
+            answer
+        };
+        thread::scope(|scope| {
+            let thread = thread::Builder::new()
+                .name("schema-registry".into())
+                .spawn_scoped(scope, run)
+                .map_err(no_thread)?;
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    async fn with_retries(&self, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
+        let mut failures = Vec::new();
+        for attempt in 0..=self.retries {
+            if attempt > 0 {
+                // Half of the limit, which is the mean of Java's random pause.
+                tokio::time::sleep(
+                    self.pause.saturating_mul(1 << (attempt - 1).min(20)).min(self.max_pause) / 2,
+                )
+                .await;
+            }
+            failures.clear();
+            let first = self.current.load(Ordering::Relaxed);
+            for index in (first..self.servers.len()).chain(0..first) {
+                let server = &self.servers[index];
+                match self.exchange(server, method, path, body.clone()).await {
+                    Err(error) if error.kind == ErrorKind::Unreachable => {
+                        failures.push(format!("{}: {error}", server.url))
+                    }
+                    answer => {
+                        self.current.store(index, Ordering::Relaxed);
+                        return answer;
+                    }
+                }
+            }
+        }
+        Err(ErrorKind::Unreachable
+            .because(format_args!("The schema registry is not reachable at {}", failures.join("; ")))
+            .with_key(URL))
+    }
+
+    async fn exchange(&self, server: &Server, method: &Method, path: &str, body: Bytes) -> Result<Bytes> {
+        let request = Request::builder().method(method).uri(format!("{}{path}", server.url)).body(body);
+        let mut request = request
+            .map_err(|error| ErrorKind::Refused.because(format_args!("The subject is invalid: {error}")))?;
+        *request.headers_mut() = server.headers.clone();
+        if let Some(tokens) = &self.tokens {
+            let token = tokens
+                .current()
+                .await
+                .map_err(|reason| ErrorKind::Unreachable.because(format_args!("no token: {reason}")))?;
+            request.headers_mut().insert(
+                AUTHORIZATION,
+                header("bearer.auth.issuer.endpoint.url", &format!("Bearer {token}"))?,
+            );
+        }
+        let sent = ottla_link::http_client::send(request, server.tls.as_ref(), MAX_ANSWER_BYTES);
+        match tokio::time::timeout(self.timeout, sent).await {
+            Ok(Ok(response)) if response.status().is_success() => Ok(response.into_body()),
+            Ok(Ok(response)) => Err(server.refusal(&response)),
+            Ok(Err(error)) => Err(ErrorKind::Unreachable.because(error)),
+            Err(_) => {
+                Err(ErrorKind::Unreachable
+                    .because(format_args!("no answer in {} ms", self.timeout.as_millis())))
+            }
+        }
+    }
+}
+
+impl Server {
+    fn new(url: &str, keys: &Keys) -> Result<Self> {
+        // The text is not repeated, since it may hold a password.
+        let invalid = || {
+            Error::setting(URL, keys.blame(URL, "an address is like http://localhost:8081 or https://HOST"))
+        };
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
+        let (scheme @ ("http" | "https"), authority) =
+            uri.scheme_str().zip(uri.authority()).ok_or_else(invalid)?
+        else {
+            return Err(invalid());
+        };
+        let (login, host) = authority.as_str().rsplit_once('@').unwrap_or(("", authority.as_str()));
+        let tls = (scheme == "https").then(|| Connector::new(keys)).transpose();
+        Ok(Self {
+            url: format!("{scheme}://{host}{}", uri.path().trim_end_matches('/')),
+            tls: tls.map_err(|reason| ErrorKind::Setting.because(reason))?,
+            headers: headers(keys, &percent_decode_str(login).decode_utf8_lossy())?,
+        })
+    }
+
+    fn refusal(&self, response: &Response<Bytes>) -> Error {
+        let (status, answer) = (response.status(), Json::parse(response.body()).unwrap_or_default());
+        let message = answer["message"].as_str().map_or_else(|| format!("HTTP {status}"), str::to_owned);
+        let code = answer["error_code"].as_i64().and_then(|code| code.try_into().ok());
+        let error = match (status.as_u16(), code) {
+            (401, _) => ErrorKind::Denied
+                .because(format_args!("The schema registry needs another login: {message}"))
+                .with_key(USER_INFO),
+            (403, _) => ErrorKind::Denied.because(message),
+            (408 | 429 | 500.., _) => ErrorKind::Unreachable.because(shortened(message)),
+            (404, Some(40401..)) => ErrorKind::NotFound.because(message),
+            (400 | 409 | 413 | 422, Some(_)) => ErrorKind::Refused.because(message),
+            _ => Error::setting(
+                URL,
+                format_args!("{} does not answer as a schema registry: {}", self.url, shortened(message)),
+            ),
+        };
+        Error { code, ..error }
+    }
+}
+
+fn headers(keys: &Keys, login_of_url: &str) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    headers.insert(ACCEPT, HeaderValue::from_static(MEDIA_TYPE));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    let inherits = choice(
+        keys,
+        "basic.auth.credentials.source",
+        &[("URL", false), ("USER_INFO", false), ("SASL_INHERIT", true)],
+    )?;
+    let login = if inherits {
+        inherited_login(keys)?
+    } else {
+        keys.get(USER_INFO).unwrap_or(login_of_url).to_owned()
+    };
+    if !login.is_empty() {
+        headers
+            .insert(AUTHORIZATION, header(USER_INFO, &format!("Basic {}", BASE64_STANDARD.encode(login)))?);
+    }
+    let fixed = [
+        ("bearer.auth.token", "Authorization", "Bearer "),
+        ("bearer.auth.logical.cluster", "target-sr-cluster", ""),
+        ("bearer.auth.identity.pool.id", "Confluent-Identity-Pool-Id", ""),
+    ];
+    let own = keys.iter().filter_map(|(key, _)| Some((key, key.strip_prefix("request.header.")?, "")));
+    for (key, name, start) in fixed.into_iter().chain(own) {
+        if let Some(value) = keys.get(key) {
+            let name = HeaderName::try_from(name)
+                .map_err(|_| Error::setting(key, keys.blame(key, "no header has such a name")))?;
+            headers.insert(name, header(key, &format!("{start}{value}"))?);
+        }
+    }
+    Ok(headers)
+}
+
+/// The user and password of `sasl.jaas.config`.
+fn inherited_login(keys: &Keys) -> Result<String> {
+    let key = "sasl.jaas.config";
+    let module = Module::find(keys, &[], ottla_auth::Mechanism::Plain)
+        .map_err(|reason| Error::setting(key, reason))?;
+    let login = module
+        .as_ref()
+        .and_then(|module| Some(format!("{}:{}", module.option("username")?, module.option("password")?)));
+    login.ok_or_else(|| {
+        Error::setting(key, "SASL_INHERIT needs a username and a password in sasl.jaas.config.")
+    })
+}
+
+fn header(key: &str, value: &str) -> Result<HeaderValue> {
+    value
+        .try_into()
+        .map_err(|_| Error::setting(key, format_args!("{key} has a character that no header may have.")))
+}
+
+fn tokens(keys: &Keys) -> Result<Option<Tokens>> {
+    if !choice(keys, "bearer.auth.credentials.source", &[("STATIC_TOKEN", false), ("OAUTHBEARER", true)])? {
+        return Ok(None);
+    }
+    let mut sasl = Keys::default();
+    for (own, kafkas) in [
+        ("issuer.endpoint.url", "token.endpoint.url"),
+        ("client.id", "client.credentials.client.id"),
+        ("client.secret", "client.credentials.client.secret"),
+        ("scope", "scope"),
+    ] {
+        let own = format!("bearer.auth.{own}");
+        sasl.set(&format!("sasl.oauthbearer.{kafkas}"), keys.get(&own).unwrap_or_default(), &own);
+    }
+    Tokens::new(&sasl, &Module::default())
+        .map(Some)
+        .map_err(|reason| Error::setting("bearer.auth.issuer.endpoint.url", reason))
+}
+
+/// Shows no headers, which hold the login.
+impl fmt::Debug for Servers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.servers.iter().map(|server| &server.url)).finish()
+    }
+}

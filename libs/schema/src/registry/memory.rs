@@ -1,0 +1,167 @@
+//! A registry in memory, for tests.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use super::{Definition, Error, ErrorKind, Registered, Registry, Result, locked};
+use crate::wire::SchemaId;
+use crate::{Compatibility, JsonPolicy, ParsedSchema};
+
+/// A registry without a server. It has one level of compatibility, and no contexts or GUIDs.
+#[derive(Debug, Default)]
+pub struct MemoryRegistry {
+    state: Mutex<State>,
+    /// Held from the checks of a registration to its end.
+    writing: Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    compatibility: Compatibility,
+    subjects: BTreeMap<String, Vec<Version>>,
+    last_id: i32,
+}
+
+#[derive(Clone, Debug)]
+struct Version {
+    registered: Registered,
+    parsed: ParsedSchema,
+    is_deleted: bool,
+}
+
+impl MemoryRegistry {
+    /// Sets the level of all subjects, which is `BACKWARD` at first.
+    pub fn set_compatibility(&self, compatibility: Compatibility) {
+        locked(&self.state).compatibility = compatibility;
+    }
+
+    /// Adds a version under a chosen id and without a check, as the mode `IMPORT` does.
+    pub fn insert(&self, subject: &str, id: i32, definition: Definition) -> Result<Registered> {
+        let parsed = self.parse(&definition)?;
+        let definition = Definition { text: parsed.canonical().to_owned(), ..definition };
+        let mut state = locked(&self.state);
+        state.last_id = state.last_id.max(id);
+        let versions = state.subjects.entry(subject.to_owned()).or_default();
+        let registered =
+            Registered::new(id, versions.last().map_or(1, |last| last.registered.version + 1), definition);
+        versions.push(Version { registered: registered.clone(), parsed, is_deleted: false });
+        Ok(registered)
+    }
+
+    fn live(&self, subject: &str) -> Result<Vec<Version>> {
+        let state = locked(&self.state);
+        let live: Vec<_> =
+            state.subjects.get(subject).into_iter().flatten().filter(|it| !it.is_deleted).cloned().collect();
+        if live.is_empty() { Err(no_subject(subject)) } else { Ok(live) }
+    }
+
+    fn find(&self, matches: impl Fn(&Registered) -> bool) -> Option<Registered> {
+        locked(&self.state)
+            .subjects
+            .values()
+            .flatten()
+            .map(|it| &it.registered)
+            .find(|it| matches(it))
+            .cloned()
+    }
+}
+
+impl Registry for MemoryRegistry {
+    fn schema(&self, id: SchemaId, _: Option<&str>) -> Result<Definition> {
+        let found = self.find(|registered| SchemaId::Id(registered.id) == id);
+        found
+            .map(|registered| registered.definition)
+            .ok_or_else(|| not_found(40403, format_args!("Schema {id}")))
+    }
+
+    fn register(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered> {
+        let _writing = locked(&self.writing);
+        match self.lookup(subject, definition, normalize) {
+            Err(error) if error.kind == ErrorKind::NotFound => {}
+            found => return found,
+        }
+        let reasons = self.test_compatibility(subject, definition)?;
+        if !reasons.is_empty() {
+            let message = format!(
+                "Schema being registered is incompatible with an earlier schema: {}",
+                reasons.join("; ")
+            );
+            return Err(ErrorKind::Refused.because(message).with_code(409));
+        }
+        let parsed = self.parse(definition)?;
+        let text = if normalize { parsed.normalized() } else { parsed.canonical().to_owned() };
+        let definition = Definition { text, ..definition.clone() };
+        let known = self.find(|registered| registered.definition == definition);
+        let id = known.map_or_else(|| locked(&self.state).last_id.saturating_add(1), |known| known.id);
+        self.insert(subject, id, definition)
+    }
+
+    fn lookup(&self, subject: &str, definition: &Definition, normalize: bool) -> Result<Registered> {
+        let parsed = self.parse(definition)?;
+        let text = |parsed: &ParsedSchema| {
+            if normalize { parsed.normalized() } else { parsed.canonical().to_owned() }
+        };
+        let is_same = |it: &Version| {
+            let known = &it.registered.definition;
+            (known.format, &known.references, text(&it.parsed))
+                == (definition.format, &definition.references, text(&parsed))
+        };
+        self.live(subject)?
+            .into_iter()
+            .rfind(is_same)
+            .map(|it| it.registered)
+            .ok_or_else(|| not_found(40403, "Schema"))
+    }
+
+    fn version(&self, subject: &str, version: Option<i32>) -> Result<Registered> {
+        let mut versions = self.live(subject)?.into_iter().map(|it| it.registered);
+        versions
+            .rfind(|it| version.is_none_or(|version| it.version == version))
+            .ok_or_else(|| not_found(40402, "Version"))
+    }
+
+    fn subjects(&self) -> Result<Vec<String>> {
+        let state = locked(&self.state);
+        let live = state.subjects.iter().filter(|(_, versions)| versions.iter().any(|it| !it.is_deleted));
+        Ok(live.map(|(subject, _)| subject.clone()).collect())
+    }
+
+    fn versions(&self, subject: &str) -> Result<Vec<i32>> {
+        Ok(self.live(subject)?.iter().map(|it| it.registered.version).collect())
+    }
+
+    fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Vec<i32>> {
+        let mut state = locked(&self.state);
+        let versions = state.subjects.get_mut(subject).ok_or_else(|| no_subject(subject))?;
+        let is_meant = |it: &Version| {
+            it.is_deleted == permanent && version.is_none_or(|version| it.registered.version == version)
+        };
+        let numbers: Vec<_> =
+            versions.iter().filter(|it| is_meant(it)).map(|it| it.registered.version).collect();
+        versions.retain_mut(|it| {
+            let is_meant = is_meant(it);
+            it.is_deleted |= is_meant;
+            !(is_meant && permanent)
+        });
+        if numbers.is_empty() { Err(no_subject(subject)) } else { Ok(numbers) }
+    }
+
+    fn test_compatibility(&self, subject: &str, definition: &Definition) -> Result<Vec<String>> {
+        let (parsed, level) = (self.parse(definition)?, locked(&self.state).compatibility);
+        let earlier =
+            self.live(subject).unwrap_or_default().into_iter().map(|it| (it.registered.version, it.parsed));
+        let mut earlier: Vec<_> = earlier.collect();
+        if !level.is_transitive() {
+            earlier.drain(..earlier.len().saturating_sub(1));
+        }
+        Ok(level.check(&parsed, &earlier, JsonPolicy::Strict))
+    }
+}
+
+fn no_subject(subject: &str) -> Error {
+    not_found(40401, format_args!("Subject '{subject}'"))
+}
+
+fn not_found(code: i32, what: impl std::fmt::Display) -> Error {
+    ErrorKind::NotFound.because(format_args!("{what} not found.")).with_code(code)
+}

@@ -1,0 +1,203 @@
+//! Writes records that name their schemas.
+
+use std::sync::{Arc, Mutex};
+
+use super::{Definition, Error, ErrorKind, Registered, Registry, Result, Settings, locked};
+use crate::cache::Cache;
+use crate::codec::Codec;
+use crate::wire::{self, SchemaId};
+use crate::{DataError, Format, JsonPolicy, Schema, Value};
+
+/// Writes values of any schemas to any topics. It keeps a [`Writer`] for each pair of those.
+#[derive(Debug)]
+pub struct Serializer {
+    registry: Arc<dyn Registry>,
+    format: Format,
+    settings: Settings,
+    writers: Mutex<Cache<(String, Option<Schema>), Arc<Writer>>>,
+}
+
+/// Writes the records of one schema, whose id is known. It asks no registry.
+#[derive(Clone, Debug)]
+pub struct Writer {
+    id: SchemaId,
+    codec: Codec,
+    /// The id and the message's indexes.
+    frame: Vec<u8>,
+    /// The header that holds the frame, if the record does not begin with it.
+    header: Option<&'static str>,
+}
+
+impl Serializer {
+    /// Translates the schemas of values to `format`.
+    pub fn new(registry: Arc<dyn Registry>, format: Format, settings: Settings) -> Self {
+        let writers = Mutex::new(Cache::new(settings.cached_schemas));
+        Self { registry, format, settings, writers }
+    }
+
+    /// The bytes of a record. A tombstone has none, and is not written with this.
+    pub fn serialize(&self, topic: &str, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>> {
+        Ok(self.writer(topic, schema)?.write(schema, value)?)
+    }
+
+    /// The writer that [`Serializer::serialize`] uses.
+    pub fn writer(&self, topic: &str, schema: Option<&Schema>) -> Result<Arc<Writer>> {
+        let key = (topic.to_owned(), schema.cloned());
+        if let Some(writer) = locked(&self.writers).get(&key) {
+            return Ok(writer.clone());
+        }
+        let writer =
+            Arc::new(Writer::for_schema(&*self.registry, topic, self.format, schema, &self.settings)?);
+        locked(&self.writers).insert(writer.codec.parsed().canonical().len(), key, writer.clone());
+        Ok(writer)
+    }
+}
+
+impl Writer {
+    /// Registers a schema for a topic, or finds the one that `settings` choose.
+    pub fn new(
+        registry: &dyn Registry,
+        topic: &str,
+        definition: &Definition,
+        settings: &Settings,
+    ) -> Result<Self> {
+        let codec = Codec::new(&registry.parse(definition)?, settings.options)?;
+        Self::for_codec(registry, topic, definition, codec, settings)
+    }
+
+    /// The same for the translation of a value's schema. A value without one can be written in a
+    /// schema that `use_latest` or `use_id` finds.
+    pub fn for_schema(
+        registry: &dyn Registry,
+        topic: &str,
+        format: Format,
+        schema: Option<&Schema>,
+        settings: &Settings,
+    ) -> Result<Self> {
+        if schema.is_none() && is_chosen(settings) {
+            return Self::chosen(registry, &settings.subject(topic, None)?, format, None, settings);
+        }
+        let codec = Codec::for_schema(format, schema, settings.options)?;
+        Self::for_codec(registry, topic, &codec.parsed().into(), codec.clone(), settings)
+    }
+
+    /// The same for a codec of `definition`, which may be that of any Protobuf message.
+    pub fn for_codec(
+        registry: &dyn Registry,
+        topic: &str,
+        definition: &Definition,
+        codec: Codec,
+        settings: &Settings,
+    ) -> Result<Self> {
+        let subject = settings.subject(topic, codec.name())?;
+        if is_chosen(settings) {
+            return Self::chosen(registry, &subject, definition.format, Some(&codec), settings);
+        }
+        let registered = if settings.auto_register {
+            let registered = registry.register(&subject, definition, settings.normalize);
+            registered
+                .map_err(|error| error.after(format_args!("The schema cannot be registered as {subject}")))?
+        } else {
+            registry.lookup(&subject, definition, settings.normalize).map_err(|error| match error.kind {
+                ErrorKind::NotFound => Error::setting(
+                    "auto.register.schemas",
+                    format_args!("The subject {subject} lacks this schema. Register it, or set use.latest.version=true: {}", crate::parsed::shortened(&*definition.text)),
+                ),
+                _ => error,
+            })?
+        };
+        Ok(Self::registered(&registered, codec, settings))
+    }
+
+    /// Writes records that begin with `id`.
+    pub fn of(id: SchemaId, codec: Codec) -> Self {
+        let mut frame = Vec::new();
+        wire::prefix(id, &mut frame);
+        if let Some(indexes) = codec.message_indexes() {
+            wire::write_indexes(&indexes, &mut frame);
+        }
+        Self { id, codec, frame, header: None }
+    }
+
+    /// The writer of `use_id` or `use_latest`, for data that has the schema `own`.
+    fn chosen(
+        registry: &dyn Registry,
+        subject: &str,
+        format: Format,
+        own: Option<&Codec>,
+        settings: &Settings,
+    ) -> Result<Self> {
+        let (key, strict_key, is_strict) = match settings.use_id {
+            Some(_) => ("use.schema.id", "id.compatibility.strict", settings.id_strict),
+            None => ("use.latest.version", "latest.compatibility.strict", settings.latest_strict),
+        };
+        let found = match settings.use_id {
+            Some(id) => registry.schema(SchemaId::Id(id), Some(subject)).map(|it| Registered::new(id, 0, it)),
+            None => registry.version(subject, None),
+        };
+        let found = found.map_err(|error| {
+            if error.kind == ErrorKind::NotFound { Error::setting(key, error) } else { error }
+        })?;
+        let (id, parsed) = (found.id, registry.parse(&found.definition)?);
+        if parsed.format() != format {
+            return Err(Error::setting(
+                key,
+                format_args!("The schema {id} is {}, not {format}.", parsed.format()),
+            ));
+        }
+        let checked =
+            own.filter(|_| is_strict).map(|own| parsed.incompatibilities(own.parsed(), JsonPolicy::Strict));
+        if let Some(reason) = checked.iter().flatten().next() {
+            let message =
+                format_args!("The schema {id} of {subject} cannot read the record's own schema: {reason}");
+            return Err(ErrorKind::Refused.because(message).with_key(strict_key));
+        }
+        Ok(Self::registered(&found, Codec::like(&parsed, own, settings.options)?, settings))
+    }
+
+    fn registered(registered: &Registered, codec: Codec, settings: &Settings) -> Self {
+        let id = registered
+            .guid
+            .filter(|_| settings.id_in_header)
+            .map_or(SchemaId::Id(registered.id), SchemaId::Guid);
+        let header = settings.id_in_header.then(|| wire::header_name(settings.is_key));
+        Self { header, ..Self::of(id, codec) }
+    }
+
+    /// The bytes of a value, whose own schema is `schema`; see [`Codec::encode`].
+    pub fn write(&self, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, DataError> {
+        let mut out = self.start();
+        self.codec.encode(schema, value, &mut out).map(|()| out)
+    }
+
+    /// The bytes of a value in the format's JSON; see [`Codec::from_json`].
+    pub fn write_json(&self, text: &[u8]) -> Result<Vec<u8>, DataError> {
+        let mut out = self.start();
+        self.codec.from_json(text, &mut out).map(|()| out)
+    }
+
+    /// The header that each record must have, if the settings put the id there.
+    pub fn header(&self) -> Option<(&'static str, Vec<u8>)> {
+        Some((self.header?, self.frame.clone()))
+    }
+
+    /// The schema that the records name.
+    pub fn id(&self) -> SchemaId {
+        self.id
+    }
+
+    /// The codec of that schema.
+    pub fn codec(&self) -> &Codec {
+        &self.codec
+    }
+
+    fn start(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(128);
+        out.extend_from_slice(if self.header.is_none() { &self.frame } else { &[] });
+        out
+    }
+}
+
+fn is_chosen(settings: &Settings) -> bool {
+    !settings.auto_register && (settings.use_latest || settings.use_id.is_some())
+}

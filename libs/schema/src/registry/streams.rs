@@ -1,0 +1,146 @@
+//! Topics with registered schemas in an application of `ottla-streams`.
+//!
+//! A record flows as a [`Json<T>`], which is also its format in the application's own stores and
+//! repartition topics. While the registry is away, a task waits and skips nothing.
+
+use ottla_client::ConsumerRecord;
+use ottla_streams::{
+    Consumed, Data, Decoder, Encoder, Json, Produced, Record, Result, Serde, Shared, not_null,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Error, ErrorKind, SchemaSerde, typed};
+use crate::wire;
+
+/// Reads a topic, for `StreamsBuilder::stream` or `table`.
+pub fn consumed<K: Serde, V: Serde>(
+    topic: &str,
+    key: impl Encoding<K>,
+    value: impl Encoding<V>,
+) -> Consumed<K, V> {
+    Consumed::topics(&[topic]).decoder(Decoding(key, value))
+}
+
+/// Writes a topic, for `KStream::to`. The schemas are registered now, so that one which the
+/// registry refuses keeps the application from starting.
+pub fn produced<K: Serde, V: Serde>(
+    topic: &str,
+    key: impl Encoding<K>,
+    value: impl Encoding<V>,
+) -> Result<Produced<K, V>> {
+    Ok(Produced::from(topic).encoder(Writing(key.writer(topic, true)?, value.writer(topic, false)?)))
+}
+
+/// The format of a topic's keys or values: [`Plain`], or a [`SchemaSerde<T>`] for a `Json<T>`,
+/// and for an `Option` of that where there are tombstones.
+pub trait Encoding<T>: Shared {
+    #[doc(hidden)]
+    fn read(&self, topic: &str, bytes: Option<&[u8]>, header: Option<&[u8]>) -> Result<T>;
+
+    #[doc(hidden)]
+    fn writer(&self, topic: &str, is_key: bool) -> Result<Write<T>>;
+}
+
+/// Appends the bytes of a `T`, or gives false for a null.
+type Write<T> = Box<dyn Fn(&T, &mut Vec<u8>) -> Result<bool> + Send + Sync>;
+
+/// The type's own format, without a registry: UTF-8 for a `String`, say.
+#[derive(Clone, Copy, Debug)]
+pub struct Plain;
+
+impl<T: Serde> Encoding<T> for Plain {
+    fn read(&self, _: &str, bytes: Option<&[u8]>, _: Option<&[u8]>) -> Result<T> {
+        T::deserialize(bytes)
+    }
+
+    fn writer(&self, _: &str, _: bool) -> Result<Write<T>> {
+        Ok(Box::new(T::serialize_into))
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + Data> Encoding<Json<T>> for SchemaSerde<T> {
+    fn read(&self, topic: &str, bytes: Option<&[u8]>, header: Option<&[u8]>) -> Result<Json<T>> {
+        Ok(Json(self.deserialize(topic, not_null(bytes)?, header)?))
+    }
+
+    fn writer(&self, topic: &str, is_key: bool) -> Result<Write<Json<T>>> {
+        let wrong =
+            |message| Err(ottla_streams::ErrorKind::Config.because(format_args!("{topic}: {message}")));
+        if self.settings().is_key != is_key {
+            return wrong("keys need SchemaSerde::for_keys, and values SchemaSerde::new");
+        } else if self.settings().id_in_header {
+            return wrong("an application cannot write a schema's id in a header");
+        }
+        let writer = SchemaSerde::writer(self, topic)?;
+        Ok(Box::new(move |value, out| {
+            out.extend(
+                typed::write(&writer, &value.0)
+                    .map_err(|error| ottla_streams::ErrorKind::Production.because(error))?,
+            );
+            Ok(true)
+        }))
+    }
+}
+
+impl<T: Serialize + DeserializeOwned + Data> Encoding<Option<Json<T>>> for SchemaSerde<T> {
+    fn read(&self, topic: &str, bytes: Option<&[u8]>, header: Option<&[u8]>) -> Result<Option<Json<T>>> {
+        bytes.map(|_| Encoding::<Json<T>>::read(self, topic, bytes, header)).transpose()
+    }
+
+    fn writer(&self, topic: &str, is_key: bool) -> Result<Write<Option<Json<T>>>> {
+        let write = Encoding::<Json<T>>::writer(self, topic, is_key)?;
+        Ok(Box::new(move |value, out| value.as_ref().map_or(Ok(false), |value| write(value, out))))
+    }
+}
+
+struct Decoding<Key, Value>(Key, Value);
+
+impl<K, V, Key: Encoding<K>, Value: Encoding<V>> Decoder<K, V> for Decoding<Key, Value> {
+    fn has_timestamps(&self) -> bool {
+        false
+    }
+
+    fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64> {
+        Ok(raw.timestamp)
+    }
+
+    fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<K, V>>> {
+        let header =
+            |is_key| raw.headers.iter().rfind(|(name, _)| name == wire::header_name(is_key))?.1.as_deref();
+        let key = self.0.read(&raw.topic, raw.key.as_deref(), header(true))?;
+        let value = self.1.read(&raw.topic, raw.value.as_deref(), header(false))?;
+        // Headers flow on to the output, where these would name the wrong schemas.
+        let mut headers = raw.headers.clone();
+        headers.retain(|(name, _)| [true, false].iter().all(|is_key| name != wire::header_name(*is_key)));
+        Ok(Some(Record { key, value, timestamp: raw.timestamp, headers }))
+    }
+}
+
+struct Writing<K, V>(Write<K>, Write<V>);
+
+impl<K: Serde, V: Serde> Encoder<K, V> for Writing<K, V> {
+    fn window_bytes(&self) -> usize {
+        K::WINDOW_BYTES
+    }
+
+    fn key(&self, key: &K, bytes: &mut Vec<u8>) -> Result<bool> {
+        self.0(key, bytes)
+    }
+
+    fn value(&self, value: &V, bytes: &mut Vec<u8>) -> Result<bool> {
+        self.1(value, bytes)
+    }
+}
+
+impl From<Error> for ottla_streams::Error {
+    fn from(error: Error) -> Self {
+        let kind = match error.kind {
+            // A login that fails says nothing about the record either.
+            ErrorKind::Unreachable | ErrorKind::Denied => ottla_streams::ErrorKind::Unavailable,
+            ErrorKind::Data | ErrorKind::NotFound => ottla_streams::ErrorKind::Deserialization,
+            ErrorKind::Refused | ErrorKind::Setting => ottla_streams::ErrorKind::Config,
+        };
+        kind.because(error)
+    }
+}
