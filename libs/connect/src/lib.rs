@@ -1,12 +1,34 @@
 //! Kafka Connect's worker, standalone and distributed.
+//!
+//! The `ottla` binary runs it as `connect-standalone` and `connect-distributed`. The author of a
+//! connector needs only the items that are re-exported here: implement [`Connector`] and a
+//! [`SourceTask`] or a [`SinkTask`], and put the executable into the worker's `plugin.path`.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod clients;
 #[doc(hidden)]
 pub mod fuzz;
+mod group;
+mod io;
+mod job;
+#[cfg(feature = "native")]
+#[doc(hidden)]
+pub mod native;
+mod passwords;
+mod rest;
+mod run;
+mod settings;
+mod source_offsets;
+mod stores;
+mod topics;
+#[doc(hidden)]
+pub mod worker;
+
+pub use ottla_connect_api::*;
 
 /// The commands of the binary.
 #[cfg(feature = "native")]
 #[doc(hidden)]
-pub const COMMANDS: &[ottla_link::command::Command] = &[];
+pub const COMMANDS: &[ottla_link::command::Command] = &[native::STANDALONE, native::DISTRIBUTED];

@@ -1,0 +1,351 @@
+//! The settings of the worker's and the connectors' clients.
+//!
+//! A connector's client has the worker's keys below `producer.`, `consumer.` or `admin.`, and the
+//! connector's below `producer.override.` and so on above them.
+
+use ottla_auth::Keys;
+use ottla_base::rng::Rng;
+use ottla_client::admin::AdminLoop;
+use ottla_client::consumer::ConsumerOptions;
+use ottla_client::producer::{ProducerOptions, TransactionConfig};
+use ottla_client::{
+    Consumer, ConsumerConfig, DeliveryError, Producer, ProducerConfig, Session, SessionConfig, Target,
+    properties,
+};
+use ottla_connect_api::{Error, ErrorKind, Properties};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::io::{Client, Id, Io};
+
+pub(crate) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+const SECURITY_PROTOCOL: &str = "security.protocol";
+const RETRY_BACKOFF_MAX_MS: i64 = 1_000;
+/// Records without a key go to another partition after so many bytes.
+const STICKY_BYTES: usize = 16 << 10;
+
+/// A producer waits for its brokers as long as it takes, as in Java. Batches grow only while they
+/// wait, so their limit can be high.
+const PRODUCER_DEFAULTS: &[(&str, &str)] = &[
+    ("max.block.ms", "2147483647"),
+    ("delivery.timeout.ms", "2147483647"),
+    ("batch.size", "524288"),
+    ("linger.ms", "0"),
+];
+
+/// The session is as short as a worker's, so that a lost task's partitions move with it.
+const CONSUMER_DEFAULTS: &[(&str, &str)] = &[
+    ("auto.offset.reset", "earliest"),
+    ("session.timeout.ms", "10000"),
+    ("heartbeat.interval.ms", "500"),
+    ("fetch.max.bytes", "8388608"),
+    ("metadata.max.age.ms", "10000"),
+];
+
+/// Keys that name Java classes. Kafka's own for bytes are what a task has anyway.
+const CLASSES: [&str; 6] = [
+    "interceptor.classes",
+    "partitioner.class",
+    "key.serializer",
+    "value.serializer",
+    "key.deserializer",
+    "value.deserializer",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Producer,
+    Consumer,
+    Admin,
+}
+
+/// The keys of one client. Errors are sentences that name the key where it was written.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientKeys(pub(crate) Keys);
+
+impl Role {
+    pub(crate) const ALL: [Self; 3] = [Self::Producer, Self::Consumer, Self::Admin];
+
+    pub(crate) fn prefix(self) -> &'static str {
+        match self {
+            Self::Producer => "producer.",
+            Self::Consumer => "consumer.",
+            Self::Admin => "admin.",
+        }
+    }
+
+    /// The client's key, if a connector's key overrides one.
+    pub(crate) fn overridden(self, key: &str) -> Option<&str> {
+        key.strip_prefix(self.prefix())?.strip_prefix("override.")
+    }
+}
+
+impl ClientKeys {
+    /// For the internal topics: the worker's keys without a prefix.
+    pub(crate) fn of_worker(worker: &Keys) -> Self {
+        let of_group = ["group.id", "group.instance.id", "group.protocol", "transactional.id", "client.id"];
+        let mut keys = of_group.iter().fold(worker.clone(), |keys, key| keys.without(key));
+        keys.set("acks", "all", "the worker");
+        Self(keys)
+    }
+
+    pub(crate) fn of_connector(worker: &Keys, role: Role, connector: &Properties) -> Self {
+        let mut keys = worker.below(role.prefix());
+        for (key, value) in connector {
+            role.overridden(key).into_iter().for_each(|name| keys.set(name, value, key));
+        }
+        // The worker's login is never shown to another cluster unasked.
+        let is_same_cluster =
+            keys.get(BOOTSTRAP_SERVERS).is_none_or(|own| Some(own) == worker.get(BOOTSTRAP_SERVERS));
+        let inherits = role == Role::Admin || is_same_cluster && keys.get(SECURITY_PROTOCOL).is_none();
+        let is_of_security =
+            |key: &str| key == SECURITY_PROTOCOL || key.starts_with("ssl.") || key.starts_with("sasl.");
+        for (key, value) in worker.iter() {
+            if (key == BOOTSTRAP_SERVERS || inherits && is_of_security(key)) && keys.written(key).is_none() {
+                keys.set(key, value, worker.origin(key).unwrap_or_default());
+            }
+        }
+        Self(keys)
+    }
+
+    /// Refuses what no client of this role could be made of.
+    pub(crate) fn check(&self, role: Role) -> Result<(), String> {
+        for (key, value) in self.0.iter().filter(|(_, value)| !value.is_empty()) {
+            let is_count =
+                [".ms", ".bytes", ".size", ".records", ".connection"].iter().any(|end| key.ends_with(end));
+            let is_timer =
+                key.ends_with(".timeout.ms") || key.ends_with(".interval.ms") || key.ends_with(".age.ms");
+            let least = i64::from(is_timer || key.ends_with(".records") || key.ends_with(".connection"));
+            if is_count && !value.parse().is_ok_and(|number: i64| number >= least) {
+                return Err(self.0.blame(key, format!("{value} is not a number of at least {least}")));
+            }
+            if CLASSES.contains(&key) && !value.starts_with("org.apache.kafka.common.serialization.ByteArray")
+            {
+                return Err(self.0.blame(key, format!("Ottla's clients cannot load the Java class {value}")));
+            }
+        }
+        match role {
+            Role::Producer => self.producer_config("").map(drop),
+            Role::Admin => self.session_config("").map(drop),
+            Role::Consumer => {
+                self.properties(&[]).group_protocol(&mut Rng::from_seed(0))?;
+                self.with_group("any").consumer_config("").map(drop)
+            }
+        }
+    }
+
+    pub(crate) fn number(&self, key: &str, default: i64) -> Result<i64, String> {
+        self.0.number(key, default)
+    }
+
+    /// The same keys, with a group unless they name one.
+    pub(crate) fn with_group(&self, group_id: &str) -> Self {
+        let mut keys = self.clone();
+        keys.0.set_default("group.id", group_id);
+        keys
+    }
+
+    pub(crate) fn session(&self, client_id: &str) -> Result<Session, String> {
+        let mut session = Session::new(self.session_config(client_id)?);
+        session.set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        Ok(session)
+    }
+
+    pub(crate) fn admin(&self, io: &mut Io, owner: Id, client_id: &str) -> Result<Client<AdminLoop>, String> {
+        Ok(io.client(owner, &self.0, AdminLoop::new(self.session(client_id)?)))
+    }
+
+    pub(crate) fn transaction_timeout_ms(&self) -> Result<i32, String> {
+        self.properties(&[]).number("transaction.timeout.ms", 60_000)
+    }
+
+    pub(crate) fn producer(
+        &self,
+        io: &mut Io,
+        (owner, client_id): (Id, &str),
+        transactional_id: Option<&str>,
+    ) -> Result<Client<Producer>, String> {
+        let (config, options) = self.producer_config(client_id)?;
+        let mut producer = match transactional_id.map(Str::from) {
+            None => Producer::new(config, io.rng.fork()),
+            Some(transactional_id) => {
+                let timeout_ms = self.transaction_timeout_ms()?;
+                let transactions = TransactionConfig { transactional_id, timeout_ms, uses_kip_890: true };
+                Producer::transactional(config, transactions, io.rng.fork())
+            }
+        };
+        producer.session().set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        Ok(io.client(owner, &self.0, producer.with_options(options)))
+    }
+
+    /// A sink's consumer, in the group that the keys name.
+    pub(crate) fn member(
+        &self,
+        io: &mut Io,
+        (owner, client_id): (Id, &str),
+        topics: Vec<Str>,
+    ) -> Result<Client<Consumer>, String> {
+        let properties = self.properties(&[]);
+        let protocol = properties.group_protocol(&mut io.rng)?;
+        let mut consumer = self.consumer(self.consumer_config(client_id)?, topics)?.with_protocol(protocol);
+        if !properties.flag("allow.auto.create.topics", true)? {
+            consumer.session().forbid_topic_creation();
+        }
+        consumer.announce_rebalances();
+        Ok(io.client(owner, &self.0, consumer))
+    }
+
+    /// A consumer of all committed records of these topics.
+    pub(crate) fn reader(
+        &self,
+        io: &mut Io,
+        (owner, client_id): (Id, &str),
+        topics: Vec<Str>,
+    ) -> Result<Client<Consumer>, String> {
+        let config = ConsumerConfig {
+            membership: None,
+            auto_offset_reset: ottla_client::AutoOffsetReset::Earliest,
+            read_committed: true,
+            ..self.consumer_config(client_id)?
+        };
+        let mut consumer = self.consumer(config, topics)?;
+        consumer.session().forbid_topic_creation();
+        Ok(io.client(owner, &self.0, consumer))
+    }
+
+    fn consumer(&self, config: ConsumerConfig, topics: Vec<Str>) -> Result<Consumer, String> {
+        let mut options = ConsumerOptions::default();
+        options.coordinator_backoff_ms = config.session.retry_backoff_ms;
+        let mut consumer = Consumer::subscribe(config, topics).with_options(options);
+        consumer.session().set_retry_backoff_max(self.number("retry.backoff.max.ms", RETRY_BACKOFF_MAX_MS)?);
+        Ok(consumer)
+    }
+
+    fn properties(&self, defaults: &[(&str, &str)]) -> properties::Properties {
+        let mut properties = properties::Properties::from(&self.0);
+        defaults.iter().for_each(|(key, value)| properties.set_default(key, value));
+        properties
+    }
+
+    fn bootstrap(&self) -> Result<Vec<Target>, String> {
+        Target::parse_list(self.0.get(BOOTSTRAP_SERVERS).unwrap_or_default())
+            .map_err(|_| self.0.blame(BOOTSTRAP_SERVERS, "it is host:port, with commas between several"))
+    }
+
+    fn session_config(&self, client_id: &str) -> Result<SessionConfig, String> {
+        Ok(SessionConfig { bootstrap: self.bootstrap()?, ..self.properties(&[]).session(client_id)? })
+    }
+
+    fn producer_config(&self, client_id: &str) -> Result<(ProducerConfig, ProducerOptions), String> {
+        let properties = self.properties(PRODUCER_DEFAULTS);
+        let mut config = properties.producer(client_id)?;
+        config.session.bootstrap = self.bootstrap()?;
+        let mut options = ProducerOptions::default();
+        options.max_in_flight = Some(properties.number("max.in.flight.requests.per.connection", 5)?);
+        options.metadata_max_idle_ms = Some(properties.number("metadata.max.idle.ms", 300_000)?);
+        options.sticky_bytes = Some(config.batch_size.min(STICKY_BYTES));
+        Ok((config, options))
+    }
+
+    fn consumer_config(&self, client_id: &str) -> Result<ConsumerConfig, String> {
+        // A sink commits only what it has flushed.
+        let mut config = ConsumerConfig {
+            enable_auto_commit: false,
+            ..self.properties(CONSUMER_DEFAULTS).consumer(client_id)?
+        };
+        config.session.bootstrap = self.bootstrap()?;
+        Ok(config)
+    }
+}
+
+/// A sentence of [`ClientKeys`], which names its key already.
+pub(crate) fn bad_setting(sentence: String) -> Error {
+    Error::new(ErrorKind::Setting, sentence)
+}
+
+/// The broker's refusal of `action` ("write to the topic t"). `right` is the ACL that it needs.
+pub(crate) fn refused(action: &str, right: &str, error: ErrorCode) -> Error {
+    match error {
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => Error::failed(format!(
+            "The cluster does not allow this user to {action}: it lacks the ACL {right}."
+        )),
+        error => Error::failed(format!("The cluster refuses to {action}: {}.", error.name())),
+    }
+}
+
+/// The failure of a record. It is of the kind `Record` if the record itself is at fault.
+pub(crate) fn undelivered(topic: &str, error: &DeliveryError) -> Error {
+    let failed = |why: &str| format!("Stage KAFKA_PRODUCE, topic {topic}: {why}");
+    match error {
+        DeliveryError::TooLarge { bytes, max } => {
+            Error::record(failed(&format!("a record has {bytes} bytes, and at most {max} are sent.")))
+                .with_key("producer.override.max.request.size")
+        }
+        DeliveryError::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+            Error::record(failed("a record is larger than the topic's max.message.bytes."))
+        }
+        DeliveryError::Refused(ErrorCode::InvalidTopicException) => Error::record(failed(
+            "a topic's name has at most 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'.",
+        )),
+        DeliveryError::Refused(error @ (ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp)) => {
+            Error::record(failed(&format!(
+                "the broker refuses a record with {}. A compacted topic needs keys, and timestamps have to be \
+                 within the topic's bounds.",
+                error.name()
+            )))
+        }
+        DeliveryError::Refused(error) => refused(&format!("write to the topic {topic}"), "Write", *error),
+        DeliveryError::TimedOut => Error::failed(failed("no broker has taken a record in time.")),
+        DeliveryError::Network(failure) => Error::failed(failed(&failure.to_string())),
+    }
+}
+
+/// The failure of a transactional producer.
+pub(crate) fn fenced(transactional_id: &str, error: ErrorCode) -> Error {
+    match error {
+        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => Error::failed(format!(
+            "The producer {transactional_id} was fenced: another worker has taken over, or a transaction has \
+             outlasted transaction.timeout.ms."
+        )),
+        error => refused(&format!("use the transactional id {transactional_id}"), "Write", error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::properties;
+
+    use super::*;
+
+    fn keys(role: Role, worker: &str, connector: &[(&str, &str)]) -> ClientKeys {
+        let mut keys = Keys::default();
+        keys.read("worker.properties", &format!("bootstrap.servers=a:1\n{worker}"));
+        ClientKeys::of_connector(&keys, role, &properties(connector.iter().copied()))
+    }
+
+    #[test]
+    fn an_override_wins_over_the_workers_prefix() {
+        let keys =
+            keys(Role::Producer, "producer.acks=0\nproducer.linger.ms=7", &[("producer.override.acks", "1")]);
+        let (config, _) = keys.producer_config("").unwrap();
+        assert_eq!((config.acks, config.linger_ms), (1, 7));
+    }
+
+    #[test]
+    fn the_workers_login_serves_only_its_own_cluster() {
+        let worker = "security.protocol=SASL_SSL\nsasl.jaas.config=secret";
+        assert_eq!(keys(Role::Consumer, worker, &[]).0.get("sasl.jaas.config"), Some("secret"));
+        let elsewhere = keys(Role::Consumer, worker, &[("consumer.override.bootstrap.servers", "b:1")]);
+        assert_eq!(elsewhere.0.get("sasl.jaas.config"), None);
+    }
+
+    #[test]
+    fn a_wrong_value_is_refused_where_it_was_written() {
+        let refusal = keys(Role::Producer, "producer.linger.ms=-1", &[]).check(Role::Producer).unwrap_err();
+        assert!(refusal.starts_with("worker.properties:2: producer.linger.ms"), "{refusal}");
+        let class = keys(Role::Producer, "", &[("producer.override.partitioner.class", "a.B")]);
+        assert!(class.check(Role::Producer).unwrap_err().contains("a.B"));
+    }
+}

@@ -1,0 +1,365 @@
+//! A distributed worker's place in its group: which jobs are its own, and who leads.
+//!
+//! A worker runs its jobs only while it knows that its session stands. One that is cut off gives
+//! them up before the coordinator can hand them to others.
+
+mod assignor;
+pub(crate) mod protocol;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ottla_base::time::Instant;
+use ottla_client::membership::{EmbeddedStep, Membership, MembershipEvent};
+use ottla_client::{MembershipConfig, Reply, RequestId, Session};
+use ottla_connect_api::{Error, Result};
+use ottla_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use ottla_protocol::{ErrorCode, Str};
+
+use self::assignor::{Assignor, Share};
+pub(crate) use self::protocol::Protocol;
+use self::protocol::{Assignment, Member, PROTOCOL_TYPE};
+use crate::clients::{ClientKeys, bad_setting, refused};
+use crate::io::{Client, Id, Io};
+use crate::job::Job;
+use crate::settings::{ClusterSettings, Settings};
+use crate::stores::config::ConfigStore;
+
+/// The share of a session for which a worker trusts the last word of its coordinator.
+const LEASE_PERCENT: i64 = 90;
+
+#[derive(Clone)]
+pub(crate) struct Group {
+    settings: ClusterSettings,
+    url: String,
+    session: Client<Session>,
+    membership: Membership,
+    /// The last assignment, with all jobs of this worker. `None` while it has no place.
+    assignment: Option<Assignment>,
+    generation: i32,
+    /// The worker has to join again then, as after a revocation.
+    rejoin_at: Option<Instant>,
+    /// The members of a generation that this worker leads, until it has caught up with them.
+    leading: Option<(Vec<(Str, Member)>, Instant)>,
+    assignor: Assignor,
+    /// The leader has revoked jobs, which may still run.
+    has_revoked: bool,
+    /// The config offset in the offered metadata; `None` if that is out of date.
+    offered: Option<i64>,
+    /// A JoinGroup under way may name jobs that the worker has given up since.
+    has_offered_lost_jobs: bool,
+    lease: Lease,
+    leaving: Option<Option<RequestId>>,
+    pub(crate) rebalances: u64,
+}
+
+/// The proof that the worker's session stands.
+#[derive(Clone, Default)]
+struct Lease {
+    /// The coordinator has counted the worker as alive at this time or later.
+    confirmed: Instant,
+    /// The last heartbeat was answered then, so the next one is sent later.
+    answered: Instant,
+    /// A JoinGroup holds up its link, so heartbeats take another during a rebalance.
+    probe: Option<(RequestId, Instant)>,
+    next_probe: Instant,
+}
+
+/// The worker that may write to the config topic.
+pub(crate) enum Leader<'a> {
+    This,
+    Other(&'a str),
+}
+
+impl Group {
+    pub(crate) fn new(
+        io: &mut Io,
+        owner: Id,
+        settings: &Settings,
+        cluster: &ClusterSettings,
+    ) -> Result<Self> {
+        let keys = ClientKeys::of_worker(&settings.keys);
+        let client_id = settings
+            .keys
+            .get("client.id")
+            .map_or_else(|| format!("connect-{}", settings.worker_id), str::to_owned);
+        let config = MembershipConfig {
+            group_id: cluster.group_id.as_str().into(),
+            session_timeout_ms: cluster.session_timeout_ms,
+            heartbeat_interval_ms: cluster.heartbeat_interval_ms,
+            rebalance_timeout_ms: cluster.rebalance_timeout_ms,
+            ..MembershipConfig::default()
+        };
+        Ok(Self {
+            settings: cluster.clone(),
+            url: settings.url.clone().unwrap_or_else(|| settings.worker_id.clone()),
+            session: io.client(owner, &keys.0, keys.session(&client_id).map_err(bad_setting)?),
+            membership: Membership::embedded(config, PROTOCOL_TYPE.into()),
+            assignment: None,
+            generation: -1,
+            rejoin_at: None,
+            leading: None,
+            assignor: Assignor::default(),
+            has_revoked: false,
+            offered: None,
+            has_offered_lost_jobs: false,
+            lease: Lease::default(),
+            leaving: None,
+            rebalances: 0,
+        })
+    }
+
+    pub(crate) fn generation(&self) -> i32 {
+        self.generation
+    }
+
+    pub(crate) fn is_member(&self) -> bool {
+        self.assignment.is_some()
+    }
+
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &Job> {
+        self.assignment.iter().flat_map(|assignment| &assignment.assigned)
+    }
+
+    pub(crate) fn has(&self, job: &Job) -> bool {
+        self.assignment.as_ref().is_some_and(|assignment| assignment.assigned.contains(job))
+    }
+
+    /// Whether the worker knows at least the configuration that its leader knew.
+    pub(crate) fn has_caught_up(&self, config: &ConfigStore) -> bool {
+        self.assignment.as_ref().is_some_and(|assignment| assignment.config_offset <= config.offset)
+    }
+
+    /// Whether it has led the last generation.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.assignment.as_ref().is_some_and(|assignment| self.membership.identity().0 == assignment.leader)
+    }
+
+    /// `None` during a rebalance.
+    pub(crate) fn leader(&self) -> Option<Leader<'_>> {
+        let assignment = self.assignment.as_ref().filter(|_| self.membership.is_stable())?;
+        Some(if self.is_leader() { Leader::This } else { Leader::Other(&assignment.leader_url) })
+    }
+
+    /// Whether this worker leads, and no worker runs a job that is configured no more.
+    pub(crate) fn leads_at_rest(&self, config: &ConfigStore) -> bool {
+        matches!(self.leader(), Some(Leader::This)) && !self.has_revoked && !self.is_outdated(config)
+    }
+
+    /// Only the leader knows it.
+    pub(crate) fn owner_url(&self, job: &Job) -> Option<&str> {
+        self.assignor.owner_url(job)
+    }
+
+    pub(crate) fn signs_requests(&self) -> bool {
+        self.protocol() == Protocol::Sessioned
+    }
+
+    fn protocol(&self) -> Protocol {
+        self.membership.embedded_protocol().and_then(Protocol::by_name).unwrap_or(self.settings.protocol)
+    }
+
+    fn is_outdated(&self, config: &ConfigStore) -> bool {
+        self.assignment.as_ref().is_none_or(|last| last.has_failed || last.config_offset < config.jobs_offset)
+    }
+
+    /// Leaves the group; true once the coordinator has been told.
+    pub(crate) fn leave(&mut self, io: &mut Io) -> bool {
+        self.assignment = None;
+        self.leaving.get_or_insert_with(|| self.membership.leave(io.at(), &mut self.session));
+        self.session.transmit(io);
+        self.leaving == Some(None)
+    }
+
+    /// `runs_others` says whether the worker still runs a job that is not its own. It joins only
+    /// when all such have stopped, and never once it is `stopping` itself.
+    pub(crate) fn tick(
+        &mut self,
+        io: &mut Io,
+        config: &ConfigStore,
+        is_stopping: bool,
+        runs_others: impl Fn(&Self) -> bool,
+    ) -> Result<()> {
+        self.session.receive(io);
+        for reply in self.session.take_replies(io.at()) {
+            self.take_reply(io, &reply)?;
+        }
+        self.lead(io, config);
+        self.keep_lease(io);
+        if !is_stopping && (self.is_outdated(config) || self.rejoin_at.is_some_and(|at| io.is_due(at))) {
+            self.membership.request_rebalance(io.at());
+        }
+        if !self.membership.is_stable() {
+            match is_stopping || runs_others(self) {
+                true => self.membership.hold(),
+                false => self.join(config),
+            }
+        }
+        self.membership.tick(io.at(), &mut self.session);
+        io.wake_at(self.membership.deadline());
+        self.session.transmit(io);
+        Ok(())
+    }
+
+    fn join(&mut self, config: &ConfigStore) {
+        if self.offered.replace(config.offset) != Some(config.offset) {
+            let member =
+                Member { url: self.url.clone(), config_offset: config.offset, last: self.assignment.clone() };
+            let spoken = Protocol::ALL.into_iter().filter(|protocol| *protocol <= self.settings.protocol);
+            self.membership.offer(spoken.map(|protocol| (protocol.name().into(), member.encode(protocol))));
+        }
+        self.membership.join_now();
+    }
+
+    fn take_reply(&mut self, io: &mut Io, reply: &Reply) -> Result<()> {
+        self.leaving.iter_mut().for_each(|request| _ = request.take_if(|id| *id == reply.id));
+        if reply.body.is_err() {
+            // Only a failed refresh makes the session turn to another broker.
+            self.session.refresh_after_backoff(io.at());
+        }
+        if let Some((_, sent)) = self.lease.probe.take_if(|(id, _)| *id == reply.id) {
+            let error =
+                reply.decode::<HeartbeatResponse>().map(|response| ErrorCode::of(response.error_code));
+            if matches!(error, Ok(ErrorCode::None | ErrorCode::RebalanceInProgress)) {
+                self.lease.confirmed = self.lease.confirmed.max(sent);
+            }
+        }
+        let was_stable = self.membership.is_stable();
+        if self.membership.take_reply(io.at(), &mut self.session, reply)
+            && was_stable
+            && self.membership.is_stable()
+        {
+            self.lease.confirmed =
+                self.lease.confirmed.max(std::mem::replace(&mut self.lease.answered, io.at()));
+        }
+        for event in self.membership.take_events() {
+            match event {
+                MembershipEvent::Lost => self.lose_jobs(io, "the group has gone on without this worker"),
+                MembershipEvent::Fatal(error) => return Err(self.refusal(error)),
+                MembershipEvent::Rebalancing | MembershipEvent::Assigned(_) => {}
+            }
+        }
+        match self.membership.take_embedded_step() {
+            Some(EmbeddedStep::Lead(members)) => {
+                let read = |(id, metadata): (Str, Bytes)| (id, Member::decode(&metadata).unwrap_or_default());
+                self.leading = Some((
+                    members.into_iter().map(read).collect(),
+                    io.after_ms(self.settings.sync_timeout_ms),
+                ));
+            }
+            Some(EmbeddedStep::Assigned(bytes)) => self.take_assignment(io, &bytes),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn refusal(&self, error: ErrorCode) -> Error {
+        let group = &self.settings.group_id;
+        match error {
+            ErrorCode::InconsistentGroupProtocol => Error::setting(
+                "group.id",
+                format!("The group {group} has consumers, or workers with connect.protocol=eager."),
+            ),
+            ErrorCode::InvalidSessionTimeout => {
+                Error::setting("session.timeout.ms", "The brokers do not allow a session of this length.")
+            }
+            error => refused(&format!("join the group {group}"), "Read", error),
+        }
+    }
+
+    fn take_assignment(&mut self, io: &mut Io, bytes: &[u8]) {
+        let Some(mut new) = Assignment::decode(bytes) else {
+            tracing::warn!("the group's leader has sent a malformed assignment");
+            return self.membership.request_rebalance(io.at());
+        };
+        let revoked = std::mem::take(&mut new.revoked);
+        new.assigned.extend(self.jobs().filter(|job| !revoked.contains(job)).cloned());
+        self.rejoin_at = match new.delay_ms {
+            _ if std::mem::take(&mut self.has_offered_lost_jobs) || !revoked.is_empty() => Some(io.at()),
+            delay_ms @ 1.. => Some(io.after_ms(delay_ms.into())),
+            _ => None,
+        };
+        (self.generation, self.offered) = (self.membership.identity().1, None);
+        tracing::debug!(
+            "joined generation {} with {} connectors and tasks",
+            self.generation,
+            new.assigned.len()
+        );
+        self.assignment = Some(new);
+        if !self.is_leader() {
+            self.assignor = Assignor::default();
+        }
+        (self.lease.confirmed, self.lease.answered) = (io.at(), io.at());
+        self.rebalances += 1;
+        io.wake();
+    }
+
+    /// Assigns, once the leader knows the newest configuration that any member knows.
+    fn lead(&mut self, io: &mut Io, config: &ConfigStore) {
+        let Some((members, give_up)) = &self.leading else { return };
+        let newest = members.iter().map(|(_, member)| member.config_offset).fold(config.offset, i64::max);
+        let has_failed = config.offset < newest;
+        if has_failed && !io.is_due(*give_up) {
+            return;
+        }
+        let share = |(id, member): &(Str, Member)| Share {
+            member_id: id.to_string(),
+            url: member.url.clone(),
+            jobs: member.last.as_ref().map_or_else(BTreeSet::new, |last| last.assigned.clone()),
+            ..Share::default()
+        };
+        let mut shares: Vec<Share> = members.iter().map(share).collect();
+        let delay_ms = match has_failed {
+            true => 0,
+            false => {
+                self.assignor.assign(io.at(), self.settings.rebalance_delay_ms, &config.jobs(), &mut shares)
+            }
+        };
+        self.has_revoked = shares.iter().any(|share| !share.revoked.is_empty());
+        let encode = |Share { member_id, assigned, revoked, .. }| {
+            let assignment = Assignment {
+                has_failed,
+                leader: self.membership.identity().0.into(),
+                leader_url: self.url.clone(),
+                config_offset: newest,
+                assigned,
+                revoked,
+                delay_ms: delay_ms.try_into().unwrap_or(i32::MAX),
+            };
+            (Str::from(member_id), assignment.encode(self.protocol()))
+        };
+        let assignments = shares.into_iter().map(encode).collect();
+        self.membership.assign(io.at(), &mut self.session, assignments);
+        self.leading = None;
+    }
+
+    fn keep_lease(&mut self, io: &mut Io) {
+        if self.assignment.is_none() {
+            return;
+        }
+        let lease_ms = i64::from(self.settings.session_timeout_ms) * LEASE_PERCENT / 100;
+        if io.is_due(self.lease.confirmed.plus_ms(lease_ms)) {
+            self.has_offered_lost_jobs = !self.membership.is_stable();
+            return self.lose_jobs(io, "the group's coordinator does not answer");
+        }
+        let coordinator = self.membership.coordinator().filter(|_| !self.membership.is_stable());
+        if let Some(coordinator) =
+            coordinator.filter(|_| self.lease.probe.is_none() && io.is_due(self.lease.next_probe))
+        {
+            let (member_id, generation_id) = self.membership.identity();
+            let group_id = self.settings.group_id.as_str().into();
+            let request = HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() };
+            self.lease.probe =
+                Some((self.session.network().send(io.at(), coordinator, (0, 4), request, lease_ms), io.at()));
+            self.lease.next_probe = io.after_ms(self.settings.heartbeat_interval_ms);
+        }
+    }
+
+    fn lose_jobs(&mut self, io: &mut Io, why: &str) {
+        if self.assignment.take().is_some() {
+            tracing::warn!("{why}: its connectors and tasks stop here until it has joined again");
+        }
+        self.offered = None;
+        io.wake();
+    }
+}

@@ -1,0 +1,236 @@
+//! The leader's choice of a worker for each job.
+//!
+//! A job moves in two rebalances: the first revokes it, and the second assigns it once its worker
+//! has stopped it and joined again. Connectors and tasks are balanced separately.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_base::time::Instant;
+
+use crate::job::Job;
+
+/// A member of the generation that begins, and the changes for it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Share {
+    pub(crate) member_id: String,
+    pub(crate) url: String,
+    /// The jobs that it has; afterwards those that it will have.
+    pub(crate) jobs: BTreeSet<Job>,
+    pub(crate) assigned: BTreeSet<Job>,
+    pub(crate) revoked: BTreeSet<Job>,
+}
+
+/// The leader's memory of its last assignment.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Assignor {
+    /// The address of each job's worker.
+    owners: BTreeMap<Job, String>,
+    /// The jobs of departed workers wait for them until then.
+    waits_until: Option<Instant>,
+}
+
+impl Assignor {
+    pub(crate) fn owner_url(&self, job: &Job) -> Option<&str> {
+        self.owners.get(job).map(String::as_str)
+    }
+
+    /// Fills in the changes, and gives the time in ms after which the group has to rebalance again.
+    pub(crate) fn assign(
+        &mut self,
+        now: Instant,
+        delay_max_ms: i64,
+        configured: &BTreeSet<Job>,
+        shares: &mut [Share],
+    ) -> i64 {
+        let mut free = configured.clone();
+        let mut duplicated = BTreeSet::new();
+        for job in shares.iter().flat_map(|share| &share.jobs) {
+            if !free.remove(job) {
+                duplicated.insert(job.clone());
+            }
+        }
+        // A job that is configured no more was never free, so it is among these too.
+        for share in &mut *shares {
+            share.revoked = share.jobs.extract_if(.., |job| duplicated.contains(job)).collect();
+        }
+        let waiting = self.keep_for_departed(now, delay_max_ms, &mut free, shares);
+        for is_task in [false, true] {
+            let is_meant = |job: &Job| job.task.is_some() == is_task;
+            let total = configured.iter().filter(|job| is_meant(job)).count();
+            // The others keep their jobs while a worker is expected back.
+            let quotas = quotas(shares, total, &is_meant);
+            if waiting.is_empty() {
+                shares.iter_mut().zip(&quotas).for_each(|(share, quota)| share.shed(*quota, &is_meant));
+            }
+            deal(free.iter().filter(|job| is_meant(job)), shares, &quotas, &is_meant);
+        }
+        let owned =
+            shares.iter().flat_map(|share| share.jobs.iter().map(|job| (job.clone(), share.url.clone())));
+        self.owners = owned.chain(waiting).collect();
+        self.waits_until.map_or(0, |until| until.ms_since(now).max(1))
+    }
+
+    /// Gives a worker that has returned its jobs, and takes those of absent ones out of `free`.
+    fn keep_for_departed(
+        &mut self,
+        now: Instant,
+        delay_max_ms: i64,
+        free: &mut BTreeSet<Job>,
+        shares: &mut [Share],
+    ) -> Vec<(Job, String)> {
+        let until = self.waits_until.take().unwrap_or(now.plus_ms(delay_max_ms));
+        let mut waiting = Vec::new();
+        if until <= now {
+            return waiting;
+        }
+        for (job, url) in std::mem::take(&mut self.owners) {
+            if free.remove(&job) {
+                match shares.iter_mut().find(|share| share.url == url) {
+                    Some(share) => share.take(job),
+                    None => waiting.push((job, url)),
+                }
+            }
+        }
+        self.waits_until = (!waiting.is_empty()).then_some(until);
+        waiting
+    }
+}
+
+impl Share {
+    fn load(&self, is_meant: &impl Fn(&Job) -> bool) -> usize {
+        self.jobs.iter().filter(|job| is_meant(job)).count()
+    }
+
+    fn take(&mut self, job: Job) {
+        self.assigned.insert(job.clone());
+        self.jobs.insert(job);
+    }
+
+    /// Revokes the jobs beyond a quota, first from the connectors of which it has the most.
+    fn shed(&mut self, quota: usize, is_meant: &impl Fn(&Job) -> bool) {
+        let mut ranks = BTreeMap::new();
+        let mut ranked: Vec<(usize, Job)> = Vec::new();
+        for job in self.jobs.iter().filter(|job| is_meant(job)) {
+            let rank = ranks.entry(&job.connector).and_modify(|rank| *rank += 1).or_insert(0);
+            // A job that was only just given back cannot be revoked in the same assignment.
+            ranked.push((if self.assigned.contains(job) { 0 } else { *rank + 1 }, job.clone()));
+        }
+        ranked.sort();
+        for (_, job) in ranked.into_iter().skip(quota).filter(|(rank, _)| *rank > 0) {
+            self.jobs.remove(&job);
+            self.revoked.insert(job);
+        }
+    }
+}
+
+/// Equal parts. The remainder goes to the workers that have the most already, so that little moves.
+fn quotas(shares: &[Share], total: usize, is_meant: &impl Fn(&Job) -> bool) -> Vec<usize> {
+    let count = shares.len().max(1);
+    let mut quotas = vec![total / count; shares.len()];
+    let mut order: Vec<usize> = (0..shares.len()).collect();
+    order.sort_by_cached_key(|index| (Reverse(shares[*index].load(is_meant)), shares[*index].jobs.len()));
+    order.into_iter().take(total % count).for_each(|index| quotas[index] += 1);
+    quotas
+}
+
+/// Each job goes to a worker with room, and among those to one with few tasks of its connector.
+fn deal<'a>(
+    jobs: impl Iterator<Item = &'a Job>,
+    shares: &mut [Share],
+    quotas: &[usize],
+    is_meant: &impl Fn(&Job) -> bool,
+) {
+    let mut loads: Vec<usize> = shares.iter().map(|share| share.load(is_meant)).collect();
+    let (mut connector, mut siblings) = (None, Vec::new());
+    for job in jobs {
+        if connector.replace(&job.connector) != Some(&job.connector) {
+            let count = |share: &Share| {
+                share.jobs.range(Job::all_of(&job.connector)).filter(|it| is_meant(it)).count()
+            };
+            siblings = shares.iter().map(count).collect();
+        }
+        let rank = |index: &usize| (loads[*index] >= quotas[*index], siblings[*index], loads[*index]);
+        let Some(index) = (0..shares.len()).min_by_key(rank) else { return };
+        shares[index].take(job.clone());
+        loads[index] += 1;
+        siblings[index] += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    fn jobs(connector: &str, tasks: i32) -> BTreeSet<Job> {
+        (0..tasks).map(|task| Job::task(connector, task)).chain([Job::connector(connector)]).collect()
+    }
+
+    fn worker(url: &str, jobs: BTreeSet<Job>) -> Share {
+        Share { url: url.to_owned(), jobs, ..Share::default() }
+    }
+
+    fn rejoined(shares: &[Share]) -> Vec<Share> {
+        shares.iter().map(|share| worker(&share.url, share.jobs.clone())).collect()
+    }
+
+    #[test]
+    fn any_state_is_balanced_after_two_rebalances_and_no_job_runs_twice() {
+        for seed in 0..500 {
+            let mut rng = Rng::from_seed(seed);
+            let mut of = |name| jobs(name, rng.below(9) as i32);
+            let configured: BTreeSet<Job> = ["a", "b", "c"].into_iter().flat_map(&mut of).collect();
+            let known: Vec<Job> = configured.iter().cloned().chain(of("deleted")).collect();
+            let mut shares: Vec<Share> = (0..=rng.below(5))
+                .map(|url| {
+                    worker(&url.to_string(), known.iter().filter(|_| rng.chance(1, 3)).cloned().collect())
+                })
+                .collect();
+            let mut assignor = Assignor::default();
+            for round in 0..3 {
+                let running: BTreeSet<Job> = shares.iter().flat_map(|share| share.jobs.clone()).collect();
+                assert_eq!(assignor.assign(Instant(0), 0, &configured, &mut shares), 0);
+                assert!(shares.iter().all(|share| share.assigned.is_disjoint(&running)), "seed {seed}");
+                let rests =
+                    |share: &Share| share.revoked.is_empty() && (round == 1 || share.assigned.is_empty());
+                assert!(round == 0 || shares.iter().all(rests), "seed {seed}");
+                shares = rejoined(&shares);
+            }
+            let mut all: Vec<&Job> = shares.iter().flat_map(|share| &share.jobs).collect();
+            all.sort();
+            assert!(all.into_iter().eq(&configured), "seed {seed}");
+            let loads = || shares.iter().map(|share| share.load(&|job| job.task.is_some()));
+            assert!(loads().max().unwrap() - loads().min().unwrap() <= 1, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn the_tasks_of_a_connector_are_spread() {
+        let configured = &jobs("a", 2) | &jobs("b", 2);
+        let mut shares = [worker("1", BTreeSet::new()), worker("2", BTreeSet::new())];
+        Assignor::default().assign(Instant(0), 0, &configured, &mut shares);
+        for share in shares {
+            assert_eq!(share.load(&|job| job.connector == "a" && job.task.is_some()), 1);
+        }
+    }
+
+    #[test]
+    fn with_a_delay_the_jobs_of_a_departed_worker_wait_for_it() {
+        let (configured, at) = (jobs("a", 4), |ms| Instant(0).plus_ms(ms));
+        let mut shares = [worker("1", BTreeSet::new()), worker("2", BTreeSet::new())];
+        let mut assignor = Assignor::default();
+        assignor.assign(at(0), 1_000, &configured, &mut shares);
+        let mut alone = rejoined(&shares[..1]);
+        assert_eq!(assignor.assign(at(100), 1_000, &configured, &mut alone), 1_000);
+        assert!(alone[0].assigned.is_empty());
+
+        let mut returned = [alone[0].clone(), worker("2", BTreeSet::new())];
+        assert_eq!(assignor.clone().assign(at(500), 1_000, &configured, &mut returned), 0);
+        assert_eq!(returned[1].jobs, shares[1].jobs);
+
+        assert_eq!(assignor.assign(at(1_100), 1_000, &configured, &mut alone), 0);
+        assert_eq!(alone[0].jobs, configured);
+    }
+}

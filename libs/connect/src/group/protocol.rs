@@ -1,0 +1,186 @@
+//! The metadata and the assignments of Connect's incremental cooperative protocols (KIP-415), byte
+//! for byte as Java's workers write them.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use ottla_base::ids::grouped;
+
+use crate::job::Job;
+
+pub(crate) const PROTOCOL_TYPE: &str = "connect";
+/// The number of a task that stands for its connector.
+const CONNECTOR_TASK: i32 = -1;
+/// The error of an assignment whose leader is behind in the config topic.
+const CONFIG_MISMATCH: i16 = 1;
+
+/// `connect.protocol`, by its version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Protocol {
+    Compatible = 1,
+    /// Requests between workers are signed (KIP-507).
+    Sessioned = 2,
+}
+
+/// A worker, as its JoinGroup describes it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Member {
+    pub(crate) url: String,
+    pub(crate) config_offset: i64,
+    /// Its last assignment, with all the jobs that it has in `assigned`.
+    pub(crate) last: Option<Assignment>,
+}
+
+/// The leader's answer to one worker. It lists only the changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) has_failed: bool,
+    pub(crate) leader: String,
+    pub(crate) leader_url: String,
+    pub(crate) config_offset: i64,
+    pub(crate) assigned: BTreeSet<Job>,
+    pub(crate) revoked: BTreeSet<Job>,
+    /// The workers join again after this time, if it is not 0.
+    pub(crate) delay_ms: i32,
+}
+
+impl Protocol {
+    pub(crate) const ALL: [Self; 2] = [Self::Sessioned, Self::Compatible];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Compatible => "compatible",
+            Self::Sessioned => "sessioned",
+        }
+    }
+
+    pub(crate) fn by_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+    }
+}
+
+impl Member {
+    pub(crate) fn encode(&self, protocol: Protocol) -> Bytes {
+        let mut output = Vec::new();
+        output.put_i16(protocol as i16);
+        put_string(&mut output, &self.url);
+        output.put_i64(self.config_offset);
+        match self.last.as_ref().map(|last| last.encode(protocol)) {
+            Some(last) => {
+                put_count(&mut output, last.len());
+                output.put(last);
+            }
+            None => output.put_i32(-1),
+        }
+        output.into()
+    }
+
+    pub(crate) fn decode(mut input: &[u8]) -> Option<Self> {
+        input.try_get_i16().ok()?;
+        let (url, config_offset) = (string(&mut input)?, input.try_get_i64().ok()?);
+        // Version 0 ends here.
+        let last = match input.try_get_i32().ok().and_then(|length| usize::try_from(length).ok()) {
+            Some(length) => Some(Assignment::decode(input.get(..length)?)?),
+            None => None,
+        };
+        Some(Self { url, config_offset, last })
+    }
+}
+
+impl Assignment {
+    pub(crate) fn encode(&self, protocol: Protocol) -> Bytes {
+        let mut output = Vec::new();
+        output.put_i16(protocol as i16);
+        output.put_i16(if self.has_failed { CONFIG_MISMATCH } else { 0 });
+        put_string(&mut output, &self.leader);
+        put_string(&mut output, &self.leader_url);
+        output.put_i64(self.config_offset);
+        put_jobs(&mut output, &self.assigned);
+        put_jobs(&mut output, &self.revoked);
+        output.put_i32(self.delay_ms);
+        output.into()
+    }
+
+    pub(crate) fn decode(mut input: &[u8]) -> Option<Self> {
+        input.try_get_i16().ok()?;
+        Some(Self {
+            has_failed: input.try_get_i16().ok()? != 0,
+            leader: string(&mut input)?,
+            leader_url: string(&mut input)?,
+            config_offset: input.try_get_i64().ok()?,
+            assigned: jobs(&mut input)?,
+            revoked: jobs(&mut input)?,
+            delay_ms: input.try_get_i32().unwrap_or(0),
+        })
+    }
+}
+
+/// Names and addresses are bounded before they come here.
+fn put_string(output: &mut Vec<u8>, text: &str) {
+    let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
+    output.put_i16(text.len() as i16);
+    output.put(text.as_bytes());
+}
+
+fn put_count(output: &mut Vec<u8>, count: usize) {
+    output.put_i32(count.try_into().unwrap_or(i32::MAX));
+}
+
+fn put_jobs(output: &mut Vec<u8>, jobs: &BTreeSet<Job>) {
+    let numbered = jobs.iter().map(|job| (&job.connector, job.task.unwrap_or(CONNECTOR_TASK)));
+    let connectors: Vec<_> = grouped(numbered).collect();
+    put_count(output, connectors.len());
+    for (connector, tasks) in connectors {
+        put_string(output, connector);
+        put_count(output, tasks.len());
+        tasks.into_iter().for_each(|task| output.put_i32(task));
+    }
+}
+
+fn string(input: &mut &[u8]) -> Option<String> {
+    let length = usize::try_from(input.try_get_i16().ok()?).ok()?;
+    str::from_utf8(input.split_off(..length)?).ok().map(str::to_owned)
+}
+
+/// A list that is null or missing is empty.
+fn jobs(input: &mut &[u8]) -> Option<BTreeSet<Job>> {
+    let mut jobs = BTreeSet::new();
+    for _ in 0..input.try_get_i32().unwrap_or(0) {
+        let connector = string(input).filter(|name| name.len() <= crate::stores::NAME_BYTES_MAX)?;
+        for _ in 0..input.try_get_i32().ok()? {
+            let task = Some(input.try_get_i32().ok()?).filter(|task| *task != CONNECTOR_TASK);
+            jobs.insert(Job { connector: connector.clone(), task });
+        }
+    }
+    Some(jobs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_assignment_lists_a_connector_as_its_task_minus_one() {
+        let assignment = Assignment {
+            leader: "m".into(),
+            leader_url: "u".into(),
+            config_offset: 7,
+            assigned: [Job::connector("a"), Job::task("a", 0)].into(),
+            delay_ms: 5,
+            ..Assignment::default()
+        };
+        let bytes: &[u8] = b"\0\x02\0\0\0\x01m\0\x01u\0\0\0\0\0\0\0\x07\
+            \0\0\0\x01\0\x01a\0\0\0\x02\xff\xff\xff\xff\0\0\0\0\0\0\0\0\0\0\0\x05";
+        assert_eq!(assignment.encode(Protocol::Sessioned), bytes);
+        let member = Member { url: "http://가/".into(), config_offset: -1, last: Some(assignment) };
+        assert_eq!(Member::decode(&member.encode(Protocol::Compatible)), Some(member));
+    }
+
+    #[test]
+    fn a_member_without_an_assignment_has_none() {
+        let member = Member { url: "u".into(), config_offset: 3, last: None };
+        let bytes = member.encode(Protocol::Sessioned);
+        assert_eq!(Member::decode(&bytes).as_ref(), Some(&member));
+        assert_eq!(Member::decode(&bytes[..bytes.len() - 4]), Some(member));
+    }
+}

@@ -1,0 +1,344 @@
+//! The worker's one way out: its effects, its timer, and the mail of its parts.
+//!
+//! Each run of a job and each request is an *owner* with an [`Id`]. Its clients and its plugin's
+//! instance belong to that id, and end when it is released.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
+
+use ottla_auth::Keys;
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::admin::{AdminLoop, Call, Coordinator, Progress};
+use ottla_client::{Consumer, Destination, LinkEffect, LinkEvent, LinkId, Producer, Session};
+use ottla_connect_api::host::{Command, Event, InstanceId};
+use ottla_log::record::Compressors;
+use ottla_protocol::{ErrorCode, Request};
+
+use crate::rest::{Response, Unreachable};
+use crate::worker::{ClientId, Effect};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Id(pub(crate) u64);
+
+#[derive(Clone)]
+pub(crate) struct Io {
+    pub(crate) now: Now,
+    pub(crate) rng: Rng,
+    pub(crate) effects: Vec<Effect>,
+    /// The earliest time that a part has asked to be ticked at.
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) compressors: Compressors,
+    owners: BTreeMap<Id, Mail>,
+    clients: BTreeMap<ClientId, Links>,
+    next_id: u64,
+    next_client: u32,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Mail {
+    pub(crate) events: Vec<Event>,
+    /// Of the one request that the owner has under way.
+    pub(crate) answer: Option<Result<Response, Unreachable>>,
+    /// A handshake or a login of one of its clients was refused with this sentence.
+    pub(crate) refusal: Option<String>,
+    has_news: bool,
+    has_instance: bool,
+    clients: Vec<ClientId>,
+}
+
+#[derive(Clone)]
+struct Links {
+    owner: Id,
+    open: BTreeSet<LinkId>,
+    events: Vec<LinkEvent>,
+}
+
+/// A client of Kafka whose links go through the worker's effects.
+#[derive(Clone)]
+pub(crate) struct Client<T> {
+    id: ClientId,
+    machine: T,
+}
+
+pub(crate) trait Machine {
+    fn session(&mut self) -> &mut Session;
+    fn tick(&mut self, now: Now, compressors: &Compressors);
+    fn deadline(&self) -> Option<Instant>;
+
+    /// The first tick after the events of its links.
+    fn receive(&mut self, now: Now, compressors: &Compressors) {
+        self.tick(now, compressors);
+    }
+}
+
+impl Io {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self {
+            now: Now::default(),
+            rng,
+            effects: Vec::new(),
+            deadline: Some(Instant(0)),
+            compressors: Compressors::default(),
+            owners: BTreeMap::new(),
+            clients: BTreeMap::new(),
+            next_id: 0,
+            next_client: 0,
+        }
+    }
+
+    pub(crate) fn at(&self) -> Instant {
+        self.now.monotonic
+    }
+
+    pub(crate) fn after_ms(&self, ms: i64) -> Instant {
+        self.at().plus_ms(ms)
+    }
+
+    pub(crate) fn wake_at(&mut self, at: Option<Instant>) {
+        self.deadline = self.deadline.into_iter().chain(at).min();
+    }
+
+    /// Asks for another tick at once, because a part that has had its turn has news.
+    pub(crate) fn wake(&mut self) {
+        self.deadline = Some(Instant(0));
+    }
+
+    /// Whether a time has come. If not, the worker is ticked then.
+    pub(crate) fn is_due(&mut self, at: Instant) -> bool {
+        self.wake_at(Some(at).filter(|at| *at > self.at()));
+        at <= self.at()
+    }
+
+    pub(crate) fn new_owner(&mut self) -> Id {
+        self.next_id += 1;
+        self.owners.insert(Id(self.next_id), Mail { has_news: true, ..Mail::default() });
+        Id(self.next_id)
+    }
+
+    /// Closes the owner's links and stops its instance. Later mail for it is dropped.
+    pub(crate) fn release(&mut self, owner: Id) {
+        self.stop_instance(owner);
+        for client in self.owners.remove(&owner).map(|mail| mail.clients).unwrap_or_default() {
+            self.close(client);
+        }
+    }
+
+    fn close(&mut self, client: ClientId) {
+        if let Some(Links { open, .. }) = self.clients.remove(&client) {
+            self.effects.extend(open.into_iter().map(|link| Effect::Link(LinkEffect::Close { link })));
+            self.effects.push(Effect::CloseClient(client));
+        }
+    }
+
+    pub(crate) fn mail(&mut self, owner: Id) -> Option<&mut Mail> {
+        self.owners.get_mut(&owner)
+    }
+
+    pub(crate) fn post(&mut self, owner: Id, put: impl FnOnce(&mut Mail)) {
+        if let Some(mail) = self.mail(owner) {
+            mail.has_news = true;
+            put(mail);
+            self.wake();
+        }
+    }
+
+    pub(crate) fn take_news(&mut self, owner: Id) -> bool {
+        self.mail(owner).is_some_and(|mail| std::mem::take(&mut mail.has_news))
+    }
+
+    pub(crate) fn take_events(&mut self, owner: Id) -> Vec<Event> {
+        self.mail(owner).map(|mail| std::mem::take(&mut mail.events)).unwrap_or_default()
+    }
+
+    pub(crate) fn take_answer(&mut self, owner: Id) -> Option<Result<Response, Unreachable>> {
+        self.mail(owner)?.answer.take()
+    }
+
+    pub(crate) fn take_refusal(&mut self, owner: Id) -> Option<String> {
+        self.mail(owner)?.refusal.take()
+    }
+
+    /// Tells the owner's instance, unless that was stopped.
+    pub(crate) fn command(&mut self, owner: Id, command: Command) {
+        let Some(mail) = self.mail(owner) else { return };
+        mail.has_instance |= matches!(command, Command::Start(_));
+        if mail.has_instance {
+            self.effects.push(Effect::Plugin(InstanceId(owner.0), command));
+        }
+    }
+
+    pub(crate) fn stop_instance(&mut self, owner: Id) {
+        self.command(owner, Command::Stop);
+        self.mail(owner).into_iter().for_each(|mail| mail.has_instance = false);
+    }
+
+    /// `security` holds the keys of its TLS and its login.
+    pub(crate) fn client<T>(&mut self, owner: Id, security: &Keys, machine: T) -> Client<T> {
+        self.next_client = self.next_client.wrapping_add(1);
+        let id = ClientId(self.next_client);
+        self.clients.insert(id, Links { owner, open: BTreeSet::new(), events: Vec::new() });
+        self.mail(owner).into_iter().for_each(|mail| mail.clients.push(id));
+        self.effects.push(Effect::OpenClient(id, security.clone()));
+        Client { id, machine }
+    }
+
+    pub(crate) fn take_link_event(&mut self, mut event: LinkEvent) {
+        let (LinkEvent::Opened(link) | LinkEvent::Received(link, _) | LinkEvent::Closed(link, _)) =
+            &mut event;
+        let Some(links) = self.clients.get_mut(&ClientId::of(*link)) else { return };
+        link.0 &= u64::from(u32::MAX);
+        links.events.push(event);
+        let owner = links.owner;
+        self.post(owner, |_| ());
+    }
+
+    pub(crate) fn refuse(&mut self, client: ClientId, sentence: String) {
+        if let Some(links) = self.clients.get(&client) {
+            self.post(links.owner, |mail| mail.refusal = Some(sentence));
+        }
+    }
+}
+
+impl<T: Machine> Client<T> {
+    /// Hands the machine the events of its links. Call it before the machine is used in a tick.
+    pub(crate) fn receive(&mut self, io: &mut Io) {
+        let at = io.at();
+        for event in io.clients.get_mut(&self.id).into_iter().flat_map(|links| links.events.drain(..)) {
+            self.machine.session().handle(at, event);
+        }
+        self.machine.receive(io.now, &io.compressors);
+    }
+
+    /// Closes its links before its owner ends.
+    pub(crate) fn disconnect(self, io: &mut Io) {
+        io.close(self.id);
+    }
+
+    /// Lets the machine send. Call it after the machine was used in a tick.
+    pub(crate) fn transmit(&mut self, io: &mut Io) {
+        self.machine.tick(io.now, &io.compressors);
+        let Some(links) = io.clients.get_mut(&self.id) else { return };
+        for mut effect in self.machine.session().take_effects() {
+            let (LinkEffect::Open { link, .. } | LinkEffect::Send { link, .. } | LinkEffect::Close { link }) =
+                &mut effect;
+            link.0 |= u64::from(self.id.0) << u32::BITS;
+            match effect {
+                LinkEffect::Open { link, .. } => _ = links.open.insert(link),
+                LinkEffect::Close { link } => _ = links.open.remove(&link),
+                LinkEffect::Send { .. } => {}
+            }
+            io.effects.push(Effect::Link(effect));
+        }
+        io.wake_at(self.machine.deadline());
+        if self.machine.session().network().has_output() {
+            io.wake();
+        }
+    }
+}
+
+/// A response is kept for one tick, so each call that is under way has to be polled in every one.
+impl Client<AdminLoop> {
+    /// Sends the request if it is due, or takes its response. A lost one is sent again.
+    pub(crate) fn call<R: Request + Send + Sync + 'static>(
+        &mut self,
+        io: &mut Io,
+        (call, to): (&mut Call, &Destination),
+        versions: (i16, i16),
+        request: impl FnOnce() -> R,
+    ) -> Result<Option<R::Response>, ErrorCode> {
+        let progress = self.machine.poll(io.at(), call, Some(to), versions, request);
+        io.is_due(call.not_before);
+        response(progress)
+    }
+
+    /// The same with a group's coordinator.
+    pub(crate) fn call_group<R: Request + Send + Sync + 'static>(
+        &mut self,
+        io: &mut Io,
+        (call, coordinator): (&mut Call, &mut Coordinator),
+        versions: (i16, i16),
+        request: impl FnOnce() -> R,
+    ) -> Result<Option<R::Response>, ErrorCode> {
+        let progress = self.machine.poll_group(io.at(), (coordinator, call), versions, request)?;
+        io.is_due(call.not_before);
+        io.is_due(coordinator.lookup().not_before);
+        response(progress)
+    }
+}
+
+fn response<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
+    match progress {
+        Progress::Answered(response) => Ok(Some(response)),
+        Progress::Pending | Progress::Lost(_) => Ok(None),
+        Progress::Unsupported(_) => Err(ErrorCode::UnsupportedVersion),
+    }
+}
+
+impl<T> Deref for Client<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.machine
+    }
+}
+
+impl<T> DerefMut for Client<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.machine
+    }
+}
+
+macro_rules! machines {
+    ($($client:ty),*) => {$(
+        impl Machine for $client {
+            fn session(&mut self) -> &mut Session {
+                self.session()
+            }
+
+            fn tick(&mut self, now: Now, compressors: &Compressors) {
+                self.tick(now, compressors);
+            }
+
+            fn deadline(&self) -> Option<Instant> {
+                self.deadline()
+            }
+        }
+    )*};
+}
+
+machines!(Producer, Consumer);
+
+impl Machine for Session {
+    fn session(&mut self) -> &mut Session {
+        self
+    }
+
+    fn tick(&mut self, now: Now, _: &Compressors) {
+        self.tick(now.monotonic);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.deadline()
+    }
+}
+
+impl Machine for AdminLoop {
+    fn session(&mut self) -> &mut Session {
+        self.session_mut()
+    }
+
+    fn tick(&mut self, now: Now, _: &Compressors) {
+        self.session_mut().tick(now.monotonic);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.session().deadline()
+    }
+
+    fn receive(&mut self, now: Now, _: &Compressors) {
+        self.discard_replies();
+        self.session_mut().tick(now.monotonic);
+        self.collect(now.monotonic);
+    }
+}

@@ -1,0 +1,45 @@
+//! The unit of work that a group assigns to a worker.
+
+use std::fmt;
+
+use serde::Serialize;
+
+/// A connector, or one of its tasks. A connector sorts before its tasks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) struct Job {
+    pub(crate) connector: String,
+    pub(crate) task: Option<i32>,
+}
+
+impl Job {
+    pub(crate) fn connector(name: &str) -> Self {
+        Self { connector: name.to_owned(), task: None }
+    }
+
+    pub(crate) fn task(connector: &str, task: i32) -> Self {
+        Self { connector: connector.to_owned(), task: Some(task) }
+    }
+
+    /// A connector and all tasks that it may have.
+    pub(crate) fn all_of(connector: &str) -> std::ops::RangeInclusive<Self> {
+        Self::connector(connector)..=Self::task(connector, i32::MAX)
+    }
+
+    /// Reads `NAME-NUMBER`, as the keys of the internal topics end.
+    pub(crate) fn parse_task(text: &str) -> Option<Self> {
+        let (connector, task) = text.rsplit_once('-')?;
+        Some(Self::task(connector, task.parse().ok()?))
+    }
+
+    /// `the connector NAME` or `the task NAME-NUMBER`, for the log.
+    pub(crate) fn title(&self) -> String {
+        format!("the {} {self}", if self.task.is_some() { "task" } else { "connector" })
+    }
+}
+
+impl fmt::Display for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.connector)?;
+        self.task.map_or(Ok(()), |task| write!(f, "-{task}"))
+    }
+}

@@ -1,0 +1,82 @@
+//! Requests to other workers.
+
+use std::io;
+use std::time::Duration;
+
+use axum::http::{self, header};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_auth::{Keys, Mechanism};
+use ottla_link::credentials::Source;
+use ottla_link::http_client;
+use ottla_link::link::Dialer;
+use ottla_link::tls::Connector;
+
+use crate::worker::{Request, Response, Unreachable};
+
+pub(super) const SIGNATURE: &str = "x-connect-authorization";
+pub(super) const SIGNATURE_ALGORITHM: &str = "x-connect-request-signature-algorithm";
+const TIMEOUT: Duration = Duration::from_secs(90);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+pub(super) struct Caller {
+    /// The keys of its TLS.
+    keys: Keys,
+    /// The worker's own login to the cluster, by which another worker knows it.
+    login: Option<Source>,
+}
+
+impl Caller {
+    pub(super) fn new(keys: &Keys) -> Result<Self, String> {
+        Ok(Self { keys: keys.within("listeners.https"), login: Dialer::of_program(keys)?.login })
+    }
+
+    pub(super) async fn call(&self, url: &str, request: Request) -> Result<Response, Unreachable> {
+        let unsent = |why: String| Unreachable::new(why, true);
+        let tls = url.starts_with("https").then(|| Connector::new(&self.keys)).transpose().map_err(unsent)?;
+        let request = self.http_request(url, request).await.map_err(unsent)?;
+        let sent =
+            tokio::time::timeout(TIMEOUT, http_client::send(request, tls.as_ref(), RESPONSE_BYTES_MAX));
+        let response = sent.await.map_err(io::Error::from).flatten().map_err(|error| {
+            use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
+            Unreachable::new(
+                &error,
+                matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable),
+            )
+        })?;
+        let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
+        let path = location.and_then(|location| Some(location[location.find("/connectors/")?..].to_owned()));
+        Ok(Response::new(response.status().as_u16(), path, response.into_body()))
+    }
+
+    async fn http_request(&self, url: &str, request: Request) -> Result<http::Request<bytes::Bytes>, String> {
+        let mut builder = http::Request::builder()
+            .method(&*request.method)
+            .uri(format!("{}{}", url.trim_end_matches('/'), request.target))
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some(authorization) = self.authorization(&request).await? {
+            builder = builder.header(header::AUTHORIZATION, authorization);
+        }
+        if let Some((algorithm, signature)) = &request.signature {
+            builder = builder.header(SIGNATURE_ALGORITHM, algorithm).header(SIGNATURE, signature);
+        }
+        // A leader on the same machine must not take the caller for a local one.
+        if request.is_restricted {
+            builder = builder.header(header::FORWARDED, "for=unknown");
+        }
+        builder.body(request.body).map_err(|error| error.to_string())
+    }
+
+    async fn authorization(&self, request: &Request) -> Result<Option<String>, String> {
+        let own =
+            self.login.as_ref().filter(|_| request.authorization.is_none() && request.is_between_workers());
+        let Some(login) = own else { return Ok(request.authorization.clone()) };
+        let credentials = login.credentials().await?;
+        Ok(Some(match credentials.mechanism {
+            Mechanism::OAuthBearer => format!("Bearer {}", credentials.secret),
+            _ => format!(
+                "Basic {}",
+                BASE64_STANDARD.encode(format!("{}:{}", credentials.name, credentials.secret))
+            ),
+        }))
+    }
+}

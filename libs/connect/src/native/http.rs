@@ -1,0 +1,160 @@
+//! The worker's REST server: its addresses, and the rights of its callers.
+//!
+//! Reading needs Describe on the cluster, and all else Alter: connectors run as the worker's user.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::http::request::Parts;
+use axum::http::{self, HeaderValue, StatusCode, header};
+use axum::routing::get;
+use axum::{Extension, Router};
+use ottla_auth::Keys;
+use ottla_client::Target;
+use ottla_http::{Caller, Cluster, Operation, Server};
+
+use super::calls::{SIGNATURE, SIGNATURE_ALGORITHM};
+use super::shell::Handle;
+use crate::clients::BOOTSTRAP_SERVERS;
+use crate::worker::{Request, Response};
+
+const PORT: u16 = 8083;
+const ADVERTISED_HOST: &str = "rest.advertised.host.name";
+
+pub(super) struct Rest {
+    server: Server,
+    cluster: Cluster,
+    /// `host:port` and `http://host:port/`, as other workers know this one.
+    pub(super) worker_id: String,
+    pub(super) url: String,
+}
+
+impl Rest {
+    pub(super) async fn bind(keys: &Keys) -> Result<Self, String> {
+        let mut keys = keys.clone();
+        // Workers before Kafka 3.0 had two keys for a listener. One that is advertised has to be reached.
+        let host = keys.get("rest.host.name").unwrap_or(if keys.get(ADVERTISED_HOST).is_some() {
+            ""
+        } else {
+            "127.0.0.1"
+        });
+        let listener = format!("http://{host}:{}", keys.number("rest.port", PORT.into())?);
+        keys.set_default("listeners", &listener);
+        let (cluster, server) = (Cluster::new(&keys)?, Server::bind(&keys, PORT).await?);
+        let (scheme, Target { host, port }) = advertised(&keys, &server.urls()).await?;
+        let worker_id =
+            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let server = server.with_name(&host).with_error_format(error);
+        Ok(Self { server, cluster, url: format!("{scheme}://{worker_id}/"), worker_id })
+    }
+
+    pub(super) fn urls(&self) -> Vec<String> {
+        self.server.urls()
+    }
+
+    pub(super) async fn serve(self, handle: Handle) {
+        let (has_logins, scheme) =
+            (self.cluster.has_logins(), if self.url.starts_with("https") { "https" } else { "http" });
+        let (of_health, of_metrics) = (handle.clone(), handle.clone());
+        let health = get(async move || respond(of_health.ask(Request::new("GET", "/health", "")).await, ""));
+        let routes = Router::new().fallback(
+            async move |Extension(caller): Extension<Caller>, head: Parts, body: Bytes| match admit(
+                &caller, &head, body, has_logins,
+            )
+            .await
+            {
+                Ok(request) => respond(
+                    handle.ask(request).await,
+                    &format!("{scheme}://{}", text(&head, "host").unwrap_or_default()),
+                ),
+                Err(refusal) => refusal.response(error),
+            },
+        );
+        self.server
+            .with_health(health)
+            .serve(Arc::new(self.cluster), routes, move || of_metrics.worker().metrics())
+            .await;
+    }
+}
+
+async fn admit(
+    caller: &Caller,
+    head: &Parts,
+    body: Bytes,
+    has_logins: bool,
+) -> Result<Request, ottla_http::Refusal> {
+    let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
+    let mut request = Request::new(head.method.as_str(), target, body);
+    request.content_type = text(head, "content-type");
+    request.authorization = text(head, "authorization");
+    request.signature = text(head, SIGNATURE_ALGORITHM).zip(text(head, SIGNATURE));
+    request.is_restricted = has_logins || !caller.is_on_this_machine();
+    let needed = if head.method.is_safe() { Operation::Describe } else { Operation::Alter };
+    match caller.need_on_cluster(needed).await {
+        Err(_) if request.is_between_workers() => request.lacks_rights = true,
+        verdict => verdict?,
+    }
+    Ok(request)
+}
+
+fn text(head: &Parts, name: &str) -> Option<String> {
+    Some(head.headers.get(name)?.to_str().ok()?.to_owned())
+}
+
+/// `base` is the server's address as the caller knows it.
+fn respond(Response { status, location, body }: Response, base: &str) -> http::Response<Body> {
+    let has_body = !body.is_empty();
+    let mut response = http::Response::new(Body::from(body));
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    if has_body {
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    }
+    if let Some(location) = location.and_then(|path| HeaderValue::try_from(format!("{base}{path}")).ok()) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    response
+}
+
+fn error(status: StatusCode, sentence: &str) -> http::Response<Body> {
+    respond(Response::error(status.as_u16(), sentence), "")
+}
+
+/// The scheme and the address that other workers use. `urls` are those of the listeners.
+async fn advertised(keys: &Keys, urls: &[String]) -> Result<(String, Target), String> {
+    const KEY: &str = "rest.advertised.listener";
+    let listeners = urls.iter().filter_map(|url| url.split_once("://")).zip(keys.list("listeners"));
+    let wanted = keys.get(KEY).map(str::to_ascii_lowercase);
+    let chosen = listeners
+        .filter(|((scheme, _), _)| wanted.as_deref().is_none_or(|wanted| wanted == *scheme))
+        .min_by_key(|it| it.0.0);
+    let ((scheme, address), written) =
+        chosen.ok_or_else(|| keys.blame(KEY, "no listener has this scheme"))?;
+    let bound = Target::parse(address).ok_or_else(|| keys.blame("listeners", "it is http://host:port"))?;
+    let named =
+        Target::parse_list(written.trim_end_matches('/')).ok().and_then(|targets| targets.into_iter().next());
+    let named = named
+        .map(|target| target.host.to_string())
+        .filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
+    let host = match keys.get(ADVERTISED_HOST).map(str::to_owned).or(named) {
+        Some(host) => host,
+        None => own_address(keys).await,
+    };
+    let port = keys.number("rest.advertised.port", bound.port.into())?;
+    let port = u16::try_from(port).map_err(|_| keys.blame("rest.advertised.port", "it is no port"))?;
+    Ok((scheme.to_owned(), Target { host: host.into(), port }))
+}
+
+/// This machine's address on the way to the brokers, or else its name. No packet is sent.
+async fn own_address(keys: &Keys) -> String {
+    let routed = async {
+        let broker = Target::parse_list(keys.get(BOOTSTRAP_SERVERS)?).ok()?.into_iter().next()?;
+        let socket = tokio::net::UdpSocket::bind("0.0.0.0:0").await.ok()?;
+        socket.connect((&*broker.host, broker.port)).await.ok()?;
+        Some(socket.local_addr().ok()?.ip().to_string())
+    };
+    let named = || {
+        Some(std::fs::read_to_string("/etc/hostname").ok()?.trim().to_owned()).filter(|name| !name.is_empty())
+    };
+    routed.await.or_else(named).unwrap_or_else(|| "localhost".to_owned())
+}

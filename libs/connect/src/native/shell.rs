@@ -1,0 +1,213 @@
+//! The loop around one worker: it gathers inputs, ticks, and carries out the effects.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ottla_auth::Keys;
+use ottla_client::{LinkEffect, LinkEvent};
+use ottla_connect_api::Catalogue;
+use ottla_connect_api::host::ThreadHost;
+use ottla_link::compressors::compressors;
+use ottla_link::connections::{Connections, Timing};
+use ottla_link::link::Dialer;
+use ottla_link::process;
+use tokio::sync::{mpsc, oneshot};
+use tracing::level_filters::LevelFilter;
+
+use super::OFFSET_FILE;
+use super::calls::Caller;
+use super::surroundings::{ThisMachine, write_offset_file};
+use crate::worker::{ClientId, Effect, Input, Request, Response, Settings, Worker};
+
+/// Inputs between two ticks.
+const INPUTS_MAX: usize = 1_024;
+const SLEEP_MAX: Duration = Duration::from_secs(3_600);
+/// Java's worker logs below this name.
+const JAVA_LOGGER: &str = "org.apache.kafka.connect";
+
+pub(super) struct Shell {
+    handle: Handle,
+    /// The credits of plugins, the requests in flight and the server's connections bound it.
+    inbox: mpsc::UnboundedReceiver<Message>,
+    host: ThreadHost,
+    caller: Arc<Caller>,
+    /// `None` for a client whose keys are refused.
+    clients: BTreeMap<ClientId, Option<Connections>>,
+    responders: BTreeMap<u64, oneshot::Sender<Response>>,
+    requests: u64,
+    offset_file: String,
+    /// The line for the log when the worker is ready.
+    ready: String,
+}
+
+#[derive(Clone)]
+pub(super) struct Handle {
+    worker: Arc<Mutex<Worker>>,
+    messages: mpsc::UnboundedSender<Message>,
+}
+
+enum Message {
+    Input(Input),
+    Request(Request, oneshot::Sender<Response>),
+}
+
+impl Shell {
+    pub(super) fn new(settings: Settings, catalogue: Arc<Catalogue>, ready: String) -> Result<Self, String> {
+        let (caller, surroundings) = (Caller::new(&settings.keys)?, ThisMachine::new(&settings.keys)?);
+        let (messages, inbox) = mpsc::unbounded_channel();
+        let events = messages.clone();
+        let host = ThreadHost::new(Arc::clone(&catalogue), settings.properties(), move |id, event| {
+            _ = events.send(Message::Input(Input::Plugin(id, event)));
+        });
+        let offset_file = settings.keys.get(OFFSET_FILE).unwrap_or_default().to_owned();
+        let worker = Worker::new(settings, catalogue, Arc::new(surroundings), process::rng())?;
+        Ok(Self {
+            handle: Handle { worker: Arc::new(Mutex::new(worker)), messages },
+            inbox,
+            host,
+            caller: Arc::new(caller),
+            clients: BTreeMap::new(),
+            responders: BTreeMap::new(),
+            requests: 0,
+            offset_file,
+            ready,
+        })
+    }
+
+    pub(super) fn handle(&self) -> Handle {
+        self.handle.clone()
+    }
+
+    pub(super) fn worker(&self) -> MutexGuard<'_, Worker> {
+        self.handle.worker()
+    }
+
+    pub(super) async fn run(mut self) -> Result<(), String> {
+        let (started, mut messages) = (Instant::now(), Vec::new());
+        loop {
+            let (effects, deadline) = self.tick(started, &mut messages);
+            for effect in effects {
+                if let Some(outcome) = self.perform(effect) {
+                    return outcome;
+                }
+            }
+            // The links write their frames now.
+            tokio::task::yield_now().await;
+            let pause = deadline.map_or(SLEEP_MAX, |at| at - process::now(started).monotonic).min(SLEEP_MAX);
+            if !pause.is_zero() || !self.inbox.is_empty() {
+                _ = tokio::time::timeout(pause, self.inbox.recv_many(&mut messages, INPUTS_MAX)).await;
+            }
+        }
+    }
+
+    fn tick(
+        &mut self,
+        started: Instant,
+        messages: &mut Vec<Message>,
+    ) -> (Vec<Effect>, Option<ottla_base::time::Instant>) {
+        let (mut worker, now) = (self.handle.worker(), process::now(started));
+        for message in messages.drain(..) {
+            let input = match message {
+                Message::Input(input) => input,
+                Message::Request(request, responder) => {
+                    self.requests += 1;
+                    self.responders.insert(self.requests, responder);
+                    Input::Request(self.requests, request)
+                }
+            };
+            worker.handle(now, input);
+        }
+        worker.tick(now, &compressors());
+        (worker.take_effects(), worker.deadline())
+    }
+
+    /// Gives the worker's outcome once it has ended.
+    fn perform(&mut self, effect: Effect) -> Option<Result<(), String>> {
+        match effect {
+            Effect::OpenClient(client, keys) => {
+                let connections = self
+                    .connections(client, &keys)
+                    .map_err(|why| self.handle.tell(Input::Refused(client, why)));
+                self.clients.insert(client, connections.ok());
+            }
+            Effect::CloseClient(client) => _ = self.clients.remove(&client),
+            Effect::Link(effect) => {
+                let (LinkEffect::Open { link, .. }
+                | LinkEffect::Send { link, .. }
+                | LinkEffect::Close { link }) = effect;
+                self.clients.get_mut(&ClientId::of(link))?.as_mut()?.perform(effect);
+            }
+            Effect::Plugin(id, command) => self.host.send(id, command),
+            Effect::Respond(number, response) => _ = self.responders.remove(&number)?.send(response),
+            Effect::Call(id, url, request) => {
+                let (handle, caller) = (self.handle(), Arc::clone(&self.caller));
+                tokio::spawn(async move { handle.tell(Input::Answer(id, caller.call(&url, request).await)) });
+            }
+            Effect::WriteOffsetFile(bytes) => {
+                let (handle, path) = (self.handle(), self.offset_file.clone());
+                tokio::task::spawn_blocking(move || {
+                    let written = write_offset_file(&path, &bytes)
+                        .map_err(|error| format!("{path} cannot be written: {error}"));
+                    handle.tell(Input::OffsetFileWritten(written));
+                });
+            }
+            Effect::SetLevel(logger, level) => set_level(logger.as_deref(), &level),
+            Effect::Ready => tracing::info!("{}", self.ready),
+            Effect::Ended(outcome) => return Some(outcome),
+        }
+        None
+    }
+
+    fn connections(&self, client: ClientId, keys: &Keys) -> Result<Connections, String> {
+        let (handle, default) = (self.handle(), Timing::default());
+        let pause = |key, default: Duration| {
+            keys.number(key, default.as_millis() as i64)
+                .map(|ms| Duration::from_millis(ms.unsigned_abs()).min(SLEEP_MAX))
+        };
+        let timing = Timing {
+            reconnect_backoff: pause("reconnect.backoff.ms", default.reconnect_backoff)?,
+            reconnect_backoff_max: pause("reconnect.backoff.max.ms", default.reconnect_backoff_max)?,
+            ..default
+        };
+        let tell = move |event: LinkEvent, refusal: Option<String>| {
+            if let Some(refusal) = refusal {
+                handle.tell(Input::Refused(client, refusal));
+            }
+            handle.tell(Input::Link(event));
+        };
+        Ok(Connections::new(tokio::runtime::Handle::current(), Dialer::of_program(keys)?, timing, tell))
+    }
+}
+
+impl Handle {
+    pub(super) fn worker(&self) -> MutexGuard<'_, Worker> {
+        self.worker.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn stop(&self) {
+        self.tell(Input::Stop);
+    }
+
+    pub(super) async fn ask(&self, request: Request) -> Response {
+        let (responder, response) = oneshot::channel();
+        _ = self.messages.send(Message::Request(request, responder));
+        response.await.unwrap_or_else(|_| Response::error(500, "Worker is shutting down"))
+    }
+
+    fn tell(&self, input: Input) {
+        _ = self.messages.send(Message::Input(input));
+    }
+}
+
+fn set_level(logger: Option<&str>, level: &str) {
+    let level = match level {
+        "FATAL" => LevelFilter::ERROR,
+        level => level.parse().unwrap_or(LevelFilter::TRACE),
+    };
+    let is_of_java = |logger: &str| logger.starts_with(JAVA_LOGGER) || JAVA_LOGGER.starts_with(logger);
+    ottla_http::logging::set_level(
+        logger.map(|logger| if is_of_java(logger) { "ottla_connect" } else { logger }),
+        level,
+    );
+}

@@ -1,0 +1,119 @@
+//! The worker's files: those of config providers, the roots for callers, and the offset file.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Component, Path, PathBuf};
+
+use bytes::Bytes;
+use ottla_auth::Keys;
+use ottla_link::process;
+use ottla_link::providers::Providers;
+
+use crate::worker::{Surroundings, provider_paths};
+
+const ROOTS: &str = "ottla.connect.file.roots";
+/// Of a provider's file, which is read on the worker's thread.
+const PROVIDED_BYTES_MAX: u64 = 8 << 20;
+
+pub(super) struct ThisMachine {
+    providers: Providers,
+    has_providers: bool,
+    /// Without links.
+    roots: Vec<PathBuf>,
+}
+
+impl ThisMachine {
+    pub(super) fn new(keys: &Keys) -> Result<Self, String> {
+        let root =
+            |root| fs::canonicalize(root).map_err(|error| keys.blame(ROOTS, format!("{root}: {error}")));
+        Ok(Self {
+            providers: Providers::of(|key| keys.get(key))?,
+            has_providers: keys.get("config.providers").is_some(),
+            roots: keys.list(ROOTS).into_iter().map(root).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl Surroundings for ThisMachine {
+    fn expand(&self, value: &str) -> Result<String, String> {
+        // A pipe or a device would hold up all tasks.
+        let is_unfit = |path: &&str| {
+            fs::metadata(path)
+                .is_ok_and(|it| !(it.is_dir() || it.is_file() && it.len() <= PROVIDED_BYTES_MAX))
+        };
+        match provider_paths(value).filter(|_| self.has_providers).find(is_unfit) {
+            Some(path) => Err(format!("{path} is no plain file of at most {PROVIDED_BYTES_MAX} bytes")),
+            None => self.providers.expand(value),
+        }
+    }
+
+    /// A file that is not there yet lies where its nearest folder does.
+    fn is_below_roots(&self, path: &str) -> bool {
+        let Ok(path) = std::path::absolute(path) else { return false };
+        let Some(existing) = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok()) else {
+            return false;
+        };
+        let is_name = |part| matches!(part, Component::Normal(_));
+        path.strip_prefix(existing).is_ok_and(|rest| rest.components().all(is_name))
+            && existing.canonicalize().is_ok_and(|real| self.roots.iter().any(|root| real.starts_with(root)))
+    }
+
+    fn secret(&self, length: usize) -> Option<Vec<u8>> {
+        let words: Option<Vec<_>> =
+            (0..length.div_ceil(8)).map(|_| process::seed().ok().map(u64::to_ne_bytes)).collect();
+        Some(words?.into_flattened().into_iter().take(length).collect())
+    }
+}
+
+/// A file that is missing is empty. Its folder has to take a new one.
+pub(super) fn read_offset_file(path: &str) -> io::Result<Bytes> {
+    let (path, draft) = with_draft(path);
+    File::create(&draft).and_then(|_| fs::remove_file(&draft))?;
+    match fs::metadata(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Bytes::new()),
+        Ok(found) if !found.is_file() => Err(io::Error::other("it is no plain file")),
+        _ => fs::read(path).map(Bytes::from),
+    }
+}
+
+/// A crash leaves the old file or the new one.
+pub(super) fn write_offset_file(path: &str, bytes: &[u8]) -> io::Result<()> {
+    let (path, draft) = with_draft(path);
+    let mut file = File::create(&draft)?;
+    file.write_all(bytes)?;
+    file.sync_data()?;
+    fs::rename(&draft, &path)?;
+    File::open(path.parent().filter(|folder| folder != &Path::new("")).unwrap_or(Path::new(".")))?.sync_all()
+}
+
+/// The file behind any links, and the one beside it that is written first.
+fn with_draft(path: &str) -> (PathBuf, PathBuf) {
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
+    let draft = path.with_added_extension(format!("{}.tmp", std::process::id()));
+    (path, draft)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn no_path_leads_out_of_the_roots() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |path: &str| directory.path().join(path).display().to_string();
+        ["root", "root2"].iter().for_each(|folder| fs::create_dir(at(folder)).unwrap());
+        symlink(at("root2"), at("root/out")).unwrap();
+        symlink(at("root2/missing"), at("root/dangling")).unwrap();
+        let mut keys = Keys::default();
+        keys.set(ROOTS, &at("root"), "test");
+        let machine = ThisMachine::new(&keys).unwrap();
+        for path in ["root/new", "root/new/deeper", "root2/../root/new"] {
+            assert!(machine.is_below_roots(&at(path)), "{path}");
+        }
+        for path in ["root2/new", "root/../root2", "root/new/../../root2", "root/out/new", "root/dangling"] {
+            assert!(!machine.is_below_roots(&at(path)), "{path}");
+        }
+    }
+}

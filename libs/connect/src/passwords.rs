@@ -1,0 +1,170 @@
+//! Keeps passwords out of REST's answers, of traces and of the log.
+
+use std::ops::Range;
+
+use ottla_connect_api::{Catalogue, Properties};
+
+pub(crate) const HIDDEN: &str = "[hidden]";
+/// A shorter secret would be found in any text.
+const SECRET_BYTES_MIN: usize = 4;
+
+/// The ends of keys that hold secrets, whether or not a plugin defines them as passwords.
+const SECRET_KEYS: [&str; 13] = [
+    "password",
+    "passwd",
+    "passphrase",
+    "secret",
+    "secret.key",
+    "secret.access.key",
+    "token",
+    "api.key",
+    "apikey",
+    "private.key",
+    "jaas.config",
+    "user.info",
+    "keystore.key",
+];
+
+/// The keys of one connector whose values are secret.
+pub(crate) struct Passwords(Vec<String>);
+
+/// The secret values of one connector, each with the text to show for it.
+#[derive(Clone, Default)]
+pub(crate) struct Secrets(Vec<(String, String)>);
+
+impl Passwords {
+    pub(crate) fn of(catalogue: &Catalogue, config: &Properties) -> Self {
+        Self(catalogue.passwords(config))
+    }
+
+    pub(crate) fn hide(&self, key: &str, value: &str) -> String {
+        let mut shown = value.to_owned();
+        self.ranges(key, value).into_iter().rev().for_each(|range| shown.replace_range(range, HIDDEN));
+        shown
+    }
+
+    /// Whether any part of a value is hidden.
+    pub(crate) fn is_secret(&self, key: &str, value: &str) -> bool {
+        !self.ranges(key, value).is_empty()
+    }
+
+    pub(crate) fn hide_all(&self, config: &Properties) -> Properties {
+        config.iter().map(|(key, value)| (key.clone(), self.hide(key, value))).collect()
+    }
+
+    /// In order, and apart. A provider's placeholder is no secret.
+    fn ranges(&self, key: &str, value: &str) -> Vec<Range<usize>> {
+        let lower = key.to_ascii_lowercase();
+        let mut ranges = match self.0.iter().any(|known| known == key)
+            || SECRET_KEYS.iter().any(|end| lower.ends_with(end))
+        {
+            true => Vec::from_iter(Some(0..value.len())),
+            false => in_urls(value),
+        };
+        ranges.retain(|range| !range.is_empty() && !is_placeholder(value[range.clone()].trim()));
+        ranges
+    }
+}
+
+impl Secrets {
+    /// `expanded` is `stored` with the values of its providers.
+    pub(crate) fn of(catalogue: &Catalogue, stored: &Properties, expanded: &Properties) -> Self {
+        let (passwords, mut secrets) = (Passwords::of(catalogue, expanded), Vec::new());
+        for (key, value) in expanded {
+            let placeholder = stored.get(key).filter(|stored| *stored != value);
+            secrets.extend(placeholder.map(|stored| (value.trim().to_owned(), passwords.hide(key, stored))));
+            let parts = passwords.ranges(key, value).into_iter();
+            secrets.extend(parts.map(|range| (value[range].trim().to_owned(), HIDDEN.to_owned())));
+        }
+        secrets.retain(|(secret, _)| secret.len() >= SECRET_BYTES_MIN);
+        secrets.sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
+        Self(secrets)
+    }
+
+    /// In one pass, since a secret may also be part of the text that stands for another.
+    pub(crate) fn remove_from(&self, mut text: &str) -> String {
+        let mut shown = String::new();
+        while let Some(letter) = text.chars().next() {
+            let found = self.0.iter().find(|(secret, _)| text.starts_with(secret.as_str()));
+            let (skipped, put) = found
+                .map_or((letter.len_utf8(), &text[..letter.len_utf8()]), |(secret, put)| (secret.len(), put));
+            shown.push_str(put);
+            text = &text[skipped..];
+        }
+        shown
+    }
+}
+
+fn is_placeholder(text: &str) -> bool {
+    let inner = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    inner.is_some_and(|inner| inner.contains(':') && !inner.contains('}'))
+}
+
+/// The passwords of `scheme://user:PASSWORD@host` and of `?password=PASSWORD`.
+fn in_urls(value: &str) -> Vec<Range<usize>> {
+    let lower = value.to_ascii_lowercase();
+    if !lower.contains("://") && !lower.trim_start().starts_with("jdbc:") {
+        return Vec::new();
+    }
+    let end_of =
+        |start: usize, ends: &[char]| lower[start..].find(ends).map_or(lower.len(), |length| start + length);
+    let (mut ranges, mut at) = (Vec::new(), 0);
+    while at < lower.len() {
+        let rest = &lower.as_bytes()[at..];
+        if let Some(name) = ["password=", "pwd="].iter().find(|name| rest.starts_with(name.as_bytes())) {
+            let range = at + name.len()..end_of(at, &['&', ';']);
+            at = range.end;
+            ranges.push(range);
+        } else if rest.starts_with(b"://") {
+            let (start, end) = (at + 3, end_of(at + 3, &['/', '?', ';', ' ']));
+            let login = lower[start..end].rsplit_once('@').and_then(|(login, _)| login.split_once(':'));
+            let range =
+                login.map(|(user, password)| start + user.len() + 1..start + user.len() + 1 + password.len());
+            at = range.as_ref().map_or(start, |range| range.end);
+            ranges.extend(range);
+        } else {
+            at += 1;
+        }
+    }
+    ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::properties;
+
+    use super::*;
+
+    #[test]
+    fn passwords_are_hidden_in_values_and_in_urls() {
+        for (key, value, shown) in [
+            ("connection.password", "비밀", HIDDEN),
+            ("defined", "x", HIDDEN),
+            ("producer.override.sasl.jaas.config", "M required password=\"${env:P}\";", HIDDEN),
+            ("connection.password", "${file:/a:b}", "${file:/a:b}"),
+            ("connection.password", "", ""),
+            ("transforms.password.fields", "password", "password"),
+            ("url", "mongodb://u:p@ss@가:1,h:2/db", "mongodb://u:[hidden]@가:1,h:2/db"),
+            (
+                "url",
+                "jdbc:postgresql://h:1/d?user=a@b&Password=p:q&x=1",
+                "jdbc:postgresql://h:1/d?user=a@b&Password=[hidden]&x=1",
+            ),
+            (
+                "url",
+                "http://u:${env:P}@h, http://v:w@h:80/a@b",
+                "http://u:${env:P}@h, http://v:[hidden]@h:80/a@b",
+            ),
+        ] {
+            assert_eq!(Passwords(vec!["defined".into()]).hide(key, value), shown);
+        }
+    }
+
+    #[test]
+    fn a_trace_shows_neither_passwords_nor_the_values_of_providers() {
+        let stored = properties([("user", "${env:USER}"), ("url", "x://u:hidden@h")]);
+        let expanded = properties([("user", "alice"), ("url", "x://u:hidden@h")]);
+        let secrets = Secrets::of(&Catalogue::default(), &stored, &expanded);
+        assert_eq!(secrets.remove_from("alice 가 x://u:hidden@h"), "${env:USER} 가 x://u:[hidden]@h");
+    }
+}

@@ -1,0 +1,190 @@
+//! Requests and responses of Connect's REST interface, without any HTTP server.
+
+pub(crate) mod body;
+mod route;
+mod signature;
+pub(crate) mod views;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use ottla_connect_api::{Properties, SourceOffset};
+use serde::Serialize;
+use serde_json::json;
+
+pub(crate) use self::route::{Query, Route, connector_path, route};
+pub(crate) use self::signature::Algorithm;
+use crate::job::Job;
+use crate::stores::config::{Restart, TargetState};
+
+/// A request to a worker.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Request {
+    /// `GET`, `PUT` and so on.
+    pub method: String,
+    /// The path and the query, with their escapes.
+    pub target: String,
+    /// The header `Content-Type`.
+    pub content_type: Option<String>,
+    /// JSON, or nothing.
+    pub body: Bytes,
+    /// The algorithm and the signature of a request between workers.
+    pub signature: Option<(String, String)>,
+    /// The header `Authorization`, which goes with the request to another worker.
+    pub authorization: Option<String>,
+    /// The caller may name only files below `ottla.connect.file.roots`.
+    pub is_restricted: bool,
+    /// The caller lacks the right to change connectors. Only a signature makes up for it.
+    pub lacks_rights: bool,
+}
+
+/// A worker's response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Response {
+    /// The status of HTTP.
+    pub status: u16,
+    /// The path of a connector that was created.
+    pub location: Option<String>,
+    /// JSON, or nothing.
+    pub body: Bytes,
+}
+
+/// Another worker has given no response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unreachable {
+    /// The cause, for the caller.
+    pub reason: String,
+    /// No connection stood, so the request can be sent again.
+    pub is_unsent: bool,
+}
+
+/// A response that is an error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    pub(crate) message: String,
+}
+
+/// The keys of a request. In a patch `None` removes one.
+pub(crate) type Patch = BTreeMap<String, Option<String>>;
+
+/// A request that takes more than one step.
+#[derive(Clone)]
+pub(crate) enum Operation {
+    Put {
+        name: String,
+        given: Patch,
+        kind: PutKind,
+    },
+    Validate(Patch),
+    Delete(String),
+    SetTargetState(String, TargetState),
+    /// Of a connector and its tasks, through the config topic.
+    Restart(String, Restart),
+    /// By the worker that runs it.
+    RestartJob(Job),
+    Offsets(String, OffsetsChange),
+    SetClusterLevel {
+        logger: String,
+        level: String,
+    },
+    PutTasks(String, Vec<Properties>),
+    Fence(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PutKind {
+    Create(Option<TargetState>),
+    Replace,
+    Patch,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum OffsetsChange {
+    None,
+    Alter(Vec<SourceOffset>),
+    Reset,
+}
+
+impl Request {
+    /// A request of a caller on the worker's machine who has all rights.
+    pub fn new(method: &str, target: &str, body: impl Into<Bytes>) -> Self {
+        Self { method: method.to_owned(), target: target.to_owned(), body: body.into(), ..Self::default() }
+    }
+
+    /// Whether it is of a kind that only workers send.
+    pub fn is_between_workers(&self) -> bool {
+        matches!(route(self), Ok(Route::Operation(Operation::PutTasks(..) | Operation::Fence(_))))
+    }
+}
+
+/// The body and the headers hold secrets.
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.method, self.target)
+    }
+}
+
+impl Response {
+    /// As another worker has given it.
+    pub fn new(status: u16, location: Option<String>, body: Bytes) -> Self {
+        Self { status, location, body }
+    }
+
+    /// An error in Connect's form.
+    pub fn error(status: u16, message: &str) -> Self {
+        Self::json(status, &json!({ "error_code": status, "message": message }))
+    }
+
+    pub(crate) fn json(status: u16, body: &impl Serialize) -> Self {
+        Self::new(status, None, serde_json::to_vec(body).unwrap_or_default().into())
+    }
+
+    pub(crate) fn empty(status: u16) -> Self {
+        Self::new(status, None, Bytes::new())
+    }
+
+    /// The message, if it is an error.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let body: serde_json::Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let message = body["message"].as_str().map_or_else(|| format!("HTTP {}", self.status), str::to_owned);
+        (self.status >= 300).then_some(message)
+    }
+}
+
+impl Unreachable {
+    /// `is_unsent` says that no connection stood.
+    pub fn new(reason: impl ToString, is_unsent: bool) -> Self {
+        Self { reason: reason.to_string(), is_unsent }
+    }
+}
+
+impl Refusal {
+    pub(crate) fn new(status: u16, message: impl Into<String>) -> Self {
+        Self { status, message: message.into() }
+    }
+
+    pub(crate) fn no_connector(name: &str) -> Self {
+        Self::new(404, format!("Connector {name} not found"))
+    }
+
+    pub(crate) fn no_route() -> Self {
+        Self::new(404, "HTTP 404 Not Found")
+    }
+}
+
+impl From<ottla_connect_api::Error> for Refusal {
+    fn from(error: ottla_connect_api::Error) -> Self {
+        Self::new(500, error.to_string())
+    }
+}
+
+impl From<Refusal> for Response {
+    fn from(Refusal { status, message }: Refusal) -> Self {
+        Self::error(status, &message)
+    }
+}

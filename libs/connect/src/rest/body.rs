@@ -1,0 +1,121 @@
+//! The JSON bodies of requests, and the JSON files of connectors.
+
+use ottla_auth::text;
+use ottla_connect_api::{Fields, Properties, SourceOffset};
+use ottla_schema::java::quoted;
+use ottla_schema::json::Json;
+
+use super::{Operation, Patch, PutKind, Refusal};
+use crate::stores::config::TargetState;
+
+const LEVELS: [&str; 8] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE", "ALL"];
+
+fn bad(message: impl Into<String>) -> Refusal {
+    Refusal::new(400, message)
+}
+
+/// In any encoding that a file may have been saved in.
+pub(crate) fn parse(bytes: &[u8]) -> Result<Json, Refusal> {
+    let text = text::of_file(bytes);
+    if text::has_stand_ins(&text) {
+        return Err(bad("The JSON is not UTF-8."));
+    }
+    Json::parse(text).map_err(|error| bad(format!("The JSON is malformed: {error}")))
+}
+
+/// Numbers and booleans count as their texts, as in Java.
+pub(crate) fn patch(json: &Json) -> Result<Patch, Refusal> {
+    let object = json
+        .as_object()
+        .ok_or_else(|| bad(format!("A configuration is a JSON object, not {}.", json.token())))?;
+    let text = |key: &str, value: &Json| match value {
+        Json::Null => Ok(None),
+        Json::Array(_) | Json::Object(_) => {
+            Err(bad(format!("The value of {} is {}. It has to be a string.", quoted(key), value.token())))
+        }
+        value => Ok(Some(value.as_str().map_or_else(|| value.to_string(), str::to_owned))),
+    };
+    object.iter().map(|(key, value)| Ok((key.to_string(), text(key, value)?))).collect()
+}
+
+/// `{"name": …, "config": {…}, "initial_state": …}`
+pub(crate) fn creation(json: &Json) -> Result<Operation, Refusal> {
+    const FORM: &str = r#"A new connector is {"name": "…", "config": {…}}, and may have an "initial_state"."#;
+    let mut fields = json.as_object().ok_or_else(|| bad(FORM))?.iter().map(|(key, _)| &**key);
+    if let Some(unknown) = fields.find(|key| !["name", "config", "initial_state"].contains(key)) {
+        return Err(bad(format!("Unrecognized field {}. {FORM}", quoted(unknown))));
+    }
+    let name = match &json["name"] {
+        Json::Null => String::new(),
+        Json::Array(_) | Json::Object(_) => return Err(bad(FORM)),
+        name => name.as_str().map_or_else(|| name.to_string(), |name| name.trim().to_owned()),
+    };
+    let state = match json["initial_state"].as_str().map(str::to_ascii_uppercase).as_deref() {
+        None if json["initial_state"].is_null() => None,
+        Some("RUNNING") => Some(TargetState::Started),
+        Some("PAUSED") => Some(TargetState::Paused),
+        Some("STOPPED") => Some(TargetState::Stopped),
+        _ => return Err(bad("initial_state is one of RUNNING, PAUSED, STOPPED.")),
+    };
+    put(name, patch(json.get("config").ok_or_else(|| bad(FORM))?)?, PutKind::Create(state))
+}
+
+/// The configuration gets the connector's name, unless it has another.
+pub(crate) fn put(name: String, mut given: Patch, kind: PutKind) -> Result<Operation, Refusal> {
+    if let Some(other) =
+        given.insert("name".to_owned(), Some(name.clone())).flatten().filter(|other| *other != name)
+    {
+        return Err(bad(format!(
+            "Connector name configuration ({other}) doesn't match connector name in the URL ({name})"
+        )));
+    }
+    Ok(Operation::Put { name, given, kind })
+}
+
+pub(super) fn tasks(json: &Json) -> Result<Vec<Properties>, Refusal> {
+    let tasks = json.as_array().ok_or_else(|| bad("The configurations of tasks are a JSON array."))?;
+    let set = |(key, value): (String, Option<String>)| Some((key, value?));
+    tasks.iter().map(|task| Ok(patch(task)?.into_iter().filter_map(set).collect())).collect()
+}
+
+/// `{"offsets": [{"partition": {…}, "offset": {…}}]}`
+pub(super) fn offsets(json: &Json) -> Result<Vec<SourceOffset>, Refusal> {
+    let offsets = json["offsets"].as_array().filter(|offsets| !offsets.is_empty());
+    let offsets = offsets
+        .ok_or_else(|| bad("Partitions / offsets need to be provided for an alter offsets request"))?;
+    let fields = |json: &Json| -> Result<Option<Fields>, Refusal> {
+        match json.to_serde() {
+            serde_json::Value::Null => Ok(None),
+            serde_json::Value::Object(fields)
+                if !fields.values().any(|it| it.is_array() || it.is_object()) =>
+            {
+                Ok(Some(fields))
+            }
+            _ => Err(bad("A partition and an offset are JSON objects of strings, numbers and booleans.")),
+        }
+    };
+    let offset = |entry: &Json| {
+        // A misspelt field would delete an offset.
+        let is_known = |key: &str| key == "partition" || key == "offset";
+        if !entry.as_object().is_some_and(|entry| entry.iter().all(|(key, _)| is_known(key))) {
+            return Err(bad(r#"An entry of "offsets" is {"partition": {…}, "offset": {…}}."#));
+        }
+        Ok(SourceOffset {
+            partition: fields(&entry["partition"])?.unwrap_or_default(),
+            offset: fields(&entry["offset"])?,
+        })
+    };
+    offsets.iter().map(offset).collect()
+}
+
+/// `{"level": …}`
+pub(super) fn level(json: &Json) -> Result<String, Refusal> {
+    let given = json["level"]
+        .as_str()
+        .ok_or_else(|| bad("Desired 'level' parameter was not specified in request."))?;
+    known_level(given).ok_or_else(|| Refusal::new(404, format!("invalid log level '{given}'.")))
+}
+
+pub(crate) fn known_level(given: &str) -> Option<String> {
+    Some(given.to_ascii_uppercase()).filter(|level| LEVELS.contains(&level.as_str()))
+}

@@ -1,0 +1,181 @@
+//! The routes of Connect's REST interface.
+
+use ottla_schema::json::Json;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+use super::{OffsetsChange, Operation, PutKind, Refusal, Request, body};
+use crate::job::Job;
+use crate::stores::config::{Restart, TargetState};
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+pub(crate) enum Route {
+    Query(Query),
+    ResetTopics(String),
+    SetLevel { logger: String, level: String },
+    Operation(Operation),
+}
+
+/// A request that the worker answers from what it knows.
+pub(crate) enum Query {
+    Server,
+    Health,
+    /// With `expand`: whether it names `status`, and `info`.
+    Connectors(Option<(bool, bool)>),
+    Info(String),
+    Config(String),
+    Status(Job),
+    Tasks(String),
+    Topics(String),
+    Plugins {
+        connectors_only: bool,
+    },
+    Definition {
+        plugin: String,
+        version: Option<String>,
+    },
+    Loggers,
+    Logger(String),
+}
+
+impl Request {
+    pub(crate) fn path(&self) -> &str {
+        self.target.split('?').next().unwrap_or_default()
+    }
+
+    /// Each parameter as it was written.
+    pub(crate) fn query(&self) -> impl Iterator<Item = &str> {
+        self.target.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'))
+    }
+
+    fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = String> + 'a {
+        let pairs = self.query().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        pairs
+            .filter(move |(key, _)| *key == name)
+            .map(|(_, value)| percent_decode_str(value).decode_utf8_lossy().into_owned())
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> Option<bool> {
+        self.values(name).next().map(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    fn json(&self) -> Result<Json, Refusal> {
+        let kind = self.content_type.as_deref().and_then(|kind| kind.split(';').next()).map(str::trim);
+        if kind.is_some_and(|kind| !kind.eq_ignore_ascii_case("application/json")) {
+            return Err(Refusal::new(415, "HTTP 415 Unsupported Media Type"));
+        }
+        body::parse(&self.body)
+    }
+}
+
+/// `/connectors/NAME`
+pub(crate) fn connector_path(name: &str) -> String {
+    format!("/connectors/{}", utf8_percent_encode(name, ESCAPED))
+}
+
+pub(crate) fn route(request: &Request) -> Result<Route, Refusal> {
+    let path = request.path().strip_suffix('/').unwrap_or(request.path());
+    let segments: Result<Vec<_>, _> =
+        path.split('/').skip(1).map(|it| percent_decode_str(it).decode_utf8()).collect();
+    let segments = segments.map_err(|_| Refusal::new(400, "The path is not UTF-8."))?;
+    let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
+    let method = if request.method == "HEAD" { "GET" } else { &request.method };
+    if let Some(route) = find(request, method, &segments)? {
+        return Ok(route);
+    }
+    let is_served = |method: &&str| !matches!(find(&Request::default(), method, &segments), Ok(None));
+    match ["GET", "POST", "PUT", "PATCH", "DELETE"].iter().any(is_served) {
+        true => Err(Refusal::new(405, "HTTP 405 Method Not Allowed")),
+        false => Err(Refusal::no_route()),
+    }
+}
+
+fn find(request: &Request, method: &str, segments: &[&str]) -> Result<Option<Route>, Refusal> {
+    let value = |name| request.values(name).next();
+    Ok(Some(match (method, segments) {
+        ("GET", []) => Route::Query(Query::Server),
+        ("GET", ["health"]) => Route::Query(Query::Health),
+        ("GET", ["connectors"]) => {
+            let has = |part: &str| request.values("expand").any(|given| given == part);
+            Route::Query(Query::Connectors(value("expand").map(|_| (has("status"), has("info")))))
+        }
+        ("POST", ["connectors"]) => Route::Operation(body::creation(&request.json()?)?),
+        (_, ["connectors", name, rest @ ..]) => {
+            return of_connector(request, method, (*name).to_owned(), rest);
+        }
+        ("GET", ["connector-plugins"]) => {
+            Route::Query(Query::Plugins { connectors_only: request.flag("connectorsOnly").unwrap_or(true) })
+        }
+        ("GET", ["connector-plugins", plugin, "config"]) => {
+            Route::Query(Query::Definition { plugin: (*plugin).to_owned(), version: value("version") })
+        }
+        ("PUT", ["connector-plugins", plugin, "config", "validate"]) => {
+            Route::Operation(validation(request, plugin)?)
+        }
+        ("GET", ["admin", "loggers"]) => Route::Query(Query::Loggers),
+        ("GET", ["admin", "loggers", logger]) => Route::Query(Query::Logger((*logger).to_owned())),
+        ("PUT", ["admin", "loggers", logger]) => {
+            let (logger, level) = ((*logger).to_owned(), body::level(&request.json()?)?);
+            match value("scope").is_some_and(|scope| scope.eq_ignore_ascii_case("cluster")) {
+                true => Route::Operation(Operation::SetClusterLevel { logger, level }),
+                false => Route::SetLevel { logger, level },
+            }
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn of_connector(
+    request: &Request,
+    method: &str,
+    name: String,
+    rest: &[&str],
+) -> Result<Option<Route>, Refusal> {
+    let task = |number: &str| number.parse().ok().map(|task| Job::task(&name, task));
+    let operation = match (method, rest) {
+        ("GET", []) => return Ok(Some(Route::Query(Query::Info(name)))),
+        ("GET", ["config"]) => return Ok(Some(Route::Query(Query::Config(name)))),
+        ("GET", ["status"]) => return Ok(Some(Route::Query(Query::Status(Job::connector(&name))))),
+        ("GET", ["tasks"]) => return Ok(Some(Route::Query(Query::Tasks(name)))),
+        ("GET", ["tasks", number, "status"]) => return Ok(task(number).map(Query::Status).map(Route::Query)),
+        ("GET", ["topics"]) => return Ok(Some(Route::Query(Query::Topics(name)))),
+        ("PUT", ["topics", "reset"]) => return Ok(Some(Route::ResetTopics(name))),
+        ("POST", ["tasks", number, "restart"]) => {
+            return Ok(task(number).map(Operation::RestartJob).map(Route::Operation));
+        }
+        ("DELETE", []) => Operation::Delete(name),
+        ("PUT", ["config"]) => body::put(name, body::patch(&request.json()?)?, PutKind::Replace)?,
+        ("PATCH", ["config"]) => body::put(name, body::patch(&request.json()?)?, PutKind::Patch)?,
+        ("PUT", ["pause"]) => Operation::SetTargetState(name, TargetState::Paused),
+        ("PUT", ["resume"]) => Operation::SetTargetState(name, TargetState::Started),
+        ("PUT", ["stop"]) => Operation::SetTargetState(name, TargetState::Stopped),
+        ("POST", ["restart"]) => match ["includeTasks", "onlyFailed"]
+            .map(|name| request.flag(name) == Some(true))
+        {
+            [false, false] => Operation::RestartJob(Job::connector(&name)),
+            [include_tasks, only_failed] => Operation::Restart(name, Restart { include_tasks, only_failed }),
+        },
+        ("GET", ["offsets"]) => Operation::Offsets(name, OffsetsChange::None),
+        ("PATCH", ["offsets"]) => {
+            Operation::Offsets(name, OffsetsChange::Alter(body::offsets(&request.json()?)?))
+        }
+        ("DELETE", ["offsets"]) => Operation::Offsets(name, OffsetsChange::Reset),
+        ("POST", ["tasks"]) => Operation::PutTasks(name, body::tasks(&request.json()?)?),
+        ("PUT", ["fence"]) => Operation::Fence(name),
+        _ => return Ok(None),
+    };
+    Ok(Some(Route::Operation(operation)))
+}
+
+fn validation(request: &Request, plugin: &str) -> Result<Operation, Refusal> {
+    let given = body::patch(&request.json()?)?;
+    let short =
+        |class: &str| class.strip_suffix("Connector").filter(|it| !it.is_empty()).unwrap_or(class).to_owned();
+    match given.get("connector.class").and_then(Option::as_deref) {
+        Some(class) if !short(class).ends_with(&short(plugin)) => Err(Refusal::new(
+            400,
+            format!("Included connector type {class} does not match request type {plugin}"),
+        )),
+        _ => Ok(Operation::Validate(given)),
+    }
+}

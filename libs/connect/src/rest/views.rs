@@ -1,0 +1,81 @@
+//! The bodies of responses, with their fields in Java's order.
+
+use ottla_connect_api::{Properties, SourceOffset};
+use serde::Serialize;
+
+use crate::job::Job;
+use crate::stores::status::{State, Status};
+
+#[derive(Serialize)]
+pub(crate) struct ServerInfo<'a> {
+    pub(crate) version: &'a str,
+    pub(crate) commit: &'a str,
+    pub(crate) kafka_cluster_id: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Health<'a> {
+    pub(crate) status: &'a str,
+    pub(crate) message: String,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ConnectorInfo<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) config: Properties,
+    pub(crate) tasks: Vec<Job>,
+    #[serde(rename = "type")]
+    pub(crate) kind: &'static str,
+}
+
+#[derive(Serialize)]
+pub(crate) struct TaskInfo {
+    pub(crate) id: Job,
+    pub(crate) config: Properties,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ConnectorStatus<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) connector: JobStatus<'a>,
+    pub(crate) tasks: Vec<JobStatus<'a>>,
+    #[serde(rename = "type")]
+    pub(crate) kind: &'static str,
+}
+
+#[derive(Serialize)]
+pub(crate) struct JobStatus<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<i32>,
+    pub(crate) state: State,
+    worker_id: &'a str,
+    version: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Expanded<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) status: Option<ConnectorStatus<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) info: Option<ConnectorInfo<'a>>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Offsets {
+    pub(crate) offsets: Vec<SourceOffset>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct LoggerLevel {
+    pub(crate) level: String,
+    pub(crate) last_modified: Option<i64>,
+}
+
+impl<'a> JobStatus<'a> {
+    pub(crate) fn new(job: &Job, status: &'a Status) -> Self {
+        let (version, trace) = (status.version.as_deref(), status.trace.as_deref());
+        Self { id: job.task, state: status.state, worker_id: &status.worker_id, version, trace }
+    }
+}

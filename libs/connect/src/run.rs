@@ -1,0 +1,292 @@
+//! One run of a job, from its start to its end: the plugin's instance and the clients around it.
+//!
+//! A run ends when it is told to stop or when it fails. It first saves what it can, for at most
+//! `task.shutdown.graceful.timeout.ms`.
+
+mod connector;
+mod exactly_once;
+mod outbox;
+mod preparation;
+mod sink;
+mod source;
+
+use std::sync::Arc;
+
+use ottla_base::time::Instant;
+use ottla_connect_api::host::{Command, Event};
+use ottla_connect_api::{ConnectorKind, Error, Properties, Result};
+
+use self::connector::Publisher;
+use self::exactly_once::ExactlyOnceSource;
+use self::preparation::Preparation;
+use self::sink::Sink;
+pub(crate) use self::sink::group_id;
+use self::source::Source;
+use crate::io::{Id, Io};
+use crate::job::Job;
+use crate::passwords::Secrets;
+use crate::rest::Operation;
+use crate::settings::Settings;
+use crate::stores::{Stores, status};
+
+/// The time to leave a group or to abort a transaction, after a plugin was given up.
+const CLOSE_MS: i64 = 1_000;
+
+#[derive(Clone)]
+pub(crate) struct Run {
+    pub(crate) id: Id,
+    pub(crate) began: Instant,
+    pub(crate) failure: Option<Error>,
+    phase: Phase,
+    flow: Flow,
+    has_ended: bool,
+    /// Its plugin is given up then.
+    give_up: Option<Instant>,
+    /// The tick that it has asked for.
+    deadline: Option<Instant>,
+}
+
+#[derive(Clone)]
+enum Phase {
+    Preparing(Preparation),
+    Connector(Publisher),
+    Source(Source),
+    ExactlyOnce(ExactlyOnceSource),
+    Sink(Sink),
+}
+
+/// The settings of a run, with the values of providers in them.
+#[derive(Clone)]
+pub(crate) struct Plan {
+    pub(crate) kind: ConnectorKind,
+    /// As it is stored, with its placeholders.
+    pub(crate) stored: Arc<Properties>,
+    pub(crate) config: Properties,
+    pub(crate) task_config: Option<Properties>,
+}
+
+/// The parts of the worker that a run uses.
+pub(crate) struct Scope<'a> {
+    pub(crate) id: Id,
+    pub(crate) job: &'a Job,
+    pub(crate) io: &'a mut Io,
+    pub(crate) stores: &'a mut Stores,
+    pub(crate) settings: &'a Settings,
+    pub(crate) counters: &'a mut Counters,
+    /// Requests to the leader. Each answer comes as mail.
+    pub(crate) requests: &'a mut Vec<(Id, Operation)>,
+    pub(crate) secrets: &'a Secrets,
+}
+
+/// Of one job, while it is on this worker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) records: u64,
+    pub(crate) skipped: u64,
+    pub(crate) retries: u64,
+    pub(crate) commits: u64,
+    pub(crate) failures: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Flow {
+    has_started: bool,
+    is_paused: bool,
+    is_ending: bool,
+    /// The instance answers no more commands.
+    is_gone: bool,
+}
+
+impl Run {
+    pub(crate) fn new(io: &mut Io, plan: Plan) -> Self {
+        Self {
+            id: io.new_owner(),
+            began: io.at(),
+            failure: None,
+            phase: Phase::Preparing(Preparation::new(plan)),
+            flow: Flow::default(),
+            has_ended: false,
+            give_up: None,
+            deadline: None,
+        }
+    }
+
+    /// Of one that has started.
+    pub(crate) fn is_task(&self) -> bool {
+        !matches!(self.phase, Phase::Connector(_))
+    }
+
+    pub(crate) fn has_started(&self) -> bool {
+        self.flow.has_started
+    }
+
+    pub(crate) fn is_ending(&self) -> bool {
+        self.flow.is_ending
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.flow.is_paused
+    }
+
+    /// Whether a connector's tasks are stored as it wants them.
+    pub(crate) fn has_published(&self) -> bool {
+        matches!(&self.phase, Phase::Connector(publisher) if publisher.has_published())
+    }
+
+    /// The records of a sink's partitions that it has not been given.
+    pub(crate) fn lag(&self) -> Option<i64> {
+        if let Phase::Sink(sink) = &self.phase { Some(sink.lag()) } else { None }
+    }
+
+    pub(crate) fn set_paused(&mut self, io: &mut Io, is_paused: bool) {
+        if self.flow.has_started && !self.flow.is_ending && self.flow.is_paused != is_paused {
+            self.flow.is_paused = is_paused;
+            io.command(self.id, if is_paused { Command::Pause } else { Command::Resume });
+            io.post(self.id, |_| ());
+        }
+    }
+
+    pub(crate) fn stop(&mut self, io: &mut Io, patience_ms: i64) {
+        let give_up = io.after_ms(patience_ms);
+        if self.give_up.is_none_or(|at| give_up < at) {
+            (self.give_up, self.flow.is_ending) = (Some(give_up), true);
+            if matches!(self.phase, Phase::Source(_) | Phase::ExactlyOnce(_)) {
+                io.command(self.id, Command::Pause);
+            }
+            io.post(self.id, |_| ());
+        }
+    }
+
+    /// True once it has ended. The caller releases its id then.
+    pub(crate) fn tick(&mut self, scope: &mut Scope<'_>) -> bool {
+        let waits_for_worker = match &self.phase {
+            Phase::Preparing(_) | Phase::Connector(_) => true,
+            Phase::Source(source) => source.is_saving(),
+            Phase::ExactlyOnce(_) | Phase::Sink(_) => false,
+        };
+        let is_due = self.deadline.is_some_and(|at| scope.io.is_due(at));
+        if !(scope.io.take_news(self.id) || waits_for_worker || is_due) {
+            return false;
+        }
+        let of_others = scope.io.deadline.take();
+        let has_ended = self.advance(scope);
+        self.deadline = scope.io.deadline;
+        scope.io.wake_at(of_others);
+        has_ended
+    }
+
+    fn advance(&mut self, scope: &mut Scope<'_>) -> bool {
+        for event in scope.io.take_events(self.id) {
+            self.take_event(scope, event);
+        }
+        if let Some(refusal) = scope.io.take_refusal(self.id) {
+            self.fail(scope, Error::failed(refusal));
+        }
+        let is_late = self.give_up.is_some_and(|at| scope.io.is_due(at));
+        if is_late || self.flow.is_ending && !self.flow.has_started {
+            self.dismiss(scope.io);
+        }
+        let is_idle = self.work(scope).unwrap_or_else(|error| {
+            self.fail(scope, error);
+            false
+        });
+        if self.flow.is_ending && is_idle {
+            self.dismiss(scope.io);
+            if self.has_ended || matches!(self.phase, Phase::Preparing(_)) {
+                return true;
+            }
+        }
+        let is_over = self.give_up.is_some_and(|at| scope.io.is_due(at.plus_ms(CLOSE_MS)));
+        if is_over {
+            tracing::warn!("{} has not stopped within task.shutdown.graceful.timeout.ms", scope.job.title());
+        }
+        is_over
+    }
+
+    /// Whether nothing is left to save.
+    fn work(&mut self, scope: &mut Scope<'_>) -> Result<bool> {
+        match &mut self.phase {
+            Phase::Preparing(_) if self.flow.is_ending => Ok(true),
+            Phase::Preparing(preparation) => {
+                if let Some(phase) = preparation.tick(scope)? {
+                    self.phase = phase;
+                    scope.io.wake();
+                }
+                Ok(false)
+            }
+            Phase::Connector(_) if self.flow.is_ending => Ok(true),
+            Phase::Connector(publisher) => publisher.tick(scope).map(|()| false),
+            Phase::Source(source) => source.tick(scope, self.flow),
+            Phase::ExactlyOnce(source) => source.tick(scope, self.flow),
+            Phase::Sink(sink) => sink.tick(scope, self.flow),
+        }
+    }
+
+    fn take_event(&mut self, scope: &mut Scope<'_>, event: Event) {
+        match (event, &mut self.phase) {
+            (Event::Started { .. }, _) => {
+                self.flow.has_started = true;
+                scope.io.wake();
+            }
+            (Event::Stopped, _) => {
+                self.has_ended = true;
+                if !self.flow.is_ending {
+                    self.fail(scope, Error::failed("The plugin has stopped by itself."));
+                }
+            }
+            (Event::Failed(error), _) => {
+                self.has_ended = true;
+                self.fail(scope, error);
+            }
+            (Event::Skipped { log }, _) => {
+                scope.counters.skipped += 1;
+                log.iter().for_each(|log| {
+                    tracing::error!(
+                        "{} skips a record: {}",
+                        scope.job.title(),
+                        scope.secrets.remove_from(log)
+                    )
+                });
+            }
+            (Event::Retrying(error), _) => {
+                scope.counters.retries += 1;
+                tracing::warn!(
+                    "{} tries again: {}",
+                    scope.job.title(),
+                    scope.secrets.remove_from(&error.to_string())
+                );
+            }
+            (Event::TaskConfigs(tasks), Phase::Connector(publisher)) => publisher.take(tasks),
+            (Event::Batch(batch), Phase::Source(source)) => source.outbox.push(batch),
+            (Event::Batch(batch), Phase::ExactlyOnce(source)) => source.outbox.push(batch),
+            (event, Phase::Sink(sink)) => sink.take_event(scope, event),
+            _ => {}
+        }
+    }
+
+    fn fail(&mut self, scope: &mut Scope<'_>, error: Error) {
+        self.failure.get_or_insert(error);
+        self.stop(scope.io, scope.settings.shutdown_timeout_ms);
+        self.dismiss(scope.io);
+    }
+
+    fn dismiss(&mut self, io: &mut Io) {
+        if !std::mem::replace(&mut self.flow.is_gone, true) {
+            io.stop_instance(self.id);
+            io.wake();
+        }
+    }
+}
+
+impl Scope<'_> {
+    fn command(&mut self, command: Command) {
+        self.io.command(self.id, command);
+    }
+
+    /// Adds a topic to the connector's active ones (KIP-558).
+    fn track(&mut self, topic: &str) {
+        if self.settings.tracks_topics && !self.stores.state.status.has_topic(&self.job.connector, topic) {
+            self.stores.write_status(self.io, status::used_topic(self.job, topic, self.io.now.wall));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! A running connector: the worker has the leader store the configurations of its tasks.
+
+use std::sync::Arc;
+
+use ottla_base::time::Instant;
+use ottla_connect_api::{Error, ErrorKind, Properties, Result};
+
+use super::Scope;
+use crate::rest::Operation;
+
+const BACKOFF_MS: i64 = 250;
+const BACKOFF_MAX_MS: i64 = 60_000;
+
+#[derive(Clone)]
+pub(super) struct Publisher {
+    /// The connector's configuration, with its placeholders and with their values.
+    stored: Arc<Properties>,
+    expanded: Properties,
+    tasks: Option<Vec<Properties>>,
+    /// The version of the stored tasks that were found to be these.
+    published: Option<i64>,
+    is_asking: bool,
+    attempts: u32,
+    not_before: Instant,
+}
+
+impl Publisher {
+    pub(super) fn new(stored: Arc<Properties>, expanded: Properties) -> Self {
+        Self {
+            stored,
+            expanded,
+            tasks: None,
+            published: None,
+            is_asking: false,
+            attempts: 0,
+            not_before: Instant(0),
+        }
+    }
+
+    pub(super) fn has_published(&self) -> bool {
+        self.published.is_some()
+    }
+
+    /// The values of providers must not reach the config topic, so their placeholders come back.
+    pub(super) fn take(&mut self, mut tasks: Vec<Properties>) {
+        for (key, stored) in
+            self.stored.iter().filter(|(key, stored)| self.expanded.get(*key) != Some(*stored))
+        {
+            tasks.iter_mut().filter_map(|task| task.get_mut(key)).for_each(|value| value.clone_from(stored));
+        }
+        (self.tasks, self.published, self.attempts, self.not_before) = (Some(tasks), None, 0, Instant(0));
+    }
+
+    pub(super) fn tick(&mut self, scope: &mut Scope<'_>) -> Result<()> {
+        if let Some(Ok(response)) = scope.io.take_answer(scope.id) {
+            self.is_asking = false;
+            match response.refusal() {
+                Some(why) if response.status == 413 => return Err(Error::new(ErrorKind::Setting, why)),
+                Some(why) => tracing::warn!("the tasks of {} are not stored yet: {why}", scope.job.title()),
+                None => {}
+            }
+        }
+        let stored = scope.stores.state.config.connectors.get(&scope.job.connector);
+        let Some((stored, tasks)) = stored.zip(self.tasks.as_ref()) else { return Ok(()) };
+        if self.is_asking || self.published == Some(stored.tasks_version) {
+            return Ok(());
+        }
+        // Converters and transforms come from the connector's configuration, so that counts too.
+        if stored.applied.as_ref() == Some(&self.stored) && stored.tasks.iter().map(|task| &**task).eq(tasks)
+        {
+            (self.published, self.attempts) = (Some(stored.tasks_version), 0);
+            scope.io.wake();
+        } else if scope.io.is_due(self.not_before) {
+            scope.requests.push((scope.id, Operation::PutTasks(scope.job.connector.clone(), tasks.clone())));
+            self.not_before = scope.io.after_ms((BACKOFF_MS << self.attempts.min(16)).min(BACKOFF_MAX_MS));
+            (self.is_asking, self.attempts) = (true, self.attempts + 1);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! A source task that writes exactly once: its records and their offsets share a transaction.
+
+use ottla_base::time::Instant;
+use ottla_client::producer::{TransactionOutcome, TransactionStatus};
+use ottla_connect_api::host::{Command, SOURCE_CREDIT_BATCHES, SOURCE_CREDIT_BYTES};
+use ottla_connect_api::{Boundary, Error, Properties, Result, SourceOffset};
+use ottla_protocol::Str;
+
+use super::outbox::{Outbox, Unsaved};
+use super::preparation::transactional_id;
+use super::{Flow, Scope};
+use crate::clients::{Role, bad_setting, fenced, undelivered};
+use crate::source_offsets::SourceOffsets;
+use crate::stores::Store;
+
+#[derive(Clone)]
+pub(super) struct ExactlyOnceSource {
+    pub(super) outbox: Outbox,
+    offsets: SourceOffsets,
+    offsets_topic: Str,
+    policy: Policy,
+    /// Of the open transaction, and of aborted ones before it.
+    unsaved: Unsaved,
+    began: Instant,
+    /// The transaction that ends, with the offsets in it.
+    ending: Option<(Boundary, Vec<SourceOffset>)>,
+    /// The first failure of one of its records.
+    failure: Option<Error>,
+    is_broken: bool,
+}
+
+/// `transaction.boundary`
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Policy {
+    /// Polls that have waited for the last commit share the next one.
+    Poll,
+    Interval(i64),
+    Connector,
+}
+
+impl ExactlyOnceSource {
+    pub(super) fn new(
+        scope: &Scope<'_>,
+        outbox: Outbox,
+        offsets: SourceOffsets,
+        config: &Properties,
+    ) -> Result<Self> {
+        let value = |key: &str| config.get(key).map(|value| value.trim().to_ascii_lowercase());
+        let policy = match value("transaction.boundary").as_deref() {
+            Some("connector") => Policy::Connector,
+            Some("interval") => {
+                let interval_ms = value("transaction.boundary.interval.ms").and_then(|ms| ms.parse().ok());
+                let timeout_ms = scope
+                    .settings
+                    .client(Role::Producer, config)
+                    .transaction_timeout_ms()
+                    .map_err(bad_setting)?;
+                Policy::Interval(
+                    interval_ms.unwrap_or(scope.settings.flush_interval_ms).min(i64::from(timeout_ms) / 2),
+                )
+            }
+            _ => Policy::Poll,
+        };
+        let of_worker =
+            scope.settings.cluster.as_ref().map(|cluster| &cluster.topics[Store::Offsets as usize].name);
+        Ok(Self {
+            outbox,
+            offsets_topic: offsets.own_topic().or(of_worker).cloned().unwrap_or_default(),
+            offsets,
+            policy,
+            unsaved: Unsaved::default(),
+            began: Instant(0),
+            ending: None,
+            failure: None,
+            is_broken: false,
+        })
+    }
+
+    pub(super) fn tick(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<bool> {
+        self.outbox.receive(scope);
+        let outcome = if self.is_broken { Ok(()) } else { self.advance(scope, flow) };
+        self.is_broken |= outcome.is_err();
+        // An open transaction would hold up its readers until it times out.
+        if self.is_broken {
+            self.outbox.producer.abort_transaction();
+        }
+        let before = self.status();
+        self.outbox.send(scope);
+        if self.status() != before {
+            scope.io.wake();
+        }
+        outcome?;
+        let is_at_rest = matches!(self.status(), TransactionStatus::Ready(_) | TransactionStatus::Failed(_));
+        Ok(is_at_rest && (self.is_broken || self.ending.is_none() && self.outbox.is_empty()))
+    }
+
+    fn status(&self) -> TransactionStatus {
+        self.outbox.producer.transaction_status().unwrap_or(TransactionStatus::Busy)
+    }
+
+    fn advance(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<()> {
+        self.outbox.take_deliveries(scope.io.at(), |delivery| {
+            let error = delivery.outcome.as_ref().err().map(|error| undelivered(&delivery.topic, error));
+            self.failure = self.failure.take().or(error);
+            true
+        });
+        match self.status() {
+            TransactionStatus::Failed(error) => return Err(fenced(&transactional_id(scope), error)),
+            TransactionStatus::Ready(outcome) => self.finish(scope, outcome)?,
+            TransactionStatus::Open => self.failure.take().map_or(Ok(()), Err)?,
+            TransactionStatus::Busy => {}
+        }
+        // A topic that is being created has to be polled even while a transaction ends.
+        while let Some(batch) = self.outbox.next(scope)?.filter(|_| self.ending.is_none()) {
+            if batch.records.iter().any(|record| *record.topic == *self.offsets_topic) {
+                return Err(Error::record(format!(
+                    "A source may not write to its offsets topic {}.",
+                    self.offsets_topic
+                )));
+            }
+            if !self.open(scope) {
+                break;
+            }
+            let boundary = self.outbox.produce(scope).filter(|_| self.policy == Policy::Connector);
+            self.unsaved.add(
+                self.outbox.sent.back_mut().map(|sent| std::mem::take(&mut sent.offsets)).unwrap_or_default(),
+            );
+            boundary.into_iter().for_each(|boundary| self.end(scope, boundary));
+        }
+        if self.status() == TransactionStatus::Open {
+            self.end_if_due(scope, flow);
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, scope: &Scope<'_>) -> bool {
+        if self.outbox.producer.begin_transaction() {
+            self.began = scope.io.at();
+        }
+        self.status() == TransactionStatus::Open
+    }
+
+    /// Batches are acknowledged after their commit, unless that would leave the plugin no credit.
+    fn end_if_due(&mut self, scope: &mut Scope<'_>, flow: Flow) {
+        let sent = &mut self.outbox.sent;
+        let is_short_of_credit = sent.len() >= SOURCE_CREDIT_BATCHES / 2
+            || sent.iter().map(|sent| sent.bytes).sum::<usize>() >= SOURCE_CREDIT_BYTES / 2;
+        match self.policy {
+            Policy::Connector if flow.is_ending => {
+                // The connector has not ended this transaction, so its records are read again.
+                self.is_broken = true;
+            }
+            Policy::Connector => {
+                while let Some(sent) = sent.pop_front_if(|sent| is_short_of_credit && sent.outstanding == 0) {
+                    scope.counters.records += sent.written.len() as u64;
+                    scope.command(Command::Acknowledged(sent.written));
+                }
+            }
+            Policy::Interval(ms)
+                if !(is_short_of_credit
+                    || flow.is_ending
+                    || flow.is_paused
+                    || scope.io.is_due(self.began.plus_ms(ms))) => {}
+            Policy::Interval(_) | Policy::Poll => self.end(scope, Boundary::Commit),
+        }
+    }
+
+    fn end(&mut self, scope: &Scope<'_>, boundary: Boundary) {
+        let producer = &mut self.outbox.producer;
+        if boundary == Boundary::Abort {
+            producer.abort_transaction();
+            self.ending = Some((boundary, Vec::new()));
+            return;
+        }
+        let offsets = self.unsaved.take();
+        for entry in self.offsets.entries(&offsets) {
+            producer.send(scope.io.now, entry.record(&self.offsets_topic));
+        }
+        producer.commit_transaction();
+        self.ending = Some((boundary, offsets));
+    }
+
+    fn finish(&mut self, scope: &mut Scope<'_>, outcome: Option<TransactionOutcome>) -> Result<()> {
+        let Some((boundary, offsets)) = self.ending.take() else { return Ok(()) };
+        let failure = self.failure.take();
+        if boundary == Boundary::Commit
+            && let Some(TransactionOutcome::Aborted(cause)) = outcome
+        {
+            let cause = failure
+                .filter(Error::is_permanent)
+                .or(cause.map(|cause| undelivered("of the transaction", &cause)));
+            return Err(cause.unwrap_or_else(|| Error::failed("The broker has aborted a transaction.")));
+        }
+        for mut sent in std::mem::take(&mut self.outbox.sent) {
+            if boundary == Boundary::Abort {
+                sent.written.fill(None);
+            }
+            scope.counters.records += sent.written.iter().flatten().count() as u64;
+            scope.command(Command::Acknowledged(sent.written));
+        }
+        if !offsets.is_empty() {
+            if self.offsets.own_topic().is_some() {
+                scope.stores.write_offsets(scope.io, self.offsets.entries(&offsets));
+            }
+            scope.counters.commits += 1;
+            scope.command(Command::Committed(offsets));
+        }
+        // The records that a connector has aborted are not read again, as in Java.
+        if !self.unsaved.is_empty() && self.open(scope) {
+            self.end(scope, Boundary::Commit);
+        }
+        Ok(())
+    }
+}

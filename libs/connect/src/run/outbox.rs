@@ -1,0 +1,243 @@
+//! A source's batches on their way through its producer.
+//!
+//! The plugin's credit bounds them, so nothing here grows while the brokers are away.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_base::time::{Instant, Now};
+use ottla_client::admin::AdminLoop;
+use ottla_client::producer::{BatchDelivery, BorrowedRecord};
+use ottla_client::{Producer, RecordId};
+use ottla_connect_api::host::{ProducedRecord, SourceBatch};
+use ottla_connect_api::{Boundary, Properties, Result, SourceOffset, Written};
+use ottla_protocol::Str;
+
+use super::Scope;
+use crate::clients::{Role, bad_setting};
+use crate::io::Client;
+use crate::stores::offsets::text_of;
+use crate::topics::{Creation, CreationGroups};
+
+/// Beyond so many, a task forgets which topics exist.
+const KNOWN_TOPICS_MAX: usize = 10_000;
+/// The log says why a task is stuck after this time, and again after each such time.
+const STALL_MS: i64 = 30_000;
+
+#[derive(Clone)]
+pub(super) struct Outbox {
+    pub(super) producer: Client<Producer>,
+    pub(super) sent: VecDeque<Sent>,
+    waiting: VecDeque<SourceBatch>,
+    creator: Option<Creator>,
+    last_progress: Instant,
+}
+
+/// A batch that the producer has.
+#[derive(Clone)]
+pub(super) struct Sent {
+    first: RecordId,
+    pub(super) written: Vec<Option<Written>>,
+    /// The count of its records that have not had their delivery.
+    pub(super) outstanding: usize,
+    pub(super) bytes: usize,
+    pub(super) offsets: Vec<SourceOffset>,
+}
+
+/// The last offset of each partition, of batches that are not saved yet.
+#[derive(Clone, Default)]
+pub(super) struct Unsaved(BTreeMap<String, SourceOffset>);
+
+/// Creates a source's topics before their first record.
+#[derive(Clone)]
+struct Creator {
+    admin: Client<AdminLoop>,
+    groups: CreationGroups,
+    known: BTreeSet<Arc<str>>,
+    creation: Option<Creation>,
+}
+
+impl Outbox {
+    pub(super) fn new(
+        scope: &mut Scope<'_>,
+        config: &Properties,
+        producer: Client<Producer>,
+    ) -> Result<Self> {
+        let mut creator = None;
+        if scope.settings.creates_topics
+            && let Some(groups) = CreationGroups::of(config)?
+        {
+            let client_id = format!("connector-adminclient-{}", scope.job);
+            let admin = scope.settings.client(Role::Admin, config).admin(scope.io, scope.id, &client_id);
+            creator = Some(Creator {
+                admin: admin.map_err(bad_setting)?,
+                groups,
+                known: BTreeSet::new(),
+                creation: None,
+            });
+        }
+        Ok(Self {
+            producer,
+            sent: VecDeque::new(),
+            waiting: VecDeque::new(),
+            creator,
+            last_progress: scope.io.at(),
+        })
+    }
+
+    pub(super) fn push(&mut self, batch: SourceBatch) {
+        self.waiting.push_back(batch);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.sent.is_empty()
+    }
+
+    pub(super) fn receive(&mut self, scope: &mut Scope<'_>) {
+        self.producer.receive(scope.io);
+        self.creator.iter_mut().for_each(|creator| creator.admin.receive(scope.io));
+    }
+
+    pub(super) fn send(&mut self, scope: &mut Scope<'_>) {
+        self.producer.transmit(scope.io);
+        self.creator.iter_mut().for_each(|creator| creator.admin.transmit(scope.io));
+        if self.producer.is_idle() {
+            self.last_progress = scope.io.at();
+        } else if scope.io.is_due(self.last_progress.plus_ms(STALL_MS)) {
+            self.last_progress = scope.io.at();
+            tracing::warn!("{} waits: {}", scope.job.title(), self.obstacle());
+        }
+    }
+
+    fn obstacle(&mut self) -> String {
+        let session = self.producer.session();
+        match (
+            session.trouble(),
+            session.cluster().topics.iter().find(|(_, topic)| topic.partitions.is_empty()),
+        ) {
+            (Some(failure), _) => format!("no broker answers: {failure}"),
+            (None, Some((name, _))) => format!(
+                "the topic {name} does not exist; create it, or set topic.creation.default.partitions and \
+                 topic.creation.default.replication.factor"
+            ),
+            (None, None) => "the brokers do not take its records".to_owned(),
+        }
+    }
+
+    /// The next batch, once its topics exist.
+    pub(super) fn next(&mut self, scope: &mut Scope<'_>) -> Result<Option<&SourceBatch>> {
+        let Some(batch) = self.waiting.front() else { return Ok(None) };
+        let exist =
+            self.creator.as_mut().map_or(Ok(true), |creator| creator.create(scope, &batch.records))?;
+        Ok(exist.then_some(batch))
+    }
+
+    /// Gives the producer the next batch, and tells whether a transaction ends there.
+    pub(super) fn produce(&mut self, scope: &mut Scope<'_>) -> Option<Boundary> {
+        let SourceBatch { records, offsets, boundary } = self.waiting.pop_front()?;
+        let (mut first, bytes_before) = (None, self.producer.buffered_bytes());
+        for run in records.chunk_by(has_same_topic) {
+            scope.track(&run[0].topic);
+            let id = produce(&mut self.producer, scope.io.now, run);
+            first = first.or(id);
+        }
+        // A batch without records takes the place before the next record.
+        let first = first.unwrap_or_else(|| self.producer.flush_sent());
+        let bytes = self.producer.buffered_bytes().saturating_sub(bytes_before);
+        self.sent.push_back(Sent {
+            first,
+            written: vec![None; records.len()],
+            outstanding: records.len(),
+            bytes,
+            offsets,
+        });
+        boundary
+    }
+
+    /// Notes where records were written. A failed record stays outstanding unless `skips` it.
+    pub(super) fn take_deliveries(&mut self, now: Instant, mut skips: impl FnMut(&BatchDelivery) -> bool) {
+        for delivery in self.producer.take_batch_deliveries() {
+            self.last_progress = now;
+            if delivery.outcome.is_err() && !skips(&delivery) {
+                continue;
+            }
+            let mut index = 0;
+            for (delta, id) in (0..).zip(&delivery.ids) {
+                if self.sent.get(index).and_then(|sent| sent.place_of(*id)).is_none() {
+                    index = self.sent.partition_point(|sent| sent.first <= *id).saturating_sub(1);
+                }
+                // The offsets of a transaction are in no batch.
+                let Some(sent) = self.sent.get_mut(index) else { continue };
+                let Some(place) = sent.place_of(*id) else { continue };
+                let metadata = delivery.outcome.as_ref().ok().map(|first| first.plus(delta));
+                sent.written[place] =
+                    metadata.map(|at| Written { partition: at.partition, offset: at.offset });
+                sent.outstanding -= 1;
+            }
+        }
+    }
+}
+
+impl Sent {
+    fn place_of(&self, id: RecordId) -> Option<usize> {
+        usize::try_from(id.0.checked_sub(self.first.0)?).ok().filter(|place| *place < self.written.len())
+    }
+}
+
+impl Unsaved {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn add(&mut self, offsets: Vec<SourceOffset>) {
+        self.0.extend(offsets.into_iter().map(|offset| (text_of(&offset.partition), offset)));
+    }
+
+    pub(super) fn take(&mut self) -> Vec<SourceOffset> {
+        std::mem::take(&mut self.0).into_values().collect()
+    }
+}
+
+impl Creator {
+    fn create(&mut self, scope: &mut Scope<'_>, records: &[ProducedRecord]) -> Result<bool> {
+        for topic in records.chunk_by(has_same_topic).map(|run| &run[0].topic) {
+            if !self.known.contains(topic) {
+                let creation = self.creation.get_or_insert_with(|| Creation::new(self.groups.topic(topic)));
+                if !creation.poll(scope.io, &mut self.admin)? {
+                    return Ok(false);
+                }
+                self.creation = None;
+                self.known.insert(Arc::clone(topic));
+            }
+        }
+        if self.known.len() > KNOWN_TOPICS_MAX {
+            self.known.clear();
+        }
+        Ok(true)
+    }
+}
+
+fn has_same_topic(one: &ProducedRecord, other: &ProducedRecord) -> bool {
+    Arc::ptr_eq(&one.topic, &other.topic) || one.topic == other.topic
+}
+
+/// Sends records of one topic, and names the first.
+pub(super) fn produce(producer: &mut Producer, now: Now, records: &[ProducedRecord]) -> Option<RecordId> {
+    let (topic, mut first, mut headers) = (Str::from(&*records.first()?.topic), None, Vec::new());
+    for record in records {
+        headers.clear();
+        headers.extend(record.headers.iter().map(|(key, value)| (Bytes::from(key.clone()), value.clone())));
+        let record = BorrowedRecord {
+            topic: &topic,
+            partition: record.partition,
+            timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        };
+        let id = producer.send_borrowed(now, record);
+        first.get_or_insert(id);
+    }
+    first
+}

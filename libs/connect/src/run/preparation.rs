@@ -1,0 +1,201 @@
+//! The steps before a plugin starts: fencing, the dead letter queue, and the stored offsets.
+//!
+//! A task that writes exactly once starts only when no earlier task can write any more: the leader
+//! has fenced those of the last configuration, and its own producer its predecessor (KIP-618).
+
+use ottla_base::time::Instant;
+use ottla_client::Producer;
+use ottla_client::admin::AdminLoop;
+use ottla_client::producer::TransactionStatus;
+use ottla_connect_api::host::{self, Command, Start};
+use ottla_connect_api::{ConnectorKind, Error, Result};
+
+use super::outbox::Outbox;
+use super::{ExactlyOnceSource, Phase, Plan, Publisher, Scope, Sink, Source};
+use crate::clients::{Role, bad_setting, fenced};
+use crate::io::Client;
+use crate::rest::Operation;
+use crate::source_offsets::SourceOffsets;
+use crate::stores::{Store, Ticket};
+use crate::topics::{Creation, NewTopic};
+
+/// The pause between two requests for a fencing, and the count of refusals that fails the task.
+const FENCING_BACKOFF_MS: i64 = 250;
+const FENCING_ATTEMPTS_MAX: u32 = 20;
+
+#[derive(Clone)]
+pub(super) struct Preparation {
+    plan: Plan,
+    step: Step,
+    /// Set for a task that writes exactly once.
+    producer: Option<Client<Producer>>,
+}
+
+#[derive(Clone)]
+enum Step {
+    Begin,
+    CreatingQueue(Client<AdminLoop>, Creation),
+    Fencing {
+        is_asking: bool,
+        attempts: u32,
+        not_before: Instant,
+    },
+    GettingEpoch,
+    /// A newer set of tasks may have begun before the producer had its epoch.
+    ReadingConfig(Ticket),
+    ReadingOffsets(SourceOffsets),
+    Done(Option<SourceOffsets>),
+}
+
+impl Preparation {
+    pub(super) fn new(plan: Plan) -> Self {
+        Self { plan, step: Step::Begin, producer: None }
+    }
+
+    /// Starts the plugin once all is ready, and gives the run's next phase.
+    pub(super) fn tick(&mut self, scope: &mut Scope<'_>) -> Result<Option<Phase>> {
+        if let Some(producer) = &mut self.producer {
+            producer.receive(scope.io);
+            producer.transmit(scope.io);
+        }
+        if let Step::Done(offsets) = &mut self.step {
+            let offsets = offsets.take();
+            return self.start(scope, offsets).map(Some);
+        }
+        if let Some(next) = self.next_step(scope)? {
+            if let Step::CreatingQueue(admin, _) = std::mem::replace(&mut self.step, next) {
+                admin.disconnect(scope.io);
+            }
+            scope.io.wake();
+        }
+        Ok(None)
+    }
+
+    fn next_step(&mut self, scope: &mut Scope<'_>) -> Result<Option<Step>> {
+        Ok(match &mut self.step {
+            Step::Begin => Some(
+                match NewTopic::for_dead_letters(&self.plan.config).filter(|_| scope.job.task.is_some()) {
+                    Some(topic) => {
+                        let client_id = format!("connector-dlq-adminclient-{}", scope.job);
+                        let admin = scope
+                            .settings
+                            .client(Role::Admin, &self.plan.config)
+                            .admin(scope.io, scope.id, &client_id);
+                        Step::CreatingQueue(admin.map_err(bad_setting)?, Creation::new(topic))
+                    }
+                    None => self.after_queue(scope)?,
+                },
+            ),
+            Step::CreatingQueue(admin, creation) => {
+                admin.receive(scope.io);
+                let exists = creation.poll(scope.io, admin)?;
+                admin.transmit(scope.io);
+                exists.then(|| self.after_queue(scope)).transpose()?
+            }
+            Step::Fencing { is_asking, attempts, not_before } => {
+                let is_fenced = await_fencing(scope, is_asking, attempts, not_before)?;
+                is_fenced.then(|| self.make_producer(scope)).transpose()?
+            }
+            Step::GettingEpoch => {
+                match self.producer.as_ref().and_then(|producer| producer.transaction_status()) {
+                    Some(TransactionStatus::Failed(error)) => {
+                        return Err(fenced(&transactional_id(scope), error));
+                    }
+                    Some(TransactionStatus::Busy) => None,
+                    _ => Some(Step::ReadingConfig(scope.stores.read_to_end(scope.io, Store::Config))),
+                }
+            }
+            // The worker ends this run if the read has brought other tasks.
+            Step::ReadingConfig(ticket) => {
+                scope.stores.is_done(ticket)?.then(|| self.read_offsets(scope)).transpose()?
+            }
+            Step::ReadingOffsets(offsets) => {
+                offsets.read(scope.io, scope.stores)?.then(|| Step::Done(Some(offsets.clone())))
+            }
+            Step::Done(_) => None,
+        })
+    }
+
+    fn after_queue(&self, scope: &mut Scope<'_>) -> Result<Step> {
+        match self.plan.kind {
+            ConnectorKind::Sink => Ok(Step::Done(None)),
+            ConnectorKind::Source
+                if scope.job.task.is_some() && scope.settings.exactly_once_group().is_some() =>
+            {
+                Ok(Step::Fencing { is_asking: false, attempts: 0, not_before: Instant(0) })
+            }
+            ConnectorKind::Source => self.read_offsets(scope),
+        }
+    }
+
+    fn make_producer(&mut self, scope: &mut Scope<'_>) -> Result<Step> {
+        self.producer = Some(self.new_producer(scope, Some(&transactional_id(scope)))?);
+        Ok(Step::GettingEpoch)
+    }
+
+    fn new_producer(
+        &self,
+        scope: &mut Scope<'_>,
+        transactional_id: Option<&str>,
+    ) -> Result<Client<Producer>> {
+        let client = (scope.id, &*format!("connector-producer-{}", scope.job));
+        let keys = scope.settings.client(Role::Producer, &self.plan.config);
+        keys.producer(scope.io, client, transactional_id).map_err(bad_setting)
+    }
+
+    fn read_offsets(&self, scope: &mut Scope<'_>) -> Result<Step> {
+        let connector = (&*scope.job.connector, &self.plan.config);
+        SourceOffsets::new(scope.io, scope.id, scope.settings, connector).map(Step::ReadingOffsets)
+    }
+
+    fn start(&mut self, scope: &mut Scope<'_>, offsets: Option<SourceOffsets>) -> Result<Phase> {
+        let config = &self.plan.config;
+        let job = match scope.job.task.zip(self.plan.task_config.take()) {
+            Some((index, config)) => host::Job::Task { index: index.unsigned_abs() as usize, config },
+            None => host::Job::Connector,
+        };
+        let known = offsets.as_ref().map(SourceOffsets::list).transpose()?.unwrap_or_default();
+        let phase = match (offsets, self.producer.take()) {
+            _ if scope.job.task.is_none() => {
+                Phase::Connector(Publisher::new(self.plan.stored.clone(), config.clone()))
+            }
+            (None, _) => Phase::Sink(Sink::new(scope, config)?),
+            (Some(offsets), None) => {
+                let producer = self.new_producer(scope, None)?;
+                Phase::Source(Source::new(Outbox::new(scope, config, producer)?, offsets, config))
+            }
+            (Some(offsets), Some(producer)) => {
+                let outbox = Outbox::new(scope, config, producer)?;
+                Phase::ExactlyOnce(ExactlyOnceSource::new(scope, outbox, offsets, config)?)
+            }
+        };
+        scope.command(Command::Start(Start { config: config.clone(), offsets: known, job }));
+        Ok(phase)
+    }
+}
+
+/// `GROUP-CONNECTOR-TASK`
+pub(super) fn transactional_id(scope: &Scope<'_>) -> String {
+    format!("{}-{}", scope.settings.exactly_once_group().unwrap_or_default(), scope.job)
+}
+
+fn await_fencing(
+    scope: &mut Scope<'_>,
+    is_asking: &mut bool,
+    attempts: &mut u32,
+    not_before: &mut Instant,
+) -> Result<bool> {
+    if let Some(Ok(response)) = scope.io.take_answer(scope.id) {
+        (*is_asking, *not_before) = (false, scope.io.after_ms(FENCING_BACKOFF_MS));
+        if let Some(why) = response.refusal().filter(|_| *attempts >= FENCING_ATTEMPTS_MAX) {
+            return Err(Error::failed(format!("The producers of earlier tasks were not fenced: {why}")));
+        }
+    }
+    let stored = scope.stores.state.config.connectors.get(&scope.job.connector);
+    let needs_fencing = stored.is_some_and(|stored| stored.needs_fencing);
+    if needs_fencing && !*is_asking && scope.io.is_due(*not_before) {
+        scope.requests.push((scope.id, Operation::Fence(scope.job.connector.clone())));
+        (*is_asking, *attempts) = (true, *attempts + 1);
+    }
+    Ok(!needs_fencing)
+}

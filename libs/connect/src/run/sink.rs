@@ -1,0 +1,313 @@
+//! A sink task: its consumer, its dead letters, and the commits of what it has flushed.
+//!
+//! The plugin has a credit of a few batches, and the consumer stops fetching when its buffer is
+//! full. So a sink that stalls holds a fixed amount of memory.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use ottla_base::time::Instant;
+use ottla_client::consumer::{CommitId, CommittedOffset, Rebalance};
+use ottla_client::{Consumer, ConsumerRecord, Producer, RecordId, Topics};
+use ottla_connect_api::host::{Command, ConsumedRecord, Event, SINK_CREDIT_BATCHES, SOURCE_CREDIT_BYTES};
+use ottla_connect_api::{Error, Properties, Result, SinkOffsets, TopicPartition};
+use ottla_pattern::JavaPattern;
+use ottla_protocol::{ErrorCode, Str};
+
+use super::outbox::produce;
+use super::{Flow, Scope};
+use crate::clients::{Role, bad_setting, refused, undelivered};
+use crate::io::Client;
+use crate::stores::logs::check;
+use crate::topics::{NewTopic, list};
+
+/// The default of `max.poll.records`.
+const PUT_RECORDS: i64 = 2_000;
+/// A batch for the plugin ends once it has so many bytes, which is looked at every few records.
+const PUT_BYTES: usize = 1 << 20;
+const POLL_RECORDS: usize = 16;
+const COMMIT_TIMEOUT_MS: i64 = 30_000;
+
+#[derive(Clone)]
+pub(super) struct Sink {
+    consumer: Client<Consumer>,
+    dead_letters: Option<Client<Producer>>,
+    /// `topics.regex`, and the metadata that it was last matched with.
+    pattern: Option<(JavaPattern, u64)>,
+    put_records: usize,
+    /// The partitions that the plugin has.
+    open: BTreeSet<TopicPartition>,
+    /// The commands that await their answers.
+    puts: usize,
+    closes: usize,
+    is_flushing: bool,
+    next_flush: Instant,
+    /// Flushed offsets, each behind the dead letters that have to be written first.
+    flushed: VecDeque<(RecordId, SinkOffsets)>,
+    commit: Option<CommitId>,
+    /// The offsets of the last commits, which need not be repeated.
+    committed: SinkOffsets,
+    /// A dead letter is lost, so nothing more may be committed.
+    is_broken: bool,
+}
+
+/// The group of a sink's consumers, unless its settings name another.
+pub(crate) fn group_id(connector: &str) -> String {
+    format!("connect-{connector}")
+}
+
+impl Sink {
+    pub(super) fn new(scope: &mut Scope<'_>, config: &Properties) -> Result<Self> {
+        let keys = scope.settings.client(Role::Consumer, config).with_group(&group_id(&scope.job.connector));
+        let client = (scope.id, &*format!("connector-consumer-{}", scope.job));
+        let topics = list(config, "topics").map(Str::from).collect();
+        let mut consumer = keys.member(scope.io, client, topics).map_err(bad_setting)?;
+        let pattern = config.get("topics.regex").map(|text| text.trim()).filter(|text| !text.is_empty());
+        let pattern = pattern
+            .map(JavaPattern::new)
+            .transpose()
+            .map_err(|error| Error::setting("topics.regex", error))?;
+        if pattern.is_some() {
+            consumer.session().want_topics(scope.io.at(), Topics::All, false);
+        }
+        let dead_letters = NewTopic::for_dead_letters(config).map(|_| {
+            let client = (scope.id, &*format!("connector-dlq-producer-{}", scope.job));
+            scope.settings.client(Role::Producer, config).producer(scope.io, client, None)
+        });
+        Ok(Self {
+            consumer,
+            dead_letters: dead_letters.transpose().map_err(bad_setting)?,
+            pattern: pattern.map(|pattern| (pattern, 0)),
+            put_records: keys
+                .number("max.poll.records", PUT_RECORDS)
+                .map_err(bad_setting)?
+                .try_into()
+                .unwrap_or(1),
+            open: BTreeSet::new(),
+            puts: 0,
+            closes: 0,
+            is_flushing: false,
+            next_flush: scope.io.after_ms(scope.settings.flush_interval_ms),
+            flushed: VecDeque::new(),
+            commit: None,
+            committed: SinkOffsets::new(),
+            is_broken: false,
+        })
+    }
+
+    pub(super) fn lag(&self) -> i64 {
+        self.consumer.assignment().filter_map(|partition| self.consumer.lag(partition)).sum()
+    }
+
+    pub(super) fn take_event(&mut self, scope: &mut Scope<'_>, event: Event) {
+        match event {
+            Event::Taken => self.puts = self.puts.saturating_sub(1),
+            Event::Closed(_) => self.closes = self.closes.saturating_sub(1),
+            Event::DeadLetters(records) => {
+                self.dead_letters
+                    .iter_mut()
+                    .for_each(|producer| _ = produce(producer, scope.io.now, &records));
+            }
+            Event::Flushed(offsets) => {
+                self.is_flushing = false;
+                let behind = self.dead_letters.as_mut().map_or(RecordId(0), |producer| producer.flush_sent());
+                // Only the first is kept apart, so that it is committed in the end.
+                match self.flushed.get_mut(1) {
+                    Some((later_behind, later)) => (*later_behind, ()) = (behind, later.extend(offsets)),
+                    None => self.flushed.push_back((behind, offsets)),
+                }
+            }
+            Event::Seek(partition, offset) => {
+                self.consumer.seek(&place(&partition), offset.max(0));
+                scope.command(Command::Sought(partition));
+            }
+            Event::PausePartition(partition) => _ = self.consumer.hold(&place(&partition), true),
+            Event::ResumePartition(partition) => _ = self.consumer.hold(&place(&partition), false),
+            _ => {}
+        }
+    }
+
+    pub(super) fn tick(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<bool> {
+        if !flow.has_started {
+            return Ok(true);
+        }
+        self.consumer.receive(scope.io);
+        let outcome = self.write_dead_letters(scope).and(self.advance(scope, flow));
+        self.consumer.transmit(scope.io);
+        outcome.and(self.take_commits(scope))?;
+        self.consumer.take_events().into_iter().try_for_each(check)?;
+        Ok(self.consumer.is_closed())
+    }
+
+    fn advance(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<()> {
+        self.follow_pattern();
+        while let Some(change) = self.consumer.take_rebalance() {
+            match change {
+                Rebalance::Assigned(_) if flow.is_ending => {}
+                Rebalance::Assigned(partitions) => {
+                    let partitions = named(partitions);
+                    self.open.extend(partitions.iter().cloned());
+                    scope.command(Command::Open(partitions));
+                }
+                Rebalance::Revoking(partitions) => self.close(scope, named(partitions), false),
+                Rebalance::Lost(partitions) => self.close(scope, named(partitions), true),
+            }
+        }
+        if flow.is_ending {
+            self.close(scope, self.open.iter().cloned().collect(), false);
+        } else {
+            self.put(scope, flow);
+            self.flush(scope);
+        }
+        let committed = self.take_commits(scope);
+        self.commit(scope);
+        if (self.closes == 0 || flow.is_gone) && self.flushed.is_empty() && self.commit.is_none() {
+            self.consumer.finish_revocation();
+            if flow.is_ending {
+                self.consumer.close(scope.io.at());
+            }
+        }
+        committed
+    }
+
+    fn follow_pattern(&mut self) {
+        let Some((pattern, epoch)) = &mut self.pattern else { return };
+        let session = self.consumer.session();
+        if std::mem::replace(epoch, session.metadata_epoch()) != *epoch {
+            let topics = session.cluster().topics.iter();
+            let matching =
+                topics.filter(|(name, topic)| !topic.is_internal && pattern.matches(name) == Ok(true));
+            let names = matching.map(|(name, _)| name.clone()).collect();
+            self.consumer.subscribe_to(names);
+        }
+    }
+
+    fn close(&mut self, scope: &mut Scope<'_>, mut partitions: Vec<TopicPartition>, lost: bool) {
+        partitions.retain(|partition| self.open.remove(partition));
+        if !partitions.is_empty() {
+            partitions.iter().for_each(|partition| _ = self.committed.remove(partition));
+            self.closes += 1;
+            scope.command(Command::Close { partitions, lost });
+        }
+    }
+
+    fn put(&mut self, scope: &mut Scope<'_>, flow: Flow) {
+        let is_congested =
+            self.dead_letters.as_ref().is_some_and(|it| it.buffered_bytes() > SOURCE_CREDIT_BYTES);
+        while !flow.is_paused && !is_congested && self.puts < SINK_CREDIT_BATCHES {
+            let records = self.poll(scope);
+            if records.is_empty() {
+                return;
+            }
+            scope.counters.records += records.len() as u64;
+            self.puts += 1;
+            scope.command(Command::Put(records));
+        }
+    }
+
+    fn poll(&mut self, scope: &mut Scope<'_>) -> Vec<ConsumedRecord> {
+        let (mut records, mut bytes) = (Vec::<ConsumedRecord>::new(), 0);
+        loop {
+            let before = records.len();
+            self.consumer.poll_each((self.put_records - before).min(POLL_RECORDS), |record| {
+                let known = records
+                    .last()
+                    .map(|last| &last.partition.topic)
+                    .filter(|topic| ***topic == *record.topic);
+                let topic = known.cloned().unwrap_or_else(|| {
+                    scope.track(&record.topic);
+                    Arc::from(&*record.topic)
+                });
+                bytes += record.key.iter().chain(&record.value).map(|bytes| bytes.len()).sum::<usize>();
+                records.push(consumed(topic, record));
+            });
+            if records.len() == before || bytes >= PUT_BYTES {
+                return records;
+            }
+        }
+    }
+
+    fn flush(&mut self, scope: &mut Scope<'_>) {
+        if !self.open.is_empty() && !self.is_flushing && scope.io.is_due(self.next_flush) {
+            (self.is_flushing, self.next_flush) = (true, scope.io.after_ms(scope.settings.flush_interval_ms));
+            scope.command(Command::Flush);
+        }
+    }
+
+    fn write_dead_letters(&mut self, scope: &mut Scope<'_>) -> Result<()> {
+        let Some(producer) = &mut self.dead_letters else { return Ok(()) };
+        producer.receive(scope.io);
+        producer.transmit(scope.io);
+        for delivery in producer.take_batch_deliveries() {
+            if let Err(error) = &delivery.outcome {
+                self.is_broken = true;
+                return Err(undelivered(&delivery.topic, error));
+            }
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, scope: &Scope<'_>) {
+        if self.is_broken {
+            self.flushed.clear();
+        }
+        let is_written = |behind| self.dead_letters.as_ref().is_none_or(|it| it.has_delivered_until(behind));
+        while let Some((_, mut offsets)) =
+            self.flushed.pop_front_if(|(behind, _)| self.commit.is_none() && is_written(*behind))
+        {
+            offsets.retain(|partition, offset| {
+                self.consumer.position(&place(partition)).is_some()
+                    && self.committed.get(partition) != Some(offset)
+            });
+            if !offsets.is_empty() {
+                let entries = offsets
+                    .iter()
+                    .map(|(partition, offset)| (place(partition), CommittedOffset::new(*offset)));
+                self.commit = Some(
+                    self.consumer.commit_offsets(entries.collect(), scope.io.after_ms(COMMIT_TIMEOUT_MS)),
+                );
+                self.committed
+                    .extend(offsets.into_iter().filter(|(partition, _)| self.open.contains(partition)));
+            }
+        }
+    }
+
+    /// The next flush makes up for a commit that has failed.
+    fn take_commits(&mut self, scope: &mut Scope<'_>) -> Result<()> {
+        for (_, outcome) in self.consumer.take_commit_outcomes() {
+            self.commit = None;
+            scope.io.wake();
+            match outcome {
+                Ok(()) => scope.counters.commits += 1,
+                Err(error @ (ErrorCode::GroupAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)) => {
+                    return Err(refused("commit the offsets of the connector's group", "Read", error));
+                }
+                Err(error) => {
+                    self.committed.clear();
+                    tracing::warn!("{} could not commit its offsets: {}", scope.job.title(), error.name());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn place(partition: &TopicPartition) -> (Str, i32) {
+    (Str::from(&*partition.topic), partition.partition)
+}
+
+fn named(partitions: Vec<(Str, i32)>) -> Vec<TopicPartition> {
+    partitions.into_iter().map(|(topic, partition)| TopicPartition::new(&*topic, partition)).collect()
+}
+
+fn consumed(topic: Arc<str>, record: ConsumerRecord) -> ConsumedRecord {
+    let header = |(key, value): (bytes::Bytes, _)| (String::from_utf8_lossy(&key).into_owned(), value);
+    ConsumedRecord {
+        partition: TopicPartition { topic, partition: record.partition },
+        offset: record.offset,
+        timestamp: Some(record.timestamp).filter(|timestamp| *timestamp >= 0),
+        key: record.key,
+        value: record.value,
+        headers: record.headers.into_iter().map(header).collect(),
+    }
+}

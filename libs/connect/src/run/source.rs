@@ -1,0 +1,102 @@
+//! A source task that writes at least once. An offset is saved when its batch and all earlier ones
+//! are in Kafka.
+
+use ottla_base::time::Instant;
+use ottla_connect_api::host::Command;
+use ottla_connect_api::{Error, ErrorKind, Properties, Result, SourceOffset};
+
+use super::outbox::{Outbox, Unsaved};
+use super::{Flow, Scope};
+use crate::clients::undelivered;
+use crate::source_offsets::SourceOffsets;
+
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) outbox: Outbox,
+    offsets: SourceOffsets,
+    unsaved: Unsaved,
+    saving: Option<Vec<SourceOffset>>,
+    next_save: Instant,
+    /// `errors.tolerance=all`
+    skips_records: bool,
+    /// A record is lost, so no later batch counts.
+    is_broken: bool,
+}
+
+impl Source {
+    pub(super) fn new(outbox: Outbox, offsets: SourceOffsets, config: &Properties) -> Self {
+        let skips_records =
+            config.get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+        Self {
+            outbox,
+            offsets,
+            unsaved: Unsaved::default(),
+            saving: None,
+            next_save: Instant(0),
+            skips_records,
+            is_broken: false,
+        }
+    }
+
+    pub(super) fn is_saving(&self) -> bool {
+        self.saving.is_some()
+    }
+
+    pub(super) fn tick(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<bool> {
+        self.outbox.receive(scope);
+        let produced = if self.is_broken { Ok(()) } else { self.produce(scope) };
+        self.outbox.send(scope);
+        let delivered = self.acknowledge(scope);
+        self.is_broken |= produced.is_err() || delivered.is_err();
+        self.save(scope, flow)?;
+        produced.and(delivered)?;
+        let is_written = if self.is_broken { self.outbox.producer.is_idle() } else { self.outbox.is_empty() };
+        Ok(is_written && self.unsaved.is_empty() && self.saving.is_none())
+    }
+
+    fn produce(&mut self, scope: &mut Scope<'_>) -> Result<()> {
+        while self.outbox.next(scope)?.is_some() {
+            self.outbox.produce(scope);
+        }
+        Ok(())
+    }
+
+    fn acknowledge(&mut self, scope: &mut Scope<'_>) -> Result<()> {
+        let mut failure: Option<Error> = None;
+        self.outbox.take_deliveries(scope.io.at(), |delivery| {
+            let Err(error) = &delivery.outcome else { return false };
+            let error = undelivered(&delivery.topic, error);
+            let skips = self.skips_records && error.kind == ErrorKind::Record;
+            if skips {
+                scope.counters.skipped += delivery.ids.len() as u64;
+                tracing::error!("{} skips {} records: {error}", scope.job.title(), delivery.ids.len());
+            } else {
+                failure.get_or_insert(error);
+            }
+            skips
+        });
+        while let Some(sent) = self.outbox.sent.pop_front_if(|sent| sent.outstanding == 0) {
+            scope.counters.records += sent.written.iter().flatten().count() as u64;
+            self.unsaved.add(sent.offsets);
+            scope.command(Command::Acknowledged(sent.written));
+        }
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn save(&mut self, scope: &mut Scope<'_>, flow: Flow) -> Result<()> {
+        if !self.offsets.is_saved(scope.io, scope.stores).inspect_err(|_| self.saving = None)? {
+            return Ok(());
+        }
+        if let Some(saved) = self.saving.take() {
+            scope.counters.commits += 1;
+            scope.command(Command::Committed(saved));
+        }
+        if !self.unsaved.is_empty() && (flow.is_ending || flow.is_paused || scope.io.is_due(self.next_save)) {
+            let offsets = self.unsaved.take();
+            self.offsets.save(scope.io, scope.stores, &offsets)?;
+            (self.saving, self.next_save) =
+                (Some(offsets), scope.io.after_ms(scope.settings.flush_interval_ms));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,169 @@
+//! The offsets of one source: in the worker's store, and in the connector's own topic if it has
+//! one (KIP-618). The own topic wins, and the worker's store gets a copy of all that is saved.
+
+use ottla_connect_api::{Error, Properties, Result, SourceOffset};
+use ottla_protocol::Str;
+
+use crate::clients::{BOOTSTRAP_SERVERS, ClientKeys, Role, bad_setting};
+use crate::io::{Id, Io};
+use crate::settings::Settings;
+use crate::stores::logs::Logs;
+use crate::stores::offsets::{ConnectorOffsets, OffsetStore};
+use crate::stores::writer::{Writer, Written};
+use crate::stores::{Entry, Store, Stores, Ticket};
+
+#[derive(Clone)]
+pub(crate) struct SourceOffsets {
+    owner: Id,
+    connector: String,
+    own: Option<OwnTopic>,
+    /// The read of the worker's store, once it has begun.
+    read: Option<Ticket>,
+    /// As they were read.
+    known: ConnectorOffsets,
+    saving: Option<(Ticket, Option<Written>)>,
+}
+
+#[derive(Clone)]
+struct OwnTopic {
+    name: Str,
+    producer_keys: ClientKeys,
+    /// Until it is read to its end.
+    logs: Option<Logs>,
+    store: OffsetStore,
+    writer: Option<Writer>,
+}
+
+impl SourceOffsets {
+    /// Nothing is read before the first [`SourceOffsets::read`].
+    pub(crate) fn new(
+        io: &mut Io,
+        owner: Id,
+        settings: &Settings,
+        (name, config): (&str, &Properties),
+    ) -> Result<Self> {
+        let own = OwnTopic::new(io, (owner, &format!("connector-offsets-{name}")), settings, config)?;
+        Ok(Self {
+            owner,
+            connector: name.to_owned(),
+            own,
+            read: None,
+            known: ConnectorOffsets::default(),
+            saving: None,
+        })
+    }
+
+    /// True once all that was saved before the first call is known.
+    pub(crate) fn read(&mut self, io: &mut Io, stores: &mut Stores) -> Result<bool> {
+        let ticket = self.read.get_or_insert_with(|| stores.read_to_end(io, Store::Offsets));
+        let has_own = self.own.as_mut().map_or(Ok(true), |own| own.read(io))?;
+        if !has_own || !stores.is_done(ticket)? {
+            return Ok(false);
+        }
+        self.known = stores.state.offsets.of(&self.connector);
+        if let Some(own) = &mut self.own {
+            self.known.overlay(std::mem::take(&mut own.store).of(&self.connector));
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn list(&self) -> Result<Vec<SourceOffset>> {
+        self.known.list().map_err(|key| {
+            Error::record(format!(
+                "The stored offset of {key} is no JSON object. Stop the connector, and alter or reset its offsets."
+            ))
+        })
+    }
+
+    pub(crate) fn reset(&self) -> Vec<SourceOffset> {
+        self.known.reset()
+    }
+
+    pub(crate) fn own_topic(&self) -> Option<&Str> {
+        self.own.as_ref().map(|own| &own.name)
+    }
+
+    pub(crate) fn entries(&self, offsets: &[SourceOffset]) -> Vec<Entry> {
+        offsets.iter().map(|offset| self.known.entry(&self.connector, offset)).collect()
+    }
+
+    /// Begins to save, outside of any transaction.
+    pub(crate) fn save(&mut self, io: &mut Io, stores: &mut Stores, offsets: &[SourceOffset]) -> Result<()> {
+        let (entries, mut written) = (self.entries(offsets), None);
+        if let Some(own) = &mut self.own {
+            let writer = match &mut own.writer {
+                Some(writer) => writer,
+                none => {
+                    let client_id = format!("connector-offset-producer-{}", self.connector);
+                    none.insert(Writer::new(io, (self.owner, &client_id), &own.producer_keys)?)
+                }
+            };
+            written = Some(writer.write(io, &own.name, entries.clone()));
+        }
+        self.saving = Some((stores.write_offsets(io, entries), written));
+        Ok(())
+    }
+
+    /// Whether no save is under way.
+    pub(crate) fn is_saved(&mut self, io: &mut Io, stores: &Stores) -> Result<bool> {
+        let mut writer = self.own.as_mut().and_then(|own| own.writer.as_mut());
+        writer.iter_mut().for_each(|writer| writer.tick(io));
+        let Some((ticket, written)) = &self.saving else { return Ok(true) };
+        let of_own =
+            writer.zip(written.as_ref()).map_or(Some(Ok(())), |(writer, written)| writer.outcome(written));
+        let Some((of_worker, of_own)) = stores.outcome(ticket).zip(of_own) else { return Ok(false) };
+        self.saving = None;
+        of_worker.and(of_own).map(|()| true)
+    }
+}
+
+impl OwnTopic {
+    fn new(
+        io: &mut Io,
+        client: (Id, &str),
+        settings: &Settings,
+        config: &Properties,
+    ) -> Result<Option<Self>> {
+        let producer_keys = settings.client(Role::Producer, config);
+        let bootstrap = producer_keys.0.get(BOOTSTRAP_SERVERS);
+        let is_elsewhere = bootstrap != settings.keys.get(BOOTSTRAP_SERVERS);
+        let of_worker =
+            settings.cluster.as_ref().map(|cluster| &*cluster.topics[Store::Offsets as usize].name);
+        let named =
+            config.get("offsets.storage.topic").map(|name| name.trim()).filter(|name| !name.is_empty());
+        // A transaction can include only the offsets in its own cluster.
+        let name = named.or(of_worker.filter(|_| settings.exactly_once_group().is_some()));
+        let Some(name) = name.filter(|name| is_elsewhere || Some(*name) != of_worker) else {
+            return Ok(None);
+        };
+        // The topic is read where it is written.
+        let [admin, consumer] = [Role::Admin, Role::Consumer].map(|role| {
+            let keys = settings.client(role, config);
+            if keys.0.get(BOOTSTRAP_SERVERS) == bootstrap { keys } else { producer_keys.clone() }
+        });
+        let mut logs = Logs::new(
+            io,
+            client,
+            [&admin, &consumer],
+            &[settings.offsets_topic(name).map_err(bad_setting)?],
+        )?;
+        logs.read_to_end(io, 0);
+        Ok(Some(Self {
+            name: name.into(),
+            producer_keys,
+            logs: Some(logs),
+            store: OffsetStore::default(),
+            writer: None,
+        }))
+    }
+
+    fn read(&mut self, io: &mut Io) -> Result<bool> {
+        if let Some(logs) = &mut self.logs {
+            logs.tick(io, |_, record| {
+                self.store.apply(&record.key.unwrap_or_default(), record.value.as_deref())
+            })?;
+        }
+        self.logs.take_if(|logs| logs.has_read(0, 1)).into_iter().for_each(|logs| logs.close(io));
+        Ok(self.logs.is_none())
+    }
+}

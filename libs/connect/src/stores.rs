@@ -1,0 +1,265 @@
+//! The worker's state: connectors, the status of jobs, and the offsets of sources.
+//!
+//! A distributed worker writes records to three topics, and believes what it reads there. A
+//! standalone one applies the same records at once, and keeps only the offsets, in a file.
+
+pub(crate) mod config;
+mod internal_topics;
+pub(crate) mod logs;
+pub(crate) mod offset_file;
+pub(crate) mod offsets;
+pub(crate) mod status;
+pub(crate) mod writer;
+
+use bytes::Bytes;
+use ottla_client::admin::AdminLoop;
+use ottla_client::{ProducerRecord, Session};
+use ottla_connect_api::{Error, Result};
+use ottla_protocol::Str;
+use serde::Serialize;
+
+use self::config::{ConfigStore, Order};
+use self::internal_topics::InternalTopics;
+use self::offsets::OffsetStore;
+use self::status::StatusStore;
+use self::writer::Written;
+use crate::clients::{ClientKeys, bad_setting};
+use crate::io::{Client, Id, Io};
+use crate::settings::Settings;
+use crate::worker::Effect;
+
+/// Of a connector's name. It is part of group ids, client ids and assignments.
+pub(crate) const NAME_BYTES_MAX: usize = 4_096;
+/// Of a record of the config topic, within the default of a broker's `message.max.bytes`.
+pub(crate) const ENTRY_BYTES_MAX: usize = 1_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Store {
+    Config,
+    Status,
+    Offsets,
+}
+
+/// A record of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) key: Bytes,
+    pub(crate) value: Option<Bytes>,
+}
+
+/// Names a read or a write, for [`Stores::outcome`].
+#[derive(Clone, Debug)]
+pub(crate) enum Ticket {
+    Done,
+    Read(Store, u64),
+    ConfigWrite(u64),
+    Written(Written),
+    FileWrite(u64),
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct State {
+    pub(crate) config: ConfigStore,
+    pub(crate) status: StatusStore,
+    pub(crate) offsets: OffsetStore,
+    /// Those that the worker has not yet carried out.
+    pub(crate) orders: Vec<Order>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Stores {
+    pub(crate) state: State,
+    backend: Backend,
+}
+
+#[derive(Clone)]
+enum Backend {
+    Local(Local),
+    Topics(InternalTopics),
+}
+
+#[derive(Clone)]
+struct Local {
+    /// Only asks for the cluster's id.
+    admin: Client<AdminLoop>,
+    /// The changes of the offsets are counted: all, those of the last write that was begun, and
+    /// those of the last that has ended.
+    changed: u64,
+    writing: u64,
+    written: u64,
+    failure: Option<Error>,
+}
+
+impl Entry {
+    fn json(key: String, value: &impl Serialize) -> Self {
+        Self { key: key.into(), value: serde_json::to_vec(value).ok().map(Bytes::from) }
+    }
+
+    fn tombstone(key: String) -> Self {
+        Self { key: key.into(), value: None }
+    }
+
+    pub(crate) fn record(self, topic: &Str) -> ProducerRecord {
+        ProducerRecord { topic: topic.clone(), key: Some(self.key), value: self.value, ..Default::default() }
+    }
+}
+
+impl State {
+    fn apply(&mut self, store: Store, offset: i64, key: &[u8], value: Option<&[u8]>) {
+        let is_understood = match store {
+            Store::Config => {
+                self.config.apply(offset, key, value).map(|order| self.orders.extend(order)).is_ok()
+            }
+            Store::Status => self.status.apply(key, value).is_some(),
+            Store::Offsets => {
+                self.offsets.apply(key, value);
+                true
+            }
+        };
+        if !is_understood {
+            let key = ottla_schema::java::quoted(&String::from_utf8_lossy(key));
+            tracing::warn!(
+                "skipped the record {key} at offset {offset} of the {store:?} topic: it is malformed"
+            );
+        }
+    }
+}
+
+impl Stores {
+    pub(crate) fn new(io: &mut Io, owner: Id, settings: &Settings) -> Result<Self> {
+        let keys = ClientKeys::of_worker(&settings.keys);
+        let backend = match &settings.cluster {
+            Some(cluster) => Backend::Topics(InternalTopics::new(io, owner, keys, cluster)?),
+            None => {
+                let admin = keys.admin(io, owner, "connect-standalone").map_err(bad_setting)?;
+                Backend::Local(Local { admin, changed: 0, writing: 0, written: 0, failure: None })
+            }
+        };
+        Ok(Self { state: State::default(), backend })
+    }
+
+    /// The session by which the worker knows its cluster.
+    pub(crate) fn session(&self) -> &Session {
+        match &self.backend {
+            Backend::Local(local) => local.admin.session(),
+            Backend::Topics(topics) => topics.logs.admin().session(),
+        }
+    }
+
+    /// Whether all that was stored before the worker's start is read.
+    pub(crate) fn is_loaded(&self) -> bool {
+        match &self.backend {
+            Backend::Local(_) => true,
+            Backend::Topics(topics) => topics.is_loaded,
+        }
+    }
+
+    /// Whether nothing waits to be written.
+    pub(crate) fn is_idle(&self) -> bool {
+        match &self.backend {
+            Backend::Local(local) => local.written == local.changed,
+            Backend::Topics(topics) => topics.is_idle(),
+        }
+    }
+
+    /// Whether the config store holds all that this worker and earlier leaders have written. Only
+    /// then may it be checked and written to, so changes follow each other.
+    pub(crate) fn takes_config(&self) -> bool {
+        match &self.backend {
+            Backend::Local(_) => true,
+            Backend::Topics(topics) => topics.takes_config(),
+        }
+    }
+
+    pub(crate) fn set_leading(&mut self, io: &mut Io, is_leading: bool) {
+        if let Backend::Topics(topics) = &mut self.backend {
+            topics.set_leading(io, is_leading);
+        }
+    }
+
+    pub(crate) fn read_to_end(&mut self, io: &mut Io, store: Store) -> Ticket {
+        match &mut self.backend {
+            Backend::Local(_) => {
+                io.wake();
+                Ticket::Done
+            }
+            Backend::Topics(topics) => Ticket::Read(store, topics.logs.read_to_end(io, store as usize)),
+        }
+    }
+
+    /// The ticket ends when the entries are read back.
+    pub(crate) fn write_config(&mut self, io: &mut Io, entries: Vec<Entry>) -> Ticket {
+        io.wake();
+        if let Backend::Topics(topics) = &mut self.backend {
+            return Ticket::ConfigWrite(topics.write_config(io, entries));
+        }
+        for Entry { key, value } in entries {
+            self.state.apply(Store::Config, self.state.config.offset.max(0), &key, value.as_deref());
+        }
+        Ticket::Done
+    }
+
+    /// Counts here at once. Of the entries of a key that wait for the brokers, the last is kept.
+    pub(crate) fn write_status(&mut self, io: &mut Io, entry: Entry) {
+        self.state.status.apply(&entry.key, entry.value.as_deref());
+        if let Backend::Topics(topics) = &mut self.backend {
+            topics.unsent_status.insert(entry.key, entry.value);
+        }
+        io.wake();
+    }
+
+    pub(crate) fn write_offsets(&mut self, io: &mut Io, entries: Vec<Entry>) -> Ticket {
+        io.wake();
+        match &mut self.backend {
+            Backend::Topics(topics) => Ticket::Written(topics.write(io, Store::Offsets, entries)),
+            Backend::Local(local) => {
+                entries.iter().for_each(|entry| self.state.offsets.apply(&entry.key, entry.value.as_deref()));
+                local.changed += 1;
+                Ticket::FileWrite(local.changed)
+            }
+        }
+    }
+
+    pub(crate) fn outcome(&self, ticket: &Ticket) -> Option<Result<()>> {
+        match (ticket, &self.backend) {
+            (Ticket::FileWrite(number), Backend::Local(local)) => {
+                (local.written >= *number).then(|| local.failure.clone().map_or(Ok(()), Err))
+            }
+            (Ticket::Read(store, number), Backend::Topics(topics)) => {
+                topics.logs.has_read(*store as usize, *number).then_some(Ok(()))
+            }
+            (Ticket::Written(written), Backend::Topics(topics)) => topics.writer.outcome(written),
+            (Ticket::ConfigWrite(number), Backend::Topics(topics)) => topics.config_outcome(*number),
+            _ => Some(Ok(())),
+        }
+    }
+
+    /// The same as a condition.
+    pub(crate) fn is_done(&self, ticket: &Ticket) -> Result<bool> {
+        self.outcome(ticket).transpose().map(|done| done.is_some())
+    }
+
+    pub(crate) fn file_written(&mut self, outcome: Result<(), String>) {
+        if let Backend::Local(local) = &mut self.backend {
+            let failure = |why| Error::failed(why).with_key("offset.storage.file.filename");
+            (local.written, local.failure) = (local.writing, outcome.err().map(failure));
+        }
+    }
+
+    /// After an error the worker cannot go on.
+    pub(crate) fn tick(&mut self, io: &mut Io) -> Result<()> {
+        match &mut self.backend {
+            Backend::Topics(topics) => return topics.tick(io, &mut self.state),
+            Backend::Local(local) => {
+                local.admin.receive(io);
+                local.admin.transmit(io);
+                if local.written == local.writing && local.writing < local.changed {
+                    local.writing = local.changed;
+                    io.effects
+                        .push(Effect::WriteOffsetFile(offset_file::encode(self.state.offsets.entries())));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! The stores of a distributed worker, in its three topics.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_base::time::Instant;
+use ottla_connect_api::{Error, Result};
+use ottla_protocol::Str;
+
+use super::logs::Logs;
+use super::writer::{LeaderWriter, Writer, Written};
+use super::{Entry, State, Store};
+use crate::clients::ClientKeys;
+use crate::io::{Id, Io};
+use crate::settings::{ClusterSettings, ExactlyOnce};
+
+const STORES: [Store; 3] = [Store::Config, Store::Status, Store::Offsets];
+/// The pause before a leader whose producer has failed makes another.
+const CLAIM_BACKOFF_MS: i64 = 1_000;
+
+#[derive(Clone)]
+pub(super) struct InternalTopics {
+    pub(super) logs: Logs,
+    pub(super) writer: Writer,
+    pub(super) is_loaded: bool,
+    pub(super) unsent_status: BTreeMap<Bytes, Option<Bytes>>,
+    sent_status: Option<Written>,
+    names: [Str; 3],
+    keys: ClientKeys,
+    /// The group's id, if its leader writes in transactions.
+    fenced_group: Option<String>,
+    is_leading: bool,
+    leader_writer: Option<LeaderWriter>,
+    config: ConfigStep,
+    /// Counts the writes to the config topic.
+    config_writes: u64,
+    /// The last of them that has failed.
+    config_failure: Option<(u64, Error)>,
+}
+
+#[derive(Clone)]
+enum ConfigStep {
+    Settled,
+    /// A leader makes its producer then.
+    Claiming(Instant),
+    /// The leader's producer gets its epoch, or commits.
+    Transacting,
+    Writing(Written),
+    ReadingBack(u64),
+}
+
+impl InternalTopics {
+    pub(super) fn new(io: &mut Io, owner: Id, keys: ClientKeys, cluster: &ClusterSettings) -> Result<Self> {
+        let client = (owner, &*format!("{}-stores", cluster.group_id));
+        let mut logs = Logs::new(io, client, [&keys; 2], &cluster.topics)?;
+        // Open transactions can hold up the offsets, so only the tasks wait for those.
+        logs.read_to_end(io, Store::Config as usize);
+        logs.read_to_end(io, Store::Status as usize);
+        Ok(Self {
+            logs,
+            writer: Writer::new(io, client, &keys)?,
+            is_loaded: false,
+            unsent_status: BTreeMap::new(),
+            sent_status: None,
+            names: cluster.topics.each_ref().map(|topic| topic.name.clone()),
+            keys,
+            fenced_group: (cluster.exactly_once != ExactlyOnce::Disabled).then(|| cluster.group_id.clone()),
+            is_leading: false,
+            leader_writer: None,
+            config: ConfigStep::Settled,
+            config_writes: 0,
+            config_failure: None,
+        })
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.unsent_status.is_empty() && self.writer.is_idle()
+    }
+
+    pub(super) fn takes_config(&self) -> bool {
+        matches!(self.config, ConfigStep::Settled)
+    }
+
+    pub(super) fn set_leading(&mut self, io: &mut Io, is_leading: bool) {
+        if std::mem::replace(&mut self.is_leading, is_leading) != is_leading {
+            self.give_up_write(io, Error::failed("The group's leader has changed."));
+            self.config = ConfigStep::Claiming(io.at());
+        }
+    }
+
+    pub(super) fn write(&mut self, io: &mut Io, store: Store, entries: Vec<Entry>) -> Written {
+        self.writer.write(io, &self.names[store as usize], entries)
+    }
+
+    pub(super) fn write_config(&mut self, io: &mut Io, entries: Vec<Entry>) -> u64 {
+        self.config = match &mut self.leader_writer {
+            Some(writer) => {
+                writer.write(io, &self.names[Store::Config as usize], entries);
+                ConfigStep::Transacting
+            }
+            None => ConfigStep::Writing(self.write(io, Store::Config, entries)),
+        };
+        self.config_writes += 1;
+        self.config_writes
+    }
+
+    pub(super) fn config_outcome(&self, number: u64) -> Option<Result<()>> {
+        match &self.config_failure {
+            Some((failed, error)) if *failed == number => Some(Err(error.clone())),
+            _ => (number < self.config_writes || self.takes_config()).then_some(Ok(())),
+        }
+    }
+
+    pub(super) fn tick(&mut self, io: &mut Io, state: &mut State) -> Result<()> {
+        self.logs.tick(io, |index, record| {
+            state.apply(
+                STORES[index],
+                record.offset,
+                &record.key.unwrap_or_default(),
+                record.value.as_deref(),
+            );
+        })?;
+        if !self.is_loaded {
+            // Orders from before the worker's start were meant for others.
+            state.orders.clear();
+            self.is_loaded =
+                [Store::Config, Store::Status].iter().all(|store| self.logs.has_read(*store as usize, 1));
+        }
+        self.writer.tick(io);
+        self.send_status(io);
+        if let Err(error) = self.advance_config(io) {
+            tracing::warn!("the config topic was not written: {error}");
+            self.give_up_write(io, error);
+            self.config = ConfigStep::Claiming(io.after_ms(CLAIM_BACKOFF_MS));
+        }
+        Ok(())
+    }
+
+    fn send_status(&mut self, io: &mut Io) {
+        match self.sent_status.as_ref().map(|written| self.writer.outcome(written)) {
+            Some(None) => return,
+            Some(Some(Err(error))) => tracing::warn!("the status topic was not written: {error}"),
+            None | Some(Some(Ok(()))) => {}
+        }
+        let entries: Vec<Entry> = std::mem::take(&mut self.unsent_status)
+            .into_iter()
+            .map(|(key, value)| Entry { key, value })
+            .collect();
+        self.sent_status = (!entries.is_empty()).then(|| self.write(io, Store::Status, entries));
+    }
+
+    fn advance_config(&mut self, io: &mut Io) -> Result<()> {
+        let topic = &self.names[Store::Config as usize];
+        let is_committed = self.leader_writer.as_mut().map_or(Ok(false), |writer| writer.poll(io, topic))?;
+        self.config = match &self.config {
+            ConfigStep::Claiming(at) if io.is_due(*at) => {
+                match self.fenced_group.as_ref().filter(|_| self.is_leading) {
+                    Some(group_id) => {
+                        self.leader_writer = Some(LeaderWriter::new(io, &self.keys, group_id)?);
+                        ConfigStep::Transacting
+                    }
+                    None => self.read_back(io),
+                }
+            }
+            ConfigStep::Transacting if is_committed => self.read_back(io),
+            ConfigStep::Writing(written) if self.writer.outcome(written).transpose()?.is_some() => {
+                self.read_back(io)
+            }
+            ConfigStep::ReadingBack(number) if self.logs.has_read(Store::Config as usize, *number) => {
+                ConfigStep::Settled
+            }
+            _ => return Ok(()),
+        };
+        io.wake();
+        Ok(())
+    }
+
+    fn read_back(&mut self, io: &mut Io) -> ConfigStep {
+        ConfigStep::ReadingBack(self.logs.read_to_end(io, Store::Config as usize))
+    }
+
+    fn give_up_write(&mut self, io: &mut Io, error: Error) {
+        if matches!(self.config, ConfigStep::Transacting | ConfigStep::Writing(_)) {
+            self.config_failure = Some((self.config_writes, error));
+        }
+        self.leader_writer.take().into_iter().for_each(|writer| io.release(writer.owner));
+        io.wake();
+    }
+}

@@ -1,0 +1,199 @@
+//! Compacted topics that are created, read from their beginning, and read to their end on demand.
+
+use std::collections::BTreeMap;
+
+use ottla_base::ids::grouped;
+use ottla_client::admin::{AdminLoop, Call};
+use ottla_client::{Consumer, ConsumerEvent, ConsumerRecord, Destination, Topics};
+use ottla_connect_api::{Error, Result};
+use ottla_protocol::messages::ListOffsetsRequest;
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::clients::{ClientKeys, bad_setting, refused};
+use crate::io::{Client, Id, Io};
+use crate::topics::{Creation, NewTopic};
+
+const LATEST: i64 = -1;
+
+#[derive(Clone)]
+pub(crate) struct Logs {
+    admin: Client<AdminLoop>,
+    consumer: Client<Consumer>,
+    creations: Vec<Creation>,
+    logs: Vec<Log>,
+}
+
+#[derive(Clone)]
+struct Log {
+    topic: Str,
+    /// Reads to the end are numbered. One serves all that were asked for before it began.
+    wanted: u64,
+    finished: u64,
+    read: Option<Read>,
+}
+
+#[derive(Clone)]
+struct Read {
+    /// Leaders are taken from metadata that is newer than this.
+    metadata_epoch: u64,
+    ends: BTreeMap<i32, i64>,
+    /// By leader.
+    calls: BTreeMap<i32, Call>,
+}
+
+impl Logs {
+    pub(crate) fn new(
+        io: &mut Io,
+        (owner, client_id): (Id, &str),
+        [admin, consumer]: [&ClientKeys; 2],
+        topics: &[NewTopic],
+    ) -> Result<Self> {
+        let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
+        Ok(Self {
+            admin: admin.admin(io, owner, client_id).map_err(bad_setting)?,
+            consumer: consumer.reader(io, (owner, client_id), names.clone()).map_err(bad_setting)?,
+            creations: topics.iter().cloned().map(Creation::new).collect(),
+            logs: names.into_iter().map(|topic| Log { topic, wanted: 0, finished: 0, read: None }).collect(),
+        })
+    }
+
+    pub(crate) fn admin(&self) -> &AdminLoop {
+        &self.admin
+    }
+
+    pub(crate) fn close(self, io: &mut Io) {
+        self.admin.disconnect(io);
+        self.consumer.disconnect(io);
+    }
+
+    /// Asks for all that the topic with this index holds now. The number is for [`Logs::has_read`].
+    pub(crate) fn read_to_end(&mut self, io: &mut Io, index: usize) -> u64 {
+        let log = &mut self.logs[index];
+        log.wanted = log.finished + 1 + u64::from(log.read.is_some());
+        io.wake();
+        log.wanted
+    }
+
+    pub(crate) fn has_read(&self, index: usize, number: u64) -> bool {
+        self.logs[index].finished >= number
+    }
+
+    /// Gives `take` the new records, each with the index of its topic.
+    pub(crate) fn tick(&mut self, io: &mut Io, take: impl FnMut(usize, ConsumerRecord)) -> Result<()> {
+        self.admin.receive(io);
+        let outcome = self.create(io).and_then(|exist| if exist { self.read(io, take) } else { Ok(()) });
+        self.admin.transmit(io);
+        outcome
+    }
+
+    fn create(&mut self, io: &mut Io) -> Result<bool> {
+        let mut exist = true;
+        for creation in &mut self.creations {
+            exist &= creation.poll(io, &mut self.admin)?;
+        }
+        if exist && !std::mem::take(&mut self.creations).is_empty() {
+            let names = self.logs.iter().map(|log| log.topic.clone()).collect();
+            self.admin.session_mut().want_topics(io.at(), Topics::Named(names), false);
+        }
+        Ok(exist)
+    }
+
+    fn read(&mut self, io: &mut Io, mut take: impl FnMut(usize, ConsumerRecord)) -> Result<()> {
+        self.consumer.receive(io);
+        self.consumer.poll_each(usize::MAX, |record| {
+            if let Some(index) = self.logs.iter().position(|log| log.topic == record.topic) {
+                take(index, record);
+            }
+        });
+        self.consumer.transmit(io);
+        for log in &mut self.logs {
+            log.advance(io, &mut self.admin, &self.consumer)?;
+        }
+        self.consumer.take_events().into_iter().try_for_each(check)
+    }
+}
+
+/// Fails for an event after which a consumer cannot go on.
+pub(crate) fn check(event: ConsumerEvent) -> Result<()> {
+    match event {
+        ConsumerEvent::Fatal(error) => Err(refused("join the connector's consumer group", "Read", error)),
+        ConsumerEvent::TopicError(topic, ErrorCode::InvalidTopicException) => {
+            Err(Error::setting("topics", format!("{topic:?} is no valid name of a topic.")))
+        }
+        ConsumerEvent::TopicError(topic, error) => {
+            Err(refused(&format!("read the topic {topic}"), "Read", error))
+        }
+        ConsumerEvent::NoOffset((topic, partition)) => Err(Error::setting(
+            "consumer.override.auto.offset.reset",
+            format!(
+                "Stage KAFKA_CONSUME, topic {topic}, partition {partition}: there is no offset to begin at."
+            ),
+        )),
+        ConsumerEvent::Corrupt((topic, partition), why) => Err(Error::failed(format!(
+            "Stage KAFKA_CONSUME, topic {topic}, partition {partition}: a batch cannot be read: {why}"
+        ))),
+        ConsumerEvent::Assigned(_) | ConsumerEvent::Revoked | ConsumerEvent::Committed { .. } => Ok(()),
+    }
+}
+
+impl Log {
+    fn advance(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>, consumer: &Consumer) -> Result<()> {
+        if self.finished >= self.wanted {
+            return Ok(());
+        }
+        let read = self.read.get_or_insert_with(|| {
+            admin.session_mut().refresh_soon(io.at());
+            Read {
+                metadata_epoch: admin.session().metadata_epoch(),
+                ends: BTreeMap::new(),
+                calls: BTreeMap::new(),
+            }
+        });
+        let is_read = |(partition, end): (&i32, &i64)| {
+            *end == 0 || consumer.position(&(self.topic.clone(), *partition)).is_some_and(|at| at >= *end)
+        };
+        if read.find_ends(io, admin, &self.topic)? && read.ends.iter().all(is_read) {
+            (self.read, self.finished) = (None, self.finished + 1);
+            io.wake();
+        }
+        Ok(())
+    }
+}
+
+impl Read {
+    /// The ends include open transactions, so a read waits for their outcome.
+    fn find_ends(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>, topic: &Str) -> Result<bool> {
+        let cluster = admin.session().cluster();
+        let count = cluster.partition_count(topic);
+        if admin.session().metadata_epoch() <= self.metadata_epoch || count == 0 {
+            return Ok(false);
+        }
+        let unknown = (0..count).filter(|partition| !self.ends.contains_key(partition));
+        let entries = unknown.filter_map(|partition_index| {
+            let current_leader_epoch = cluster.leader_epoch(topic, partition_index);
+            let entry = ListOffsetsPartition {
+                partition_index,
+                current_leader_epoch,
+                timestamp: LATEST,
+                ..Default::default()
+            };
+            Some((cluster.leader(topic, partition_index)?.0, entry))
+        });
+        let refusal = |error| refused(&format!("read the topic {topic}"), "Describe", error);
+        for (leader, partitions) in grouped(entries.collect::<Vec<_>>()) {
+            let topics = vec![ListOffsetsTopic { name: topic.clone(), partitions }];
+            let request = || ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+            let call = (self.calls.entry(leader).or_default(), &Destination::Node(leader));
+            let response = admin.call(io, call, (1, 7), request).map_err(refusal)?;
+            for found in response.iter().flat_map(|it| &it.topics).flat_map(|topic| &topic.partitions) {
+                match ErrorCode::of(found.error_code) {
+                    ErrorCode::None => _ = self.ends.insert(found.partition_index, found.offset),
+                    error if error.is_retriable() => admin.session_mut().refresh_after_backoff(io.at()),
+                    error => return Err(refusal(error)),
+                }
+            }
+        }
+        Ok((0..count).all(|partition| self.ends.contains_key(&partition)))
+    }
+}

@@ -1,0 +1,128 @@
+//! The offsets of sources, by the keys `["CONNECTOR",{partition}]`.
+//!
+//! Java finds an offset by the bytes of its key. So keys are compared after parsing, a known one
+//! keeps its bytes, and a new one lists its fields in the order of a `HashMap`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ottla_connect_api::{Fields, SourceOffset};
+use ottla_schema::java::{sort_as_hash_map, string_hash};
+use ottla_schema::json::{Json, Writer};
+
+use super::Entry;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OffsetStore {
+    connectors: BTreeMap<String, ConnectorOffsets>,
+    /// Records of another form, which a file has to keep.
+    foreign: BTreeMap<Bytes, Bytes>,
+}
+
+/// The keys and values of one connector, by the text of each partition with sorted fields.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConnectorOffsets(BTreeMap<String, (Bytes, Bytes)>);
+
+impl OffsetStore {
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        // A slice would keep its whole fetch in memory.
+        let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
+        match (serde_json::from_slice::<(String, Option<Fields>)>(&key), value) {
+            (Ok((connector, partition)), Some(value)) => {
+                let partition = text_of(&partition.unwrap_or_default());
+                self.connectors.entry(connector).or_default().0.insert(partition, (key, value));
+            }
+            (Ok((connector, partition)), None) => {
+                let partition = text_of(&partition.unwrap_or_default());
+                self.connectors.get_mut(&connector).and_then(|offsets| offsets.0.remove(&partition));
+            }
+            (Err(_), Some(value)) => _ = self.foreign.insert(key, value),
+            (Err(_), None) => _ = self.foreign.remove(&key),
+        }
+    }
+
+    pub(crate) fn of(&self, connector: &str) -> ConnectorOffsets {
+        self.connectors.get(connector).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+        let known = self.connectors.values().flat_map(|offsets| offsets.0.values());
+        known.map(|(key, value)| (key, value)).chain(&self.foreign)
+    }
+}
+
+impl ConnectorOffsets {
+    /// The offsets of a connector's own topic win over those of the worker's.
+    pub(crate) fn overlay(&mut self, own: Self) {
+        self.0.extend(own.0);
+    }
+
+    /// The error is the key of a value that is no offset. To skip it would repeat all of a source.
+    pub(crate) fn list(&self) -> Result<Vec<SourceOffset>, String> {
+        let parse = |(partition, (key, value)): (&String, &(Bytes, Bytes))| {
+            let parsed = serde_json::from_str(partition).ok().zip(serde_json::from_slice(value).ok());
+            let (partition, offset) = parsed.ok_or_else(|| String::from_utf8_lossy(key).into_owned())?;
+            Ok(SourceOffset { partition, offset })
+        };
+        self.0.iter().map(parse).collect()
+    }
+
+    /// An entry that deletes each of them, whatever its value is.
+    pub(crate) fn reset(&self) -> Vec<SourceOffset> {
+        let partitions = self.0.keys().filter_map(|partition| serde_json::from_str(partition).ok());
+        partitions.map(|partition| SourceOffset { partition, offset: None }).collect()
+    }
+
+    pub(crate) fn entry(&self, connector: &str, SourceOffset { partition, offset }: &SourceOffset) -> Entry {
+        let key = match self.0.get(&text_of(partition)) {
+            Some((key, _)) => key.clone(),
+            None => bytes_of(&Json::array([Json::from(connector), as_hash_map(partition)])),
+        };
+        Entry { key, value: offset.as_ref().map(|offset| bytes_of(&as_hash_map(offset))) }
+    }
+}
+
+pub(crate) fn text_of(partition: &Fields) -> String {
+    serde_json::to_string(partition).unwrap_or_default()
+}
+
+fn bytes_of(json: &Json) -> Bytes {
+    let mut writer = Writer::record();
+    writer.json(json);
+    writer.finish().into()
+}
+
+fn as_hash_map(fields: &Fields) -> Json {
+    let mut fields: Vec<_> = fields.iter().collect();
+    sort_as_hash_map(&mut fields, 16, |(name, _)| string_hash(name));
+    Json::object(
+        fields.into_iter().map(|(name, value)| (name, Json::parse(value.to_string()).unwrap_or_default())),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_new_key_has_the_order_of_javas_hash_map() {
+        let key =
+            |partition| ConnectorOffsets::default().entry("n", &SourceOffset::new(partition, json!({}))).key;
+        let mirror = key(json!({ "topic": "t", "partition": 0, "cluster": "a" }));
+        assert_eq!(mirror, r#"["n",{"cluster":"a","partition":0,"topic":"t"}]"#);
+        assert_eq!(key(json!({ "aa": 1, "b": 2, "q": 3 })), r#"["n",{"aa":1,"q":3,"b":2}]"#);
+    }
+
+    #[test]
+    fn a_known_key_keeps_its_bytes() {
+        let (key, mut store) = (br#"["n",{"b":1,"a":2}]"#, OffsetStore::default());
+        store.apply(key, Some(br#"{"at":9007199254740993}"#));
+        let offset = SourceOffset::new(json!({ "a": 2, "b": 1 }), json!({ "at": 9_007_199_254_740_993_i64 }));
+        assert_eq!(store.of("n").entry("n", &offset).key, key[..]);
+        assert_eq!(store.of("n").list(), Ok(vec![offset]));
+        store.apply(br#"["n",{"a":2,"b":1}]"#, None);
+        assert_eq!(store.entries().count(), 0);
+    }
+}

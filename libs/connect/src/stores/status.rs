@@ -1,0 +1,127 @@
+//! The state of the status topic, and its records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Entry;
+use crate::job::Job;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum State {
+    Unassigned,
+    Running,
+    Paused,
+    Failed,
+    Restarting,
+    Stopped,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    pub(crate) state: State,
+    pub(crate) trace: Option<String>,
+    pub(crate) worker_id: String,
+    pub(crate) generation: i32,
+    /// Of the plugin.
+    pub(crate) version: Option<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StatusStore {
+    pub(crate) jobs: BTreeMap<Job, Status>,
+    /// By connector: the topics that its tasks have used.
+    pub(crate) topics: BTreeMap<String, BTreeSet<String>>,
+    /// Counts the records.
+    pub(crate) changes: u64,
+}
+
+impl State {
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Unassigned, Self::Running, Self::Paused, Self::Failed, Self::Restarting, Self::Stopped];
+}
+
+impl StatusStore {
+    /// Takes a record. `None` says that it is skipped, as Java's workers skip it.
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<()> {
+        self.changes += 1;
+        let key = str::from_utf8(key).ok()?;
+        if let Some(names) = key.strip_prefix("status-topic-") {
+            let (topic, connector) = names.split_once(":connector-")?;
+            self.put_topic(connector, topic, value.is_some());
+            return Some(());
+        }
+        let connector = key.strip_prefix("status-connector-").map(Job::connector);
+        let job = connector.or_else(|| Job::parse_task(key.strip_prefix("status-task-")?))?;
+        let Some(value) = value else {
+            self.jobs.remove(&job);
+            return Some(());
+        };
+        let status: Status = serde_json::from_slice(value).ok()?;
+        // The last word of a job's earlier worker may come after the first of its next one.
+        let is_late =
+            |known: &Status| known.worker_id != status.worker_id && known.generation > status.generation;
+        if status.state != State::Unassigned || !self.jobs.get(&job).is_some_and(is_late) {
+            self.jobs.insert(job, status);
+        }
+        Some(())
+    }
+
+    fn put_topic(&mut self, connector: &str, topic: &str, is_used: bool) {
+        let topics = self.topics.entry(connector.to_owned()).or_default();
+        match is_used {
+            true => topics.insert(topic.to_owned()),
+            false => topics.remove(topic),
+        };
+        if topics.is_empty() {
+            self.topics.remove(connector);
+        }
+    }
+
+    pub(crate) fn has_topic(&self, connector: &str, topic: &str) -> bool {
+        self.topics.get(connector).is_some_and(|topics| topics.contains(topic))
+    }
+}
+
+pub(crate) fn of_job(job: &Job, status: Option<&Status>) -> Entry {
+    let key = format!("status-{}-{job}", if job.task.is_some() { "task" } else { "connector" });
+    match status {
+        Some(status) => Entry::json(key, status),
+        None => Entry::tombstone(key),
+    }
+}
+
+pub(crate) fn used_topic(job: &Job, topic: &str, now_ms: i64) -> Entry {
+    let used =
+        json!({ "name": topic, "connector": job.connector, "task": job.task, "discoverTimestamp": now_ms });
+    Entry::json(topic_key(&job.connector, topic), &json!({ "topic": used }))
+}
+
+pub(crate) fn forgotten_topic(connector: &str, topic: &str) -> Entry {
+    Entry::tombstone(topic_key(connector, topic))
+}
+
+fn topic_key(connector: &str, topic: &str) -> String {
+    format!("status-topic-{topic}:connector-{connector}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_unassigned_of_the_earlier_worker_is_skipped() {
+        let (job, mut store) = (Job::task("a-1", 2), StatusStore::default());
+        let mut put = |state, worker: &str, generation| {
+            let status = Status { state, trace: None, worker_id: worker.into(), generation, version: None };
+            let entry = of_job(&job, Some(&status));
+            store.apply(&entry.key, entry.value.as_deref()).unwrap();
+            store.jobs[&job].state
+        };
+        assert_eq!(put(State::Running, "new", 5), State::Running);
+        assert_eq!(put(State::Unassigned, "old", 4), State::Running);
+        assert_eq!(put(State::Unassigned, "new", 5), State::Unassigned);
+    }
+}

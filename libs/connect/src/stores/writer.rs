@@ -1,0 +1,104 @@
+//! The producers of the internal topics.
+
+use ottla_client::producer::{TransactionOutcome, TransactionStatus};
+use ottla_client::{Producer, RecordId};
+use ottla_connect_api::{Error, Result};
+use ottla_protocol::Str;
+
+use super::Entry;
+use crate::clients::{ClientKeys, bad_setting, fenced, undelivered};
+use crate::io::{Client, Id, Io};
+
+/// Writes entries in the order of the calls.
+#[derive(Clone)]
+pub(crate) struct Writer {
+    producer: Client<Producer>,
+    /// By topic: the last record that has failed.
+    failures: Vec<(Str, RecordId, Error)>,
+}
+
+/// Names the records of one call.
+#[derive(Clone, Debug)]
+pub(crate) struct Written {
+    topic: Str,
+    first: RecordId,
+    end: RecordId,
+}
+
+/// The leader's producer of the config topic. It fences that of any earlier leader (KIP-618).
+#[derive(Clone)]
+pub(crate) struct LeaderWriter {
+    pub(crate) owner: Id,
+    transactional_id: String,
+    producer: Client<Producer>,
+}
+
+impl Writer {
+    pub(crate) fn new(io: &mut Io, client: (Id, &str), keys: &ClientKeys) -> Result<Self> {
+        Ok(Self { producer: keys.producer(io, client, None).map_err(bad_setting)?, failures: Vec::new() })
+    }
+
+    pub(crate) fn write(
+        &mut self,
+        io: &mut Io,
+        topic: &Str,
+        entries: impl IntoIterator<Item = Entry>,
+    ) -> Written {
+        let first = self.producer.flush_sent();
+        entries.into_iter().for_each(|entry| _ = self.producer.send(io.now, entry.record(topic)));
+        io.wake();
+        Written { topic: topic.clone(), first, end: self.producer.flush_sent() }
+    }
+
+    /// The failure of a later write to the topic counts too, which only causes a needless retry.
+    pub(crate) fn outcome(&self, written: &Written) -> Option<Result<()>> {
+        let failure =
+            self.failures.iter().find(|(topic, id, _)| *topic == written.topic && *id >= written.first);
+        let outcome = || failure.map_or(Ok(()), |(.., error)| Err(error.clone()));
+        self.producer.has_delivered_until(written.end).then(outcome)
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.producer.is_idle()
+    }
+
+    pub(crate) fn tick(&mut self, io: &mut Io) {
+        self.producer.receive(io);
+        self.producer.transmit(io);
+        for delivery in self.producer.take_batch_deliveries() {
+            if let (Err(error), Some(last)) = (&delivery.outcome, delivery.ids.last()) {
+                self.failures.retain(|(topic, ..)| *topic != delivery.topic);
+                self.failures.push((delivery.topic.clone(), *last, undelivered(&delivery.topic, error)));
+            }
+        }
+    }
+}
+
+impl LeaderWriter {
+    pub(crate) fn new(io: &mut Io, keys: &ClientKeys, group_id: &str) -> Result<Self> {
+        let (owner, transactional_id) = (io.new_owner(), format!("connect-cluster-{group_id}"));
+        let producer = keys.producer(io, (owner, &format!("{group_id}-configs")), Some(&transactional_id));
+        Ok(Self { owner, producer: producer.map_err(bad_setting)?, transactional_id })
+    }
+
+    pub(crate) fn write(&mut self, io: &mut Io, topic: &Str, entries: Vec<Entry>) {
+        self.producer.begin_transaction();
+        entries.into_iter().for_each(|entry| _ = self.producer.send(io.now, entry.record(topic)));
+        self.producer.commit_transaction();
+        io.wake();
+    }
+
+    /// Whether it has its epoch, and its last write is committed. After an error it is of no use.
+    pub(crate) fn poll(&mut self, io: &mut Io, topic: &str) -> Result<bool> {
+        self.producer.receive(io);
+        self.producer.transmit(io);
+        self.producer.take_batch_deliveries();
+        match self.producer.transaction_status() {
+            Some(TransactionStatus::Failed(error)) => Err(fenced(&self.transactional_id, error)),
+            Some(TransactionStatus::Ready(Some(TransactionOutcome::Aborted(Some(error))))) => {
+                Err(undelivered(topic, &error))
+            }
+            status => Ok(matches!(status, Some(TransactionStatus::Ready(_)))),
+        }
+    }
+}

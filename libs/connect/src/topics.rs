@@ -1,0 +1,309 @@
+//! The creation of topics: internal ones, dead letter queues, and those of sources (KIP-158).
+
+use ottla_client::Destination;
+use ottla_client::admin::{AdminLoop, Call};
+use ottla_connect_api::{Error, ErrorKind, Properties, Result};
+use ottla_pattern::JavaPattern;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest, MetadataRequest};
+use ottla_protocol::{ErrorCode, Str};
+
+use crate::clients::refused;
+use crate::io::{Client, Io};
+
+/// Kafka's default for the topics of a worker, which a smaller cluster lowers.
+const REPLICAS: usize = 3;
+const TOPIC_RESOURCE: i8 = 2;
+const CREATION: &str = "topic.creation.";
+const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NewTopic {
+    pub(crate) name: Str,
+    /// −1 leaves it to the broker.
+    pub(crate) partitions: i32,
+    /// `None` for as many as the cluster can give, up to [`REPLICAS`].
+    pub(crate) replication_factor: Option<i16>,
+    pub(crate) configs: Properties,
+    /// Of the keys that describe it.
+    pub(crate) prefix: String,
+    pub(crate) must_be_compacted: bool,
+    pub(crate) must_have_one_partition: bool,
+}
+
+/// Makes sure that a topic exists. One that is there needs no right to create it.
+#[derive(Clone, Debug)]
+pub(crate) struct Creation {
+    pub(crate) topic: NewTopic,
+    step: Step,
+    call: Call,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Look,
+    Create { brokers: usize },
+    CheckPolicy,
+    Done,
+}
+
+/// A source's `topic.creation.*`: the named groups in their order, then the default.
+#[derive(Clone, Debug)]
+pub(crate) struct CreationGroups(Vec<CreationGroup>);
+
+#[derive(Clone, Debug)]
+struct CreationGroup {
+    include: Vec<JavaPattern>,
+    exclude: Vec<JavaPattern>,
+    topic: NewTopic,
+}
+
+impl NewTopic {
+    /// The dead letter queue of a connector, if it has one.
+    pub(crate) fn for_dead_letters(config: &Properties) -> Option<Self> {
+        let value = |key: &str| Some(config.get(&format!("{DEAD_LETTERS}{key}"))?.trim());
+        Some(Self {
+            name: value("name").filter(|name| !name.is_empty())?.into(),
+            partitions: 1,
+            replication_factor: value("replication.factor").and_then(|factor| factor.parse().ok()),
+            prefix: DEAD_LETTERS.to_owned(),
+            ..Self::default()
+        })
+    }
+}
+
+impl Creation {
+    pub(crate) fn new(topic: NewTopic) -> Self {
+        Self { topic, step: Step::Look, call: Call::default() }
+    }
+
+    /// Whether the topic exists now.
+    pub(crate) fn poll(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>) -> Result<bool> {
+        loop {
+            let next = match self.step {
+                Step::Look => self.look(io, admin)?,
+                Step::Create { brokers } => self.create(io, admin, brokers)?,
+                Step::CheckPolicy => self.check_policy(io, admin)?,
+                Step::Done => return Ok(true),
+            };
+            let Some(next) = next else { return Ok(false) };
+            (self.step, self.call) = (next, Call::default());
+        }
+    }
+
+    fn look(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>) -> Result<Option<Step>> {
+        let name = &self.topic.name;
+        let request = || MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic { name: Some(name.clone()), ..Default::default() }]),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let refusal = |error| refused(&format!("describe the topic {name}"), "Describe", error);
+        let response =
+            admin.call(io, (&mut self.call, &Destination::Any), (4, 12), request).map_err(refusal)?;
+        let Some((response, found)) = response.as_ref().and_then(|it| Some((it, it.topics.first()?))) else {
+            return Ok(None);
+        };
+        match ErrorCode::of(found.error_code) {
+            ErrorCode::None if self.topic.must_have_one_partition && found.partitions.len() > 1 => {
+                let count = found.partitions.len();
+                Err(self.unfit("topic", &format!("has {count} partitions, and has to have one")))
+            }
+            ErrorCode::None if self.topic.must_be_compacted => Ok(Some(Step::CheckPolicy)),
+            ErrorCode::None => Ok(Some(Step::Done)),
+            ErrorCode::UnknownTopicOrPartition => Ok(Some(Step::Create { brokers: response.brokers.len() })),
+            ErrorCode::InvalidTopicException => {
+                Err(Error::record(format!("{name:?} is no valid name of a topic.")))
+            }
+            error if error.is_retriable() => Ok(None),
+            error => Err(refusal(error)),
+        }
+    }
+
+    fn create(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>, brokers: usize) -> Result<Option<Step>> {
+        let NewTopic { name, partitions, replication_factor, configs, .. } = &self.topic;
+        let replicas = replication_factor.unwrap_or(brokers.clamp(1, REPLICAS) as i16);
+        let config = |(name, value): (&String, &String)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        };
+        let request = || {
+            let topic = CreatableTopic {
+                name: name.clone(),
+                num_partitions: *partitions,
+                replication_factor: replicas,
+                configs: configs.iter().map(config).collect(),
+                ..Default::default()
+            };
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() }
+        };
+        let to = admin.session().cluster().controller.map_or(Destination::Any, Destination::Node);
+        let refusal = |error| refused(&format!("create the topic {name}"), "Create", error);
+        let response = admin.call(io, (&mut self.call, &to), (4, 7), request).map_err(refusal)?;
+        let Some(result) = response.and_then(|response| response.topics.into_iter().next()) else {
+            return Ok(None);
+        };
+        let reason = result.error_message.unwrap_or_default();
+        match ErrorCode::of(result.error_code) {
+            ErrorCode::None => {
+                tracing::info!("created the topic {name} with a replication factor of {replicas}");
+                Ok(Some(Step::Done))
+            }
+            ErrorCode::TopicAlreadyExists => Ok(Some(Step::Done)),
+            // More brokers may come, so this is no permanent failure.
+            ErrorCode::InvalidReplicationFactor => {
+                let sentence = format!(
+                    "The topic {name} is to have {replicas} replicas, and the cluster has {brokers} brokers."
+                );
+                Err(Error::failed(sentence).with_key(format!("{}replication.factor", self.topic.prefix)))
+            }
+            ErrorCode::InvalidPartitions | ErrorCode::InvalidConfig | ErrorCode::PolicyViolation => {
+                Err(self.unfit("*", &format!("cannot be created: {reason}")))
+            }
+            error if error.is_retriable() => {
+                admin.session_mut().refresh_after_backoff(io.at());
+                Ok(None)
+            }
+            error => Err(refusal(error)),
+        }
+    }
+
+    /// A topic that deletes old records would lose connectors and offsets.
+    fn check_policy(&mut self, io: &mut Io, admin: &mut Client<AdminLoop>) -> Result<Option<Step>> {
+        let request = || {
+            let resource = DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: self.topic.name.clone(),
+                configuration_keys: Some(vec!["cleanup.policy".into()]),
+            };
+            DescribeConfigsRequest { resources: vec![resource], ..Default::default() }
+        };
+        // Without the right to look, the topic is trusted, as in Java.
+        let Ok(response) = admin.call(io, (&mut self.call, &Destination::Any), (1, 4), request) else {
+            return Ok(Some(Step::Done));
+        };
+        let Some(response) = response else { return Ok(None) };
+        let configs = response.results.iter().flat_map(|result| &result.configs);
+        match configs
+            .filter(|config| config.name == "cleanup.policy")
+            .find_map(|config| config.value.as_deref())
+        {
+            None | Some("compact") => Ok(Some(Step::Done)),
+            Some(policy) => Err(self.unfit(
+                "topic",
+                &format!("has cleanup.policy={policy}, and would lose the worker's state: set it to compact"),
+            )),
+        }
+    }
+
+    fn unfit(&self, key: &str, why: &str) -> Error {
+        Error::setting(format!("{}{key}", self.topic.prefix), format!("The topic {} {why}", self.topic.name))
+    }
+}
+
+impl CreationGroups {
+    /// `None` if the connector leaves new topics to the broker.
+    pub(crate) fn of(config: &Properties) -> Result<Option<Self>> {
+        if !config.keys().any(|key| key.starts_with(CREATION)) {
+            return Ok(None);
+        }
+        let named = list(config, &format!("{CREATION}groups")).filter(|name| *name != "default");
+        let default = CreationGroup::of(config, "default", None)?;
+        let groups: Result<Vec<_>> =
+            named.map(|name| CreationGroup::of(config, name, Some(&default.topic))).collect();
+        Ok(Some(Self(groups?.into_iter().chain([default]).collect())))
+    }
+
+    pub(crate) fn topic(&self, name: &str) -> NewTopic {
+        let matches =
+            |patterns: &[JavaPattern]| patterns.iter().any(|pattern| pattern.matches(name) == Ok(true));
+        let group = self.0.iter().find(|group| matches(&group.include) && !matches(&group.exclude));
+        NewTopic {
+            name: name.into(),
+            ..group.or(self.0.last()).map(|group| group.topic.clone()).unwrap_or_default()
+        }
+    }
+}
+
+impl CreationGroup {
+    fn of(config: &Properties, name: &str, default: Option<&NewTopic>) -> Result<Self> {
+        let prefix = format!("{CREATION}{name}.");
+        let count = |name: &str, inherited: Option<i32>, max: i32| {
+            let key = format!("{prefix}{name}");
+            let Some(text) = config.get(&key) else {
+                let missing = format!("Missing required configuration \"{key}\" which has no default value.");
+                return inherited.ok_or(Error::new(ErrorKind::Setting, missing).with_key(key));
+            };
+            let count = text.trim().parse().ok().filter(|count| *count == -1 || (1..=max).contains(count));
+            count.ok_or_else(|| {
+                Error::setting(&key, format!("{text} is neither positive, nor -1 for the broker's default."))
+            })
+        };
+        let patterns = |name: &str| {
+            let key = format!("{prefix}{name}");
+            let invalid =
+                |text, error| Error::setting(&key, format!("{text} is no regular expression: {error}"));
+            list(config, &key)
+                .map(|text| JavaPattern::new(text).map_err(|error| invalid(text, error)))
+                .collect::<Result<_>>()
+        };
+        let inherited_factor = default.and_then(|topic| topic.replication_factor).map(i32::from);
+        let ours = ["include", "exclude", "partitions", "replication.factor"];
+        let below = config.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value.trim())));
+        let mut configs = default.map(|topic| topic.configs.clone()).unwrap_or_default();
+        configs.extend(ottla_connect_api::properties(below.filter(|(key, _)| !ours.contains(key))));
+        let topic = NewTopic {
+            partitions: count("partitions", default.map(|topic| topic.partitions), i32::MAX)?,
+            replication_factor: Some(count("replication.factor", inherited_factor, i16::MAX.into())? as i16),
+            configs,
+            prefix: prefix.clone(),
+            ..NewTopic::default()
+        };
+        Ok(Self { include: patterns("include")?, exclude: patterns("exclude")?, topic })
+    }
+}
+
+pub(crate) fn list<'a>(config: &'a Properties, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    config
+        .get(key)
+        .into_iter()
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn groups(lines: &str) -> Result<Option<CreationGroups>> {
+        let pairs = lines.split(' ').filter_map(|line| line.split_once('='));
+        CreationGroups::of(
+            &pairs.map(|(key, value)| (format!("{CREATION}{key}"), value.to_owned())).collect(),
+        )
+    }
+
+    #[test]
+    fn a_topic_belongs_to_the_first_group_that_includes_it() {
+        let default = "default.partitions=2 default.replication.factor=-1 default.retention.ms=5";
+        let groups = groups(&format!("{default} groups=a a.include=x.*,y a.exclude=x1 a.partitions=7"))
+            .unwrap()
+            .unwrap();
+        let partitions = ["x2", "y", "x1", "yy"].map(|name| groups.topic(name).partitions);
+        assert_eq!(partitions, [7, 7, 2, 2]);
+        assert_eq!(groups.topic("y").configs, ottla_connect_api::properties([("retention.ms", "5")]));
+    }
+
+    #[test]
+    fn a_missing_or_wrong_count_is_refused_by_its_key() {
+        let key = |lines| groups(lines).unwrap_err().key.unwrap();
+        assert_eq!(key("default.partitions=1"), "topic.creation.default.replication.factor");
+        assert_eq!(
+            key("default.partitions=0 default.replication.factor=1"),
+            "topic.creation.default.partitions"
+        );
+        assert!(groups("").unwrap().is_none());
+    }
+}

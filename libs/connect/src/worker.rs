@@ -1,0 +1,466 @@
+//! The worker as a machine without IO.
+//!
+//! A shell gives it [`Input`]s, calls [`Worker::tick`] after them and at [`Worker::deadline`], and
+//! carries out its [`Effect`]s in their order. A clone goes on as the original does.
+
+mod checks;
+mod fencing;
+mod jobs;
+mod metrics;
+mod offsets;
+mod operations;
+mod put;
+mod queries;
+mod requests;
+mod sink_offsets;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_auth::Keys;
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::{LinkEffect, LinkEvent, LinkId};
+use ottla_connect_api::host::{Command, Event, InstanceId};
+use ottla_connect_api::{Catalogue, Error, Properties};
+use ottla_log::record::Compressors;
+
+pub(crate) use self::checks::provider_paths;
+use self::jobs::Jobs;
+use self::requests::{Origin, Pending};
+use crate::group::{Group, Leader};
+use crate::io::{Id, Io};
+use crate::rest::views::LoggerLevel;
+use crate::rest::{Operation, Refusal, body};
+pub use crate::rest::{Request, Response, Unreachable};
+pub use crate::settings::{Mode, Settings};
+use crate::stores::config::{self, Order};
+use crate::stores::offsets::OffsetStore;
+use crate::stores::{Stores, offset_file};
+
+/// Rounds of one tick, in which the parts pass their news on.
+const ROUNDS_MAX: usize = 4;
+/// The time that a stopping worker gives its last statuses, and then its LeaveGroup.
+const FAREWELL_MS: i64 = 2_000;
+/// The log says why the worker waits for its cluster after the first time, and then after each.
+const COMPLAINT_MS: [i64; 2] = [1_000, 30_000];
+const LOGGERS_MAX: usize = 1_000;
+const ROOT_LOGGER: &str = "root";
+
+/// A worker.
+#[derive(Clone)]
+pub struct Worker {
+    io: Io,
+    /// The owner of the clients of its stores and its group.
+    id: Id,
+    settings: Arc<Settings>,
+    catalogue: Arc<Catalogue>,
+    surroundings: Arc<dyn Surroundings>,
+    stores: Stores,
+    group: Option<Group>,
+    jobs: Jobs,
+    pending: BTreeMap<Id, Pending>,
+    /// Requests of runs and of other requests, which begin in the next round.
+    internal: Vec<(Id, Operation)>,
+    /// Connectors that the leader puts, each with the name of its file.
+    declared: Vec<(String, Operation)>,
+    was_leader: bool,
+    loggers: BTreeMap<String, LoggerLevel>,
+    life: Life,
+    next_complaint: Option<Instant>,
+}
+
+#[derive(Clone)]
+enum Life {
+    Starting,
+    Running,
+    /// Its jobs stop. It ends with this outcome.
+    Stopping(Result<(), String>),
+    /// It writes what is left until then, and leaves its group for as long again.
+    Leaving(Result<(), String>, Instant),
+    Ended,
+}
+
+/// The few things that a worker has to know of its machine. No call may wait.
+pub trait Surroundings: Send + Sync {
+    /// A value with those of the config providers in place of their placeholders.
+    fn expand(&self, value: &str) -> Result<String, String>;
+
+    /// Whether a path lies below `ottla.connect.file.roots`.
+    fn is_below_roots(&self, path: &str) -> bool;
+
+    /// Bytes that nobody can guess.
+    fn secret(&self, length: usize) -> Option<Vec<u8>>;
+}
+
+/// Names one of the worker's clients of Kafka.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClientId(pub(crate) u32);
+
+/// Something that has happened outside.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// Of a link to a broker.
+    Link(LinkEvent),
+    /// A client's TLS or login cannot work, or was refused, with this sentence.
+    Refused(ClientId, String),
+    /// Of a plugin.
+    Plugin(InstanceId, Event),
+    /// One [`Effect::Respond`] with this number follows.
+    Request(u64, Request),
+    /// The end of an [`Effect::Call`].
+    Answer(u64, Result<Response, Unreachable>),
+    /// The end of an [`Effect::WriteOffsetFile`].
+    OffsetFileWritten(Result<(), String>),
+    /// Stop all jobs, save their offsets and leave. [`Effect::Ended`] follows.
+    Stop,
+}
+
+/// Something for the shell to do.
+#[derive(Clone, Debug)]
+pub enum Effect {
+    /// The links of this client take their TLS and their login from these keys.
+    OpenClient(ClientId, Keys),
+    /// The client has closed its links, and opens no more.
+    CloseClient(ClientId),
+    /// For a link of the client [`ClientId::of`] it.
+    Link(LinkEffect),
+    /// For the host of plugins.
+    Plugin(InstanceId, Command),
+    /// The response to an [`Input::Request`].
+    Respond(u64, Response),
+    /// Send a request to the worker at this address. Without an authorization it is the worker's.
+    Call(u64, String, Request),
+    /// Replace the offset file by these bytes, durably.
+    WriteOffsetFile(Bytes),
+    /// Change the level of a logger, by log4j's name for it. `None` is the root.
+    SetLevel(Option<String>, String),
+    /// The worker serves from now on.
+    Ready,
+    /// The last effect. An error is a sentence.
+    Ended(Result<(), String>),
+}
+
+impl ClientId {
+    /// The client whose link it is.
+    pub fn of(link: LinkId) -> Self {
+        Self((link.0 >> u32::BITS) as u32)
+    }
+}
+
+impl Worker {
+    /// # Errors
+    /// A sentence that names the key at fault.
+    pub fn new(
+        settings: Settings,
+        catalogue: Arc<Catalogue>,
+        surroundings: Arc<dyn Surroundings>,
+        rng: Rng,
+    ) -> Result<Self, String> {
+        for key in ["key.converter", "value.converter", "header.converter"] {
+            if let Some(class) = settings.keys.get(key).filter(|class| catalogue.definition(class).is_none())
+            {
+                return Err(settings
+                    .keys
+                    .blame(key, format!("there is no converter {class}, built in or in plugin.path")));
+            }
+        }
+        let mut io = Io::new(rng);
+        let id = io.new_owner();
+        let stores = Stores::new(&mut io, id, &settings).map_err(|error| error.to_string())?;
+        let group = settings.cluster.as_ref().map(|cluster| Group::new(&mut io, id, &settings, cluster));
+        Ok(Self {
+            group: group.transpose().map_err(|error| error.to_string())?,
+            io,
+            id,
+            settings: Arc::new(settings),
+            catalogue,
+            surroundings,
+            stores,
+            jobs: Jobs::default(),
+            pending: BTreeMap::new(),
+            internal: Vec::new(),
+            declared: Vec::new(),
+            was_leader: false,
+            loggers: [(
+                ROOT_LOGGER.to_owned(),
+                LoggerLevel { level: "INFO".to_owned(), last_modified: None },
+            )]
+            .into(),
+            life: Life::Starting,
+            next_complaint: None,
+        })
+    }
+
+    /// Gives a standalone worker its offset file, before the first tick. False if it is none.
+    pub fn load_offsets(&mut self, file: Bytes) -> bool {
+        let offsets: &mut OffsetStore = &mut self.stores.state.offsets;
+        offset_file::decode(file)
+            .map(|entries| entries.iter().for_each(|(key, value)| offsets.apply(key, Some(value))))
+            .is_some()
+    }
+
+    /// Adds a connector that is put whenever this worker becomes the leader. One that is invalid
+    /// ends the worker with a sentence that begins with `origin`.
+    ///
+    /// # Errors
+    /// The configuration has no name.
+    pub fn declare(&mut self, origin: &str, config: Properties) -> Result<(), String> {
+        let name = config
+            .get("name")
+            .ok_or_else(|| format!("{origin}: name: a connector needs a name"))?
+            .trim()
+            .to_owned();
+        let mut given: crate::rest::Patch =
+            config.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        given.insert("name".to_owned(), Some(name.clone()));
+        let kind = if self.group.is_some() {
+            crate::rest::PutKind::Replace
+        } else {
+            crate::rest::PutKind::Create(None)
+        };
+        self.declared.push((origin.to_owned(), Operation::Put { name, given, kind }));
+        Ok(())
+    }
+
+    /// The same for a standalone worker from JSON: a configuration, or a body of `POST /connectors`.
+    ///
+    /// # Errors
+    /// The JSON is neither.
+    pub fn declare_json(&mut self, origin: &str, json: &[u8]) -> Result<(), String> {
+        let blame = |refusal: Refusal| format!("{origin}: {}", refusal.message);
+        let json = body::parse(json).map_err(blame)?;
+        if json["config"].as_object().is_none() {
+            let set =
+                body::patch(&json).map_err(blame)?.into_iter().filter_map(|(key, value)| Some((key, value?)));
+            return self.declare(origin, set.collect());
+        }
+        self.declared.push((origin.to_owned(), body::creation(&json).map_err(blame)?));
+        Ok(())
+    }
+
+    /// Takes an input. The next tick acts on it.
+    pub fn handle(&mut self, now: Now, input: Input) {
+        self.io.now = now;
+        self.io.wake();
+        match input {
+            Input::Link(event) => self.io.take_link_event(event),
+            Input::Refused(client, sentence) => self.io.refuse(client, sentence),
+            Input::Plugin(InstanceId(id), event) => self.io.post(Id(id), |mail| mail.events.push(event)),
+            Input::Request(number, request) => self.take_request(number, request),
+            Input::Answer(id, answer) => self.io.post(Id(id), |mail| mail.answer = Some(answer)),
+            Input::OffsetFileWritten(outcome) => self.stores.file_written(outcome),
+            Input::Stop => self.stop(Ok(())),
+        }
+    }
+
+    /// Does the work that is due.
+    pub fn tick(&mut self, now: Now, compressors: &Compressors) {
+        (self.io.now, self.io.compressors) = (now, *compressors);
+        for _ in 0..ROUNDS_MAX {
+            self.io.deadline = None;
+            if !matches!(self.life, Life::Ended) {
+                self.round();
+            }
+            if self.io.deadline.is_none_or(|at| at > now.monotonic) {
+                return;
+            }
+        }
+    }
+
+    /// When to tick next, if no input comes before.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.io.deadline
+    }
+
+    /// The effects since the last call.
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.io.effects)
+    }
+
+    fn round(&mut self) {
+        if let Err(error) = self.tick_cluster() {
+            self.stop(Err(self.blame(&error)));
+        }
+        self.carry_out_orders();
+        self.lead();
+        self.tick_jobs();
+        self.tick_requests();
+        self.complain();
+        self.advance_life();
+    }
+
+    fn tick_cluster(&mut self) -> Result<(), Error> {
+        let stored = self.stores.tick(&mut self.io);
+        if let Some(refusal) = self.io.take_refusal(self.id) {
+            match self.life {
+                Life::Starting => return Err(Error::failed(refusal)),
+                _ => tracing::debug!("{refusal}"),
+            }
+        }
+        let is_stopping = self.is_stopping();
+        if let Some(group) = self.group.as_mut().filter(|_| self.stores.is_loaded()) {
+            group.tick(&mut self.io, &self.stores.state.config, is_stopping, |group| {
+                self.jobs.runs_any_but(group)
+            })?;
+            self.stores.set_leading(&mut self.io, group.is_leader());
+        }
+        stored
+    }
+
+    /// With the file and the line of the error's key, if the worker's settings have it.
+    fn blame(&self, error: &Error) -> String {
+        match error.key.as_deref().filter(|key| self.settings.keys.get(key).is_some()) {
+            Some(key) => self.settings.keys.blame(key, &error.message),
+            None => error.to_string(),
+        }
+    }
+
+    fn is_stopping(&self) -> bool {
+        !matches!(self.life, Life::Starting | Life::Running)
+    }
+
+    /// `None` during a rebalance.
+    fn leader(&self) -> Option<Leader<'_>> {
+        self.group.as_ref().map_or(Some(Leader::This), Group::leader)
+    }
+
+    fn carry_out_orders(&mut self) {
+        for order in std::mem::take(&mut self.stores.state.orders) {
+            match order {
+                Order::Restart(connector, restart) => self.jobs.restart_all(&connector, restart),
+                Order::SetLevel { logger, level } => {
+                    body::known_level(&level)
+                        .into_iter()
+                        .for_each(|level| _ = self.set_level(&logger, &level));
+                }
+            }
+        }
+    }
+
+    /// The leader's own duties: the declared connectors, and a new session key now and then.
+    fn lead(&mut self) {
+        let is_leader = self.group.as_ref().is_none_or(Group::is_leader) && !self.is_stopping();
+        if !std::mem::replace(&mut self.was_leader, is_leader) && is_leader {
+            for (origin, operation) in self.declared.clone() {
+                self.begin(Origin::Declared(origin), Request::default(), operation);
+            }
+        }
+        let signs = self.group.as_ref().is_some_and(Group::signs_requests);
+        let Some(cluster) = self.settings.cluster.as_ref().filter(|_| is_leader && signs) else { return };
+        let age_ms = self
+            .stores
+            .state
+            .config
+            .session_key
+            .as_ref()
+            .map(|key| self.io.now.wall.saturating_sub(key.created_ms));
+        // A worker is ticked with each heartbeat, so this needs no timer.
+        let is_due =
+            age_ms.is_none_or(|age_ms| cluster.key_lifetime_ms > 0 && age_ms >= cluster.key_lifetime_ms);
+        if is_due
+            && self.stores.takes_config()
+            && let Some(key) = self.surroundings.secret(cluster.key_algorithm.key_bytes())
+        {
+            let entry = config::session_key(&key, cluster.key_algorithm.name(), self.io.now.wall);
+            self.stores.write_config(&mut self.io, vec![entry]);
+        }
+    }
+
+    /// Gives the names of the loggers that have changed.
+    fn set_level(&mut self, logger: &str, level: &str) -> Result<Vec<String>, Refusal> {
+        let is_root = logger.eq_ignore_ascii_case(ROOT_LOGGER);
+        let new = LoggerLevel { level: level.to_owned(), last_modified: Some(self.io.now.wall) };
+        if !is_root && !self.loggers.contains_key(logger) {
+            if self.loggers.len() >= LOGGERS_MAX || logger.len() > crate::stores::NAME_BYTES_MAX {
+                return Err(Refusal::new(
+                    400,
+                    format!("A worker keeps the levels of {LOGGERS_MAX} loggers at most."),
+                ));
+            }
+            self.loggers.insert(logger.to_owned(), new.clone());
+        }
+        let mut changed = Vec::new();
+        for (name, known) in self.loggers.iter_mut().filter(|(name, _)| is_root || name.starts_with(logger)) {
+            known.clone_from(&new);
+            self.io
+                .effects
+                .push(Effect::SetLevel((name != ROOT_LOGGER).then(|| name.clone()), level.to_owned()));
+            changed.push(name.clone());
+        }
+        Ok(changed)
+    }
+
+    /// Why the worker cannot serve now, if so.
+    fn obstacle(&self) -> Option<String> {
+        let session = self.stores.session();
+        let is_placed = self.group.as_ref().map_or(session.cluster().cluster_id.is_some(), Group::is_member);
+        (!is_placed).then(|| match session.trouble() {
+            Some(failure) => {
+                let bootstrap = self.settings.keys.get(crate::clients::BOOTSTRAP_SERVERS).unwrap_or_default();
+                format!("No broker of bootstrap.servers={bootstrap} answers: {failure}.")
+            }
+            None if !session.is_ready() => "It connects to its brokers.".to_owned(),
+            None if !self.stores.is_loaded() => "It reads its internal topics.".to_owned(),
+            None => "It joins its group.".to_owned(),
+        })
+    }
+
+    fn complain(&mut self) {
+        let Some(obstacle) = self.obstacle().filter(|_| !self.is_stopping()) else {
+            return self.next_complaint = None;
+        };
+        let at = *self.next_complaint.get_or_insert(self.io.after_ms(COMPLAINT_MS[0]));
+        if self.io.is_due(at)
+            && (self.stores.session().trouble().is_some() || self.io.is_due(at.plus_ms(COMPLAINT_MS[1])))
+        {
+            tracing::warn!("the worker waits. {obstacle}");
+            self.next_complaint = Some(self.io.after_ms(COMPLAINT_MS[1]));
+        }
+    }
+
+    fn stop(&mut self, outcome: Result<(), String>) {
+        if !self.is_stopping() {
+            self.life = Life::Stopping(outcome);
+            self.io.wake();
+        }
+    }
+
+    fn advance_life(&mut self) {
+        self.life = match &self.life {
+            Life::Starting
+                if self.obstacle().is_none() && !self.pending.values().any(Pending::is_declared) =>
+            {
+                self.io.effects.push(Effect::Ready);
+                Life::Running
+            }
+            Life::Stopping(outcome) if self.jobs.is_empty() => {
+                Life::Leaving(outcome.clone(), self.io.after_ms(FAREWELL_MS))
+            }
+            Life::Leaving(outcome, until) => {
+                // A file is always written to its end.
+                let is_written = self.stores.is_idle() || self.group.is_some() && self.io.is_due(*until);
+                let has_left =
+                    is_written && self.group.as_mut().is_none_or(|group| group.leave(&mut self.io));
+                if !has_left && (self.group.is_none() || !self.io.is_due(until.plus_ms(FAREWELL_MS))) {
+                    return;
+                }
+                let outcome = outcome.clone();
+                self.io.release(self.id);
+                self.io.effects.push(Effect::Ended(outcome));
+                Life::Ended
+            }
+            _ => return,
+        };
+        self.io.wake();
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Worker").field("id", &self.settings.worker_id).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,347 @@
+//! The jobs of this worker: each is brought to the state that the configuration asks for, started
+//! again after a failure, and reported in the status store.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_base::time::Instant;
+use ottla_connect_api::{Catalogue, Error, Result};
+
+use super::checks::expand;
+use super::{Surroundings, Worker};
+use crate::group::Group;
+use crate::io::Io;
+use crate::job::Job;
+use crate::passwords::Secrets;
+use crate::run::{Counters, Plan, Run, Scope};
+use crate::stores::Stores;
+use crate::stores::config::{ConfigStore, Restart, TargetState};
+use crate::stores::status::{self, State, Status};
+
+/// The pause before a failed job starts again. It doubles, and begins anew after a longer run.
+const RESTART_BACKOFF_MS: i64 = 1_000;
+const RESTART_BACKOFF_MAX_MS: i64 = 60_000;
+/// A status that another worker has overwritten is written again after this time.
+const REPAIR_MS: i64 = 1_000;
+const TRACE_BYTES_MAX: usize = 32 << 10;
+
+#[derive(Clone, Default)]
+pub(super) struct Jobs {
+    pub(super) slots: BTreeMap<Job, Slot>,
+    /// The config offset, the rebalances, membership and stopping, when the slots were last told.
+    seen: Option<(i64, u64, bool, bool)>,
+    /// The config offset, the status changes and the slots, when the leader last removed statuses.
+    swept: Option<(i64, u64, usize)>,
+}
+
+/// A job that is this worker's, or still runs here.
+#[derive(Clone, Default)]
+pub(super) struct Slot {
+    /// The version of its configuration and its state. `None` if it has to leave this worker.
+    wanted: Option<(i64, TargetState)>,
+    pub(super) run: Option<Run>,
+    /// The version of its run, or of its failure.
+    version: i64,
+    /// Its run was told to stop, so a failure on the way does not count.
+    is_dismissed: bool,
+    pub(super) is_restarting: bool,
+    failure: Option<Failure>,
+    failures_in_a_row: u32,
+    plugin_version: Option<String>,
+    secrets: Secrets,
+    pub(super) counters: Counters,
+    pub(super) reported: Option<Status>,
+    reported_at: Instant,
+    /// The count of status changes when the store was last found to agree.
+    agreed: u64,
+}
+
+#[derive(Clone)]
+struct Failure {
+    trace: String,
+    /// `None` if another run would fail in the same way.
+    restart_at: Option<Instant>,
+}
+
+impl Jobs {
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    pub(super) fn runs_any_but(&self, group: &Group) -> bool {
+        self.slots.iter().any(|(job, slot)| slot.run.is_some() && !group.has(job))
+    }
+
+    pub(super) fn restart_all(&mut self, connector: &str, Restart { include_tasks, only_failed }: Restart) {
+        for (job, slot) in self.slots.range_mut(Job::all_of(connector)) {
+            if (job.task.is_none() || include_tasks) && (!only_failed || slot.failure.is_some()) {
+                slot.restart();
+            }
+        }
+    }
+}
+
+impl Worker {
+    pub(super) fn tick_jobs(&mut self) {
+        self.assign_slots();
+        let config = &self.stores.state.config;
+        let may_start = self.group.as_ref().is_none_or(|group| group.has_caught_up(config));
+        // Another worker may get the jobs of one that has lost its place at any moment.
+        let is_cut_off = self.group.as_ref().is_some_and(|group| !group.is_member());
+        let patience_ms = if is_cut_off { 0 } else { self.settings.shutdown_timeout_ms };
+        let generation = self.group.as_ref().map_or(0, Group::generation);
+        self.jobs.slots.retain(|job, slot| {
+            slot.steer(&mut self.io, patience_ms);
+            if let Some(run) = &mut slot.run {
+                let mut scope = Scope {
+                    id: run.id,
+                    job,
+                    io: &mut self.io,
+                    stores: &mut self.stores,
+                    settings: &self.settings,
+                    counters: &mut slot.counters,
+                    requests: &mut self.internal,
+                    secrets: &slot.secrets,
+                };
+                if run.tick(&mut scope) {
+                    slot.end_run(&mut self.io, job);
+                }
+            }
+            if may_start && slot.is_due(&mut self.io, job) {
+                slot.start(
+                    &mut self.io,
+                    job,
+                    &self.stores.state.config,
+                    (&self.catalogue, &*self.surroundings),
+                );
+            }
+            slot.report(&mut self.io, &mut self.stores, job, (&self.settings.worker_id, generation));
+            slot.wanted.is_some() || slot.run.is_some()
+        });
+        self.sweep_statuses();
+    }
+
+    fn assign_slots(&mut self) {
+        let (config, group, is_stopping) =
+            (&self.stores.state.config, self.group.as_ref(), self.is_stopping());
+        let seen = (
+            config.offset,
+            group.map_or(0, |group| group.rebalances),
+            group.is_some_and(Group::is_member),
+            is_stopping,
+        );
+        if self.jobs.seen.replace(seen) == Some(seen) {
+            return;
+        }
+        self.jobs.slots.values_mut().for_each(|slot| slot.wanted = None);
+        let own = group.map_or_else(|| config.jobs(), |group| group.jobs().cloned().collect());
+        for job in own.into_iter().filter(|_| !is_stopping) {
+            let Some((version, stored)) = config.version(&job).zip(config.connectors.get(&job.connector))
+            else {
+                continue;
+            };
+            let state = config.target_state(&job.connector);
+            let slot = self.jobs.slots.entry(job).or_default();
+            slot.wanted = Some((version, state));
+            slot.plugin_version =
+                self.catalogue.connector(&stored.config).ok().map(|class| class.version().to_owned());
+        }
+    }
+
+    /// Whether this worker leads, and no other runs a job that is configured no more.
+    pub(super) fn leads_at_rest(&self) -> bool {
+        self.group.as_ref().is_none_or(|group| group.leads_at_rest(&self.stores.state.config))
+    }
+
+    /// The leader removes the statuses and the active topics of jobs that are gone.
+    fn sweep_statuses(&mut self) {
+        let (config, statuses) = (&self.stores.state.config, &self.stores.state.status);
+        let state = (config.offset, statuses.changes, self.jobs.slots.len());
+        if !self.leads_at_rest()
+            || !self.stores.takes_config()
+            || self.jobs.swept.replace(state) == Some(state)
+        {
+            return;
+        }
+        let gone = statuses
+            .jobs
+            .keys()
+            .filter(|job| config.version(job).is_none() && !self.jobs.slots.contains_key(job));
+        let mut entries: Vec<_> = gone.map(|job| status::of_job(job, None)).collect();
+        for (connector, topics) in
+            statuses.topics.iter().filter(|(name, _)| !config.connectors.contains_key(*name))
+        {
+            entries.extend(topics.iter().map(|topic| status::forgotten_topic(connector, topic)));
+        }
+        entries.into_iter().for_each(|entry| self.stores.write_status(&mut self.io, entry));
+    }
+}
+
+impl Slot {
+    pub(super) fn restart(&mut self) {
+        (self.is_restarting, self.is_dismissed, self.failure, self.failures_in_a_row) = (true, true, None, 0);
+    }
+
+    /// Whether the job has come to the state that is asked of this version, or has failed.
+    pub(super) fn has_settled(&self, job: &Job, version: Option<i64>) -> bool {
+        let Some((_, state)) =
+            self.wanted.filter(|(wanted, _)| Some(*wanted) == version && *wanted == self.version)
+        else {
+            return false;
+        };
+        match &self.run {
+            _ if self.failure.is_some() => true,
+            Some(run) => {
+                !run.is_ending() && if job.task.is_some() { run.has_started() } else { run.has_published() }
+            }
+            None => state != TargetState::Started,
+        }
+    }
+
+    fn steer(&mut self, io: &mut Io, patience_ms: i64) {
+        let current = self.wanted.filter(|(version, _)| *version == self.version).map(|(_, state)| state);
+        match (&mut self.run, current) {
+            (None, None) => {
+                (self.failure, self.failures_in_a_row) = (None, 0);
+                self.version = self.wanted.map_or(0, |(version, _)| version);
+            }
+            (None, Some(_)) => {}
+            (Some(run), Some(TargetState::Started)) if !self.is_dismissed => run.set_paused(io, false),
+            // A task that is paused keeps its plugin and its partitions.
+            (Some(run), Some(TargetState::Paused))
+                if !self.is_dismissed && run.is_task() && run.has_started() =>
+            {
+                run.set_paused(io, true);
+            }
+            (Some(run), _) => {
+                self.is_dismissed = true;
+                run.stop(io, patience_ms);
+            }
+        }
+    }
+
+    fn is_due(&mut self, io: &mut Io, job: &Job) -> bool {
+        let Some((_, state)) =
+            self.wanted.filter(|(version, _)| self.run.is_none() && *version == self.version)
+        else {
+            return false;
+        };
+        let may_restart =
+            self.failure.as_ref().is_none_or(|failure| failure.restart_at.is_some_and(|at| io.is_due(at)));
+        if state == TargetState::Stopped && job.task.is_none() || state == TargetState::Paused && may_restart
+        {
+            (self.failure, self.is_restarting) = (None, false);
+        }
+        state == TargetState::Started && may_restart
+    }
+
+    fn start(
+        &mut self,
+        io: &mut Io,
+        job: &Job,
+        config: &ConfigStore,
+        (catalogue, surroundings): (&Catalogue, &dyn Surroundings),
+    ) {
+        let Some(stored) = config.connectors.get(&job.connector).map(|stored| Arc::clone(&stored.config))
+        else {
+            return;
+        };
+        let plan = || -> Result<Plan> {
+            let task_config = config.task_config(job).map(|task| expand(surroundings, task)).transpose()?;
+            let config = expand(surroundings, &stored)?;
+            Ok(Plan { kind: catalogue.connector(&config)?.kind(), stored, config, task_config })
+        };
+        self.is_dismissed = false;
+        match plan() {
+            Ok(plan) => {
+                self.secrets = Secrets::of(catalogue, &plan.stored, &plan.config);
+                self.run = Some(Run::new(io, plan));
+            }
+            Err(error) => self.fail(io, job, &error),
+        }
+        io.wake();
+    }
+
+    fn end_run(&mut self, io: &mut Io, job: &Job) {
+        let Some(run) = self.run.take() else { return };
+        io.release(run.id);
+        io.wake();
+        if io.at().ms_since(run.began) >= RESTART_BACKOFF_MAX_MS {
+            self.failures_in_a_row = 0;
+        }
+        match run.failure {
+            Some(error) if self.is_dismissed => {
+                tracing::warn!(
+                    "{} has failed while it stopped: {}",
+                    job.title(),
+                    self.secrets.remove_from(&error.to_string())
+                );
+            }
+            Some(error) => self.fail(io, job, &error),
+            None => {}
+        }
+    }
+
+    fn fail(&mut self, io: &mut Io, job: &Job, error: &Error) {
+        let text = error.to_string();
+        let mut trace = self.secrets.remove_from(&text);
+        trace.truncate(trace.floor_char_boundary(TRACE_BYTES_MAX));
+        let backoff_ms = (RESTART_BACKOFF_MS << self.failures_in_a_row.min(16)).min(RESTART_BACKOFF_MAX_MS);
+        let restart_at = (!error.is_permanent()).then(|| io.after_ms(backoff_ms));
+        trace += &match restart_at {
+            Some(_) => format!("\nIt starts again by itself after {} s.", backoff_ms / 1_000),
+            None => "\nIt stays FAILED until its configuration changes or it is restarted.".to_owned(),
+        };
+        tracing::error!("{} has failed: {trace}", job.title());
+        (self.failure, self.is_restarting) = (Some(Failure { trace, restart_at }), false);
+        self.failures_in_a_row += 1;
+        self.counters.failures += 1;
+    }
+
+    /// `None` while the last report still holds.
+    fn state(&mut self) -> Option<State> {
+        let last = self.reported.as_ref().map(|status| status.state);
+        match (&self.run, self.wanted) {
+            (Some(run), _) if run.has_started() && !run.is_ending() && !self.is_dismissed => {
+                (self.failure, self.is_restarting) = (None, false);
+                Some(if run.is_paused() { State::Paused } else { State::Running })
+            }
+            (None, None) => last.map(|_| State::Unassigned),
+            _ if self.is_restarting => Some(State::Restarting),
+            _ if self.failure.is_some() => Some(State::Failed),
+            (None, Some((_, TargetState::Paused))) => Some(State::Paused),
+            (None, Some((_, TargetState::Stopped))) => Some(State::Stopped),
+            (Some(run), _) if run.is_ending() => None,
+            _ => matches!(last, Some(State::Running | State::Failed)).then_some(State::Unassigned),
+        }
+    }
+
+    fn report(&mut self, io: &mut Io, stores: &mut Stores, job: &Job, (worker_id, generation): (&str, i32)) {
+        let Some(state) = self.state() else { return };
+        let trace = self.failure.as_ref().map(|failure| &failure.trace).filter(|_| state == State::Failed);
+        let is_news =
+            self.reported.as_ref().is_none_or(|last| last.state != state || last.trace.as_ref() != trace);
+        if !is_news && self.agreed == stores.state.status.changes {
+            return;
+        }
+        let stored = stores.state.status.jobs.get(job);
+        let is_taken_over =
+            stored.is_some_and(|stored| stored.worker_id != worker_id && stored.generation > generation);
+        if !is_news && (is_taken_over || stored == self.reported.as_ref()) {
+            self.agreed = stores.state.status.changes;
+            return;
+        }
+        if !is_news && !io.is_due(self.reported_at.plus_ms(REPAIR_MS)) {
+            return;
+        }
+        if is_news && state != State::Failed {
+            tracing::info!("{} is {}", job.title(), format!("{state:?}").to_uppercase());
+        }
+        let (trace, version) = (trace.cloned(), self.plugin_version.clone());
+        let status = Status { state, trace, worker_id: worker_id.to_owned(), generation, version };
+        if state != State::Unassigned || !is_taken_over && stores.state.config.version(job).is_some() {
+            stores.write_status(io, status::of_job(job, Some(&status)));
+        }
+        (self.reported, self.reported_at) = (Some(status), io.at());
+    }
+}

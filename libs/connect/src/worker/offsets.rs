@@ -1,0 +1,186 @@
+//! Reading, altering and resetting a connector's offsets (KIP-875).
+
+use ottla_connect_api::host::{self, Command, Event, Start};
+use ottla_connect_api::{ConnectorKind, Properties, SourceOffset};
+use serde_json::json;
+
+use super::Worker;
+use super::checks::expand;
+use super::requests::{Next, Step};
+use super::sink_offsets::{self, SinkOffsets};
+use crate::io::Id;
+use crate::passwords::Secrets;
+use crate::rest::{OffsetsChange, Operation, Refusal, Response, views};
+use crate::source_offsets::SourceOffsets;
+use crate::stores::config::TargetState;
+
+#[derive(Clone)]
+pub(super) struct OffsetsCall {
+    connector: String,
+    config: Properties,
+    change: OffsetsChange,
+    side: Side,
+    step: OffsetsStep,
+}
+
+#[derive(Clone)]
+enum Side {
+    Source(SourceOffsets),
+    Sink(SinkOffsets),
+}
+
+#[derive(Clone)]
+enum OffsetsStep {
+    /// A task that has not heard of the stop must not write its offsets afterwards.
+    Fencing,
+    Reading,
+    /// The connector is asked whether it allows these.
+    Checking(Vec<SourceOffset>),
+    Writing {
+        is_checked: bool,
+    },
+}
+
+impl Worker {
+    pub(super) fn begin_offsets(
+        &mut self,
+        id: Id,
+        name: &str,
+        change: &OffsetsChange,
+    ) -> Result<Next, Refusal> {
+        let config = expand(&*self.surroundings, &self.connector(name)?.config)?;
+        let is_change = *change != OffsetsChange::None;
+        if is_change {
+            self.check_stopped(name)?;
+            // The tasks save their last offsets when they stop.
+            if !self.leads_at_rest() || self.runs_removed_jobs(name) {
+                return Ok(Next::Wait);
+            }
+        }
+        let (mut change, mut step) = (change.clone(), OffsetsStep::Reading);
+        let side = match self.catalogue.connector(&config)?.kind() {
+            ConnectorKind::Sink => {
+                if let OffsetsChange::Alter(offsets) = &mut change {
+                    *offsets = sink_offsets::normalised(offsets)?;
+                }
+                Side::Sink(SinkOffsets::new(&mut self.io, id, &self.settings, (name, &config))?)
+            }
+            ConnectorKind::Source => {
+                if is_change && self.settings.exactly_once_group().is_some() {
+                    self.internal.push((id, Operation::Fence(name.to_owned())));
+                    step = OffsetsStep::Fencing;
+                }
+                Side::Source(SourceOffsets::new(&mut self.io, id, &self.settings, (name, &config))?)
+            }
+        };
+        Ok(Next::Step(Step::Offsets(Box::new(OffsetsCall {
+            connector: name.to_owned(),
+            config,
+            change,
+            side,
+            step,
+        }))))
+    }
+
+    fn check_stopped(&self, name: &str) -> Result<(), Refusal> {
+        if self.connector(name)?.tasks.is_empty()
+            && self.stores.state.config.target_state(name) == TargetState::Stopped
+        {
+            return Ok(());
+        }
+        let sentence = format!(
+            "Connectors must be in the STOPPED state before their offsets can be modified. This can be done for the \
+             specified connector by issuing a 'PUT' request to the '/connectors/{name}/stop' endpoint"
+        );
+        Err(Refusal::new(400, sentence))
+    }
+
+    pub(super) fn offsets(&mut self, id: Id, call: &mut OffsetsCall) -> Result<Next, Refusal> {
+        let next = match (&call.step, &mut call.side) {
+            (OffsetsStep::Fencing, _) => {
+                match self.io.take_answer(id).and_then(Result::ok).map(|answer| answer.refusal()) {
+                    Some(Some(why)) => return Err(Refusal::new(500, why)),
+                    answer => answer.map(|_| OffsetsStep::Reading),
+                }
+            }
+            (OffsetsStep::Reading, _) => match self.read_offsets(call)? {
+                Some(offsets) if call.change == OffsetsChange::None => {
+                    return Ok(Next::Respond(Response::json(200, &views::Offsets { offsets })));
+                }
+                Some(offsets) => {
+                    let job = host::Job::AlterOffsets(offsets.clone());
+                    self.io.command(
+                        id,
+                        Command::Start(Start { config: call.config.clone(), offsets: Vec::new(), job }),
+                    );
+                    Some(OffsetsStep::Checking(offsets))
+                }
+                None => None,
+            },
+            (OffsetsStep::Checking(offsets), side) => match self.io.take_events(id).pop() {
+                Some(Event::OffsetsChecked(is_checked)) => {
+                    self.check_stopped(&call.connector)?;
+                    match side {
+                        Side::Source(source) => source.save(&mut self.io, &mut self.stores, offsets)?,
+                        Side::Sink(sink) => sink.save(offsets, call.change == OffsetsChange::Reset),
+                    }
+                    Some(OffsetsStep::Writing { is_checked })
+                }
+                Some(Event::Failed(error)) => {
+                    let secrets =
+                        Secrets::of(&self.catalogue, &self.connector(&call.connector)?.config, &call.config);
+                    return Err(Refusal::new(500, secrets.remove_from(&error.to_string())));
+                }
+                _ => None,
+            },
+            (OffsetsStep::Writing { is_checked }, side) => {
+                let is_saved = match side {
+                    Side::Source(source) => source.is_saved(&mut self.io, &self.stores)?,
+                    Side::Sink(sink) => sink.is_saved(&mut self.io)?,
+                };
+                return Ok(if is_saved {
+                    Next::Respond(success(&call.change, *is_checked))
+                } else {
+                    Next::Wait
+                });
+            }
+        };
+        if let Some(next) = next {
+            call.step = next;
+            self.io.wake();
+        }
+        Ok(Next::Wait)
+    }
+
+    /// The offsets to show or to write, once the stored ones are known.
+    fn read_offsets(&mut self, call: &mut OffsetsCall) -> Result<Option<Vec<SourceOffset>>, Refusal> {
+        let stored = match &mut call.side {
+            Side::Source(source) => match source.read(&mut self.io, &mut self.stores)? {
+                false => None,
+                true if call.change == OffsetsChange::None => Some(source.list()?),
+                true => Some(source.reset()),
+            },
+            Side::Sink(sink) => sink.read(&mut self.io)?,
+        };
+        Ok(stored.map(|stored| match &call.change {
+            OffsetsChange::None => stored,
+            OffsetsChange::Alter(offsets) => offsets.clone(),
+            OffsetsChange::Reset => {
+                stored.into_iter().map(|stored| SourceOffset { offset: None, ..stored }).collect()
+            }
+        }))
+    }
+}
+
+fn success(change: &OffsetsChange, is_checked: bool) -> Response {
+    let done = if *change == OffsetsChange::Reset { "reset" } else { "altered" };
+    let message = match is_checked {
+        true => format!("The offsets for this connector have been {done} successfully"),
+        false => format!(
+            "The Connect framework-managed offsets for this connector have been {done} successfully. However, if this \
+             connector manages offsets externally, they will need to be manually {done} in the system that the \
+             connector uses."
+        ),
+    };
+    Response::json(200, &json!({ "message": message }))
+}

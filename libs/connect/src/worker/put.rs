@@ -1,0 +1,195 @@
+//! New and changed connectors, and the validation that comes before them.
+
+use std::sync::Arc;
+
+use ottla_connect_api::host::{self, Command, Event, Start};
+use ottla_connect_api::{Error, Properties, Validation};
+
+use super::Worker;
+use super::checks::expand;
+use super::requests::{Ending, Next, Pending, Step};
+use crate::io::Id;
+use crate::passwords::{HIDDEN, Passwords, Secrets};
+use crate::rest::{Operation, Patch, PutKind, Refusal, Response};
+use crate::stores::config::{self, Restart, TargetState};
+
+/// A configuration that is being validated.
+#[derive(Clone)]
+pub(super) struct Candidate {
+    /// With its placeholders, as it will be stored.
+    config: Properties,
+    expanded: Properties,
+    /// The stored one that it was made from.
+    base: Option<Arc<Properties>>,
+    /// The keys that were given as null, which only a patch may do.
+    nulls: Vec<String>,
+}
+
+impl Worker {
+    /// Puts the stored secrets back where a caller has returned what it was shown.
+    pub(super) fn unhide(&self, name: &str, given: &mut Patch) -> bool {
+        let stored = self.stores.state.config.connectors.get(name).map(|stored| &*stored.config);
+        let mut has_changed = false;
+        for (key, value) in given.iter_mut().filter_map(|(key, value)| Some((key, value.as_mut()?))) {
+            let Some(stored) = stored.filter(|_| self.settings.hides_passwords && value.contains(HIDDEN))
+            else {
+                continue;
+            };
+            let passwords = Passwords::of(&self.catalogue, stored);
+            if let Some(secret) = stored.get(key).filter(|secret| passwords.hide(key, secret) == *value) {
+                value.clone_from(secret);
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
+    pub(super) fn begin_validation(
+        &mut self,
+        id: Id,
+        pending: &Pending,
+        (given, is_patch): (&Patch, bool),
+    ) -> Result<Next, Refusal> {
+        let name = given.get("name").and_then(Option::as_deref).unwrap_or_default();
+        let base = self.stores.state.config.connectors.get(name).map(|stored| Arc::clone(&stored.config));
+        let mut config = match &base {
+            Some(base) if is_patch => Properties::clone(base),
+            None if is_patch => return Err(Refusal::no_connector(name)),
+            _ => Properties::new(),
+        };
+        let (mut given, mut nulls) = (given.clone(), Vec::new());
+        self.unhide(name, &mut given);
+        for (key, value) in given {
+            match value {
+                Some(value) => _ = config.insert(key, value),
+                None if is_patch => _ = config.remove(&key),
+                None => nulls.push(key),
+            }
+        }
+        let expanded = match pending.request.is_restricted {
+            true => self.expand_restricted(&config),
+            false => expand(&*self.surroundings, &config),
+        };
+        let expanded = expanded
+            .map_err(|error| invalid([(error.key.as_deref().unwrap_or_default(), &*error.message)]))?;
+        self.catalogue.connector(&expanded).map_err(|error| Refusal::new(400, error.message))?;
+        self.io.command(
+            id,
+            Command::Start(Start { config: expanded.clone(), offsets: Vec::new(), job: host::Job::Validate }),
+        );
+        Ok(Next::Step(Step::Validating(Candidate { config, expanded, base, nulls })))
+    }
+
+    pub(super) fn validating(
+        &mut self,
+        id: Id,
+        operation: &Operation,
+        candidate: &Candidate,
+    ) -> Result<Next, Refusal> {
+        let secrets = || Secrets::of(&self.catalogue, &candidate.config, &candidate.expanded);
+        for event in self.io.take_events(id) {
+            let mut validation = match event {
+                Event::Validated(validation) => validation,
+                Event::Failed(error) => {
+                    let status = if error.is_permanent() { 400 } else { 500 };
+                    return Err(Refusal::new(status, secrets().remove_from(&error.to_string())));
+                }
+                _ => continue,
+            };
+            self.complete(&mut validation, candidate, &secrets());
+            return match operation {
+                Operation::Validate(_) => Ok(Next::Respond(Response::json(200, &validation))),
+                _ if validation.error_count > 0 => Err(invalid(validation.errors())),
+                _ => Ok(Next::Step(Step::Valid(candidate.clone()))),
+            };
+        }
+        Ok(Next::Wait)
+    }
+
+    /// Adds the worker's own errors, and takes all secrets out.
+    fn complete(
+        &self,
+        validation: &mut Validation,
+        Candidate { config, expanded, nulls, .. }: &Candidate,
+        secrets: &Secrets,
+    ) {
+        let passwords = Passwords::of(&self.catalogue, expanded);
+        let is_null = |key| Error::setting(key, "Null value can not be supplied as the configuration value.");
+        let lost =
+            config.iter().filter(|(key, value)| value.contains(HIDDEN) && passwords.is_secret(key, value));
+        let is_lost = |(key, _)| {
+            Error::setting(
+                key,
+                format!("{HIDDEN} keeps a stored secret only in a value that is otherwise unchanged."),
+            )
+        };
+        for error in self
+            .check_connector(expanded)
+            .into_iter()
+            .chain(nulls.iter().map(is_null))
+            .chain(lost.map(is_lost))
+        {
+            let key = error.key.unwrap_or_default();
+            if !validation.errors().any(|(known, _)| known == key) {
+                validation.add_error(&key, error.message);
+            }
+        }
+        for value in validation.configs.iter_mut().map(|info| &mut info.value) {
+            value.errors.iter_mut().for_each(|error| *error = secrets.remove_from(error));
+            let placeholder =
+                config.get(&value.name).filter(|given| expanded.get(&value.name) != Some(*given));
+            value.value =
+                placeholder.or(value.value.as_ref()).map(|shown| passwords.hide(&value.name, shown));
+        }
+    }
+
+    /// For the leader, when it may write.
+    pub(super) fn put(
+        &mut self,
+        pending: &Pending,
+        (name, kind): (&str, PutKind),
+        candidate: &Candidate,
+    ) -> Result<Next, Refusal> {
+        let stored = self.stores.state.config.connectors.get(name).map(|stored| &stored.config);
+        let entries = match (kind, stored) {
+            (PutKind::Create(_), Some(_)) => {
+                return Err(Refusal::new(409, format!("Connector {name} already exists")));
+            }
+            _ if stored != candidate.base.as_ref() => return Ok(Next::Step(Step::Begin)),
+            (_, Some(stored)) if **stored == candidate.config && pending.is_declared() => Vec::new(),
+            // After compaction a new record would stand behind the commit of its tasks, and void it.
+            (_, Some(stored)) if **stored == candidate.config => {
+                vec![config::restart(name, Restart { include_tasks: false, only_failed: false })]
+            }
+            (PutKind::Create(Some(state)), None) => {
+                vec![config::target_state(name, state), config::connector(name, &candidate.config)]
+            }
+            // The state of a creation that has failed halfway must not count.
+            (_, None) if self.stores.state.config.target_state(name) != TargetState::Started => {
+                vec![
+                    config::target_state(name, TargetState::Started),
+                    config::connector(name, &candidate.config),
+                ]
+            }
+            _ => vec![config::connector(name, &candidate.config)],
+        };
+        let ending = Ending::Put { name: name.to_owned(), is_new: stored.is_none(), give_up: None };
+        self.write(entries, ending)
+    }
+}
+
+fn invalid<'a>(errors: impl IntoIterator<Item = (&'a str, &'a str)>) -> Refusal {
+    let line = |(key, error): (&str, &str)| {
+        if error.contains(key) { format!("\n{error}") } else { format!("\n{key}: {error}") }
+    };
+    let lines: Vec<String> = errors.into_iter().map(line).collect();
+    Refusal::new(
+        400,
+        format!(
+            "Connector configuration is invalid and contains the following {} error(s):{}\nYou can also find the \
+             above list of errors at the endpoint `/connector-plugins/{{connectorType}}/config/validate`",
+            lines.len(),
+            lines.concat()
+        ),
+    )
+}

@@ -1,0 +1,164 @@
+//! The requests that the worker answers at once, from what it knows.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::{ConnectorKind, KAFKA_VERSION, Properties};
+use serde_json::json;
+
+use super::checks::expand;
+use super::{Life, ROOT_LOGGER, Worker};
+use crate::job::Job;
+use crate::passwords::Passwords;
+use crate::rest::views::{ConnectorInfo, ConnectorStatus, Expanded, Health, JobStatus, ServerInfo, TaskInfo};
+use crate::rest::{Query, Refusal, Response};
+use crate::stores::config::StoredConnector;
+use crate::stores::status::Status;
+
+impl Worker {
+    pub(super) fn answer(&self, query: &Query) -> Result<Response, Refusal> {
+        let connectors = &self.stores.state.config.connectors;
+        Ok(match query {
+            Query::Server => {
+                let kafka_cluster_id = self.stores.session().cluster().cluster_id.as_deref();
+                let commit = concat!("ottla-", env!("CARGO_PKG_VERSION"));
+                Response::json(200, &ServerInfo { version: KAFKA_VERSION, commit, kafka_cluster_id })
+            }
+            Query::Health => self.health(),
+            Query::Connectors(None) => Response::json(200, &connectors.keys().collect::<Vec<_>>()),
+            Query::Connectors(Some(parts)) => {
+                let expanded =
+                    connectors.keys().filter_map(|name| Some((name, self.expanded(name, *parts).ok()?)));
+                Response::json(200, &expanded.collect::<BTreeMap<_, _>>())
+            }
+            Query::Info(name) => Response::json(200, &self.connector_info(name)?),
+            Query::Config(name) => Response::json(200, &self.connector_info(name)?.config),
+            Query::Status(Job { connector, task: None }) => {
+                Response::json(200, &self.connector_status(connector)?)
+            }
+            Query::Status(job) => {
+                let status = self
+                    .status(job)
+                    .ok_or_else(|| Refusal::new(404, format!("No status found for task {job}")))?;
+                Response::json(200, &JobStatus::new(job, status))
+            }
+            Query::Tasks(name) => {
+                let stored = self.connector(name)?;
+                let info = |(task, config): (i32, &std::sync::Arc<Properties>)| TaskInfo {
+                    id: Job::task(name, task),
+                    config: self.shown(stored, config),
+                };
+                Response::json(200, &(0..).zip(&stored.tasks).map(info).collect::<Vec<_>>())
+            }
+            Query::Topics(name) => {
+                self.check_tracking()?;
+                let topics = self.stores.state.status.topics.get(name).cloned().unwrap_or_default();
+                Response::json(200, &json!({ name: { "topics": topics } }))
+            }
+            Query::Plugins { connectors_only } => {
+                let mut plugins = self.catalogue.plugins();
+                plugins.retain(|plugin| !connectors_only || ["sink", "source"].contains(&plugin.kind));
+                Response::json(200, &plugins)
+            }
+            Query::Definition { plugin, version } => self.definition(plugin, version.as_deref())?,
+            Query::Loggers => Response::json(200, &self.loggers),
+            Query::Logger(name) => {
+                let known =
+                    self.loggers.get(if name.eq_ignore_ascii_case(ROOT_LOGGER) { ROOT_LOGGER } else { name });
+                Response::json(
+                    200,
+                    known.ok_or_else(|| Refusal::new(404, format!("Logger {name} not found.")))?,
+                )
+            }
+        })
+    }
+
+    fn health(&self) -> Response {
+        let (code, status, message) = match (&self.life, self.obstacle()) {
+            (Life::Running, None) => {
+                (200, "healthy", "Worker has completed startup and is ready to handle requests.".to_owned())
+            }
+            (Life::Starting, why) => {
+                (503, "starting", format!("Worker is still starting up. {}", why.unwrap_or_default()))
+            }
+            (_, why) => {
+                let why =
+                    why.filter(|_| !self.is_stopping()).unwrap_or_else(|| "It is shutting down.".to_owned());
+                (500, "unhealthy", format!("Worker is unable to handle requests. {why}"))
+            }
+        };
+        Response::json(code, &Health { status, message })
+    }
+
+    fn definition(&self, plugin: &str, version: Option<&str>) -> Result<Response, Refusal> {
+        let unknown = || Refusal::new(404, format!("Unknown plugin {plugin}."));
+        let definition = self.catalogue.definition(plugin).ok_or_else(unknown)?;
+        let is_there = |version: &str| {
+            self.catalogue
+                .plugins()
+                .iter()
+                .any(|known| known.class.contains(plugin) && known.version == version)
+        };
+        match version.map(|version| version.trim_matches(['[', ']'])) {
+            Some(version) if version != "latest" && !is_there(version) => Err(unknown()),
+            _ => Ok(Response::json(200, &definition.keys())),
+        }
+    }
+
+    pub(super) fn check_tracking(&self) -> Result<(), Refusal> {
+        self.settings
+            .tracks_topics
+            .then_some(())
+            .ok_or_else(|| Refusal::new(403, "Topic tracking is disabled."))
+    }
+
+    pub(super) fn connector(&self, name: &str) -> Result<&StoredConnector, Refusal> {
+        self.stores.state.config.connectors.get(name).ok_or_else(|| Refusal::no_connector(name))
+    }
+
+    fn expanded<'a>(&'a self, name: &'a str, (status, info): (bool, bool)) -> Result<Expanded<'a>, Refusal> {
+        let status = status.then(|| self.connector_status(name)).transpose()?;
+        Ok(Expanded { status, info: info.then(|| self.connector_info(name)).transpose()? })
+    }
+
+    pub(super) fn connector_info<'a>(&self, name: &'a str) -> Result<ConnectorInfo<'a>, Refusal> {
+        let stored = self.connector(name)?;
+        let tasks = (0..).zip(&stored.tasks).map(|(task, _)| Job::task(name, task)).collect();
+        Ok(ConnectorInfo { name, config: self.shown(stored, &stored.config), tasks, kind: self.kind(stored) })
+    }
+
+    pub(super) fn connector_status<'a>(&'a self, name: &'a str) -> Result<ConnectorStatus<'a>, Refusal> {
+        let mut jobs = self
+            .stores
+            .state
+            .status
+            .jobs
+            .range(Job::all_of(name))
+            .filter_map(|(job, _)| Some(JobStatus::new(job, self.status(job)?)));
+        let connector = jobs.next().filter(|first| first.id.is_none());
+        let connector =
+            connector.ok_or_else(|| Refusal::new(404, format!("No status found for connector {name}")))?;
+        Ok(ConnectorStatus { name, connector, tasks: jobs.collect(), kind: self.kind(self.connector(name)?) })
+    }
+
+    /// Of its own jobs the worker knows more than the topic does.
+    fn status(&self, job: &Job) -> Option<&Status> {
+        let own = self.jobs.slots.get(job).and_then(|slot| slot.reported.as_ref());
+        own.or(self.stores.state.status.jobs.get(job)).filter(|_| self.connector(&job.connector).is_ok())
+    }
+
+    fn shown(&self, stored: &StoredConnector, config: &Properties) -> Properties {
+        match self.settings.hides_passwords {
+            true => Passwords::of(&self.catalogue, &stored.config).hide_all(config),
+            false => config.clone(),
+        }
+    }
+
+    pub(super) fn kind(&self, stored: &StoredConnector) -> &'static str {
+        let of = |config: &Properties| self.catalogue.connector(config).map(|class| class.kind());
+        match of(&stored.config).or_else(|_| of(&expand(&*self.surroundings, &stored.config)?)) {
+            Ok(ConnectorKind::Source) => "source",
+            Ok(ConnectorKind::Sink) => "sink",
+            Err(_) => "unknown",
+        }
+    }
+}

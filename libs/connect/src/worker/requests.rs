@@ -1,0 +1,372 @@
+//! Requests on their way: their steps, their time-out, and their way to the leader.
+//!
+//! A request that meets a rebalance waits for its end, where Java's worker would refuse it.
+
+use ottla_base::time::Instant;
+use ottla_connect_api::Properties;
+
+use super::fencing::Fencing;
+use super::offsets::OffsetsCall;
+use super::put::Candidate;
+use super::{Effect, Life, Worker};
+use crate::group::{Group, Leader};
+use crate::io::Id;
+use crate::job::Job;
+use crate::rest::{Algorithm, Operation, Query, Refusal, Request, Response, Route, connector_path, route};
+use crate::stores::{ENTRY_BYTES_MAX, Entry, Store, Ticket, status};
+
+/// Requests of callers that are under way at one time.
+const PENDING_MAX: usize = 256;
+const TIMEOUT_MS: i64 = 90_000;
+/// The pause before a request goes again to a leader that was not there, and the time after its
+/// session in which the group is expected to have another.
+const FORWARD_BACKOFF_MS: i64 = 250;
+const FAILOVER_MS: i64 = 5_000;
+
+#[derive(Clone)]
+pub(super) struct Pending {
+    origin: Origin,
+    /// As a caller has sent it. Those of the worker itself are empty until they are forwarded.
+    pub(super) request: Request,
+    pub(super) operation: Operation,
+    pub(super) step: Step,
+    began: Instant,
+}
+
+#[derive(Clone)]
+pub(super) enum Origin {
+    Caller(u64),
+    /// A run or another request, which gets the response as mail.
+    Owner(Id),
+    /// With the name of its file.
+    Declared(String),
+}
+
+#[derive(Clone)]
+pub(super) enum Step {
+    Begin,
+    BeginAt(Instant),
+    Forwarded(String),
+    Validating(Candidate),
+    Valid(Candidate),
+    Fencing(Fencing),
+    Offsets(Box<OffsetsCall>),
+    /// The config store is written or read.
+    Storing(Ticket, Ending),
+    Ending(Ending),
+}
+
+/// The response, and what it waits for.
+#[derive(Clone)]
+pub(super) enum Ending {
+    Now(Response),
+    /// A standalone worker answers with the connector's tasks, if they come before `give_up`.
+    Put {
+        name: String,
+        is_new: bool,
+        give_up: Option<Instant>,
+    },
+    /// No job of this connector that is configured no more runs on this worker.
+    Stopped(String),
+    Restarted(Job),
+}
+
+pub(super) enum Next {
+    Wait,
+    Step(Step),
+    Respond(Response),
+}
+
+impl Pending {
+    pub(super) fn is_declared(&self) -> bool {
+        matches!(self.origin, Origin::Declared(_))
+    }
+}
+
+impl Worker {
+    pub(super) fn take_request(&mut self, number: u64, request: Request) {
+        let answer = route(&request).and_then(|route| self.admit(&request, &route).map(|()| route));
+        let response = match answer {
+            Ok(Route::Operation(operation)) => return self.begin(Origin::Caller(number), request, operation),
+            Ok(Route::Query(query)) => self.answer(&query),
+            Ok(Route::ResetTopics(name)) => self.reset_topics(&name),
+            Ok(Route::SetLevel { logger, level }) => {
+                self.set_level(&logger, &level).map(|names| Response::json(200, &names))
+            }
+            Err(refusal) => Err(refusal),
+        };
+        self.io.effects.push(Effect::Respond(number, response.unwrap_or_else(Response::from)));
+    }
+
+    fn admit(&self, request: &Request, route: &Route) -> Result<(), Refusal> {
+        if !self.settings.serves_loggers && request.path().starts_with("/admin") {
+            return Err(Refusal::no_route());
+        }
+        match route {
+            Route::Query(Query::Health | Query::Plugins { .. } | Query::Definition { .. }) => Ok(()),
+            _ if matches!(self.life, Life::Starting) && self.group.is_some() => Err(Refusal::new(
+                503,
+                format!("Worker is still starting up. {}", self.obstacle().unwrap_or_default()),
+            )),
+            Route::Operation(_) if self.is_stopping() => Err(shutting_down()),
+            Route::Operation(_)
+                if self.pending.values().filter(|it| matches!(it.origin, Origin::Caller(_))).count()
+                    >= PENDING_MAX =>
+            {
+                Err(Refusal::new(
+                    503,
+                    format!("The worker has {PENDING_MAX} requests under way. Try again later."),
+                ))
+            }
+            Route::Operation(Operation::PutTasks(name, tasks)) => {
+                self.admit_from_worker(request, name, tasks)
+            }
+            Route::Operation(Operation::Fence(name)) => self.admit_from_worker(request, name, &[]),
+            _ => Ok(()),
+        }
+    }
+
+    fn admit_from_worker(&self, request: &Request, name: &str, tasks: &[Properties]) -> Result<(), Refusal> {
+        let Some((cluster, group)) = self.settings.cluster.as_ref().zip(self.group.as_ref()) else {
+            return Err(Refusal::new(
+                500,
+                "Kafka Connect in standalone mode does not take requests of other workers.",
+            ));
+        };
+        let config = &self.stores.state.config;
+        if !group.signs_requests() {
+            if request.lacks_rights {
+                return Err(Refusal::new(403, "this needs the permission Alter on the cluster"));
+            }
+            // Nothing proves that a worker has sent these tasks, so their files are checked too.
+            for task in tasks.iter().filter(|_| request.is_restricted) {
+                let mut merged =
+                    config.connectors.get(name).map(|it| Properties::clone(&it.config)).unwrap_or_default();
+                merged.extend(task.clone().into_iter().filter(|(key, _)| key != "connector.class"));
+                self.expand_restricted(&merged).map_err(|error| Refusal::new(403, error.message))?;
+            }
+            return Ok(());
+        }
+        let (algorithm, signature) = request
+            .signature
+            .as_ref()
+            .ok_or(Refusal::new(400, "Internal request missing required signature"))?;
+        let accepted =
+            Algorithm::by_name(algorithm).filter(|algorithm| cluster.accepted_algorithms.contains(algorithm));
+        let accepted = accepted.ok_or_else(|| {
+            Refusal::new(400, format!("{algorithm} is not among inter.worker.verification.algorithms."))
+        })?;
+        let key = config
+            .session_key
+            .as_ref()
+            .ok_or(Refusal::new(503, "This worker has not read a session key yet."))?;
+        match accepted.verifies(&key.key, &request.body, signature) {
+            true => Ok(()),
+            false => Err(Refusal::new(403, "Internal request contained invalid signature.")),
+        }
+    }
+
+    fn reset_topics(&mut self, name: &str) -> Result<Response, Refusal> {
+        self.check_tracking()?;
+        if !self.settings.resets_topics {
+            return Err(Refusal::new(403, "Topic tracking reset is disabled."));
+        }
+        for topic in self.stores.state.status.topics.get(name).cloned().unwrap_or_default() {
+            self.stores.write_status(&mut self.io, status::forgotten_topic(name, &topic));
+        }
+        Ok(Response::empty(202))
+    }
+
+    pub(super) fn begin(&mut self, origin: Origin, request: Request, operation: Operation) {
+        let pending = Pending { origin, request, operation, step: Step::Begin, began: self.io.at() };
+        self.pending.insert(self.io.new_owner(), pending);
+    }
+
+    pub(super) fn tick_requests(&mut self) {
+        for (owner, operation) in std::mem::take(&mut self.internal) {
+            self.begin(Origin::Owner(owner), Request::default(), operation);
+        }
+        for id in self.pending.keys().copied().collect::<Vec<_>>() {
+            let Some(mut pending) = self.pending.remove(&id) else { continue };
+            match self.advance(id, &mut pending).unwrap_or_else(|refusal| Next::Respond(refusal.into())) {
+                Next::Wait => {}
+                Next::Step(step) => {
+                    pending.step = step;
+                    self.io.wake();
+                }
+                Next::Respond(response) => {
+                    self.io.release(id);
+                    self.respond(pending, response);
+                    continue;
+                }
+            }
+            self.pending.insert(id, pending);
+        }
+    }
+
+    fn respond(&mut self, pending: Pending, response: Response) {
+        self.io.wake();
+        match (pending.origin, response.refusal()) {
+            (Origin::Caller(number), _) => self.io.effects.push(Effect::Respond(number, response)),
+            (Origin::Owner(owner), _) => self.io.post(owner, |mail| mail.answer = Some(Ok(response))),
+            (Origin::Declared(origin), Some(why)) if response.status < 500 || self.group.is_none() => {
+                let errors = why.lines().filter(|line| !line.starts_with("You can also find"));
+                self.stop(Err(format!("{origin}: {}", errors.collect::<Vec<_>>().join("\n"))));
+            }
+            (Origin::Declared(origin), Some(why)) if !self.is_stopping() => {
+                tracing::warn!("{origin}: {why}");
+                let (step, began) = (Step::BeginAt(self.io.after_ms(FAILOVER_MS)), self.io.at());
+                self.pending.insert(
+                    self.io.new_owner(),
+                    Pending { origin: Origin::Declared(origin), step, began, ..pending },
+                );
+            }
+            (Origin::Declared(_), _) => {}
+        }
+    }
+
+    fn advance(&mut self, id: Id, pending: &mut Pending) -> Result<Next, Refusal> {
+        if self.is_stopping()
+            || matches!(pending.origin, Origin::Owner(owner) if self.io.mail(owner).is_none())
+        {
+            return Err(shutting_down());
+        }
+        if self.io.is_due(pending.began.plus_ms(TIMEOUT_MS)) {
+            return Err(Refusal::new(
+                500,
+                format!("Request timed out. {}", self.obstacle().unwrap_or_default()),
+            ));
+        }
+        if let Some(refusal) = self.io.take_refusal(id) {
+            return Err(Refusal::new(500, refusal));
+        }
+        match &mut pending.step {
+            Step::BeginAt(at) if !self.io.is_due(*at) => Ok(Next::Wait),
+            Step::Begin | Step::BeginAt(_) | Step::Valid(_) => self.decide(id, pending),
+            Step::Forwarded(url) => self.forwarded(id, url, pending.began),
+            Step::Validating(candidate) => self.validating(id, &pending.operation, candidate),
+            Step::Fencing(fencing) => self.fence(id, fencing),
+            Step::Offsets(call) => self.offsets(id, call),
+            Step::Storing(ticket, ending) => match self.stores.outcome(ticket) {
+                None => Ok(Next::Wait),
+                Some(Ok(())) => Ok(Next::Step(Step::Ending(ending.clone()))),
+                Some(Err(error)) => Err(Refusal::new(
+                    500,
+                    format!("Failed to write to config topic; the request can be safely retried. {error}"),
+                )),
+            },
+            Step::Ending(ending) => self.end(ending),
+        }
+    }
+
+    /// `None` if this worker may decide on the request and write now.
+    pub(super) fn find_leader(&mut self, id: Id, pending: &mut Pending) -> Result<Option<Next>, Refusal> {
+        let url = match self.leader() {
+            None => return Ok(Some(Next::Wait)),
+            // Workers without a REST server store their connectors' tasks themselves.
+            Some(Leader::Other(url)) if self.settings.url.is_some() && url.starts_with("http") => {
+                url.to_owned()
+            }
+            Some(_) => return Ok((!self.stores.takes_config()).then_some(Next::Wait)),
+        };
+        self.forward(id, pending, url).map(Some)
+    }
+
+    /// A request is passed on twice at most: to the leader, and from there to a job's worker.
+    pub(super) fn forward(&mut self, id: Id, pending: &mut Pending, url: String) -> Result<Next, Refusal> {
+        let mut request = match (&pending.origin, &pending.operation) {
+            (Origin::Declared(_), _) => return Ok(Next::Respond(Response::empty(204))),
+            (Origin::Owner(_), operation) => match self.signed(operation) {
+                Some(request) => request,
+                None => return Ok(Next::Wait),
+            },
+            (Origin::Caller(_), _) => pending.request.clone(),
+        };
+        // A leader in Java would store the word that stands for a password.
+        if let Operation::Put { name, given, .. } = &mut pending.operation
+            && request.method != "POST"
+            && self.unhide(name, given)
+        {
+            request.body = Response::json(200, given).body;
+            pending.request.body = request.body.clone();
+        }
+        let forward = match request.flag("forward") {
+            Some(false) => {
+                return Err(Refusal::new(
+                    409,
+                    "Cannot complete request because of a conflicting operation (e.g. worker rebalance)",
+                ));
+            }
+            given => format!("forward={}", given.is_none()),
+        };
+        let query: Vec<&str> =
+            request.query().filter(|pair| !pair.starts_with("forward=")).chain([&*forward]).collect();
+        request.target = format!("{}?{}", request.path(), query.join("&"));
+        self.io.effects.push(Effect::Call(id.0, url.clone(), request));
+        Ok(Next::Step(Step::Forwarded(url)))
+    }
+
+    /// `None` while the leader has not written a session key.
+    fn signed(&self, operation: &Operation) -> Option<Request> {
+        let mut request = match operation {
+            Operation::PutTasks(name, tasks) => {
+                Request::new("POST", &(connector_path(name) + "/tasks"), Response::json(200, tasks).body)
+            }
+            Operation::Fence(name) => Request::new("PUT", &(connector_path(name) + "/fence"), ""),
+            _ => return None,
+        };
+        if self.group.as_ref().is_some_and(Group::signs_requests) {
+            let (algorithm, key) = (
+                self.settings.cluster.as_ref()?.signature_algorithm,
+                self.stores.state.config.session_key.as_ref()?,
+            );
+            request.signature = Some((algorithm.name().to_owned(), algorithm.sign(&key.key, &request.body)));
+        }
+        Some(request)
+    }
+
+    fn forwarded(&mut self, id: Id, url: &str, began: Instant) -> Result<Next, Refusal> {
+        let session_ms =
+            self.settings.cluster.as_ref().map_or(0, |cluster| cluster.session_timeout_ms.into());
+        match self.io.take_answer(id) {
+            None => Ok(Next::Wait),
+            // The caller's next request finds the change on this worker too.
+            Some(Ok(response)) => Ok(Next::Step(Step::Storing(
+                self.stores.read_to_end(&mut self.io, Store::Config),
+                Ending::Now(response),
+            ))),
+            Some(Err(failure))
+                if failure.is_unsent && self.io.at().ms_since(began) < session_ms + FAILOVER_MS =>
+            {
+                Ok(Next::Step(Step::BeginAt(self.io.after_ms(FORWARD_BACKOFF_MS))))
+            }
+            Some(Err(failure)) => Err(Refusal::new(
+                500,
+                format!(
+                    "IO Error trying to forward REST request to {url}: {}. If that worker runs, check its listeners \
+                     and its rest.advertised.host.name.",
+                    failure.reason
+                ),
+            )),
+        }
+    }
+
+    pub(super) fn write(&mut self, entries: Vec<Entry>, ending: Ending) -> Result<Next, Refusal> {
+        if entries.iter().any(|entry| {
+            entry.key.len() + entry.value.as_ref().map_or(0, |value| value.len()) > ENTRY_BYTES_MAX
+        }) {
+            return Err(Refusal::new(
+                413,
+                format!("The configuration of a connector or a task has at most {ENTRY_BYTES_MAX} bytes."),
+            ));
+        }
+        Ok(Next::Step(match entries.is_empty() {
+            true => Step::Ending(ending),
+            false => Step::Storing(self.stores.write_config(&mut self.io, entries), ending),
+        }))
+    }
+}
+
+fn shutting_down() -> Refusal {
+    Refusal::new(500, "Worker is shutting down")
+}

@@ -1,0 +1,229 @@
+//! The offsets of a sink, which are those of its consumer group.
+
+use ottla_base::ids::grouped;
+use ottla_base::time::Instant;
+use ottla_client::admin::{AdminLoop, Call, Coordinator};
+use ottla_connect_api::{Error, Properties, Result, SourceOffset};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ottla_protocol::messages::{
+    DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+};
+use ottla_protocol::{ErrorCode, Request, Str};
+use serde_json::{Value, json};
+
+use crate::clients::{Role, bad_setting, refused};
+use crate::io::{Client, Id, Io};
+use crate::rest::Refusal;
+use crate::run::group_id;
+use crate::settings::Settings;
+
+const TOPIC: &str = "kafka_topic";
+const PARTITION: &str = "kafka_partition";
+const OFFSET: &str = "kafka_offset";
+/// The consumer of a task that was killed stays in its group for a session.
+const MEMBERS_LEAVE_MS: i64 = 12_000;
+
+#[derive(Clone)]
+pub(super) struct SinkOffsets {
+    admin: Client<AdminLoop>,
+    group_id: Str,
+    coordinator: Coordinator,
+    call: Call,
+    /// The requests that are left, the last first.
+    writes: Vec<Write>,
+    give_up: Instant,
+}
+
+#[derive(Clone)]
+enum Write {
+    Commit(OffsetCommitRequest),
+    Delete(OffsetDeleteRequest),
+    DeleteGroup(DeleteGroupsRequest),
+}
+
+/// A caller's offsets with numbers where it may have written strings.
+pub(super) fn normalised(offsets: &[SourceOffset]) -> Result<Vec<SourceOffset>, Refusal> {
+    let number =
+        |value: &Value| value.as_i64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number >= 0);
+    let normalise = |given: &SourceOffset| {
+        let Some((topic, partition)) = given.partition.get(TOPIC).zip(given.partition.get(PARTITION)) else {
+            return Err(format!(
+                "The partition for a sink connector offset must contain the keys '{TOPIC}' and '{PARTITION}'"
+            ));
+        };
+        let topic = topic.as_str().ok_or("Kafka topic names must be valid strings and may not be null")?;
+        let index = number(partition).and_then(|index| i32::try_from(index).ok());
+        let index =
+            index.ok_or_else(|| format!("{PARTITION} is {partition}. It has to be a partition's number."))?;
+        let offset = given.offset.as_ref().map(|offset| offset.get(OFFSET).and_then(number).ok_or(()));
+        let offset = offset.transpose().map_err(|()| {
+            format!("The offset for a sink connector is null, or has a number at '{OFFSET}'")
+        })?;
+        Ok(offset_of(topic, index, offset))
+    };
+    offsets.iter().map(normalise).collect::<Result<_, String>>().map_err(|message| Refusal::new(400, message))
+}
+
+fn offset_of(topic: &str, partition: i32, offset: Option<i64>) -> SourceOffset {
+    let entry = SourceOffset::new(json!({ TOPIC: topic, PARTITION: partition }), json!({ OFFSET: offset }));
+    SourceOffset { offset: offset.and(entry.offset), ..entry }
+}
+
+impl SinkOffsets {
+    pub(super) fn new(
+        io: &mut Io,
+        owner: Id,
+        settings: &Settings,
+        (name, config): (&str, &Properties),
+    ) -> Result<Self> {
+        let consumer = settings.client(Role::Consumer, config).with_group(&group_id(name));
+        let group_id = Str::from(consumer.0.get("group.id").unwrap_or_default());
+        let admin = settings.client(Role::Admin, config).admin(
+            io,
+            owner,
+            &format!("connector-worker-adminclient-{name}"),
+        );
+        Ok(Self {
+            admin: admin.map_err(bad_setting)?,
+            coordinator: Coordinator::of(group_id.clone()),
+            group_id,
+            call: Call::default(),
+            writes: Vec::new(),
+            give_up: io.after_ms(MEMBERS_LEAVE_MS),
+        })
+    }
+
+    pub(super) fn read(&mut self, io: &mut Io) -> Result<Option<Vec<SourceOffset>>> {
+        let request =
+            OffsetFetchRequest { group_id: self.group_id.clone(), topics: None, ..Default::default() };
+        let response = self.ask(io, (2, 7), request, |response| vec![response.error_code])?;
+        Ok(response.map(|response| {
+            let entries = response
+                .topics
+                .iter()
+                .flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+            let committed = entries.filter(|(_, it)| it.committed_offset >= 0);
+            committed
+                .map(|(topic, it)| offset_of(topic, it.partition_index, Some(it.committed_offset)))
+                .collect()
+        }))
+    }
+
+    /// Begins to save offsets that are [`normalised`]. A reset deletes the group.
+    pub(super) fn save(&mut self, offsets: &[SourceOffset], is_reset: bool) {
+        let group_id = self.group_id.clone();
+        if is_reset {
+            return self
+                .writes
+                .push(Write::DeleteGroup(DeleteGroupsRequest { groups_names: vec![group_id] }));
+        }
+        let (mut commits, mut deletions) = (Vec::new(), Vec::new());
+        for SourceOffset { partition, offset } in offsets {
+            let topic = Str::from(partition[TOPIC].as_str().unwrap_or_default());
+            let partition_index = partition[PARTITION].as_i64().unwrap_or_default() as i32;
+            match offset.as_ref().and_then(|offset| offset[OFFSET].as_i64()) {
+                Some(committed_offset) => {
+                    commits.push((
+                        topic,
+                        OffsetCommitRequestPartition {
+                            partition_index,
+                            committed_offset,
+                            ..Default::default()
+                        },
+                    ));
+                }
+                None => deletions.push((topic, OffsetDeleteRequestPartition { partition_index })),
+            }
+        }
+        if !deletions.is_empty() {
+            let topics = grouped(deletions)
+                .map(|(name, partitions)| OffsetDeleteRequestTopic { name, partitions })
+                .collect();
+            self.writes.push(Write::Delete(OffsetDeleteRequest { group_id: group_id.clone(), topics }));
+        }
+        if !commits.is_empty() {
+            let topics = grouped(commits).map(|(name, partitions)| OffsetCommitRequestTopic {
+                name,
+                partitions,
+                ..Default::default()
+            });
+            self.writes.push(Write::Commit(OffsetCommitRequest {
+                group_id,
+                topics: topics.collect(),
+                ..Default::default()
+            }));
+        }
+    }
+
+    pub(super) fn is_saved(&mut self, io: &mut Io) -> Result<bool> {
+        let is_done = match self.writes.last().cloned() {
+            None => return Ok(true),
+            Some(Write::Commit(request)) => self
+                .ask(io, (2, 8), request, |it| {
+                    it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
+                })?
+                .is_some(),
+            Some(Write::Delete(request)) => self
+                .ask(io, (0, 0), request, |it| {
+                    it.topics
+                        .iter()
+                        .flat_map(|it| &it.partitions)
+                        .map(|it| it.error_code)
+                        .chain([it.error_code])
+                        .collect()
+                })?
+                .is_some(),
+            Some(Write::DeleteGroup(request)) => self
+                .ask(io, (0, 2), request, |it| it.results.iter().map(|it| it.error_code).collect())?
+                .is_some(),
+        };
+        if is_done {
+            self.writes.pop();
+            io.wake();
+        }
+        Ok(false)
+    }
+
+    /// The response, once none of its `errors` asks for another attempt.
+    fn ask<R: Request + Send + Sync + 'static>(
+        &mut self,
+        io: &mut Io,
+        versions: (i16, i16),
+        request: R,
+        errors: impl Fn(&R::Response) -> Vec<i16>,
+    ) -> Result<Option<R::Response>> {
+        self.admin.receive(io);
+        let response =
+            self.admin.call_group(io, (&mut self.call, &mut self.coordinator), versions, || request);
+        self.admin.transmit(io);
+        let group_id = &self.group_id;
+        let refusal = |error| {
+            refused(&format!("use the offsets of the group {group_id}"), "Describe, Read or Delete", error)
+        };
+        let Some(response) = response.map_err(refusal)? else { return Ok(None) };
+        let mut errors = errors(&response).into_iter().map(ErrorCode::of);
+        match errors.find(|error| !matches!(error, ErrorCode::None | ErrorCode::GroupIdNotFound)) {
+            None => {
+                self.call = Call::default();
+                Ok(Some(response))
+            }
+            Some(
+                ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic | ErrorCode::NonEmptyGroup,
+            ) => match io.is_due(self.give_up) {
+                true => Err(Error::failed(format!(
+                    "The group {group_id} still has consumers. Try again when they have stopped."
+                ))),
+                false => Ok(None),
+            },
+            Some(ErrorCode::UnknownTopicOrPartition) => {
+                Err(Error::failed("A topic or a partition of these offsets does not exist."))
+            }
+            Some(error) => self.coordinator.accepts(error).map(|_| None).map_err(refusal),
+        }
+    }
+}
