@@ -60,15 +60,42 @@ fn the_manual_has_the_keys_of_this_binary() {
 #[test]
 fn up_runs_a_node_until_it_is_interrupted() {
     let directory = tempfile::tempdir().expect("a directory");
-    let mut up = Command::new(OTTLA);
-    up.args(["up", "--override", "broker.listeners=PLAINTEXT://127.0.0.1:0"]);
-    up.args(["--override", "ottla.http.listeners=127.0.0.1:0"]).current_dir(&directory);
-    let mut child = up.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
+    let mut child = up(directory.path(), &["--without", "registry,connect,sql"]);
     let mut lines = BufReader::new(child.stdout.as_mut().expect("piped")).lines();
     assert!(lines.any(|line| line.expect("text").contains("Kafka Server started")));
     signal(&child, "-INT");
     assert_eq!(end(child).0, Some(0));
     assert!(directory.path().join("data/meta.properties").is_file());
+}
+
+#[test]
+#[cfg(all(feature = "registry", feature = "sql"))]
+fn the_parts_of_up_come_back_and_end_with_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let of_sql = format!("--override=sql.listeners=http://{}", taken.local_addr().expect("bound"));
+    let options = ["--without=connect", &of_sql, "--override=registry.listeners=http://127.0.0.1:0"];
+    for name in ["-INT", "-KILL"] {
+        let mut child = up(directory.path(), &options);
+        let mut lines = BufReader::new(child.stderr.take().expect("piped")).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.starts_with("The part sql is skipped: ")));
+        assert!(lines.any(|line| line.contains("the schema registry is ready")));
+        let parent = child.id().to_string();
+        assert!(Command::new("pkill").args(["-KILL", "-P", &parent]).status().expect("pkill runs").success());
+        assert!(lines.any(|line| line.starts_with("The part registry has ended")));
+        assert!(lines.any(|line| line.contains("the schema registry is ready")));
+        signal(&child, name);
+        // The output ends once the registry has ended too.
+        assert!(lines.all(|line| !line.contains("has ended")));
+        assert_eq!(child.wait().expect("it ends").success(), name == "-INT");
+    }
+}
+
+fn up(directory: &Path, options: &[&str]) -> Child {
+    let mut up = Command::new(OTTLA);
+    up.args(["up", "--override", "broker.listeners=PLAINTEXT://127.0.0.1:0"]).args(options);
+    up.args(["--override", "ottla.http.listeners=127.0.0.1:0"]).current_dir(directory);
+    up.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs")
 }
 
 #[test]

@@ -49,7 +49,10 @@ const GATE: &[Phase] = &[
         budget_s: 320,
         about: "cargo test in every package",
         advice: "run `cargo test -p PACKAGE NAME` for the test that failed",
-        run: |given| cargo(&format!("test {WHOLE} --no-fail-fast"), given),
+        run: |given| {
+            tools::debian(&[("pkill", "procps")])?;
+            cargo(&format!("test {WHOLE} --no-fail-fast"), given)
+        },
     },
     Phase {
         name: "sim",

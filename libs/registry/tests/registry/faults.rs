@@ -54,9 +54,9 @@ fn every_answered_id_keeps_its_schema() {
                 match round % 3 {
                     0 => registries[victim].restart(),
                     1 => {
-                        registries[victim].process().signal("STOP");
+                        registries[victim].process().signal("-STOP");
                         until_more_are_answered();
-                        registries[victim].process().signal("CONT");
+                        registries[victim].process().signal("-CONT");
                     }
                     _ => {
                         cluster.kill(victim + 1);

@@ -53,7 +53,7 @@ fn instances_share_their_schemas_and_outlive_the_brokers() {
         }
         let refused = second.call("POST", "/subjects/s0/versions", &schema("Other").to_string());
         assert_eq!((refused.status, &refused.json()["error_code"]), (409, &json!(40901)));
-        let large = json!({"schema": format!(r#"{{"type":"string","doc":"{}"}}"#, "x".repeat(3 << 20))});
+        let large = json!({"schema": format!(r#"{{"type":"string","note":"{}"}}"#, "x".repeat(3 << 20))});
         assert_eq!(second.call("POST", "/subjects/large/versions", &large.to_string()).status, 422);
         assert!(first.stop());
         first.restart();
