@@ -1,4 +1,7 @@
 //! The parsers of this crate, as functions of any bytes.
 
 /// By names that are unique in the workspace. An entry panics where something is wrong.
-pub const ENTRIES: &[(&str, fn(&[u8]))] = &[];
+pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
+    #[cfg(feature = "formats")]
+    ("schema-text", crate::parsed::fuzz::schema),
+];

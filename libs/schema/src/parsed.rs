@@ -4,6 +4,7 @@
 //! steps. Nothing is fetched or read from a file: a schema sees its references and nothing else.
 
 pub mod avro;
+pub(crate) mod fuzz;
 pub mod json;
 mod protobuf;
 

@@ -233,7 +233,7 @@ pub(super) fn quoted(bytes: &[u8]) -> String {
     text + "\""
 }
 
-/// The bytes of a string that protox or prost-reflect wrote. They escape in octal or by a letter.
+/// The bytes of a string that protox or prost-reflect wrote.
 fn unquoted(token: &str) -> Vec<u8> {
     let inner = token.as_bytes().get(1..token.len() - 1).unwrap_or_default();
     let mut rest = inner.iter().copied().peekable();
@@ -241,6 +241,10 @@ fn unquoted(token: &str) -> Vec<u8> {
     while let Some(byte) = rest.next() {
         bytes.push(match if byte == b'\\' { rest.next() } else { None } {
             None => byte,
+            Some(b'x') => {
+                let digits = (0..2).map_while(|_| char::from(rest.next_if(u8::is_ascii_hexdigit)?).to_digit(16));
+                digits.fold(0, |number, digit| number * 16 + digit as u8)
+            }
             Some(first @ b'0'..=b'7') => {
                 let more = (0..2).map_while(|_| rest.next_if(|digit| (b'0'..=b'7').contains(digit)));
                 more.fold(first - b'0', |number, digit| number.wrapping_mul(8) + (digit - b'0'))

@@ -1,1 +1,206 @@
-//! Tests.
+//! Printing, linking and comparing of Protobuf files.
+
+use crate::{Format, JsonPolicy, ParsedSchema};
+
+fn proto(text: &str) -> ParsedSchema {
+    ParsedSchema::parse(Format::Protobuf, text, &[]).unwrap()
+}
+
+fn refusal(text: &str) -> String {
+    ParsedSchema::parse(Format::Protobuf, text, &[]).unwrap_err().to_string()
+}
+
+const PROTO3: &str = r#"syntax = "proto3";
+package shop;
+
+import "google/protobuf/timestamp.proto";
+import "confluent/meta.proto";
+
+option java_package = "com.shop";
+
+message Order {
+  reserved 7, 9 to 11;
+  reserved "old";
+  reserved 100 to max;
+
+  int64 id = 1 [(confluent.field_meta) = {
+    doc: "주문 \"번호\"",
+    tags: [
+      "PII",
+      "KEY"
+    ]
+  }];
+  map<string, Item> items = 3;
+  optional string note = 2 [
+    deprecated = true,
+    json_name = "remark"
+  ];
+  google.protobuf.Timestamp paid_at = 4;
+
+  oneof payment {
+    string card = 5;
+    State state = 6;
+  }
+
+  message Item {}
+}
+enum State {
+  NEW = 0;
+  PAID = 1;
+}
+
+service Shop {
+  rpc Watch (Order) returns (stream Order);
+}
+"#;
+
+const PROTO2: &str = r#"syntax = "proto2";
+
+message A {
+  required int32 a = 1 [default = -1];
+  optional string b = 2 [default = "x\n"];
+  optional bytes c = 3 [default = "\001"];
+
+  repeated group Part = 4 {
+    optional bool d = 5;
+  }
+
+  extensions 100 to 199, 300;
+}
+
+extend A {
+  optional int32 e = 100;
+}
+"#;
+
+#[test]
+fn the_canonical_text_has_confluents_layout() {
+    for text in [PROTO3, PROTO2] {
+        let squeezed = text.split_whitespace().collect::<Vec<_>>().join(" ").replace("; ", "; /* so */");
+        assert_eq!(proto(&squeezed).canonical(), text);
+    }
+    assert_eq!(
+        proto("enum E { A = 0; } message M {}").canonical(),
+        "\nmessage M {}\nenum E {\n  A = 0;\n}\n"
+    );
+    assert_eq!(proto(PROTO3).name(), Some("shop.Order"));
+}
+
+#[test]
+fn a_descriptor_has_the_normal_form_of_its_text() {
+    for text in [PROTO3, PROTO2] {
+        let written = proto(text);
+        let encoded = proto(&written.formatted("serialized").unwrap());
+        assert_eq!(encoded.normalized(), written.normalized());
+        assert_eq!(proto(&written.normalized()).normalized(), written.normalized());
+        assert_eq!(encoded.incompatibilities(&written, JsonPolicy::Strict), []);
+    }
+}
+
+#[test]
+fn a_map_may_be_written_as_its_entry() {
+    let entry = |fields| {
+        let entry = format!("message MEntry {{ option map_entry = true; {fields} }}");
+        format!("syntax = 'proto3'; message A {{ repeated MEntry m = 1; {entry} }}")
+    };
+    let (long, short) = (
+        proto(&entry("string key = 1; A value = 2;")),
+        proto("syntax = 'proto3'; message A { map<string, A> m = 1; }"),
+    );
+    assert_eq!(long.normalized(), short.normalized());
+    assert_eq!(long.incompatibilities(&short, JsonPolicy::Strict), []);
+    assert!(refusal(&entry("string key = 1;")).contains("key = 1 and value = 2"));
+    assert!(refusal(&entry("A key = 1; A value = 2;")).contains("a map's key"));
+}
+
+#[test]
+fn options_that_nothing_declares_are_kept_in_the_text() {
+    let schema = proto("syntax = 'proto3'; message A { int32 a = 1 [(gogo.nullable) = false]; }");
+    assert!(schema.canonical().contains("int32 a = 1 [(gogo.nullable) = false];"));
+    assert!(schema.formatted("ignore_extensions").unwrap().contains("int32 a = 1;"));
+    let schema = proto("syntax = 'proto3'; message A { int32 a = 1 [(confluent.field_meta).doc = 'x']; }");
+    let field = schema.protobuf().unwrap().messages().next().unwrap().get_field(1).unwrap();
+    assert_eq!(field.options().extensions().count(), 1);
+}
+
+#[test]
+fn a_refusal_names_its_place() {
+    let cases = [
+        ("syntax = 'proto3';\nmessage A { int32 a 1; }".to_owned(), "line 2, column 21: expected"),
+        (
+            "syntax = 'proto3';\nmessage A {\n  B b = 1; }".to_owned(),
+            "line 3, column 3: name 'B' is not defined",
+        ),
+        ("\nimport '/etc/hosts.proto';".to_owned(), "line 2, column "),
+        ("\nimport 'other.proto';".to_owned(), "line 2, column 1: the import \"other.proto\" is not found"),
+        ("edition = '2023';".to_owned(), "line 1, column 1: editions are not supported"),
+        ("message A {".repeat(100_000), "line 1, column "),
+        (
+            format!("option (a) = {}{};", "{ b ".repeat(50_000), "}".repeat(50_000)),
+            "option (a): its value is too deep",
+        ),
+        (format!("option (a){} = 1;", ".b".repeat(50_000)), "option (a).b.b"),
+        ("AAAA".to_owned(), "the schema is neither"),
+    ];
+    for (text, start) in cases {
+        assert!(refusal(&text).starts_with(start), "{}", refusal(&text));
+    }
+}
+
+#[test]
+fn imports_may_not_be_circular() {
+    let with = |text, name, schema| ParsedSchema::parse(Format::Protobuf, text, &[(name, schema)]);
+    let empty = proto("message Empty {}");
+    let second = with("import 'a.proto';", "a.proto", &empty).unwrap();
+    assert!(with("import 'a.proto';", "a.proto", &second).unwrap_err().message.contains("circular"));
+}
+
+#[test]
+fn changes_get_confluents_verdicts() {
+    let cases = [
+        ("int32 a = 1;", "uint64 b = 1; string c = 2;", None),
+        ("string a = 1;", "repeated bytes a = 1;", None),
+        ("int32 a = 1;", "oneof o { int32 a = 1; int32 b = 2; }", None),
+        ("oneof o { int32 a = 1; }", "", None),
+        ("int32 a = 1;", "string a = 1;", Some("FIELD_SCALAR_KIND_CHANGED #/A/1")),
+        ("int32 a = 1;", "A a = 1;", Some("FIELD_KIND_CHANGED #/A/1")),
+        ("message B {} B a = 1;", "message B {} A a = 1;", Some("FIELD_NAMED_TYPE_CHANGED #/A/1")),
+        ("map<int32, int32> a = 1;", "map<int32, float> a = 1;", Some("FIELD_SCALAR_KIND_CHANGED #/A/1")),
+        ("optional int32 a = 1;", "repeated int32 a = 1;", Some("FIELD_NUMERIC_LABEL_CHANGED #/A/1")),
+        ("message B {}", "", Some("MESSAGE_REMOVED #/A/B")),
+        (
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "oneof o { int32 a = 1; }",
+            Some("ONEOF_FIELD_REMOVED #/A/o/2"),
+        ),
+        (
+            "int32 a = 1; int32 b = 2;",
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            Some("MULTIPLE_FIELDS_MOVED_TO_ONEOF #/A/o"),
+        ),
+    ];
+    for (old, new, expected) in cases {
+        let [old, new] = [old, new].map(|body| proto(&format!("syntax = 'proto3'; message A {{ {body} }}")));
+        let found = new.incompatibilities(&old, JsonPolicy::Strict);
+        assert_eq!(
+            found.first().map(|it| format!("{} {}", it.rule, it.path)).as_deref(),
+            expected,
+            "{new:?}"
+        );
+    }
+}
+
+#[test]
+fn a_change_in_an_imported_message_is_told_with_a_fix() {
+    let [old, new] = ["int64", "string"].map(|kind| {
+        let money = proto(&format!("syntax = 'proto3'; package bank; message Money {{ {kind} cents = 1; }}"));
+        let text = "syntax = 'proto3'; import 'money.proto'; message Order { bank.Money sum = 1; }";
+        ParsedSchema::parse(Format::Protobuf, text, &[("money.proto", &money)]).unwrap()
+    });
+    assert_eq!(
+        new.incompatibilities(&old, JsonPolicy::Strict)[0].to_string(),
+        "{errorType:\"FIELD_SCALAR_KIND_CHANGED\", description:\"The field 'cents' of Money (path '#/Money/1') is \
+         'string' in the new schema and 'int64' in the old schema. Keep 'int64', or reserve the number 1 and give \
+         the field a new one\"}"
+    );
+}
