@@ -72,6 +72,11 @@ impl Properties {
         self.0.get(key)
     }
 
+    /// All of them, as they were written.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.keys().filter_map(|key| Some((key, self.0.get(key)?)))
+    }
+
     /// The value of a client's setting. Blanks around it do not count, and it has to be text.
     pub fn setting(&self, key: &str) -> Result<Option<&str>, String> {
         self.0.setting(key)

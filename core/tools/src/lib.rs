@@ -35,6 +35,7 @@ pub mod partitions;
 mod pattern;
 mod reader;
 mod reassign_partitions;
+mod rewrite;
 mod runner;
 mod share_groups;
 pub mod storage;
@@ -56,6 +57,8 @@ use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, Target};
 use ottla_log::record::Compressors;
+#[doc(hidden)]
+pub use rewrite::Rewrite;
 pub use storage::STORAGE;
 
 use self::options::OptionSpec;

@@ -9,14 +9,15 @@ mod work;
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
-use ottla_client::{ConsumerEvent, GroupProtocol, LinkEffect};
+use ottla_client::{ConsumerEvent, ConsumerRecord, GroupProtocol, LinkEffect};
 use ottla_protocol::{ErrorCode, Str};
 
 use self::options::Command;
 use self::work::Work;
+use super::client_config::Properties;
 use super::failure::refusal;
 use super::reader::Reader;
-use super::{Environment, Exit, ToolCx, ToolEvent};
+use super::{Environment, Exit, Rewrite, ToolCx, ToolEvent};
 
 /// Records that are printed at a time (`max.poll.records`).
 const POLL_MAX: usize = 500;
@@ -28,6 +29,7 @@ pub const FIRST_READ_MAX: usize = 500;
 pub struct ConsoleConsumer {
     command: Command,
     reader: Reader,
+    rewrite: Option<Rewrite<ConsumerRecord>>,
     /// If records take their time.
     work: Option<Work>,
     printed: u64,
@@ -47,6 +49,7 @@ impl ConsoleConsumer {
         Ok(Self {
             command,
             reader,
+            rewrite: None,
             work: None,
             printed: 0,
             first_read: Vec::new(),
@@ -60,6 +63,17 @@ impl ConsoleConsumer {
     /// after.
     pub fn takes_time(&mut self, record_ms: i64, commits_first: bool) {
         self.work = Some(Work::new(record_ms, commits_first));
+    }
+
+    /// From now on each record passes through what `make` gives for the formatter's properties.
+    #[doc(hidden)]
+    pub fn rewrite_records(
+        &mut self,
+        make: impl FnOnce(&Properties) -> Result<Rewrite<ConsumerRecord>, String>,
+    ) -> Result<(), String> {
+        // The manuals of such formats name `--property`, which Kafka's tool warns of.
+        self.command.warnings.clear();
+        make(&self.command.formatter_properties).map(|rewrite| self.rewrite = Some(rewrite))
     }
 
     /// Handles one event.
@@ -116,9 +130,12 @@ impl ConsoleConsumer {
             if records.is_empty() {
                 return;
             }
-            for record in &records {
+            for mut record in records {
                 self.printed += 1;
-                if let Err(error) = self.command.formatter.write(record, &mut cx.output.stdout) {
+                let rewritten = self.rewrite.as_ref().map_or(Ok(()), |rewrite| rewrite.0(&mut record));
+                let written =
+                    rewritten.and_then(|()| self.command.formatter.write(&record, &mut cx.output.stdout));
+                if let Err(error) = written {
                     if self.command.skip_message_on_error {
                         let why = "Error processing message, skipping this message:";
                         cx.output.stderr.push_str(&format!("ERROR {why} {error}\n"));

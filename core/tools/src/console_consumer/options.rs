@@ -17,6 +17,7 @@ pub struct Command {
     pub protocol: GroupProtocol,
     pub source: Source,
     pub formatter: Formatter,
+    pub formatter_properties: Properties,
     pub max_messages: Option<u64>,
     pub timeout_ms: Option<i64>,
     pub skip_message_on_error: bool,
@@ -87,7 +88,8 @@ impl Command {
         if matches!(source, Source::Partition(..)) {
             config.membership = None;
         }
-        let formatter = formatter(&options, environment).map_err(|error| Exit::error(&error))?;
+        let (formatter, formatter_properties) =
+            formatter(&options, environment).map_err(|error| Exit::error(&error))?;
         let warning = |(old, new): (&str, &str)| match options.has(old) {
             true => format!(
                 "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
@@ -100,6 +102,7 @@ impl Command {
             protocol,
             source,
             formatter,
+            formatter_properties,
             max_messages: options.number("max-messages").map_err(usage)?,
             timeout_ms: options.number("timeout-ms").map_err(usage)?,
             skip_message_on_error: options.has("skip-message-on-error"),
@@ -177,12 +180,15 @@ fn config(
     Ok((properties.consumer("console-consumer")?, properties.group_protocol(rng)?))
 }
 
-pub(super) fn formatter(options: &Options, environment: &Environment) -> Result<Formatter, String> {
+pub(super) fn formatter(
+    options: &Options,
+    environment: &Environment,
+) -> Result<(Formatter, Properties), String> {
     let pairs = ["property", "formatter-property"];
     let mut properties = Properties::gather(options, environment, &["formatter-config"], &pairs)?;
     properties.set("key.deserializer", options.value("key-deserializer"));
     properties.set("value.deserializer", options.value("value-deserializer"));
-    Formatter::new(options.value("formatter"), &properties, environment.takes_bytes)
+    Ok((Formatter::new(options.value("formatter"), &properties, environment.takes_bytes)?, properties))
 }
 
 #[cfg(test)]

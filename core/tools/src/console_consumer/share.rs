@@ -85,7 +85,7 @@ pub fn start(
         |name| options.number::<i64>(name).map(|it| it.filter(|it| *it >= 0)).map_err(|error| usage(&error));
     Ok(ConsoleShareConsumer {
         consumer: ShareConsumer::subscribe(config, vec![topic.into()], rng),
-        formatter: formatter(&options, environment).map_err(|error| Exit::error(&error))?,
+        formatter: formatter(&options, environment).map_err(|error| Exit::error(&error))?.0,
         word,
         rejects_on_error: options.has("reject-message-on-error"),
         max_messages: limit("max-messages")?,

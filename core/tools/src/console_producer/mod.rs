@@ -4,20 +4,22 @@ mod line_reader;
 
 use ottla_base::rng::Rng;
 use ottla_base::time::Instant;
-use ottla_client::{Delivery, LinkEffect, Producer};
+use ottla_client::{Delivery, LinkEffect, Producer, ProducerRecord};
 use ottla_node::config::text;
 
 use self::line_reader::LineReader;
 use super::client_config::Properties;
 use super::failure::undelivered;
 use super::options::{BROKER_LIST, OptionSpec, Options, Takes, flag, value};
-use super::{Environment, Exit, ToolCx, ToolEvent, addresses};
+use super::{Environment, Exit, Rewrite, ToolCx, ToolEvent, addresses};
 
 /// The running tool.
 #[derive(Clone, Debug)]
 pub struct ConsoleProducer {
     producer: Producer,
     reader: LineReader,
+    reader_properties: Properties,
+    rewrite: Option<Rewrite<ProducerRecord>>,
     /// A line that is not UTF-8 has been spoken of.
     has_warned: bool,
     /// Printed before any other output.
@@ -108,7 +110,7 @@ impl ConsoleProducer {
         }
         let reader =
             Properties::gather(&options, environment, &["reader-config"], &["property", "reader-property"]);
-        let reader = reader.and_then(|properties| LineReader::new(topic, &properties));
+        let reader = reader.and_then(|properties| Ok((LineReader::new(topic, &properties)?, properties)));
         if let Some(class) = options.value("line-reader").filter(|class| !LINE_READERS.contains(class)) {
             let there = LINE_READERS[0];
             return Err(Exit::error(&format!(
@@ -123,9 +125,12 @@ impl ConsoleProducer {
                 ));
             }
         }
+        let (reader, reader_properties) = reader.map_err(|error| Exit::error(&error))?;
         Ok(Self {
             producer: Producer::new(config, rng),
-            reader: reader.map_err(|error| Exit::error(&error))?,
+            reader,
+            reader_properties,
+            rewrite: None,
             has_warned: false,
             warnings,
             ending: None,
@@ -133,12 +138,29 @@ impl ConsoleProducer {
         })
     }
 
+    /// From now on each record passes through what `make` gives for the reader's properties.
+    #[doc(hidden)]
+    pub fn rewrite_records(
+        &mut self,
+        make: impl FnOnce(&Properties) -> Result<Rewrite<ProducerRecord>, String>,
+    ) -> Result<(), String> {
+        // The manuals of such formats name `--property`, which Kafka's tool warns of.
+        self.warnings.clear();
+        make(&self.reader_properties).map(|rewrite| self.rewrite = Some(rewrite))
+    }
+
+    fn read(&mut self, line: &str) -> Result<ProducerRecord, String> {
+        let mut record = self.reader.read(line)?;
+        let rewritten = self.rewrite.as_ref().map_or(Ok(()), |rewrite| rewrite.0(&mut record));
+        rewritten.map(|()| record).map_err(|error| format!("Line {}: {error}", self.reader.line_number()))
+    }
+
     /// Handles one event.
     pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
         cx.output.stdout.push_str(&std::mem::take(&mut self.warnings));
         match event {
             ToolEvent::Link(event) => self.producer.handle(cx.now, cx.compressors, event),
-            ToolEvent::Line(line) if self.ending.is_none() => match self.reader.read(&line) {
+            ToolEvent::Line(line) if self.ending.is_none() => match self.read(&line) {
                 Ok(record) => {
                     self.producer.send(cx.now, record);
                     if text::has_stand_ins(&line) && !std::mem::replace(&mut self.has_warned, true) {
