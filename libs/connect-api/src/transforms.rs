@@ -1,11 +1,112 @@
 //! Kafka's transforms and predicates, and two of Debezium's.
+//!
+//! They give Java's bytes, down to the order in which its `HashMap`s hold the entries of values
+//! without a schema.
 
-use crate::{PredicatePlugin, TransformPlugin};
+mod cast;
+mod debezium;
+mod extract_field;
+mod fields;
+mod flatten;
+mod headers;
+mod insert_field;
+mod mask_field;
+mod predicates;
+mod replace_field;
+mod routers;
+mod timestamp_converter;
+mod whole_value;
+
+pub(crate) use predicates::plugins as predicates;
+
+use crate::{Config, ConfigDef, Record, Result, SchemaAndValue, Transform, TransformPlugin};
+
+const PACKAGE: &str = "org.apache.kafka.connect.transforms";
 
 pub(crate) fn plugins() -> Vec<TransformPlugin> {
-    Vec::new()
+    let of_parts = [
+        of_parts("Cast", cast::definition(), cast::Cast::new),
+        of_parts("ExtractField", extract_field::definition(), extract_field::ExtractField::new),
+        of_parts("Flatten", flatten::definition(), flatten::Flatten::new),
+        of_parts("HeaderFrom", headers::HeaderFrom::definition(), headers::HeaderFrom::new),
+        of_parts("HoistField", whole_value::HoistField::definition(), whole_value::HoistField::new),
+        of_parts("InsertField", insert_field::definition(), insert_field::InsertField::new),
+        of_parts("MaskField", mask_field::definition(), mask_field::MaskField::new),
+        of_parts("ReplaceField", replace_field::definition(), replace_field::ReplaceField::new),
+        of_parts(
+            "SetSchemaMetadata",
+            whole_value::SetSchemaMetadata::definition(),
+            whole_value::SetSchemaMetadata::new,
+        ),
+        of_parts(
+            "TimestampConverter",
+            timestamp_converter::definition(),
+            timestamp_converter::TimestampConverter::new,
+        ),
+    ];
+    let kafka = |name| format!("{PACKAGE}.{name}");
+    let of_records = [
+        plugin(kafka("DropHeaders"), headers::DropHeaders::definition(), headers::DropHeaders::new),
+        plugin(kafka("Filter"), ConfigDef::new(), |_| Ok(Filter)),
+        plugin(kafka("InsertHeader"), headers::InsertHeader::definition(), headers::InsertHeader::new),
+        plugin(kafka("RegexRouter"), routers::RegexRouter::definition(), routers::RegexRouter::new),
+        plugin(
+            kafka("TimestampRouter"),
+            routers::TimestampRouter::definition(),
+            routers::TimestampRouter::new,
+        ),
+        plugin(kafka("ValueToKey"), whole_value::ValueToKey::definition(), whole_value::ValueToKey::new),
+    ];
+    of_parts.into_iter().flatten().chain(of_records).chain(debezium::plugins()).collect()
 }
 
-pub(crate) fn predicates() -> Vec<PredicatePlugin> {
-    Vec::new()
+fn plugin<T: Transform + 'static>(
+    class: impl Into<String>,
+    definition: ConfigDef,
+    new: impl Fn(&Config) -> Result<T> + Send + Sync + 'static,
+) -> TransformPlugin {
+    TransformPlugin::new(class, definition, move |config, _| Ok(Box::new(new(config)?)))
+}
+
+/// The classes `NAME$Key` and `NAME$Value`.
+fn of_parts<T: PartTransform + 'static>(
+    name: &str,
+    definition: ConfigDef,
+    new: fn(&Config) -> Result<T>,
+) -> [TransformPlugin; 2] {
+    [("Key", true), ("Value", false)].map(|(part, is_key)| {
+        let on_part = move |config: &Config| Ok(OnPart { transform: new(config)?, is_key });
+        plugin(format!("{PACKAGE}.{name}${part}"), definition.clone(), on_part)
+    })
+}
+
+/// A transform of a record's key or of its value.
+trait PartTransform {
+    /// `data` has been taken out of `record`.
+    fn apply(&mut self, data: SchemaAndValue, record: &mut Record) -> Result<SchemaAndValue>;
+}
+
+struct OnPart<T> {
+    transform: T,
+    is_key: bool,
+}
+
+impl<T: PartTransform> Transform for OnPart<T> {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        if self.is_key {
+            record.key = self.transform.apply(std::mem::take(&mut record.key), &mut record)?;
+        } else {
+            record.value = self.transform.apply(std::mem::take(&mut record.value), &mut record)?;
+        }
+        Ok(Some(record))
+    }
+}
+
+/// Drops every record that it is applied to, so it needs a predicate.
+struct Filter;
+
+impl Transform for Filter {
+    fn apply(&mut self, _: Record) -> Result<Option<Record>> {
+        Ok(None)
+    }
 }

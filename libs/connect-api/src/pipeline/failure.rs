@@ -205,28 +205,20 @@ impl Tries {
     }
 }
 
-/// A sentence on what has probably written these bytes. It shows none of them but a schema's id.
-pub(crate) fn appearance(bytes: &[u8]) -> String {
-    let is_text = |text: &str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
-    let text = std::str::from_utf8(bytes).ok().filter(|text| is_text(text));
+/// A sentence on what a converter was given. It shows none of the bytes but a schema's id.
+pub(super) fn appearance(bytes: &[u8]) -> String {
+    let is_text = |text: &&str| !text.contains(|letter: char| letter.is_control() && !letter.is_whitespace());
     let is_envelope = |json: &Json| json.get("schema").is_some() && json.get("payload").is_some();
-    let what = match (bytes, text.map(Json::parse)) {
+    let what = match (bytes, std::str::from_utf8(bytes).ok().filter(is_text).map(Json::parse)) {
         ([], _) => return "The bytes are empty.".to_owned(),
-        (_, Some(Ok(json))) if is_envelope(&json) => {
-            "JSON with a schema, which JsonConverter reads with schemas.enable=true".to_owned()
+        (_, Some(Ok(json))) if is_envelope(&json) => "JSON with a schema".to_owned(),
+        (_, Some(Ok(_))) => "JSON without a schema".to_owned(),
+        (_, Some(Err(_))) => "text that is no JSON".to_owned(),
+        ([_, _, _, _] | [0, 0, 0, 0, 0, _, _, _], _) => format!("a number of {} bytes", bytes.len()),
+        ([0, a, b, c, d, ..], _) => {
+            format!("the schema registry's format, with the id {}", i32::from_be_bytes([*a, *b, *c, *d]))
         }
-        (_, Some(Ok(_))) => {
-            "JSON without a schema, which JsonConverter reads with schemas.enable=false".to_owned()
-        }
-        (_, Some(Err(_))) => "text that is no JSON, which StringConverter reads".to_owned(),
-        ([_, _, _, _], _) => "a number of 4 bytes, which IntegerConverter or FloatConverter reads".to_owned(),
-        ([0, 0, 0, 0, 0, _, _, _], _) => "a number of 8 bytes, which LongConverter reads".to_owned(),
-        ([0, a, b, c, d, ..], _) => format!(
-            "data of the schema registry with the id {}, which AvroConverter, ProtobufConverter or \
-             JsonSchemaConverter reads",
-            i32::from_be_bytes([*a, *b, *c, *d])
-        ),
-        _ => "binary data, which ByteArrayConverter passes on".to_owned(),
+        _ => format!("{} bytes of binary data", bytes.len()),
     };
     format!("The bytes look like {what}.")
 }

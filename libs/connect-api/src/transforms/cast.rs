@@ -1,0 +1,204 @@
+//! `Cast`: fields, or a whole value, to another primitive type, by the rules of Java's casts.
+
+use std::sync::Arc;
+
+use ottla_schema::bigdecimal::num_bigint::Sign;
+use ottla_schema::{BigDecimal, Field, Type, java};
+
+use super::PartTransform;
+use super::fields::{Defaults, Object, SchemaCache, checked, colon_parts, named, structure};
+use crate::converters::convert_to_string;
+use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, SchemaAndValue, Value};
+
+const PURPOSE: &str = "cast types";
+const TARGETS: [Type; 8] = [
+    Type::Int8,
+    Type::Int16,
+    Type::Int32,
+    Type::Int64,
+    Type::Float32,
+    Type::Float64,
+    Type::Boolean,
+    Type::String,
+];
+
+pub(super) fn definition() -> ConfigDef {
+    let spec = ConfigKey::list("spec").non_empty().check(|item| parse(item).map(drop)).high().doc(
+        "FIELD:TYPE for each field to cast, or one TYPE for the whole value. The types are int8, int16, int32, \
+         int64, float32, float64, boolean and string.",
+    );
+    ConfigDef::new().define(spec).define(Defaults::key())
+}
+
+/// An item of `spec`: its field, if it has one, and its type.
+fn parse(item: &str) -> Result<(Option<&str>, Type), String> {
+    let (field, name) = match colon_parts(item)[..] {
+        [name] => (None, name.trim()),
+        [field, name] => (Some(field.trim()), name.trim()),
+        _ => return Err(format!("Invalid rename mapping: {item}")),
+    };
+    let target = TARGETS.into_iter().find(|target| target.name().eq_ignore_ascii_case(name));
+    Ok((field, target.ok_or_else(|| format!("Invalid type found in casting spec: {name}"))?))
+}
+
+pub(super) struct Cast {
+    whole: Option<Type>,
+    fields: Vec<(String, Type)>,
+    defaults: Defaults,
+    schemas: SchemaCache,
+}
+
+impl Cast {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let (mut whole, mut fields) = (None, Vec::<(String, Type)>::new());
+        for (field, target) in config.list("spec").iter().flat_map(|item| parse(item)) {
+            match field.map(|name| (name, fields.iter_mut().find(|(known, _)| known == name))) {
+                None => whole = Some(target),
+                Some((_, Some(earlier))) => earlier.1 = target,
+                Some((name, None)) => fields.push((name.to_owned(), target)),
+            }
+        }
+        if whole.is_some() && config.list("spec").len() > 1 {
+            let message = "Cast transformations that specify a type to cast the entire value to may only specify \
+                           a single cast in their spec";
+            return Err(Error::setting("spec", message));
+        }
+        java::sort_as_hash_map(&mut fields, 16, |(name, _)| java::string_hash(name));
+        Ok(Self { whole, fields, defaults: Defaults::of(config), schemas: SchemaCache::default() })
+    }
+}
+
+impl PartTransform for Cast {
+    fn apply(
+        &mut self,
+        SchemaAndValue { schema, value }: SchemaAndValue,
+        _: &mut Record,
+    ) -> Result<SchemaAndValue> {
+        match (schema, self.whole) {
+            (schema, _) if value.is_null() => Ok(SchemaAndValue::new(schema, value)),
+            (None, Some(target)) => Ok(SchemaAndValue::schemaless(cast_schemaless(&value, target)?)),
+            (None, None) => {
+                let mut object = Object::copy(value, PURPOSE)?;
+                for (name, target) in &self.fields {
+                    let value = object.entry(name);
+                    *value = cast_schemaless(value, *target).map_err(|error| in_field(error, name))?;
+                }
+                Ok(object.finish())
+            }
+            (Some(schema), Some(target)) => {
+                let updated =
+                    self.schemas.get(&schema, || Ok(retyped(&schema, target)?.with_basics_of(&schema)))?;
+                Ok(SchemaAndValue::new(updated, cast(&value, target)?))
+            }
+            (Some(schema), None) => {
+                let mut values = self.defaults.fields(&schema, value, PURPOSE)?;
+                for (name, target) in &self.fields {
+                    if let Some(value) = schema.field(name).map(|field| &mut values[field.index()]) {
+                        *value = cast(value, *target).map_err(|error| in_field(error, name))?;
+                    }
+                }
+                checked(self.schemas.get(&schema, || with_retyped_fields(&schema, &self.fields))?, values)
+            }
+        }
+    }
+}
+
+fn in_field(error: Error, name: &str) -> Error {
+    Error { message: format!("Field {name}: {}", error.message), ..error }
+}
+
+fn with_retyped_fields(schema: &Schema, casts: &[(String, Type)]) -> Result<Schema> {
+    let field = |field: &Field| match casts.iter().find(|(name, _)| name == field.name()) {
+        Some((name, target)) => Ok((Arc::from(name.as_str()), retyped(field.schema(), *target)?)),
+        None => Ok(named(field)),
+    };
+    let fields = schema.fields().iter().map(field).collect::<Result<Vec<_>>>()?;
+    Ok(structure(schema, fields)?.with_optional(schema.is_optional()))
+}
+
+fn retyped(schema: &Schema, target: Type) -> Result<Schema> {
+    let default = cast(schema.default_value().unwrap_or(&Value::Null), target)?;
+    Ok(Schema::of(target).with_optional(schema.is_optional()).with_default(default))
+}
+
+/// Without a schema, Java knows no type for decimals and times.
+fn cast_schemaless(value: &Value, target: Type) -> Result<Value> {
+    match value {
+        Value::Decimal(_) | Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => {
+            Err(unsupported(value, target))
+        }
+        _ => cast(value, target),
+    }
+}
+
+pub(super) fn cast(value: &Value, target: Type) -> Result<Value> {
+    let integer = |number: i64| from_integer(number, target);
+    Ok(match (value, target) {
+        (Value::Null, _) => Value::Null,
+        (Value::Array(_) | Value::Map(_) | Value::Struct(_), _) => return Err(unsupported(value, target)),
+        (_, Type::String) => convert_to_string(None, value).into(),
+        (Value::Bytes(_), _) => return Err(unsupported(value, target)),
+        (Value::String(text), _) => from_text(text, target).ok_or_else(|| {
+            let message =
+                format!("Value ({}) was out of range for requested data type {target}", java::quoted(text));
+            Error::record(message).with_key("spec")
+        })?,
+        (Value::Boolean(flag), _) => integer((*flag).into()),
+        (Value::Int8(number), _) => integer((*number).into()),
+        (Value::Int16(number), _) => integer((*number).into()),
+        (Value::Int32(number) | Value::Date(number) | Value::Time(number), _) => integer((*number).into()),
+        (Value::Int64(number) | Value::Timestamp(number), _) => integer(*number),
+        (Value::Float32(number), _) => from_float((*number).into(), target),
+        (Value::Float64(number), _) => from_float(*number, target),
+        (Value::Decimal(number), _) => from_decimal(number, target),
+    })
+}
+
+fn unsupported(value: &Value, target: Type) -> Error {
+    let message = format!("Cast transformation does not support casting from {} to {target}", value.kind());
+    Error::record(message).with_key("spec")
+}
+
+/// A narrower integer keeps the low bits.
+pub(super) fn from_integer(number: i64, target: Type) -> Value {
+    match target {
+        Type::Int8 => Value::Int8(number as i8),
+        Type::Int16 => Value::Int16(number as i16),
+        Type::Int32 => Value::Int32(number as i32),
+        Type::Float32 => Value::Float32(number as f32),
+        Type::Float64 => Value::Float64(number as f64),
+        Type::Boolean => Value::Boolean(number != 0),
+        _ => Value::Int64(number),
+    }
+}
+
+/// A float saturates to an int or a long first.
+fn from_float(number: f64, target: Type) -> Value {
+    match target {
+        Type::Float32 => Value::Float32(number as f32),
+        Type::Float64 => Value::Float64(number),
+        Type::Int8 | Type::Int16 | Type::Int32 => from_integer((number as i32).into(), target),
+        _ => from_integer(number as i64, target),
+    }
+}
+
+fn from_decimal(number: &BigDecimal, target: Type) -> Value {
+    if matches!(target, Type::Float32 | Type::Float64) {
+        return from_text(&java::decimal(number), target).unwrap_or_default();
+    }
+    let (whole, _) = number.with_scale(0).into_bigint_and_scale();
+    let low_bits = whole.iter_u64_digits().next().unwrap_or(0).cast_signed();
+    from_integer(if whole.sign() == Sign::Minus { low_bits.wrapping_neg() } else { low_bits }, target)
+}
+
+fn from_text(text: &str, target: Type) -> Option<Value> {
+    match target {
+        Type::Int8 => text.parse().ok().map(Value::Int8),
+        Type::Int16 => text.parse().ok().map(Value::Int16),
+        Type::Int32 => text.parse().ok().map(Value::Int32),
+        Type::Float32 => java::parse_float(text).map(Value::Float32),
+        Type::Float64 => java::parse_double(text).map(Value::Float64),
+        Type::Boolean => Some(Value::Boolean(text.eq_ignore_ascii_case("true"))),
+        _ => text.parse().ok().map(Value::Int64),
+    }
+}

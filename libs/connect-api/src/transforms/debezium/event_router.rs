@@ -1,0 +1,228 @@
+//! `EventRouter`: a row that is inserted into an outbox table becomes the message that it holds.
+
+use std::sync::Arc;
+
+use super::is_envelope;
+use super::json_payload::Expansion;
+use crate::transforms::extract_field::extract;
+use crate::transforms::fields::{Defaults, SchemaCache, checked, colon_parts, field, structure};
+use crate::transforms::routers::RegexRouter;
+use crate::{
+    Config, ConfigDef, ConfigKey, Error, Header, Record, Result, Schema, SchemaAndValue, Transform, Value,
+};
+
+const ID: &str = "table.field.event.id";
+const KEY: &str = "table.field.event.key";
+const PAYLOAD: &str = "table.field.event.payload";
+const TIMESTAMP: &str = "table.field.event.timestamp";
+const VERSION: &str = "table.field.event.schema.version";
+const ADDITIONAL: &str = "table.fields.additional.placement";
+const MISSING: &str = "table.field.additional.missing";
+const ON_UPDATE: &str = "table.op.invalid.behavior";
+const ROUTE_BY: &str = "route.by.field";
+const REGEX: &str = "route.topic.regex";
+const REPLACEMENT: &str = "route.topic.replacement";
+const TOMBSTONES: &str = "route.tombstone.on.empty.payload";
+
+pub(super) fn definition() -> ConfigDef {
+    let text = |key: &str, default: &str, doc: &str| ConfigKey::string(key).default(default).low().doc(doc);
+    let optional = |key: &str, doc: &str| ConfigKey::string(key).optional().doc(doc);
+    let additional =
+        ConfigKey::list(ADDITIONAL).default("").check(|item| Additional::new(item).map(drop)).high();
+    let table = [
+        text(ID, "id", "The column for the header id."),
+        text(KEY, "aggregateid", "The column for the record's key."),
+        text("table.field.event.type", "type", "The column with the event's type. As in Debezium, it is not used."),
+        text(PAYLOAD, "payload", "The column for the record's value."),
+        optional(TIMESTAMP, "A column for the record's timestamp, instead of the time of the change event."),
+        additional.doc("COLUMN:PLACE or COLUMN:PLACE:NAME for more columns. The places are header, envelope and partition."),
+        text(MISSING, "error", "Whether one of those that the table lacks is an error.").one_of(&["error", "ignore"]),
+        optional(VERSION, "A column with the version of the envelope's schema."),
+        text(ON_UPDATE, "warn", "With fatal an update of the table is a bad record; otherwise it is dropped.")
+            .one_of(&["warn", "error", "fatal"]),
+    ];
+    let router = [
+        text(ROUTE_BY, "aggregatetype", "The column from which the topic is made."),
+        text(REGEX, "(?<routedByValue>.*)", "A regular expression of Java for that column's text.").pattern(),
+        text(REPLACEMENT, "outbox.event.${routedByValue}", "The topic, with groups of that expression."),
+        ConfigKey::boolean(TOMBSTONES).default(false).doc("Whether an empty payload gives a tombstone."),
+    ];
+    ConfigDef::new()
+        .group("Table", table.into_iter().chain(Expansion::keys()))
+        .group("Router", router)
+        .only("field.name.adjustment.mode", "none")
+        .not_built(&["tracing."])
+}
+
+pub(super) struct EventRouter {
+    config: Config,
+    additional: Vec<Additional>,
+    expansion: Option<Expansion>,
+    router: RegexRouter,
+    /// By their schemas without a name. As in Debezium, an envelope keeps the
+    /// name that it got with the first route.
+    envelopes: SchemaCache,
+}
+
+struct Additional {
+    column: String,
+    place: Place,
+    name: Arc<str>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Header,
+    Envelope,
+    Partition,
+}
+
+impl Additional {
+    fn new(item: &str) -> Result<Self, String> {
+        let parts: Vec<_> = colon_parts(item).into_iter().map(str::trim).collect();
+        let ([column @ name, place] | [column, place, name]) = parts[..] else {
+            return Err(format!("{item} is neither COLUMN:PLACE nor COLUMN:PLACE:NAME"));
+        };
+        let place = match place.to_ascii_lowercase().as_str() {
+            "header" => Place::Header,
+            "envelope" => Place::Envelope,
+            "partition" => Place::Partition,
+            _ => return Err(format!("The place {place} is none of header, envelope and partition")),
+        };
+        Ok(Self { column: column.to_owned(), place, name: name.into() })
+    }
+}
+
+/// A row of the outbox table.
+struct Row {
+    schema: Schema,
+    values: Vec<Value>,
+}
+
+impl Row {
+    /// The column `name`, which the key `key` has asked for.
+    fn column(&self, name: &str, key: &str) -> Result<SchemaAndValue> {
+        let field = field(&self.schema, name, key)?;
+        Ok(SchemaAndValue::new(field.schema().clone(), self.values[field.index()].clone()))
+    }
+
+    fn int32(&self, name: &str, key: &str) -> Result<Option<i32>> {
+        match self.column(name, key)?.value {
+            Value::Int32(number) => Ok(Some(number)),
+            Value::Null => Ok(None),
+            _ => Err(Error::record(format!("Field '{name}' is not of type INT32")).with_key(key)),
+        }
+    }
+}
+
+impl EventRouter {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        Ok(Self {
+            config: config.clone(),
+            additional: config.list(ADDITIONAL).iter().flat_map(|item| Additional::new(item)).collect(),
+            expansion: Expansion::of(config),
+            router: RegexRouter::with_keys(config, REGEX, REPLACEMENT)?,
+            envelopes: SchemaCache::default(),
+        })
+    }
+
+    fn column(&self, row: &Row, key: &str) -> Result<SchemaAndValue> {
+        row.column(self.config.string(key), key)
+    }
+
+    fn timestamp(&self, row: &Row) -> Result<Option<i64>> {
+        if !self.config.has(TIMESTAMP) {
+            return Ok(None);
+        }
+        let SchemaAndValue { schema, value } = self.column(row, TIMESTAMP)?;
+        match (schema.as_ref().and_then(Schema::name), value) {
+            (_, Value::Null) => Ok(None),
+            (Some("io.debezium.time.Timestamp"), Value::Int64(ms)) => Ok(Some(ms)),
+            (Some("io.debezium.time.MicroTimestamp"), Value::Int64(us)) => Ok(Some(us / 1_000)),
+            (Some("io.debezium.time.NanoTimestamp"), Value::Int64(ns)) => Ok(Some(ns / 1_000_000)),
+            (name, value) => {
+                let message =
+                    format!("Unsupported field type {} for event timestamp", name.unwrap_or(value.kind()));
+                Err(Error::record(message).with_key(TIMESTAMP))
+            }
+        }
+    }
+
+    /// Adds headers and the partition to the record, and returns the columns for the envelope.
+    fn place_additional(&self, row: &Row, record: &mut Record) -> Result<Vec<(Arc<str>, SchemaAndValue)>> {
+        let mut of_envelope = Vec::new();
+        let may_lack = self.config.string(MISSING) == "ignore";
+        for Additional { column, place, name } in &self.additional {
+            match place {
+                _ if may_lack && row.schema.field(column).is_none() => {}
+                Place::Header => record
+                    .headers
+                    .push(Header { key: name.to_string(), data: row.column(column, ADDITIONAL)? }),
+                Place::Envelope => of_envelope.push((name.clone(), row.column(column, ADDITIONAL)?)),
+                Place::Partition => record.partition = row.int32(column, ADDITIONAL)?,
+            }
+        }
+        Ok(of_envelope)
+    }
+
+    fn envelope(
+        &mut self,
+        row: &Row,
+        route: &str,
+        columns: Vec<(Arc<str>, SchemaAndValue)>,
+    ) -> Result<SchemaAndValue> {
+        let version =
+            self.config.optional(VERSION).map(|name| row.int32(name, VERSION)).transpose()?.flatten();
+        let (fields, values): (Vec<_>, _) =
+            columns.into_iter().filter_map(|(name, data)| Some(((name, data.schema?), data.value))).unzip();
+        let nameless = structure(&Schema::structure::<&str>([]).with_version(version), fields)?;
+        let name = || match row.schema.name().map(|name| name.rsplit_once('.').ok_or(name)) {
+            Some(Ok((package, simple))) => format!("{package}.{route}.{simple}"),
+            Some(Err(simple)) => format!("{route}.{simple}"),
+            None => route.to_owned(),
+        };
+        checked(self.envelopes.get(&nameless, || Ok(nameless.clone().with_name(name())))?, values)
+    }
+}
+
+impl Transform for EventRouter {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        match record.value.get("op").and_then(Value::as_str) {
+            _ if record.value.value.is_null() => return Ok(None),
+            _ if !is_envelope(&record.value) => return Ok(Some(record)),
+            Some("u") if self.config.string(ON_UPDATE) == "fatal" => {
+                return Err(Error::record("A row of the outbox table was updated.").with_key(ON_UPDATE));
+            }
+            Some("u" | "d") => return Ok(None),
+            _ => {}
+        }
+        let changed_ms = record.value.get("ts_ms").and_then(Value::as_i64);
+        let after = extract(std::mem::take(&mut record.value), "after", Defaults(true))?;
+        let schema = after.schema.unwrap_or_else(Schema::string);
+        let row = Row { values: Defaults(true).fields(&schema, after.value, "Read Outbox Event")?, schema };
+        let Value::String(route) = self.column(&row, ROUTE_BY)?.value else {
+            return Err(Error::record("The column for the topic holds no string.").with_key(ROUTE_BY));
+        };
+        (record.key, record.partition) = (self.column(&row, KEY)?, None);
+        record.timestamp = self.timestamp(&row)?.or(changed_ms);
+        record.headers.push(Header { key: "id".to_owned(), data: self.column(&row, ID)? });
+        let mut columns = self.place_additional(&row, &mut record)?;
+        let payload = self.column(&row, PAYLOAD)?;
+        let is_empty =
+            payload.value.is_null() || payload.value.as_str().is_some_and(|text| text.trim().is_empty());
+        let expanded = self.expansion.zip(payload.value.as_str());
+        let expanded =
+            expanded.and_then(|(expansion, text)| expansion.apply(self.config.string(PAYLOAD), text));
+        let payload = expanded.unwrap_or(payload);
+        record.value = if is_empty && self.config.boolean(TOMBSTONES) {
+            SchemaAndValue::NULL
+        } else if self.additional.iter().any(|additional| additional.place == Place::Envelope) {
+            columns.insert(0, ("payload".into(), payload));
+            self.envelope(&row, &route, columns)?
+        } else {
+            payload
+        };
+        record.topic = route;
+        self.router.apply(record)
+    }
+}

@@ -1,0 +1,134 @@
+//! `table.expand.json.payload`: a text of JSON as a value, with the schema that Debezium infers.
+
+use std::mem::discriminant;
+
+use ottla_schema::Type;
+use ottla_schema::json::Json;
+
+use crate::transforms::fields::named;
+use crate::{Config, ConfigKey, Schema, SchemaAndValue, Value};
+
+const EXPAND: &str = "table.expand.json.payload";
+const NULLS: &str = "table.json.payload.null.behavior";
+const EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
+
+#[derive(Clone, Copy)]
+pub(super) struct Expansion {
+    keeps_nulls: bool,
+    keeps_empty_arrays: bool,
+}
+
+/// The elements of an array are not all of one type.
+struct Mixed;
+
+impl Expansion {
+    pub(super) fn keys() -> [ConfigKey; 3] {
+        let choice =
+            |key: &str, other: &str| ConfigKey::string(key).default("ignore").one_of(&["ignore", other]);
+        [
+            ConfigKey::boolean(EXPAND).default(false).doc("Whether a payload of JSON becomes a struct."),
+            choice(NULLS, "optional_bytes").doc("Whether a null in it is left out, or is a field of bytes."),
+            choice(EMPTY_ARRAYS, "optional_string")
+                .doc("Whether an empty array is left out, or is one of strings."),
+        ]
+    }
+
+    pub(super) fn of(config: &Config) -> Option<Self> {
+        let keeps = |key| config.string(key) != "ignore";
+        config
+            .boolean(EXPAND)
+            .then(|| Self { keeps_nulls: keeps(NULLS), keeps_empty_arrays: keeps(EMPTY_ARRAYS) })
+    }
+
+    /// `None` if the payload has to stay a text. `name` is that of its column.
+    pub(super) fn apply(self, name: &str, text: &str) -> Option<SchemaAndValue> {
+        let json = Json::parse(text).ok().filter(|_| text.starts_with(['{', '[']))?;
+        let schema = self.schema(name, &json).ok()??;
+        let value = value(&schema, &json)?;
+        Some(SchemaAndValue::new(schema, value))
+    }
+
+    /// `None` for what is left out. A struct is named by its path.
+    fn schema(self, path: &str, json: &Json) -> Result<Option<Schema>, Mixed> {
+        let schema = match json {
+            Json::Null => self.keeps_nulls.then(Schema::bytes),
+            Json::Array(items) if items.is_empty() => {
+                self.keeps_empty_arrays.then(|| Schema::array(Schema::string().optional()))
+            }
+            Json::Array(items) => Some(Schema::array(self.element(path, items)?)),
+            Json::Object(entries) => {
+                let mut fields = Vec::new();
+                for (name, json) in entries {
+                    let inner = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+                    fields.extend(self.schema(&inner, json)?.map(|schema| (name.as_str(), schema)));
+                }
+                let schema = Schema::structure(fields);
+                Some(if path.is_empty() { schema } else { schema.with_name(path) })
+            }
+            _ => Schema::of_value(&primitive(json)),
+        };
+        Ok(schema.map(Schema::optional))
+    }
+
+    fn element(self, path: &str, items: &[Json]) -> Result<Schema, Mixed> {
+        let present = || items.iter().filter(|item| !item.is_null());
+        let first = present().next().unwrap_or(&Json::Null);
+        let kind = |json| (discriminant(json), primitive(json).kind());
+        if present().any(|item| kind(item) != kind(first)) {
+            return Err(Mixed);
+        }
+        if first.as_object().is_none() {
+            return self.schema("", first)?.ok_or(Mixed);
+        }
+        let schemas =
+            present().map(|item| self.schema(path, item)?.ok_or(Mixed)).collect::<Result<Vec<_>, _>>()?;
+        if schemas.iter().all(|schema| *schema == schemas[0]) {
+            return Ok(schemas[0].clone());
+        }
+        Ok(schemas.into_iter().reduce(merged).ok_or(Mixed)?.with_optional(false))
+    }
+}
+
+/// The fields of both. A field of bytes stands for a null, and gives way to any other.
+fn merged(left: Schema, right: Schema) -> Schema {
+    let mut fields: Vec<_> = left.fields().iter().map(named).collect();
+    for (name, schema) in right.fields().iter().map(named) {
+        match left.field(&name) {
+            Some(known) if known.schema().kind() == Type::Bytes => fields[known.index()].1 = schema,
+            Some(_) => {}
+            None => fields.push((name, schema)),
+        }
+    }
+    left.with_fields(fields)
+}
+
+/// Null for all but booleans, numbers and strings.
+fn primitive(json: &Json) -> Value {
+    match json {
+        Json::Bool(flag) => (*flag).into(),
+        Json::String(text) => text.as_str().into(),
+        Json::Number(number) => match number.as_i64() {
+            Some(integer) => i32::try_from(integer).map_or(integer.into(), Value::Int32),
+            None => number.to_f64().into(),
+        },
+        _ => Value::Null,
+    }
+}
+
+/// `None` if the objects of an array disagree on a field's type, or if digits would be lost.
+fn value(schema: &Schema, json: &Json) -> Option<Value> {
+    match (schema.kind(), json) {
+        (_, Json::Null) => schema.is_optional().then_some(Value::Null),
+        (_, Json::Number(number)) if number.is_integer() && number.as_i64().is_none() => None,
+        (Type::Array, Json::Array(items)) => items
+            .iter()
+            .map(|item| value(schema.value_schema()?, item))
+            .collect::<Option<_>>()
+            .map(Value::Array),
+        (Type::Struct, Json::Object(_)) => {
+            let values = schema.fields().iter().map(|field| value(field.schema(), &json[field.name()]));
+            values.collect::<Option<_>>().map(Value::Struct)
+        }
+        _ => Some(primitive(json)).filter(|value| value.kind() == schema.type_name()),
+    }
+}

@@ -1,0 +1,253 @@
+//! `ExtractNewRecordState`: the row of a change event, without its envelope.
+
+use std::sync::Arc;
+
+use ottla_schema::Field;
+
+use super::is_envelope;
+use crate::transforms::fields::{Defaults, SchemaCache, checked, colon_parts, field, named, structure};
+use crate::transforms::replace_field::Selection;
+use crate::{
+    Config, ConfigDef, ConfigKey, Error, Header, Record, Result, Schema, SchemaAndValue, Transform, Value,
+};
+
+const PURPOSE: &str = "source field insertion";
+const MODE: &str = "delete.tombstone.handling.mode";
+
+pub(super) fn definition() -> ConfigDef {
+    let modes = ["drop", "tombstone", "rewrite", "rewrite-with-tombstone", "delete-to-tombstone"];
+    let mode = ConfigKey::string(MODE).default("tombstone").one_of(&modes).doc(
+        "What a delete becomes: nothing, a record without a value, or the old row with __deleted=true, which \
+         rewrite-with-tombstone follows with Debezium's tombstone.",
+    );
+    let references = |key: &str, what: &str| {
+        let check = |item: &str| match colon_parts(item).len() {
+            ..=2 => Ok(()),
+            _ => Err(format!("Unexpected field name: {item}")),
+        };
+        let doc =
+            format!("Fields of the envelope that become {what}, such as op, table or source.ts_ms:NAME.");
+        ConfigKey::list(key).default("").check(check).low().doc(doc)
+    };
+    let prefix = |key: &str| ConfigKey::string(key).default("__").low().doc("What their names begin with.");
+    let route = ConfigKey::string("route.by.field").default("").low();
+    let header = ConfigKey::string("drop.fields.header.name").optional().low();
+    let from_key = ConfigKey::boolean("drop.fields.from.key").default(false).low();
+    let compatible = ConfigKey::boolean("drop.fields.keep.schema.compatible").default(true).low();
+    ConfigDef::new()
+        .define(mode)
+        .define(route.doc("A column whose text becomes the record's topic."))
+        .define(references("add.fields", "fields of the row"))
+        .define(prefix("add.fields.prefix"))
+        .define(references("add.headers", "headers"))
+        .define(prefix("add.headers.prefix"))
+        .define(header.doc("A header that lists fields to drop."))
+        .define(from_key.doc("Whether they are dropped from the key too."))
+        .define(compatible.doc("Whether only optional fields are dropped."))
+        .define(Defaults::key())
+        // Debezium 3 ignores the two keys that the mode has replaced; these values agree with its default.
+        .only("drop.tombstones", "true")
+        .only("delete.handling.mode", "none")
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    Drop,
+    Tombstone,
+    Rewrite,
+    RewriteWithTombstone,
+    DeleteToTombstone,
+}
+
+pub(super) struct ExtractNewRecordState {
+    mode: Mode,
+    route_by: Option<String>,
+    fields: Vec<Reference>,
+    headers: Vec<Reference>,
+    drop_header: Option<String>,
+    drops_from_key: bool,
+    drops_only_optional: bool,
+    defaults: Defaults,
+    /// By the envelope's schema.
+    schemas: SchemaCache,
+}
+
+impl ExtractNewRecordState {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let references = |key: &str| {
+            let prefix = config.string(&format!("{key}.prefix"));
+            config.list(key).iter().map(|item| Reference::new(prefix, item)).collect()
+        };
+        Ok(Self {
+            mode: match config.string(MODE) {
+                "drop" => Mode::Drop,
+                "tombstone" => Mode::Tombstone,
+                "rewrite" => Mode::Rewrite,
+                "rewrite-with-tombstone" => Mode::RewriteWithTombstone,
+                _ => Mode::DeleteToTombstone,
+            },
+            route_by: config.optional("route.by.field").map(str::to_owned),
+            fields: references("add.fields"),
+            headers: references("add.headers"),
+            drop_header: config.optional("drop.fields.header.name").map(str::to_owned),
+            drops_from_key: config.boolean("drop.fields.from.key"),
+            drops_only_optional: config.boolean("drop.fields.keep.schema.compatible"),
+            defaults: Defaults::of(config),
+            schemas: SchemaCache::default(),
+        })
+    }
+
+    fn rewrites(&self) -> bool {
+        matches!(self.mode, Mode::Rewrite | Mode::RewriteWithTombstone)
+    }
+
+    /// The row with `__deleted` and the added fields.
+    fn row(
+        &mut self,
+        envelope: &Schema,
+        rest: &[Value],
+        row: SchemaAndValue,
+        is_delete: bool,
+    ) -> Result<SchemaAndValue> {
+        let (rewrites, schema) = (self.rewrites(), row.schema.as_ref().unwrap_or(envelope));
+        let mut values = Defaults(self.defaults.0 && rewrites).fields(schema, row.value, PURPOSE)?;
+        values.extend(rewrites.then(|| is_delete.to_string().into()));
+        let added: Vec<_> =
+            self.fields.iter().filter_map(|added| Some((added, added.find(envelope, rest)?))).collect();
+        values.extend(added.iter().map(|(_, (_, value))| (*value).clone()));
+        let updated = self.schemas.get(envelope, || {
+            let deleted = rewrites.then(|| ("__deleted".into(), Schema::string().optional()));
+            let added = added.iter().map(|(added, (field, _))| (added.name.clone(), optional_copy(field)));
+            structure(schema, schema.fields().iter().map(named).chain(deleted).chain(added))
+        })?;
+        checked(updated, values)
+    }
+
+    fn route(&self, row: &SchemaAndValue, record: &mut Record) -> Result<()> {
+        let (Some(name), Some(schema)) = (&self.route_by, &row.schema) else { return Ok(()) };
+        field(schema, name, "route.by.field")?;
+        match row.get(name) {
+            Some(Value::String(topic)) if !topic.trim().is_empty() => record.topic = topic.clone(),
+            Some(Value::String(_) | Value::Null) | None => {}
+            Some(_) => {
+                return Err(
+                    Error::record(format!("Field '{name}' is not of type STRING")).with_key("route.by.field")
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn drop_fields(&self, record: &mut Record) -> Result<()> {
+        let header = record.headers.iter().find(|header| Some(&header.key) == self.drop_header.as_ref());
+        let Some(Value::Array(listed)) = header.map(|header| &header.data.value) else { return Ok(()) };
+        let parts = self.drops_from_key.then_some(&mut record.key).into_iter().chain([&mut record.value]);
+        for part in parts {
+            let Some(schema) = part.schema.clone().filter(|_| !part.value.is_null()) else { continue };
+            let may_go = |name: &&str| {
+                !self.drops_only_optional
+                    || schema.field(name).is_some_and(|field| field.schema().is_optional())
+            };
+            let names: Vec<_> =
+                listed.iter().filter_map(Value::as_str).filter(may_go).map(str::to_owned).collect();
+            if !names.is_empty() {
+                let values =
+                    Defaults(true).fields(&schema, std::mem::take(&mut part.value), "field replacement")?;
+                *part = Selection::without(&schema, &names)?.apply(values)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Transform for ExtractNewRecordState {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        if record.value.value.is_null() {
+            let of_operation = self.headers.iter().filter(|header| header.field == "op");
+            let header = |header: &Reference| Header {
+                key: header.name.to_string(),
+                data: SchemaAndValue::new(Schema::string(), "d"),
+            };
+            record.headers.extend(of_operation.map(header));
+            return Ok((self.mode == Mode::RewriteWithTombstone).then_some(record));
+        }
+        let Some(envelope) = record.value.schema.clone().filter(|_| is_envelope(&record.value)) else {
+            return Ok(Some(record));
+        };
+        let mut values =
+            Defaults(false).fields(&envelope, std::mem::take(&mut record.value).value, PURPOSE)?;
+        for reference in &self.headers {
+            if let Some((field, value)) = reference.find(&envelope, &values) {
+                let data = SchemaAndValue::new(optional_copy(field), value.clone());
+                record.headers.push(Header { key: reference.name.to_string(), data });
+            }
+        }
+        let (before, after) = (field(&envelope, "before", "type")?, field(&envelope, "after", "type")?);
+        let is_delete = values[after.index()].is_null();
+        let state = if is_delete { before } else { after };
+        let is_needed_again = self.fields.iter().any(|added| added.parent.as_deref() == Some(state.name()));
+        let value = &mut values[state.index()];
+        let row = SchemaAndValue::new(
+            state.schema().clone(),
+            if is_needed_again { value.clone() } else { std::mem::take(value) },
+        );
+        // An event without any row is a truncate.
+        if row.value.is_null() || is_delete && self.mode == Mode::Drop {
+            return Ok(None);
+        }
+        self.route(&row, &mut record)?;
+        record.value = match self.mode {
+            Mode::Tombstone if is_delete => SchemaAndValue::new(after.schema().clone(), Value::Null),
+            Mode::DeleteToTombstone if is_delete => SchemaAndValue::NULL,
+            _ => self.row(&envelope, &values, row, is_delete)?,
+        };
+        self.drop_fields(&mut record)?;
+        Ok(Some(record))
+    }
+}
+
+/// An item of `add.fields` or `add.headers`.
+struct Reference {
+    /// The struct of the envelope in which the field is looked for first.
+    parent: Option<String>,
+    field: String,
+    /// With the prefix.
+    name: Arc<str>,
+}
+
+impl Reference {
+    fn new(prefix: &str, item: &str) -> Self {
+        let parts = colon_parts(item);
+        let (parent, field, name) = match parts[0].split('.').collect::<Vec<_>>()[..] {
+            [parent, field, ..] => (Some(parent), field, format!("{parent}_{field}")),
+            _ => match parts[0] {
+                field @ ("op" | "ts_ms" | "ts_us" | "ts_ns") => (None, field, field.to_owned()),
+                field @ ("id" | "total_order" | "data_collection_order") => {
+                    (Some("transaction"), field, field.to_owned())
+                }
+                field => (Some("source"), field, field.to_owned()),
+            },
+        };
+        let name = format!("{prefix}{}", parts.get(1).copied().unwrap_or(&name)).into();
+        Self { parent: parent.map(str::to_owned), field: field.to_owned(), name }
+    }
+
+    /// `None` if neither its struct nor the envelope has such a field.
+    fn find<'a>(&self, envelope: &'a Schema, values: &'a [Value]) -> Option<(&'a Field, &'a Value)> {
+        let parent = self.parent.as_ref().and_then(|name| envelope.field(name));
+        let nested = parent.and_then(|parent| {
+            let field = parent.schema().field(&self.field)?;
+            let value = if let Value::Struct(inner) = &values[parent.index()] {
+                inner.get(field.index())
+            } else {
+                None
+            };
+            Some((field, value.unwrap_or(&Value::Null)))
+        });
+        nested.or_else(|| envelope.field(&self.field).map(|field| (field, &values[field.index()])))
+    }
+}
+
+fn optional_copy(field: &Field) -> Schema {
+    field.schema().clone().optional().with_default(Value::Null)
+}

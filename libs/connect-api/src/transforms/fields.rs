@@ -1,0 +1,173 @@
+//! What the transforms share: taking structs and maps apart, and putting them together again.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ottla_schema::{DataError, Field, java};
+
+use crate::{Config, ConfigKey, Error, Result, Schema, SchemaAndValue, Value};
+
+/// A transform forgets the schemas that it has made once it has this many.
+const SCHEMAS_MAX: usize = 256;
+
+/// What a transform has derived from the schemas that it has seen. A converter behind it then gets
+/// the very same schema for each record, which it recognizes at once.
+pub(super) struct SchemaCache<T = Schema>(HashMap<Schema, T>);
+
+impl<T> Default for SchemaCache<T> {
+    fn default() -> Self {
+        Self(HashMap::new())
+    }
+}
+
+impl<T: Clone> SchemaCache<T> {
+    pub(super) fn get(&mut self, schema: &Schema, derive: impl FnOnce() -> Result<T>) -> Result<T> {
+        if let Some(derived) = self.0.get(schema) {
+            return Ok(derived.clone());
+        }
+        if self.0.len() == SCHEMAS_MAX {
+            self.0.clear();
+        }
+        let derived = derive()?;
+        self.0.insert(schema.clone(), derived.clone());
+        Ok(derived)
+    }
+}
+
+/// The key `replace.null.with.default`.
+#[derive(Clone, Copy)]
+pub(super) struct Defaults(pub(super) bool);
+
+impl Defaults {
+    const KEY: &str = "replace.null.with.default";
+
+    pub(super) fn key() -> ConfigKey {
+        ConfigKey::boolean(Self::KEY).default(true).doc("Whether a field that is null counts as its default.")
+    }
+
+    pub(super) fn of(config: &Config) -> Self {
+        Self(config.boolean(Self::KEY))
+    }
+
+    /// The values of a struct, one for each field. `purpose` is Java's word for the transform.
+    pub(super) fn fields(self, schema: &Schema, value: Value, purpose: &str) -> Result<Vec<Value>> {
+        let mut values = match value {
+            Value::Struct(values) if values.len() == schema.fields().len() => values,
+            Value::Struct(_) => return Err(DataError::mismatch(schema, &value).into()),
+            _ => {
+                let message =
+                    format!("Only Struct objects supported for [{purpose}], found: {}", value.kind());
+                return Err(Error::record(message));
+            }
+        };
+        for (field, value) in schema.fields().iter().zip(&mut values) {
+            if let (true, Value::Null, Some(default)) = (self.0, &value, field.schema().default_value()) {
+                *value = default.clone();
+            }
+        }
+        Ok(values)
+    }
+}
+
+/// A struct whose required fields are all there.
+pub(super) fn checked(schema: Schema, values: Vec<Value>) -> Result<SchemaAndValue> {
+    let is_missing = |(field, value): &(&Field, &Value)| value.is_null() && !field.schema().is_optional();
+    if let Some((field, _)) = schema.fields().iter().zip(&values).find(is_missing) {
+        let message = format!("Invalid value: null used for required field: \"{}\"", field.name());
+        return Err(Error::record(message));
+    }
+    Ok(SchemaAndValue::new(schema, Value::Struct(values)))
+}
+
+/// A required struct with these fields, and the name, version, text and parameters of `like`.
+pub(super) fn structure(
+    like: &Schema,
+    fields: impl IntoIterator<Item = (Arc<str>, Schema)>,
+) -> Result<Schema> {
+    let schema = Schema::structure(fields).with_basics_of(like);
+    match schema.repeated_field() {
+        Some(name) => {
+            Err(Error::record(format!("Cannot create field because of field name duplication {name}")))
+        }
+        None => Ok(schema),
+    }
+}
+
+pub(super) fn named(field: &Field) -> (Arc<str>, Schema) {
+    (field.name().into(), field.schema().clone())
+}
+
+/// The field that the key `key` names.
+pub(super) fn field<'a>(schema: &'a Schema, name: &str, key: &str) -> Result<&'a Field> {
+    schema.field(name).ok_or_else(|| {
+        let names: Vec<_> = schema.fields().iter().map(Field::name).collect();
+        Error::record(format!("Unknown field: {name}. The fields are: {}.", names.join(", "))).with_key(key)
+    })
+}
+
+pub(super) fn entries(value: Value, purpose: &str) -> Result<Vec<(Value, Value)>> {
+    let Value::Map(entries) = value else {
+        let found = value.kind();
+        let message =
+            format!("Only Map objects supported in absence of schema for [{purpose}], found: {found}");
+        return Err(Error::record(message));
+    };
+    Ok(entries)
+}
+
+/// A value without a schema, while a transform changes it: a `HashMap` of Java 17.
+pub(super) struct Object {
+    entries: Vec<(Value, Value)>,
+    capacity: usize,
+}
+
+impl Object {
+    /// `new HashMap<>(value)`
+    pub(super) fn copy(value: Value, purpose: &str) -> Result<Self> {
+        let entries = entries(value, purpose)?;
+        let capacity = if entries.is_empty() { 16 } else { entries.len() * 4 / 3 + 1 };
+        Ok(Self { entries, capacity })
+    }
+
+    /// `new HashMap<>(capacity)` after these were put.
+    pub(super) fn with_capacity(capacity: usize, entries: Vec<(Value, Value)>) -> Self {
+        Self { entries: java::linked_hash_map(entries), capacity }
+    }
+
+    pub(super) fn get(&self, name: &str) -> &Value {
+        self.position(name).map_or(&Value::Null, |index| &self.entries[index].1)
+    }
+
+    /// The value of an entry, which is added with null if it is not there.
+    pub(super) fn entry(&mut self, name: &str) -> &mut Value {
+        let index = self.position(name).unwrap_or_else(|| {
+            self.entries.push((name.into(), Value::Null));
+            self.entries.len() - 1
+        });
+        &mut self.entries[index].1
+    }
+
+    pub(super) fn remove(&mut self, name: &str) {
+        self.entries.retain(|(key, _)| key.as_str() != Some(name));
+    }
+
+    pub(super) fn finish(mut self) -> SchemaAndValue {
+        java::sort_as_hash_map(&mut self.entries, self.capacity, |(key, _)| java::hash(key));
+        SchemaAndValue::schemaless(self.entries)
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.entries.iter().position(|(key, _)| key.as_str() == Some(name))
+    }
+}
+
+/// A list of names, none of which is empty.
+pub(super) fn names(key: &str) -> ConfigKey {
+    ConfigKey::list(key)
+        .check(|name| if name.is_empty() { Err("A name is empty".to_owned()) } else { Ok(()) })
+}
+
+/// As `String.split(":")`, which drops empty parts at the end.
+pub(super) fn colon_parts(text: &str) -> Vec<&str> {
+    text.trim_end_matches(':').split(':').collect()
+}

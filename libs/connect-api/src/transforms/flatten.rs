@@ -1,0 +1,129 @@
+//! `Flatten`: the fields of nested structs or maps, side by side.
+
+use std::sync::Arc;
+
+use ottla_schema::{Type, java};
+
+use super::PartTransform;
+use super::fields::{Defaults, SchemaCache, entries, structure};
+use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, SchemaAndValue, Value};
+
+const PURPOSE: &str = "flattening";
+
+pub(super) fn definition() -> ConfigDef {
+    let delimiter = ConfigKey::string("delimiter").default(".");
+    ConfigDef::new()
+        .define(delimiter.doc("What stands between the names of a field and of the field around it."))
+}
+
+pub(super) struct Flatten {
+    delimiter: String,
+    schemas: SchemaCache,
+}
+
+impl Flatten {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        Ok(Self { delimiter: config.string("delimiter").to_owned(), schemas: SchemaCache::default() })
+    }
+}
+
+impl PartTransform for Flatten {
+    fn apply(
+        &mut self,
+        SchemaAndValue { schema, value }: SchemaAndValue,
+        _: &mut Record,
+    ) -> Result<SchemaAndValue> {
+        let names = Names(&self.delimiter);
+        match schema {
+            _ if value.is_null() => Ok(SchemaAndValue::new(schema, value)),
+            None => {
+                let mut flat = Vec::new();
+                names.entries(entries(value, PURPOSE)?, "", &mut flat)?;
+                Ok(SchemaAndValue::schemaless(java::linked_hash_map(flat)))
+            }
+            Some(schema) => {
+                let mut flat = Vec::new();
+                values(&schema, value, &mut flat)?;
+                let updated = self.schemas.get(&schema, || {
+                    let mut fields = Vec::new();
+                    names.fields(&schema, "", schema.is_optional(), schema.default_value(), &mut fields)?;
+                    structure(&schema, fields)
+                })?;
+                Ok(SchemaAndValue::new(updated, Value::Struct(flat)))
+            }
+        }
+    }
+}
+
+/// Joins names with the delimiter.
+struct Names<'a>(&'a str);
+
+impl Names<'_> {
+    fn join(&self, prefix: &str, name: &str) -> Arc<str> {
+        if prefix.is_empty() { name.into() } else { [prefix, self.0, name].concat().into() }
+    }
+
+    fn entries(
+        &self,
+        entries: Vec<(Value, Value)>,
+        prefix: &str,
+        flat: &mut Vec<(Value, Value)>,
+    ) -> Result<()> {
+        for (key, value) in entries {
+            let Some(name) = key.as_str().map(|name| self.join(prefix, name)) else {
+                return Err(Error::record(format!(
+                    "Flatten transformation does not support keys of type {}",
+                    key.kind()
+                )));
+            };
+            match value {
+                Value::Map(nested) => self.entries(nested, &name, flat)?,
+                value => flat.push((name.into(), value)),
+            }
+        }
+        Ok(())
+    }
+
+    /// A field is optional if a struct around it is, and may have its default from one.
+    fn fields(
+        &self,
+        schema: &Schema,
+        prefix: &str,
+        is_optional: bool,
+        default: Option<&Value>,
+        flat: &mut Vec<(Arc<str>, Schema)>,
+    ) -> Result<()> {
+        for field in schema.fields() {
+            let (name, own) = (self.join(prefix, field.name()), field.schema());
+            let inherited =
+                if let Some(Value::Struct(values)) = default { values.get(field.index()) } else { None };
+            let (is_optional, default) =
+                (is_optional || own.is_optional(), own.default_value().or(inherited));
+            match own.kind() {
+                Type::Struct => self.fields(own, &name, is_optional, default, flat)?,
+                Type::Map => {
+                    let message = format!(
+                        "Flatten transformation does not support MAP for record with schemas (for field {name})."
+                    );
+                    return Err(Error::record(message));
+                }
+                _ => flat.push((name, own.clone().with_optional(is_optional).with_default(default.cloned()))),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn values(schema: &Schema, value: Value, flat: &mut Vec<Value>) -> Result<()> {
+    let own = match value {
+        Value::Null => vec![Value::Null; schema.fields().len()],
+        value => Defaults(true).fields(schema, value, PURPOSE)?,
+    };
+    for (field, value) in schema.fields().iter().zip(own) {
+        match field.schema().kind() {
+            Type::Struct => values(field.schema(), value, flat)?,
+            _ => flat.push(value),
+        }
+    }
+    Ok(())
+}

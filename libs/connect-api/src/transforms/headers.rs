@@ -1,0 +1,117 @@
+//! `InsertHeader`, `DropHeaders` and `HeaderFrom`.
+
+use super::PartTransform;
+use super::fields::{Defaults, Object, SchemaCache, field, names};
+use super::replace_field::Selection;
+use crate::converters::parse_string;
+use crate::{Config, ConfigDef, ConfigKey, Error, Header, Record, Result, SchemaAndValue, Transform, Value};
+
+pub(super) struct InsertHeader(Header);
+
+impl InsertHeader {
+    pub(super) fn definition() -> ConfigDef {
+        let literal = ConfigKey::string("value.literal").high();
+        ConfigDef::new()
+            .define(ConfigKey::string("header").high().doc("The name of the header to add."))
+            .define(literal.doc("Its value, which gets the narrowest type that the text can be."))
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let data = parse_string(config.string("value.literal"));
+        Ok(Self(Header { key: config.string("header").to_owned(), data }))
+    }
+}
+
+impl Transform for InsertHeader {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        record.headers.push(self.0.clone());
+        Ok(Some(record))
+    }
+}
+
+pub(super) struct DropHeaders(Vec<String>);
+
+impl DropHeaders {
+    pub(super) fn definition() -> ConfigDef {
+        ConfigDef::new()
+            .define(names("headers").non_empty().high().doc("The names of the headers to remove."))
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        Ok(Self(config.list("headers").to_vec()))
+    }
+}
+
+impl Transform for DropHeaders {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        record.headers.retain(|header| !self.0.contains(&header.key));
+        Ok(Some(record))
+    }
+}
+
+pub(super) struct HeaderFrom {
+    fields: Vec<String>,
+    headers: Vec<String>,
+    moves: bool,
+    defaults: Defaults,
+    selections: SchemaCache<Selection>,
+}
+
+impl HeaderFrom {
+    pub(super) fn definition() -> ConfigDef {
+        let operation = ConfigKey::string("operation").one_of(&["move", "copy"]).high();
+        ConfigDef::new()
+            .define(ConfigKey::list("fields").non_empty().high().doc("The fields that become headers."))
+            .define(
+                ConfigKey::list("headers").non_empty().high().doc("The name of the header for each field."),
+            )
+            .define(operation.doc("With move the fields are removed; with copy they stay."))
+            .define(Defaults::key())
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let (fields, headers) = (config.list("fields").to_vec(), config.list("headers").to_vec());
+        if fields.len() != headers.len() {
+            let message = "'fields' config must have the same number of elements as 'headers' config.";
+            return Err(Error::setting("headers", message));
+        }
+        let moves = config.string("operation") == "move";
+        Ok(Self {
+            fields,
+            headers,
+            moves,
+            defaults: Defaults::of(config),
+            selections: SchemaCache::default(),
+        })
+    }
+}
+
+impl PartTransform for HeaderFrom {
+    fn apply(&mut self, data: SchemaAndValue, record: &mut Record) -> Result<SchemaAndValue> {
+        let purpose = if self.moves { "header move" } else { "header copy" };
+        let pairs = self.fields.iter().zip(self.headers.iter().cloned());
+        let Some(schema) = data.schema else {
+            let mut object = Object::copy(data.value, purpose)?;
+            let header = |(name, key): (&String, _)| Header {
+                key,
+                data: SchemaAndValue::schemaless(object.get(name).clone()),
+            };
+            record.headers.extend(pairs.map(header));
+            self.fields.iter().filter(|_| self.moves).for_each(|name| object.remove(name));
+            return Ok(object.finish());
+        };
+        let values = Defaults(self.defaults.0 && self.moves).fields(&schema, data.value, purpose)?;
+        for (name, key) in pairs {
+            let field = field(&schema, name, "fields")?;
+            let value = &values[field.index()];
+            let value = if self.defaults.0 { field.schema().or_default(value) } else { value };
+            record
+                .headers
+                .push(Header { key, data: SchemaAndValue::new(field.schema().clone(), value.clone()) });
+        }
+        if !self.moves {
+            return Ok(SchemaAndValue::new(schema, Value::Struct(values)));
+        }
+        self.selections.get(&schema, || Selection::without(&schema, &self.fields))?.apply(values)
+    }
+}

@@ -1,0 +1,113 @@
+//! `ReplaceField`: drops and renames fields.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::PartTransform;
+use super::fields::{Defaults, Object, SchemaCache, checked, colon_parts, entries, names, structure};
+use crate::{Config, ConfigDef, ConfigKey, Record, Result, Schema, SchemaAndValue, Value};
+
+const PURPOSE: &str = "field replacement";
+
+pub(super) fn definition() -> ConfigDef {
+    let renames = ConfigKey::list("renames").default("").check(|item| rename(item).map(drop));
+    ConfigDef::new()
+        .define(names("exclude").default("").doc("The fields to drop, even if include has them."))
+        .define(names("include").default("").doc("If there are any, the only fields to keep."))
+        .define(renames.doc("OLD:NEW for each field that gets another name."))
+        .define(Defaults::key())
+        // Kafka 4 ignores the old names, so a field that was meant to go would be passed on.
+        .not_built(&["blacklist", "whitelist"])
+}
+
+fn rename(item: &str) -> Result<(String, Arc<str>), String> {
+    match colon_parts(item)[..] {
+        [old, new] => Ok((old.to_owned(), new.into())),
+        _ => Err(format!("Invalid rename mapping: {item}")),
+    }
+}
+
+pub(super) struct ReplaceField {
+    rules: Rules,
+    defaults: Defaults,
+    selections: SchemaCache<Selection>,
+}
+
+struct Rules {
+    exclude: Vec<String>,
+    include: Vec<String>,
+    renames: BTreeMap<String, Arc<str>>,
+}
+
+impl ReplaceField {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let rules = Rules {
+            exclude: config.list("exclude").to_vec(),
+            include: config.list("include").to_vec(),
+            renames: config.list("renames").iter().flat_map(|item| rename(item)).collect(),
+        };
+        Ok(Self { rules, defaults: Defaults::of(config), selections: SchemaCache::default() })
+    }
+}
+
+impl Rules {
+    /// `None` if the field is dropped.
+    fn new_name(&self, name: &str) -> Option<Arc<str>> {
+        let is_in = |names: &[String]| names.iter().any(|listed| listed == name);
+        let stays = !is_in(&self.exclude) && (self.include.is_empty() || is_in(&self.include));
+        stays.then(|| self.renames.get(name).cloned().unwrap_or_else(|| name.into()))
+    }
+}
+
+impl PartTransform for ReplaceField {
+    fn apply(
+        &mut self,
+        SchemaAndValue { schema, value }: SchemaAndValue,
+        _: &mut Record,
+    ) -> Result<SchemaAndValue> {
+        match schema {
+            _ if value.is_null() => Ok(SchemaAndValue::new(schema, value)),
+            None => {
+                let entries = entries(value, PURPOSE)?;
+                let capacity = entries.len();
+                let kept = entries.into_iter().filter_map(|(key, value)| match key.as_str() {
+                    Some(name) => Some((self.rules.new_name(name)?.into(), value)),
+                    None => self.rules.include.is_empty().then_some((key, value)),
+                });
+                Ok(Object::with_capacity(capacity, kept.collect()).finish())
+            }
+            Some(schema) => {
+                let values = self.defaults.fields(&schema, value, PURPOSE)?;
+                let select = || Selection::new(&schema, |name| self.rules.new_name(name));
+                self.selections.get(&schema, select)?.apply(values)
+            }
+        }
+    }
+}
+
+/// Some fields of a struct, in their order.
+#[derive(Clone)]
+pub(super) struct Selection {
+    schema: Schema,
+    is_kept: Arc<[bool]>,
+}
+
+impl Selection {
+    fn new(schema: &Schema, new_name: impl Fn(&str) -> Option<Arc<str>>) -> Result<Self> {
+        let fields =
+            schema.fields().iter().map(|field| Some((new_name(field.name())?, field.schema().clone())));
+        let fields: Vec<_> = fields.collect();
+        let is_kept = fields.iter().map(Option::is_some).collect();
+        Ok(Self { schema: structure(schema, fields.into_iter().flatten())?, is_kept })
+    }
+
+    pub(super) fn without(schema: &Schema, names: &[String]) -> Result<Self> {
+        Self::new(schema, |name| names.iter().all(|dropped| dropped != name).then(|| name.into()))
+    }
+
+    pub(super) fn apply(self, mut values: Vec<Value>) -> Result<SchemaAndValue> {
+        let mut is_kept = self.is_kept.iter();
+        values.retain(|_| is_kept.next() == Some(&true));
+        checked(self.schema, values)
+    }
+}

@@ -1,0 +1,133 @@
+//! `RegexRouter` and `TimestampRouter`, which change a record's topic.
+
+use std::sync::Arc;
+
+use ottla_pattern::JavaPattern;
+use ottla_schema::time_pattern::{TimePattern, Zone};
+
+use super::timestamp_converter::{format_key, time_pattern};
+use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Transform};
+
+/// A regular expression for whole names of topics.
+pub(super) struct TopicPattern {
+    pattern: JavaPattern,
+    key: &'static str,
+}
+
+impl TopicPattern {
+    pub(super) fn new(text: &str, key: &'static str) -> Result<Self> {
+        let pattern =
+            JavaPattern::new(text).map_err(|error| Error::setting(key, format!("Invalid regex: {error}")))?;
+        Ok(Self { pattern, key })
+    }
+
+    pub(super) fn matches(&self, topic: &str) -> Result<bool> {
+        self.pattern.matches(topic).map_err(|_| self.too_many_steps())
+    }
+
+    fn too_many_steps(&self) -> Error {
+        Error::setting(self.key, "The regular expression backtracks too much.")
+    }
+}
+
+pub(super) struct RegexRouter {
+    whole: TopicPattern,
+    /// Java replaces the first match, which may be shorter than the whole name.
+    first: TopicPattern,
+    replacement: String,
+    /// The last topic, and what it became.
+    last: Option<(Arc<str>, Arc<str>)>,
+}
+
+impl RegexRouter {
+    pub(super) fn definition() -> ConfigDef {
+        let regex = ConfigKey::string("regex").pattern().high();
+        let replacement = ConfigKey::string("replacement").high();
+        ConfigDef::new()
+            .define(
+                regex.doc("A regular expression of Java. Topics whose whole name it matches are renamed."),
+            )
+            .define(replacement.doc("The new name, in which $1 and ${name} stand for groups."))
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        Self::with_keys(config, "regex", "replacement")
+    }
+
+    pub(super) fn with_keys(config: &Config, regex_key: &'static str, replacement_key: &str) -> Result<Self> {
+        let (regex, replacement) = (config.string(regex_key), config.string(replacement_key));
+        let whole = TopicPattern::new(regex, regex_key)?;
+        if let Some(problem) = bad_reference(replacement, regex, whole.pattern.group_count()) {
+            return Err(Error::setting(replacement_key, format!("The replacement {replacement} {problem}.")));
+        }
+        let first = TopicPattern::new(&format!(r"\A(?:{regex})"), regex_key)?;
+        Ok(Self { whole, first, replacement: replacement.to_owned(), last: None })
+    }
+
+    fn route(&self, topic: &Arc<str>) -> Result<Arc<str>> {
+        if !self.whole.matches(topic)? {
+            return Ok(topic.clone());
+        }
+        let replaced = self.first.pattern.replace_all(topic, &self.replacement);
+        Ok(replaced.map_err(|_| self.first.too_many_steps())?.into())
+    }
+}
+
+impl Transform for RegexRouter {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        record.topic = match &self.last {
+            Some((from, to)) if *from == record.topic => to.clone(),
+            _ => self.last.insert((record.topic.clone(), self.route(&record.topic)?)).1.clone(),
+        };
+        Ok(Some(record))
+    }
+}
+
+/// Java finds these at the first record that matches.
+fn bad_reference(replacement: &str, regex: &str, groups: usize) -> Option<&'static str> {
+    let mut letters = replacement.chars();
+    while let Some(letter) = letters.next() {
+        if letter == '\\' && letters.next().is_none() {
+            return Some("ends with a backslash");
+        }
+        let rest = letters.as_str();
+        let number = rest.chars().next().and_then(|digit| digit.to_digit(10));
+        let name = rest.strip_prefix('{').and_then(|rest| rest.split_once('}')).map(|(name, _)| name);
+        let is_group = number.is_some_and(|number| number as usize <= groups)
+            || name.is_some_and(|name| regex.contains(&format!("(?<{name}>")));
+        if letter == '$' && !is_group {
+            return Some("has a $ that names no group of the regular expression");
+        }
+    }
+    None
+}
+
+pub(super) struct TimestampRouter {
+    topic_format: String,
+    pattern: TimePattern,
+}
+
+impl TimestampRouter {
+    pub(super) fn definition() -> ConfigDef {
+        let topic = ConfigKey::string("topic.format").default("${topic}-${timestamp}").high();
+        let timestamp = format_key("timestamp.format").default("yyyyMMdd").high();
+        ConfigDef::new()
+            .define(topic.doc("The new name, in which ${topic} and ${timestamp} are replaced."))
+            .define(timestamp.doc("A pattern of Java's SimpleDateFormat for the record's timestamp, in UTC."))
+    }
+
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let pattern = time_pattern(config, "timestamp.format")?;
+        Ok(Self { topic_format: config.string("topic.format").to_owned(), pattern })
+    }
+}
+
+impl Transform for TimestampRouter {
+    fn apply(&mut self, mut record: Record) -> Result<Option<Record>> {
+        let timestamp = record.timestamp.ok_or_else(|| Error::record("Timestamp missing on record"))?;
+        let time = self.pattern.format(timestamp, &Zone::UTC).map_err(Error::record)?;
+        record.topic =
+            self.topic_format.replace("${topic}", &record.topic).replace("${timestamp}", &time).into();
+        Ok(Some(record))
+    }
+}
