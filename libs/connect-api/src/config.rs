@@ -5,8 +5,6 @@ mod key;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use key::Parsed;
 pub use key::{ConfigKey, ConfigType, Importance};
 
@@ -27,14 +25,13 @@ pub type Properties = BTreeMap<String, String>;
 /// assert_eq!((config.string("topic"), config.int("batch.size")), ("lines", 2000));
 /// # Ok::<(), ottla_connect_api::Error>(())
 /// ```
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct ConfigDef {
     keys: Vec<ConfigKey>,
     /// Keys of the original that are refused, each with the one value that is harmless, if any.
     not_built: Vec<(String, Option<String>)>,
     /// The keys are those of a plugin in another process, which parses them itself.
-    #[serde(skip)]
-    pub(crate) is_remote: bool,
+    is_remote: bool,
 }
 
 impl ConfigDef {
@@ -95,6 +92,13 @@ impl ConfigDef {
         let parse = |key: &ConfigKey| Ok((key.name.clone(), key.parse(properties.get(&key.name))?));
         let values = self.keys.iter().map(parse).collect::<Result<_>>()?;
         Ok(Config { values, originals: properties.clone() })
+    }
+
+    /// The keys that a child has described. `paths` are those that name files.
+    #[cfg(feature = "native")]
+    pub(crate) fn remote(keys: Vec<ConfigKey>, paths: &[String]) -> Self {
+        let keys = keys.into_iter().map(|key| if paths.contains(&key.name) { key.path() } else { key });
+        Self { keys: keys.collect(), not_built: Vec::new(), is_remote: true }
     }
 
     /// Adds the keys of a step, each after `prefix`.

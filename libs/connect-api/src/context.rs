@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::host::ConsumedRecord;
 use crate::pipeline::{Failure, Stage};
 use crate::{
@@ -58,7 +60,8 @@ struct Shared {
 }
 
 /// What a task has asked for during a call. The pipeline acts on it when the call returns.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
     SaveOffset(SourceOffset),
     EndTransaction(Boundary),
@@ -68,6 +71,7 @@ pub(crate) enum Request {
     Commit,
     /// In milliseconds.
     Backoff(i64),
+    #[serde(skip)]
     Report(Arc<ConsumedRecord>, Failure),
 }
 

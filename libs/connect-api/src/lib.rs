@@ -41,6 +41,8 @@ pub use plugin::{
     TransformPlugin,
 };
 pub use record::{Boundary, Fields, Header, Record, SinkRecord, SourceOffset, SourceRecord, TopicPartition};
+#[cfg(feature = "native")]
+pub use remote::serve;
 pub use serde_json::json;
 pub use validation::{ConfigInfo, ConfigValue, Validation};
 

@@ -1,13 +1,86 @@
-//! Plugins in other processes.
+//! Plugins in child processes: the executables and the JARs of `plugin.path`.
+//!
+//! A child listens on a Unix socket in a private folder, since plugins print to their standard
+//! output. Each connector, task or single step has a connection of its own, on which the worker
+//! calls and the child replies. Here they are ordinary entries of the catalogue, so credit, retries
+//! and dead letters work as for built-in ones.
 
+mod calls;
+pub(crate) mod codec;
+mod connector;
+pub(crate) mod frame;
+mod java;
+mod process;
+mod search;
+mod serve;
+mod session;
+mod steps;
+
+use std::sync::Arc;
+
+pub use serve::serve;
+
+use crate::catalogue::Origin;
 use crate::catalogue::common::RUNTIME;
-use crate::{Catalogue, Properties};
+use crate::{Catalogue, ConfigDef, ConnectorKind, Properties, Result};
+use calls::{Class, Described, PluginKind};
+use connector::RemoteConnector;
+use process::{Process, Program};
+use session::Session;
 
 impl Catalogue {
-    /// Adds the plugins of `plugin.path` in the worker's file. Returns what to warn of.
+    /// Adds the plugins of `plugin.path` in the worker's file, after all built-in ones. It starts
+    /// their processes, which for a JVM takes seconds. Returns what to warn of.
     pub fn load(&mut self, worker: &Properties) -> Vec<String> {
         self.prefers_built_in = worker.get(RUNTIME).is_some_and(|runtime| runtime.trim() == "native");
-        self.problems.extend(worker.get("plugin.path").map(|_| "plugin.path is not read yet.".to_owned()));
-        self.problems.clone()
+        let found = search::search(worker.get("plugin.path").map_or("", String::as_str));
+        let jvm = found.jar.map(|jar| java::program(&jar, worker));
+        for program in found.executables.into_iter().map(|path| Ok(Program::executable(path))).chain(jvm) {
+            if let Err(error) = program.and_then(|program| self.add_process(&Arc::new(Process::new(program))))
+            {
+                self.problems.push(error.message);
+            }
+        }
+        found.warnings.into_iter().chain(self.problems.iter().cloned()).collect()
+    }
+
+    fn add_process(&mut self, process: &Arc<Process>) -> Result<()> {
+        let described: Vec<Described> = Session::describe(process)?;
+        let steps: Arc<[_]> =
+            described.iter().map(|plugin| (plugin.kind, plugin.class.name.clone())).collect();
+        let built_in: Vec<_> = self.plugins().into_iter().map(|info| info.class).collect();
+        for Described { kind, class, keys, paths } in described {
+            // The JVM has Kafka's own classes too, and runs them only within its own pipelines.
+            if class.name.starts_with("org.apache.kafka.") && built_in.contains(&class.name) {
+                continue;
+            }
+            let (process, definition) = (process.clone(), ConfigDef::remote(keys, &paths));
+            match kind {
+                PluginKind::Source | PluginKind::Sink => {
+                    let kind =
+                        if kind == PluginKind::Sink { ConnectorKind::Sink } else { ConnectorKind::Source };
+                    let Class { name, version } = class.clone();
+                    let connector = RemoteConnector::new(process, class, kind, definition, steps.clone());
+                    self.connectors.add(&name, &version, Origin::Installed, Arc::new(connector));
+                }
+                PluginKind::Transformation => {
+                    self.transforms
+                        .add_all([steps::transform(process, class, definition)], Origin::Installed);
+                }
+                PluginKind::Predicate => {
+                    self.predicates
+                        .add_all([steps::predicate(process, class, definition)], Origin::Installed);
+                }
+                PluginKind::Converter => {
+                    self.converters
+                        .add_all([steps::converter(process, class, definition)], Origin::Installed);
+                }
+                PluginKind::HeaderConverter => {
+                    self.header_converters
+                        .add_all([steps::converter(process, class, definition)], Origin::Installed);
+                }
+            }
+        }
+        Ok(())
     }
 }

@@ -67,7 +67,11 @@ fn java(files: &[&str], given: &Given) -> Outcome {
     // The manifests of Kafka's jars name jars that are not there, which `path` would warn of.
     let options = "-Xlint:all,-path -Werror -proc:none -cp .tools/kafka-4.3.1/*:.tools/streams-4.3.1/* -d";
     let classes = target().join("lint-classes").display().to_string();
-    files.iter().try_for_each(|file| check("javac".into(), options, &[&classes, file], given))
+    files.iter().try_for_each(|file| {
+        // A class may use those beside it.
+        let folder = file.rsplit_once('/').map_or(".", |(folder, _)| folder);
+        check("javac".into(), options, &[&classes, "-sourcepath", folder, file], given)
+    })
 }
 
 fn check(program: PathBuf, options: &str, files: &[&str], given: &Given) -> Outcome {

@@ -1,0 +1,394 @@
+//! Records, values and schemas as bytes. `java/Encoder.java` and `java/Decoder.java` do the same.
+//!
+//! Numbers are big-endian. Bytes and texts follow their length, which is -1 for none. A value
+//! begins with a tag. A schema crosses a connection once, and is named by its number from then on.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes, TryGetError};
+use ottla_schema::{Type, decimal};
+
+use crate::host::ConsumedRecord;
+use crate::record::Verdict;
+use crate::{
+    Boundary, Error, Header, Record, Result, Schema, SchemaAndValue, SinkRecord, SourceRecord,
+    TopicPartition, Value, Written,
+};
+
+/// Both sides forget all schemas when they have this many.
+const SCHEMAS_MAX: usize = 1024;
+/// How deep values and schemas may nest.
+const DEPTH_MAX: usize = 256;
+/// In the order of Java's `Schema.Type`.
+const TYPES: [Type; 12] = [
+    Type::Int8,
+    Type::Int16,
+    Type::Int32,
+    Type::Int64,
+    Type::Float32,
+    Type::Float64,
+    Type::Boolean,
+    Type::String,
+    Type::Bytes,
+    Type::Array,
+    Type::Map,
+    Type::Struct,
+];
+const NO_SCHEMA: i32 = -1;
+const NEW_SCHEMA: i32 = -2;
+/// For a partition, an offset or a timestamp.
+const ABSENT: i64 = i64::MIN;
+
+impl From<TryGetError> for Error {
+    fn from(_: TryGetError) -> Self {
+        malformed("they end too early")
+    }
+}
+
+fn malformed(reason: impl std::fmt::Display) -> Error {
+    Error::failed(format!("The records from the other process are malformed: {reason}."))
+}
+
+/// Writes the bodies of one connection.
+#[derive(Default)]
+pub(crate) struct Encoder {
+    pub(super) body: Vec<u8>,
+    schemas: HashMap<Schema, i32>,
+}
+
+impl Encoder {
+    pub(super) fn source_records(&mut self, records: &[SourceRecord]) -> Result<()> {
+        self.count(records.len());
+        for SourceRecord { record, source_offset, boundary, .. } in records {
+            self.record(record);
+            let offset = source_offset.as_ref().map(serde_json::to_vec).transpose().map_err(Error::failed)?;
+            self.bytes(offset.as_deref());
+            self.body.put_u8(boundary.map_or(0, |boundary| 1 + u8::from(boundary == Boundary::Abort)));
+            self.body.put_u8(0);
+        }
+        Ok(())
+    }
+
+    pub(super) fn sink_records(&mut self, records: &[SinkRecord]) {
+        self.count(records.len());
+        for SinkRecord { record, original_partition, original_offset, consumed } in records {
+            self.record(record);
+            self.text(Some(&original_partition.topic));
+            self.body.put_i32(original_partition.partition);
+            self.body.put_i64(*original_offset);
+            self.bytes(consumed.as_deref().map(Self::consumed).as_deref());
+        }
+    }
+
+    /// What a dead letter needs besides the record's place. A child only hands it back.
+    pub(super) fn consumed(record: &ConsumedRecord) -> Vec<u8> {
+        let mut own = Self::default();
+        own.body.put_i64(record.timestamp.unwrap_or(ABSENT));
+        own.bytes(record.key.as_deref());
+        own.bytes(record.value.as_deref());
+        own.raw_headers(&record.headers);
+        own.body
+    }
+
+    pub(super) fn raw_headers(&mut self, headers: &[(String, Option<Bytes>)]) {
+        self.count(headers.len());
+        for (key, value) in headers {
+            self.text(Some(key));
+            self.bytes(value.as_deref());
+        }
+    }
+
+    pub(super) fn written(&mut self, written: &[Option<Written>]) {
+        self.count(written.len());
+        for place in written {
+            self.body.put_i32(place.map_or(-1, |place| place.partition));
+            self.body.put_i64(place.map_or(-1, |place| place.offset));
+        }
+    }
+
+    pub(super) fn record(&mut self, record: &Record) {
+        self.text(Some(&record.topic));
+        for number in [record.partition.map(i64::from), record.offset, record.timestamp] {
+            self.body.put_i64(number.unwrap_or(ABSENT));
+        }
+        self.data(&record.key);
+        self.data(&record.value);
+        self.count(record.headers.len());
+        for Header { key, data } in &record.headers {
+            self.text(Some(key));
+            self.data(data);
+        }
+    }
+
+    pub(super) fn data(&mut self, SchemaAndValue { schema, value }: &SchemaAndValue) {
+        match schema.as_ref().map(|schema| (schema, self.schemas.get(schema).copied())) {
+            None => self.body.put_i32(NO_SCHEMA),
+            Some((_, Some(number))) => self.body.put_i32(number),
+            Some((schema, None)) => {
+                if self.schemas.len() == SCHEMAS_MAX {
+                    self.schemas.clear();
+                }
+                self.schemas.insert(schema.clone(), self.schemas.len() as i32);
+                self.body.put_i32(NEW_SCHEMA);
+                self.schema(schema);
+            }
+        }
+        self.value(value);
+    }
+
+    fn schema(&mut self, schema: &Schema) {
+        self.body.put_u8(TYPES.iter().position(|kind| *kind == schema.kind()).unwrap_or_default() as u8);
+        self.body.put_u8(schema.is_optional().into());
+        self.text(schema.name());
+        self.body.put_i64(schema.version().map_or(ABSENT, i64::from));
+        self.text(schema.doc());
+        self.count(schema.parameters().len());
+        for (key, value) in schema.parameters() {
+            self.text(Some(key));
+            self.text(Some(value));
+        }
+        let inner =
+            [schema.key_schema(), schema.value_schema()].into_iter().flatten().map(|inner| ("", inner));
+        let inner: Vec<_> =
+            inner.chain(schema.fields().iter().map(|field| (field.name(), field.schema()))).collect();
+        self.count(inner.len());
+        for (name, schema) in inner {
+            self.text(Some(name));
+            self.schema(schema);
+        }
+        self.value(schema.default_value().unwrap_or(&Value::Null));
+    }
+
+    fn value(&mut self, value: &Value) {
+        let mut fixed = |tag: u8, bytes: &[u8]| {
+            self.body.put_u8(tag);
+            self.body.put_slice(bytes);
+        };
+        let length = |length: usize| (length as i32).to_be_bytes();
+        match value {
+            Value::Null => fixed(0, &[]),
+            Value::Boolean(flag) => fixed(1, &[(*flag).into()]),
+            Value::Int8(number) => fixed(2, &number.to_be_bytes()),
+            Value::Int16(number) => fixed(3, &number.to_be_bytes()),
+            Value::Int32(number) => fixed(4, &number.to_be_bytes()),
+            Value::Int64(number) => fixed(5, &number.to_be_bytes()),
+            Value::Float32(number) => fixed(6, &number.to_be_bytes()),
+            Value::Float64(number) => fixed(7, &number.to_be_bytes()),
+            Value::String(text) => fixed(8, &length(text.len())),
+            Value::Bytes(bytes) => fixed(9, &length(bytes.len())),
+            Value::Decimal(number) => fixed(10, &(number.fractional_digit_count() as i32).to_be_bytes()),
+            Value::Date(days) => fixed(11, &days.to_be_bytes()),
+            Value::Time(ms) => fixed(12, &ms.to_be_bytes()),
+            Value::Timestamp(ms) => fixed(13, &ms.to_be_bytes()),
+            Value::Array(values) => fixed(14, &length(values.len())),
+            Value::Map(entries) => fixed(15, &length(entries.len())),
+            Value::Struct(values) => fixed(16, &length(values.len())),
+        }
+        match value {
+            Value::String(text) => self.body.put_slice(text.as_bytes()),
+            Value::Bytes(bytes) => self.body.put_slice(bytes),
+            Value::Decimal(number) => self.bytes(Some(&decimal::to_bytes(number))),
+            Value::Array(values) | Value::Struct(values) => values.iter().for_each(|value| self.value(value)),
+            Value::Map(entries) => {
+                entries.iter().flat_map(|(key, value)| [key, value]).for_each(|part| self.value(part));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn bytes(&mut self, bytes: Option<&[u8]>) {
+        self.body.put_i32(bytes.map_or(-1, |bytes| bytes.len() as i32));
+        self.body.put_slice(bytes.unwrap_or_default());
+    }
+
+    fn text(&mut self, text: Option<&str>) {
+        self.bytes(text.map(str::as_bytes));
+    }
+
+    /// A count that does not fit belongs to a frame that is refused for its size.
+    fn count(&mut self, count: usize) {
+        self.body.put_i32(count as i32);
+    }
+}
+
+/// Reads the bodies of one connection.
+#[derive(Default)]
+pub(crate) struct Decoder {
+    pub(crate) body: Bytes,
+    schemas: Vec<Schema>,
+    /// Most records have the topic of the one before.
+    topic: Arc<str>,
+}
+
+impl Decoder {
+    pub(crate) fn source_records(&mut self) -> Result<Vec<SourceRecord>> {
+        self.list(|this| {
+            let record = this.record()?;
+            let source_offset = this.json()?;
+            let boundary = match this.body.try_get_u8()? {
+                0 => None,
+                1 => Some(Boundary::Commit),
+                _ => Some(Boundary::Abort),
+            };
+            let verdict = match this.body.try_get_u8()? {
+                0 => None,
+                1 => Some(Verdict::Dropped),
+                _ => Some(Verdict::Failed(this.json()?.ok_or_else(|| malformed("a failure is missing"))?)),
+            };
+            Ok(SourceRecord { record, source_offset, boundary, verdict })
+        })
+    }
+
+    pub(crate) fn sink_records(&mut self) -> Result<Vec<SinkRecord>> {
+        self.list(|this| {
+            let record = this.record()?;
+            let original_partition = TopicPartition::new(this.topic()?, this.body.try_get_i32()?);
+            let original_offset = this.body.try_get_i64()?;
+            let consumed =
+                this.bytes()?.map(|bytes| Self::consumed(bytes, original_partition.clone(), original_offset));
+            Ok(SinkRecord {
+                record,
+                original_partition,
+                original_offset,
+                consumed: consumed.transpose()?.map(Arc::new),
+            })
+        })
+    }
+
+    pub(super) fn consumed(body: Bytes, partition: TopicPartition, offset: i64) -> Result<ConsumedRecord> {
+        let mut own = Self { body, ..Self::default() };
+        let (timestamp, key, value) = (own.number()?, own.bytes()?, own.bytes()?);
+        let headers = own.list(|own| Ok((own.text()?.unwrap_or_default().to_string(), own.bytes()?)))?;
+        Ok(ConsumedRecord { partition, offset, timestamp, key, value, headers })
+    }
+
+    pub(super) fn written(&mut self) -> Result<Vec<Option<Written>>> {
+        self.list(|this| {
+            let (partition, offset) = (this.body.try_get_i32()?, this.body.try_get_i64()?);
+            Ok((partition >= 0).then_some(Written { partition, offset }))
+        })
+    }
+
+    pub(super) fn record(&mut self) -> Result<Record> {
+        let topic = self.topic()?;
+        let (partition, offset, timestamp) = (self.number()?, self.number()?, self.number()?);
+        let (key, value) = (self.data()?, self.data()?);
+        let headers = self.list(|this| {
+            Ok(Header { key: this.text()?.unwrap_or_default().to_string(), data: this.data()? })
+        })?;
+        Ok(Record { topic, partition, offset, key, value, timestamp, headers })
+    }
+
+    pub(super) fn data(&mut self) -> Result<SchemaAndValue> {
+        let schema = match self.body.try_get_i32()? {
+            NO_SCHEMA => None,
+            NEW_SCHEMA => {
+                let schema = self.schema(0)?;
+                if self.schemas.len() == SCHEMAS_MAX {
+                    self.schemas.clear();
+                }
+                self.schemas.push(schema.clone());
+                Some(schema)
+            }
+            number => Some(
+                self.schemas.get(number as usize).ok_or_else(|| malformed("a schema is unknown"))?.clone(),
+            ),
+        };
+        Ok(SchemaAndValue::new(schema, self.value(0)?))
+    }
+
+    fn schema(&mut self, depth: usize) -> Result<Schema> {
+        let depth = deeper(depth)?;
+        let kind =
+            *TYPES.get(usize::from(self.body.try_get_u8()?)).ok_or_else(|| malformed("a type is unknown"))?;
+        let (is_optional, name, version, doc) =
+            (self.body.try_get_u8()? != 0, self.text()?, self.number::<i32>()?, self.text()?);
+        let parameters =
+            self.list(|this| Ok((this.text()?.unwrap_or_default(), this.text()?.unwrap_or_default())))?;
+        let inner = self.list(|this| Ok((this.text()?.unwrap_or_default(), this.schema(depth)?)))?;
+        let mut schema = match (kind, &inner[..]) {
+            (Type::Struct, _) => Schema::structure(inner),
+            (Type::Array, [(_, element)]) => Schema::array(element.clone()),
+            (Type::Map, [(_, key), (_, value)]) => Schema::map(key.clone(), value.clone()),
+            _ => Schema::of(kind),
+        };
+        schema = name.into_iter().fold(schema, Schema::with_name);
+        schema = doc.into_iter().fold(schema, Schema::with_doc);
+        schema =
+            parameters.iter().fold(schema, |schema, (key, value)| schema.with_parameter(&**key, &**value));
+        Ok(schema.with_optional(is_optional).with_version(version).with_default(self.value(depth)?))
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Value> {
+        let (depth, body) = (deeper(depth)?, &mut self.body);
+        Ok(match body.try_get_u8()? {
+            0 => Value::Null,
+            1 => Value::Boolean(body.try_get_u8()? != 0),
+            2 => Value::Int8(body.try_get_i8()?),
+            3 => Value::Int16(body.try_get_i16()?),
+            4 => Value::Int32(body.try_get_i32()?),
+            5 => Value::Int64(body.try_get_i64()?),
+            6 => Value::Float32(body.try_get_f32()?),
+            7 => Value::Float64(body.try_get_f64()?),
+            8 => self.text()?.into(),
+            9 => self.bytes()?.into(),
+            10 => {
+                let scale = body.try_get_i32()?.into();
+                decimal::from_bytes(&self.bytes()?.unwrap_or_default(), scale)?.into()
+            }
+            11 => Value::Date(body.try_get_i32()?),
+            12 => Value::Time(body.try_get_i32()?),
+            13 => Value::Timestamp(body.try_get_i64()?),
+            14 => Value::Array(self.list(|this| this.value(depth))?),
+            15 => Value::Map(self.list(|this| Ok((this.value(depth)?, this.value(depth)?)))?),
+            16 => Value::Struct(self.list(|this| this.value(depth))?),
+            _ => return Err(malformed("a tag is unknown")),
+        })
+    }
+
+    fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
+        let count = self.body.try_get_u32()? as usize;
+        let mut items = Vec::with_capacity(count.min(self.body.len()).min(1024));
+        for _ in 0..count {
+            items.push(item(self)?);
+        }
+        Ok(items)
+    }
+
+    fn number<T: TryFrom<i64>>(&mut self) -> Result<Option<T>> {
+        let number = self.body.try_get_i64()?;
+        Ok(T::try_from(number).ok().filter(|_| number != ABSENT))
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<Option<Bytes>> {
+        match usize::try_from(self.body.try_get_i32()?) {
+            Ok(length) if length > self.body.len() => Err(malformed("they end too early")),
+            length => Ok(length.ok().map(|length| self.body.split_to(length))),
+        }
+    }
+
+    fn text(&mut self) -> Result<Option<Arc<str>>> {
+        self.bytes()?.map(|bytes| Ok(str::from_utf8(&bytes).map_err(malformed)?.into())).transpose()
+    }
+
+    fn topic(&mut self) -> Result<Arc<str>> {
+        let bytes = self.bytes()?.unwrap_or_default();
+        if bytes != self.topic.as_bytes() {
+            self.topic = str::from_utf8(&bytes).map_err(malformed)?.into();
+        }
+        Ok(self.topic.clone())
+    }
+
+    fn json<T: serde::de::DeserializeOwned>(&mut self) -> Result<Option<T>> {
+        self.bytes()?.map(|bytes| serde_json::from_slice(&bytes).map_err(malformed)).transpose()
+    }
+}
+
+fn deeper(depth: usize) -> Result<usize> {
+    if depth < DEPTH_MAX {
+        Ok(depth + 1)
+    } else {
+        Err(Error::record(format!("A value nests deeper than {DEPTH_MAX}.")))
+    }
+}

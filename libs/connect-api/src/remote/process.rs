@@ -1,0 +1,122 @@
+//! A child that hosts plugins. It is started when a connection is needed, and again if it has died.
+
+use std::ffi::OsString;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use crate::{Error, Result, locked};
+
+/// Tells a child where to listen. When its standard input ends, it removes that folder and exits.
+pub(super) const SOCKET_VARIABLE: &str = "OTTLA_CONNECT_SOCKET";
+/// How long a child may take to listen. A JVM scans all of its JARs first.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a child may take to stop its tasks, before it is killed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How to start a child.
+pub(super) struct Program {
+    /// For errors.
+    pub(super) name: String,
+    pub(super) path: PathBuf,
+    pub(super) arguments: Vec<OsString>,
+    /// The name and the text of a file to write into the private folder. Its path is one more
+    /// argument, followed by `file_arguments`.
+    pub(super) file: Option<(&'static str, String)>,
+    pub(super) file_arguments: Vec<String>,
+}
+
+impl Program {
+    pub(super) fn executable(path: PathBuf) -> Self {
+        let name = format!("The plugin {}", path.display());
+        Self { name, path, arguments: Vec::new(), file: None, file_arguments: Vec::new() }
+    }
+}
+
+pub(super) struct Process {
+    program: Program,
+    running: Mutex<Option<Running>>,
+}
+
+struct Running {
+    child: Child,
+    folder: TempDir,
+}
+
+impl Process {
+    pub(super) fn new(program: Program) -> Self {
+        Self { program, running: Mutex::new(None) }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.program.name
+    }
+
+    pub(super) fn connect(&self) -> Result<UnixStream> {
+        let mut running = locked(&self.running);
+        if let Some(Ok(socket)) = running.as_ref().map(Running::connect) {
+            return Ok(socket);
+        }
+        *running = None;
+        let (started, socket) = self
+            .start()
+            .map_err(|error| Error::failed(format!("{} did not start: {error}.", self.name())))?;
+        *running = Some(started);
+        Ok(socket)
+    }
+
+    fn start(&self) -> io::Result<(Running, UnixStream)> {
+        let private = Permissions::from_mode(0o700);
+        let folder = tempfile::Builder::new().prefix("ottla-connect-").permissions(private).tempdir()?;
+        let mut command = Command::new(&self.program.path);
+        command.args(&self.program.arguments).env(SOCKET_VARIABLE, folder.path().join("socket"));
+        if let Some((name, text)) = &self.program.file {
+            fs::write(folder.path().join(name), text)?;
+            command.arg(folder.path().join(name)).args(&self.program.file_arguments);
+        }
+        // In a group of its own it gets no Ctrl-C, and is still there while the worker commits.
+        let child = command.stdin(Stdio::piped()).process_group(0).spawn()?;
+        let (mut running, began) = (Running { child, folder }, Instant::now());
+        loop {
+            if let Ok(socket) = running.connect() {
+                return Ok((running, socket));
+            }
+            if let Some(status) = running.child.try_wait()? {
+                return Err(io::Error::other(format!(
+                    "it ended with {status}; the worker's output has the cause"
+                )));
+            }
+            if began.elapsed() > START_TIMEOUT {
+                return Err(io::Error::other(format!("it was not ready after {START_TIMEOUT:?}")));
+            }
+            sleep(CHECK_INTERVAL);
+        }
+    }
+}
+
+impl Running {
+    fn connect(&self) -> io::Result<UnixStream> {
+        UnixStream::connect(self.folder.path().join("socket"))
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.child.stdin.take());
+        let began = Instant::now();
+        while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < EXIT_TIMEOUT {
+            sleep(CHECK_INTERVAL);
+        }
+        self.child.kill().and_then(|()| self.child.wait()).ok();
+    }
+}

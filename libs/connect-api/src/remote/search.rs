@@ -1,0 +1,78 @@
+//! Finds the plugins of `plugin.path`.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+/// How many folders below an entry of `plugin.path` are looked at. Links may form a cycle.
+const DEPTH_MAX: usize = 6;
+/// Kafka's own JARs whose classes are built in. Its quickstart puts the first in `plugin.path`.
+const BUILT_IN_JARS: [&str; 3] = ["connect-file-", "connect-mirror-", "connect-transforms-"];
+
+#[derive(Default)]
+pub(super) struct Found {
+    /// Programs that call [`serve`](crate::serve), in the order of their paths.
+    pub(super) executables: Vec<PathBuf>,
+    /// One of the files that need a JVM, if there are any.
+    pub(super) jar: Option<PathBuf>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn search(plugin_path: &str) -> Found {
+    let mut found = Found::default();
+    for entry in plugin_path.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+        // Without a folder in its path, a program would be looked for in `PATH`.
+        found.visit(&Path::new(".").join(entry), 0);
+    }
+    found
+}
+
+impl Found {
+    fn visit(&mut self, path: &Path, depth: usize) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_built_in =
+            |start: &&str| name.strip_prefix(start).is_some_and(|rest| rest.starts_with(char::is_numeric));
+        if BUILT_IN_JARS.iter().any(is_built_in) {
+            return;
+        }
+        if let Err(error) = self.try_visit(path, depth) {
+            self.warnings.push(format!("Cannot read {} of plugin.path: {error}.", path.display()));
+        }
+    }
+
+    fn try_visit(&mut self, path: &Path, depth: usize) -> io::Result<()> {
+        let metadata = fs::metadata(path)?;
+        if metadata.is_dir() && depth < DEPTH_MAX {
+            let mut paths =
+                fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+            paths.sort();
+            paths.iter().for_each(|path| self.visit(path, depth + 1));
+        } else if path.extension().is_some_and(|ending| {
+            ["jar", "zip", "class"].iter().any(|java| ending.eq_ignore_ascii_case(java))
+        }) {
+            self.jar.get_or_insert_with(|| path.to_owned());
+        } else if metadata.is_file()
+            && metadata.permissions().mode() & 0o111 != 0
+            && depth <= 2
+            && calls_serve(path)?
+        {
+            self.executables.push(path.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// A folder of plugins may hold scripts and other programs, which must not be run. One that calls
+/// `serve` has its sentence; that is put together here, so that the worker's binary lacks it.
+fn calls_serve(path: &Path) -> io::Result<bool> {
+    let mark = ["This program is", "a plugin of Ottla's Connect"].join(std::hint::black_box(" "));
+    let (mut file, mut window) = (File::open(path)?, Vec::new());
+    while file.by_ref().take(1 << 20).read_to_end(&mut window)? > 0 {
+        if memchr::memmem::find(&window, mark.as_bytes()).is_some() {
+            return Ok(true);
+        }
+        window.drain(..window.len().saturating_sub(mark.len()));
+    }
+    Ok(false)
+}

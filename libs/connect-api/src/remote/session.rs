@@ -1,0 +1,138 @@
+//! The worker's end of one connection to a child.
+
+use std::io::{self, Read};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde::de::DeserializeOwned;
+
+use super::calls::{Call, Class, Described, Reply, Report};
+use super::codec::{Decoder, Encoder};
+use super::frame;
+use super::process::Process;
+use crate::context::Request;
+use crate::host::ConsumedRecord;
+use crate::{Context, Environment, Error, Properties, Result};
+
+/// How long a call may go on once its task is to stop, and how long the child may then take to
+/// drop the task. After that the connection is given up.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a waiting call looks whether its task is to stop.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct Session {
+    process: Arc<Process>,
+    socket: UnixStream,
+    context: Context,
+    /// The body of the next call.
+    pub(super) encoder: Encoder,
+    /// The body of the last reply.
+    pub(super) decoder: Decoder,
+}
+
+impl Session {
+    pub(super) fn describe(process: &Arc<Process>) -> Result<Vec<Described>> {
+        Self::connect(process, &Self::no_context())?.call(&Call::Describe)
+    }
+
+    /// For a question that is about a class, and not about one connector.
+    pub(super) fn no_context() -> Context {
+        Context::new(Environment::native(Properties::new()), "", 0, &[])
+    }
+
+    pub(super) fn begin(process: &Arc<Process>, class: &Class, context: &Context) -> Result<Self> {
+        let mut session = Self::connect(process, context)?;
+        let (connector, task) = (context.connector().to_owned(), context.task());
+        let (offsets, worker) = (context.offsets(), context.worker().clone());
+        session.call::<()>(&Call::Begin { class: class.clone(), connector, task, offsets, worker })?;
+        Ok(session)
+    }
+
+    fn connect(process: &Arc<Process>, context: &Context) -> Result<Self> {
+        let socket = process.connect()?;
+        socket.set_read_timeout(Some(CHECK_INTERVAL))?;
+        let (encoder, decoder) = Default::default();
+        Ok(Self { process: process.clone(), socket, context: context.clone(), encoder, decoder })
+    }
+
+    pub(super) fn call<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T> {
+        let sent = frame::write(&self.socket, call, &self.encoder.body);
+        self.encoder.body.clear();
+        let waiting = Waiting { session: self, stopping_since: None };
+        let (reply, body): (Reply, _) =
+            sent.and_then(|()| frame::read(waiting)).map_err(|error| self.broken(&error))?;
+        self.decoder.body = body;
+        reply.requests.into_iter().for_each(|request| self.context.request(request));
+        reply.reports.into_iter().try_for_each(|report| self.report(report))?;
+        match reply.error {
+            Some(error) => Err(error),
+            None => serde_json::from_value(reply.result).map_err(|error| self.broken(&error.into())),
+        }
+    }
+
+    fn report(&self, Report { partition, offset, consumed, failure }: Report) -> Result<()> {
+        let consumed = match consumed {
+            Some(text) => Decoder::consumed(
+                BASE64_STANDARD.decode(text).map_err(Error::failed)?.into(),
+                partition,
+                offset,
+            )?,
+            None => ConsumedRecord::empty(partition, offset),
+        };
+        self.context.request(Request::Report(Arc::new(consumed), failure));
+        Ok(())
+    }
+
+    /// A reply that comes late must not be taken for that of the next call.
+    fn broken(&self, error: &io::Error) -> Error {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        self.socket.shutdown(Shutdown::Both).ok();
+        let name = self.process.name();
+        match error.kind() {
+            BrokenPipe | ConnectionReset | UnexpectedEof => Error::failed(format!("{name} has ended.")),
+            _ => Error::failed(format!("{name} has failed: {error}.")),
+        }
+    }
+}
+
+/// The child drops the plugin and then closes its end, so a successor finds its resources free.
+impl Drop for Session {
+    fn drop(&mut self) {
+        if self
+            .socket
+            .shutdown(Shutdown::Write)
+            .and_then(|()| self.socket.set_read_timeout(Some(STOP_TIMEOUT)))
+            .is_ok()
+        {
+            self.socket.read_exact(&mut [0]).ok();
+        }
+    }
+}
+
+/// Reads for as long as it takes, unless the task is to stop.
+struct Waiting<'a> {
+    session: &'a Session,
+    stopping_since: Option<Instant>,
+}
+
+impl Read for Waiting<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match (&self.session.socket).read(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                outcome => return outcome,
+            }
+            if self.session.context.is_stopping()
+                && self.stopping_since.get_or_insert_with(Instant::now).elapsed() > STOP_TIMEOUT
+            {
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "a call did not return when its task was to stop",
+                ));
+            }
+        }
+    }
+}
