@@ -1,4 +1,8 @@
 //! The parsers of this crate, as functions of any bytes.
 
 /// By names that are unique in the workspace. An entry panics where something is wrong.
-pub const ENTRIES: &[(&str, fn(&[u8]))] = &[];
+#[rustfmt::skip]
+pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
+    ("sql_delimited", crate::format::fuzz_delimited),
+    ("sql_stored_row", crate::run::fuzz_row),
+];

@@ -3,11 +3,17 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+pub mod catalog;
+pub mod command;
 mod error;
 pub mod expression;
+pub mod format;
 pub mod functions;
 #[doc(hidden)]
 pub mod fuzz;
+mod plan;
+pub mod run;
+pub mod runner;
 pub mod select;
 pub mod syntax;
 mod types;
@@ -20,4 +26,4 @@ pub use types::{MAX_PRECISION, Type};
 /// The commands of the binary.
 #[cfg(feature = "native")]
 #[doc(hidden)]
-pub const COMMANDS: &[ottla_link::command::Command] = &[];
+pub const COMMANDS: &[ottla_link::command::Command] = &[runner::COMMAND];

@@ -1,0 +1,116 @@
+//! The catalogue: streams, tables, custom types and persistent queries.
+//!
+//! It changes only by [`Catalog::replay`], so every server that reads the command topic has the
+//! same one. [`Catalog::decide`] turns a statement into such a command.
+
+mod query;
+mod settings;
+mod source;
+
+use std::collections::BTreeMap;
+
+pub(crate) use self::query::PLANNER_VERSION;
+pub(crate) use self::query::Purpose;
+pub use self::query::{Explanation, PersistentQuery};
+pub use self::settings::Settings;
+pub use self::source::{Column, Role, Source, SourceWindow, TimestampColumn};
+pub(crate) use self::source::{PSEUDO_COLUMNS, WINDOW_BOUNDS, is_reserved, noun};
+use crate::command::{Change, Command};
+pub use crate::format::{Encoding, Format};
+use crate::syntax::{CustomTypes, Name, Query};
+use crate::{Error, Result};
+
+/// Everything that statements have created.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    sources: BTreeMap<String, Source>,
+    types: CustomTypes,
+    queries: BTreeMap<String, PersistentQuery>,
+    /// The number of the next command, which makes the id of its query unique.
+    next_number: u64,
+}
+
+impl Catalog {
+    /// The stream or table with exactly this name.
+    pub fn source(&self, name: &str) -> Option<&Source> {
+        self.sources.get(name)
+    }
+
+    /// All streams and tables, by name.
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+        self.sources.values()
+    }
+
+    /// The types of `CREATE TYPE`, as the parser takes them.
+    pub fn types(&self) -> &CustomTypes {
+        &self.types
+    }
+
+    /// The persistent query with exactly this id.
+    pub fn query(&self, id: &str) -> Option<&PersistentQuery> {
+        self.queries.get(id)
+    }
+
+    /// All persistent queries, by id.
+    pub fn queries(&self) -> impl Iterator<Item = &PersistentQuery> {
+        self.queries.values()
+    }
+
+    /// The queries that read a stream or table.
+    pub fn readers_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a PersistentQuery> {
+        let reads = move |query: &PersistentQuery| query.sources.iter().any(|source| source.name == name);
+        self.queries().filter(move |query| query.purpose != Purpose::Keep && reads(query))
+    }
+
+    /// The queries that write a stream or table, or keep a source table in stores.
+    pub fn writers_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a PersistentQuery> {
+        self.queries().filter(move |query| query.sink.name == name)
+    }
+
+    /// Applies a command of the command topic.
+    ///
+    /// A command was checked when it was decided, so this plans nothing: a query that can no
+    /// longer be built fails alone, in [`PersistentQuery::build`].
+    pub fn replay(&mut self, command: &Command) -> Result<()> {
+        self.next_number = self.next_number.max(command.number.saturating_add(1));
+        match &command.change {
+            Change::Put { source, query } => {
+                self.sources.extend(source.clone().map(|source| (source.name.clone(), source)));
+                self.queries.extend(query.clone().map(|query| (query.id.clone(), query)));
+            }
+            Change::Drop { name } => {
+                self.sources.remove(name);
+                self.queries.retain(|_, query| query.sink.name != *name);
+            }
+            Change::PutType { name, definition } => _ = self.types.insert(name.clone(), definition.clone()),
+            Change::DropType { name } => _ = self.types.remove(name),
+            Change::Terminate { ids } => self.queries.retain(|id, _| !ids.contains(id)),
+            Change::SetPaused { ids, is_paused } => {
+                let chosen = self.queries.values_mut().filter(|query| ids.contains(&query.id));
+                chosen.for_each(|query| query.is_paused = *is_paused);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a source that no command has made, such as a topic with inferred columns. This is for
+    /// a copy of the catalogue that plans one query.
+    pub fn declare(&mut self, source: Source) {
+        self.sources.insert(source.name.clone(), source);
+    }
+
+    pub(crate) fn next_number(&self) -> u64 {
+        self.next_number
+    }
+
+    pub(crate) fn find(&self, name: &Name) -> Result<&Source> {
+        let known = self.sources.keys().map(String::as_str);
+        self.source(&name.text)
+            .ok_or_else(|| Error::unknown("stream or table", &name.text, known).at(name.span))
+    }
+
+    /// The streams and tables of a query, in the order of its relations.
+    pub(crate) fn sources_of(&self, query: &Query) -> Result<Vec<Source>> {
+        query.relations().map(|relation| self.find(&relation.name).cloned()).collect()
+    }
+}

@@ -1,0 +1,144 @@
+//! [`PersistentQuery`]: all that is needed to run a query again, whatever has changed since.
+
+use ottla_streams::StreamsConfig;
+use serde::{Deserialize, Serialize};
+
+use super::{Column, Settings, Source, SourceWindow};
+use crate::plan::{Plan, Target};
+use crate::run::{Environment, Job};
+use crate::syntax::{self, CustomTypes, SourceKind, Statement};
+use crate::{Error, ErrorKind, Result};
+
+/// Rises when the same text would give other stores or internal topics.
+pub(crate) const PLANNER_VERSION: u32 = 1;
+/// Leaves room for the names of stores in the 249 characters of a topic's name.
+const ID_CHARS_MAX: usize = 100;
+
+/// A query that runs until it is terminated.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PersistentQuery {
+    /// Such as `CSAS_ORDERS_3`.
+    pub id: String,
+    /// The statement as it was given.
+    pub statement: String,
+    /// The streams and tables that it reads, as they were when it was made.
+    pub sources: Vec<Source>,
+    /// The stream or table that it fills.
+    pub sink: Source,
+    /// The properties of the session that made it.
+    pub settings: Settings,
+    /// The user that made it.
+    pub owner: Option<String>,
+    /// Changes when the query is replaced.
+    pub revision: u64,
+    /// It keeps its state and offsets, and reads nothing.
+    pub is_paused: bool,
+    pub(crate) purpose: Purpose,
+    /// The `SELECT`, without custom types.
+    pub(crate) select: String,
+    pub(crate) planner_version: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Purpose {
+    Create,
+    Insert,
+    /// Keeps a `SOURCE TABLE` in stores, and writes no topic.
+    Keep,
+}
+
+/// The answer to `EXPLAIN`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Explanation {
+    /// Whether the result is a stream or a table.
+    pub kind: SourceKind,
+    /// The columns of the result.
+    pub columns: Vec<Column>,
+    /// The names of the streams and tables that are read.
+    pub sources: Vec<String>,
+    /// The name of the one that is written.
+    pub sink: Option<String>,
+    /// The window of the result's keys.
+    pub window: Option<SourceWindow>,
+    /// The plan, one step on each line, from the sources to the result.
+    pub steps: String,
+    /// The description of the Streams topology.
+    pub topology: String,
+}
+
+impl PersistentQuery {
+    /// `CSAS`, `CTAS`, `INSERT`, or `CST` for the query of a source table.
+    pub fn kind(&self) -> &'static str {
+        match (self.purpose, self.sink.kind) {
+            (Purpose::Create, SourceKind::Stream) => "CSAS",
+            (Purpose::Create, SourceKind::Table) => "CTAS",
+            (Purpose::Insert, _) => "INSERT",
+            (Purpose::Keep, _) => "CST",
+        }
+    }
+
+    /// Whether its [`Job`] has a table that pull queries can read.
+    pub fn is_materialized(&self) -> bool {
+        self.sink.kind == SourceKind::Table
+    }
+
+    /// The name of its group, with which the names of its internal topics begin. It is not
+    /// ksqlDB's, whose stores have other bytes and may be in the same cluster.
+    pub fn application_id(&self, service_id: &str) -> String {
+        let legal = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
+        // The end of an id holds its number.
+        let skipped = self.id.chars().count().saturating_sub(ID_CHARS_MAX);
+        let id: String = self.id.chars().skip(skipped).map(legal).collect();
+        format!("_ottla-sql-{service_id}query_{id}")
+    }
+
+    /// The query's own settings on top of those of the server.
+    pub fn streams_config(&self, service_id: &str, base: StreamsConfig) -> StreamsConfig {
+        self.settings.configure(base).set("application.id", self.application_id(service_id))
+    }
+
+    /// The topology. This asks neither the cluster nor the registry.
+    pub fn build(&self, environment: &Environment) -> Result<Job> {
+        Job::persistent(&self.plan()?, self, environment)
+    }
+
+    /// The plan and the topology as text.
+    pub fn explain(&self) -> Result<Explanation> {
+        let plan = self.plan()?;
+        let job = Job::persistent(&plan, self, &Environment::default())?;
+        Ok(Explanation::of(&plan, Some(self.sink.name.clone()), &job))
+    }
+
+    pub(crate) fn plan(&self) -> Result<Plan> {
+        if self.planner_version > PLANNER_VERSION {
+            let message =
+                format!("Query {} was made by a newer version of Ottla. Upgrade this server.", self.id);
+            return Err(Error::new(ErrorKind::NotBuilt, message));
+        }
+        let Statement::Query(query) = syntax::parse(&self.select, &CustomTypes::new())? else {
+            return Err(Error::invalid(format!("Query {} has no SELECT.", self.id)));
+        };
+        let target = match self.purpose {
+            Purpose::Create => Target::New,
+            Purpose::Insert => Target::Existing(&self.sink),
+            Purpose::Keep => Target::Stores,
+        };
+        Plan::new(&query, self.sources.clone(), target, &self.settings)
+    }
+}
+
+impl Explanation {
+    pub(crate) fn of(plan: &Plan, sink: Option<String>, job: &Job) -> Self {
+        Self {
+            kind: plan.kind,
+            columns: plan.columns.clone(),
+            sources: plan.inputs.iter().map(|input| input.source.name.clone()).collect(),
+            sink,
+            window: plan.window,
+            steps: plan.steps.join("\n"),
+            topology: job.topology.describe(),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! [`Settings`]: the properties that `SET` changes, and that a persistent query keeps.
+
+use std::collections::BTreeMap;
+
+use ottla_streams::StreamsConfig;
+use serde::{Deserialize, Serialize};
+
+use crate::format::Format;
+use crate::{Error, ErrorKind, Result};
+
+const STREAMS_PREFIX: &str = "ksql.streams.";
+
+/// The values that a property takes.
+#[derive(Clone, Copy)]
+enum Values {
+    Boolean,
+    /// A whole number, this one or more.
+    From(i64),
+    OneOf(&'static [&'static str]),
+    Format,
+    Text,
+}
+
+/// The properties of ksqlDB and of Streams. Those without `ksql.` may have [`STREAMS_PREFIX`].
+const KNOWN: &[(&str, Values)] = &[
+    ("auto.offset.reset", Values::OneOf(&["earliest", "latest"])),
+    ("cache.max.bytes.buffering", Values::From(0)),
+    ("commit.interval.ms", Values::From(0)),
+    ("max.task.idle.ms", Values::From(-1)),
+    ("num.stream.threads", Values::From(1)),
+    ("processing.guarantee", Values::OneOf(&["at_least_once", "exactly_once", "exactly_once_v2"])),
+    ("producer.compression.type", Values::OneOf(&["none", "gzip", "snappy", "lz4", "zstd"])),
+    ("producer.max.request.size", Values::From(1)),
+    ("statestore.cache.max.bytes", Values::From(0)),
+    ("ksql.fail.on.deserialization.error", Values::Boolean),
+    ("ksql.fail.on.production.error", Values::Boolean),
+    ("ksql.functions.collect_list.limit", Values::From(0)),
+    ("ksql.functions.collect_set.limit", Values::From(0)),
+    ("ksql.output.topic.name.prefix", Values::Text),
+    ("ksql.persistence.default.format.key", Values::Format),
+    ("ksql.persistence.default.format.value", Values::Format),
+    ("ksql.persistence.wrap.single.values", Values::Boolean),
+    ("ksql.timestamp.throw.on.invalid", Values::Boolean),
+    // Scripts set these to allow or to tune something that Ottla always does.
+    ("ksql.query.pull.table.scan.enabled", Values::Boolean),
+    ("ksql.query.push.v2.enabled", Values::Boolean),
+    ("ksql.suppress.enabled", Values::Boolean),
+];
+
+/// Properties by their keys, checked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    /// The keys that [`Self::set`] takes.
+    pub fn keys() -> impl Iterator<Item = &'static str> {
+        KNOWN.iter().map(|(key, _)| *key)
+    }
+
+    /// Whether [`Self::set`] takes this key.
+    pub fn is_known(key: &str) -> bool {
+        Self::keys().any(|known| known == short(key))
+    }
+
+    /// Fails for an unknown key, and for a value that the key does not take.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<()> {
+        let Some((_, values)) = KNOWN.iter().find(|(known, _)| *known == short(key)) else {
+            let error = Error::new(ErrorKind::Unknown, format!("'{key}' is no property that can be set."));
+            return Err(match ottla_auth::spelling::nearest(short(key), Self::keys()) {
+                Some(near) => Error::new(error.kind(), format!("{error} Did you mean '{near}'?")),
+                None => error,
+            });
+        };
+        let folded = value.trim().to_lowercase();
+        let checked = match *values {
+            Values::Boolean => folded.parse::<bool>().map(|_| folded).map_err(|_| "true or false".to_owned()),
+            Values::From(least) if folded.parse().is_ok_and(|number: i64| number >= least) => Ok(folded),
+            Values::From(least) => Err(format!("a whole number, {least} or more")),
+            Values::OneOf(words) if words.contains(&&*folded) => Ok(folded),
+            Values::OneOf(words) => Err(format!("one of {}", words.join(", "))),
+            Values::Format => Ok(Format::named(&folded)?.name().to_owned()),
+            Values::Text => Ok(value.to_owned()),
+        };
+        let value =
+            checked.map_err(|wanted| Error::invalid(format!("'{key}' is {wanted}, not '{value}'.")))?;
+        self.0.insert(short(key).to_owned(), value);
+        Ok(())
+    }
+
+    /// Returns the value that the key had.
+    pub fn unset(&mut self, key: &str) -> Option<String> {
+        self.0.remove(short(key))
+    }
+
+    /// The value of a key that was set.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(short(key)).map(String::as_str)
+    }
+
+    /// The keys that were set, with their values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    pub(crate) fn flag(&self, key: &str) -> Option<bool> {
+        self.get(key)?.parse().ok()
+    }
+
+    pub(crate) fn count(&self, key: &str) -> Option<usize> {
+        self.get(key)?.parse().ok()
+    }
+
+    /// Whether a query reads a source from its start. Unless it is said, only tables are so read
+    /// that are joined or kept for pull queries.
+    pub(crate) fn reads_from_start(&self) -> bool {
+        self.get("auto.offset.reset") == Some("earliest")
+    }
+
+    pub(crate) fn default_format(&self, is_key: bool) -> Option<Format> {
+        let key = format!("ksql.persistence.default.format.{}", if is_key { "key" } else { "value" });
+        self.get(&key).and_then(|name| Format::named(name).ok()).or(is_key.then_some(Format::Kafka))
+    }
+
+    /// Puts the properties of Streams on top of `config`.
+    pub(crate) fn configure(&self, config: StreamsConfig) -> StreamsConfig {
+        let rule = |key| if self.flag(key) == Some(true) { "fail" } else { "continue" };
+        let interval_ms = if self.get("processing.guarantee").is_some_and(|it| it != "at_least_once") {
+            100
+        } else {
+            2_000
+        };
+        let config = config
+            .set("auto.offset.reset", "latest")
+            .set("commit.interval.ms", interval_ms)
+            .set("deserialization.exception.handler", rule("ksql.fail.on.deserialization.error"))
+            .set("production.exception.handler", rule("ksql.fail.on.production.error"));
+        self.iter().filter(|(key, _)| !key.starts_with("ksql.")).fold(config, |config, setting| match setting
+        {
+            ("cache.max.bytes.buffering", bytes) => config.set("statestore.cache.max.bytes", bytes),
+            (key, "exactly_once") => config.set(key, "exactly_once_v2"),
+            (key, value) => config.set(key, value),
+        })
+    }
+}
+
+fn short(key: &str) -> &str {
+    key.strip_prefix(STREAMS_PREFIX).unwrap_or(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_and_values_are_checked() {
+        let mut settings = Settings::default();
+        settings.set("ksql.streams.auto.offset.reset", "EARLIEST").unwrap();
+        assert_eq!(settings.get("auto.offset.reset"), Some("earliest"));
+        let refusal = |key, value| Settings::default().set(key, value).unwrap_err().to_string();
+        assert!(refusal("auto.offset.rest", "earliest").ends_with("Did you mean 'auto.offset.reset'?"));
+        assert!(refusal("commit.interval.ms", "-1").contains("0 or more"));
+        assert!(refusal("bootstrap.servers", "elsewhere:9092").contains("no property"));
+    }
+}

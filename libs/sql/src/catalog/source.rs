@@ -1,0 +1,245 @@
+//! [`Source`]: a stream or a table, with its columns and its formats.
+
+use serde::{Deserialize, Serialize};
+
+use crate::format::{Encoding, Format, RowWriter};
+use crate::syntax::{SourceKind, quoted};
+use crate::{Error, ErrorKind, Result, Type};
+
+/// Names are looked up one by one, which takes the square of this for a whole row.
+const COLUMNS_MAX: usize = 4_096;
+
+/// The columns that every row has, after those of its source.
+pub(crate) const PSEUDO_COLUMNS: [(&str, Type); 3] =
+    [("ROWTIME", Type::BigInt), ("ROWPARTITION", Type::Integer), ("ROWOFFSET", Type::BigInt)];
+/// The last columns of a row whose key has a window.
+pub(crate) const WINDOW_BOUNDS: [&str; 2] = ["WINDOWSTART", "WINDOWEND"];
+
+/// A topic with the columns and formats of its records.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Source {
+    /// In upper case unless it was quoted.
+    pub name: String,
+    /// Whether each record is an event, or the new row of its key.
+    pub kind: SourceKind,
+    /// The topic of its records.
+    pub topic: String,
+    /// In the order in which they were declared.
+    pub columns: Vec<Column>,
+    /// The format of the columns with [`Role::Key`].
+    pub key_format: Encoding,
+    /// The format of the columns with [`Role::Value`].
+    pub value_format: Encoding,
+    /// The kind of window at the end of each key.
+    pub window: Option<SourceWindow>,
+    /// The column that gives `ROWTIME`, in place of the record's timestamp.
+    pub timestamp: Option<TimestampColumn>,
+    /// It was made by `CREATE SOURCE`.
+    pub is_read_only: bool,
+    /// It was made by `CREATE … AS SELECT`.
+    pub is_derived: bool,
+    /// The statement that made it, and those that altered it.
+    pub statement: String,
+}
+
+/// A declared column.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Column {
+    /// In upper case unless it was quoted.
+    pub name: String,
+    /// Its type.
+    pub ty: Type,
+    /// Its place in a record.
+    pub role: Role,
+}
+
+/// The part of a record that holds a column.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// The key.
+    Key,
+    /// The value.
+    Value,
+    /// All headers, as an array.
+    Headers,
+    /// The last header of this name.
+    Header(String),
+}
+
+/// The window of a key. The key has the start alone, unless it is that of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "named as in SQL")]
+pub enum SourceWindow {
+    Tumbling { size_ms: i64 },
+    Hopping { size_ms: i64 },
+    Session,
+}
+
+/// `TIMESTAMP` and `TIMESTAMP_FORMAT` of a `WITH` clause.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TimestampColumn {
+    /// The name of a column.
+    pub column: String,
+    /// Java's pattern, for a column of text.
+    pub pattern: Option<String>,
+}
+
+impl Source {
+    /// A source without a window, whose rows have the times of their records.
+    pub fn new(
+        name: &str,
+        kind: SourceKind,
+        topic: &str,
+        columns: Vec<Column>,
+        key: Format,
+        value: Format,
+    ) -> Self {
+        let has_one_key = columns.iter().filter(|column| column.role == Role::Key).count() == 1;
+        Self {
+            name: name.to_owned(),
+            kind,
+            topic: topic.to_owned(),
+            columns,
+            key_format: Encoding::of_key(key, has_one_key),
+            value_format: Encoding::new(value),
+            window: None,
+            timestamp: None,
+            is_read_only: false,
+            is_derived: false,
+            statement: String::new(),
+        }
+    }
+
+    /// The names and types of a row: the columns, then `ROWTIME`, `ROWPARTITION` and `ROWOFFSET`,
+    /// then `WINDOWSTART` and `WINDOWEND` if keys have a window.
+    pub fn fields(&self) -> Vec<(String, Type)> {
+        let declared = self.columns.iter().map(|column| (column.name.clone(), column.ty.clone()));
+        let bounds = self.window.iter().flat_map(|_| WINDOW_BOUNDS.map(|name| (name, Type::BigInt)));
+        declared
+            .chain(PSEUDO_COLUMNS.into_iter().chain(bounds).map(|(name, ty)| (name.to_owned(), ty)))
+            .collect()
+    }
+
+    /// The columns of the key, in their order.
+    pub fn keys(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| column.role == Role::Key)
+    }
+
+    /// The columns of the value, in their order.
+    pub fn values(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| column.role == Role::Value)
+    }
+
+    /// The columns that headers fill.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(|column| matches!(column.role, Role::Headers | Role::Header(_)))
+    }
+
+    /// The format and the columns of the key or of the value.
+    pub(crate) fn part(&self, is_key: bool) -> (&Encoding, Vec<(String, Type)>) {
+        let named = |column: &Column| (column.name.clone(), column.ty.clone());
+        match is_key {
+            true => (&self.key_format, self.keys().map(named).collect()),
+            false => (&self.value_format, self.values().map(named).collect()),
+        }
+    }
+
+    pub(crate) fn format_mut(&mut self, is_key: bool) -> &mut Encoding {
+        if is_key { &mut self.key_format } else { &mut self.value_format }
+    }
+
+    /// The registry's subject for the key or the value.
+    pub(crate) fn subject(&self, is_key: bool) -> String {
+        format!("{}-{}", self.topic, if is_key { "key" } else { "value" })
+    }
+
+    /// Refuses a name that is reserved or taken.
+    pub(crate) fn add_column(&mut self, column: Column) -> Result<()> {
+        if is_reserved(&column.name) {
+            return Err(Error::invalid(format!("{} is a reserved column name.", column.name)));
+        } else if self.columns.len() == COLUMNS_MAX {
+            return Err(Error::new(
+                ErrorKind::Limit,
+                format!("A source has at most {COLUMNS_MAX} columns (COLUMNS_MAX)."),
+            ));
+        } else if self.columns.iter().any(|other| other.name == column.name) {
+            return Err(Error::invalid(format!("There are two columns {}.", quoted(&column.name))));
+        }
+        self.columns.push(column);
+        Ok(())
+    }
+
+    /// Refuses columns that the formats cannot hold.
+    pub(crate) fn check(&self) -> Result<()> {
+        for is_key in [true, false] {
+            let (encoding, columns) = self.part(is_key);
+            encoding.check(&columns, is_key)?;
+        }
+        RowWriter::new(self).map(|_| ())
+    }
+
+    /// The position of a column in a row.
+    pub(crate) fn position(&self, name: &str) -> Result<usize> {
+        let names = || self.columns.iter().map(|column| column.name.as_str());
+        names().position(|its| its == name).ok_or_else(|| Error::unknown("column", name, names()))
+    }
+}
+
+impl Column {
+    /// A column with a place in its records.
+    pub fn new(name: impl Into<String>, ty: Type, role: Role) -> Self {
+        Self { name: name.into(), ty, role }
+    }
+}
+
+/// As it is declared for a stream.
+impl std::fmt::Display for Column {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", quoted(&self.name), self.ty)?;
+        match &self.role {
+            Role::Key => f.write_str(" KEY"),
+            Role::Value => Ok(()),
+            Role::Headers => f.write_str(" HEADERS"),
+            Role::Header(name) => write!(f, " HEADER({})", crate::syntax::quoted_text(name)),
+        }
+    }
+}
+
+impl SourceWindow {
+    /// As `WINDOW_TYPE` has it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tumbling { .. } => "TUMBLING",
+            Self::Hopping { .. } => "HOPPING",
+            Self::Session => "SESSION",
+        }
+    }
+
+    /// A session has none.
+    pub fn size_ms(self) -> Option<i64> {
+        match self {
+            Self::Tumbling { size_ms } | Self::Hopping { size_ms } => Some(size_ms),
+            Self::Session => None,
+        }
+    }
+
+    /// The bytes that it takes at the end of a key.
+    pub(crate) fn bytes(self) -> usize {
+        if self == Self::Session { 16 } else { 8 }
+    }
+}
+
+/// Whether no column may be given this name.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    PSEUDO_COLUMNS.iter().any(|(reserved, _)| *reserved == name) || WINDOW_BOUNDS.contains(&name)
+}
+
+pub(crate) fn noun(kind: SourceKind) -> &'static str {
+    match kind {
+        SourceKind::Stream => "stream",
+        SourceKind::Table => "table",
+    }
+}

@@ -1,0 +1,250 @@
+//! Deciding a statement: all but `CREATE STREAM`, `CREATE TABLE` and `INSERT INTO`.
+
+use super::create::topic_name;
+use super::{Change, Command, Decision, Effect, Request, VERSION};
+use crate::catalog::{Catalog, Column, Explanation, Purpose, Role, Settings, Source, noun};
+use crate::plan::{Plan, Target, listed};
+use crate::run::{Environment, Job};
+use crate::syntax::{Name, SourceKind, Statement, quoted};
+use crate::{Error, Result, Type};
+
+/// One statement against one state of the catalogue.
+pub(super) struct Decider<'a> {
+    pub catalog: &'a Catalog,
+    pub text: &'a str,
+    pub request: &'a Request<'a>,
+}
+
+impl Catalog {
+    /// Checks a statement that changes the catalogue, and changes nothing. This may ask the registry.
+    pub fn decide(&self, statement: &Statement, text: &str, request: &Request<'_>) -> Result<Decision> {
+        let decider = Decider { catalog: self, text, request };
+        match statement {
+            Statement::Create(create) => decider.create(create),
+            Statement::InsertInto { target, properties, query } => {
+                decider.insert_into(target, properties, query)
+            }
+            Statement::Drop { kind, name, if_exists, .. }
+                if *if_exists && self.source(&name.text).is_none() =>
+            {
+                Ok(Decision::without_change(
+                    id(noun(*kind), name, "drop"),
+                    format!("Source `{}` does not exist.", name.text),
+                ))
+            }
+            Statement::Drop { kind, name, delete_topic, .. } => decider.drop(*kind, name, *delete_topic),
+            Statement::Alter { kind, name, added } => decider.alter(*kind, name, added),
+            Statement::CreateType { name, if_not_exists, definition } => {
+                decider.create_type(name, *if_not_exists, definition)
+            }
+            Statement::DropType { name, if_exists } => decider.drop_type(name, *if_exists),
+            Statement::Terminate(query) => decider.control(query.as_ref(), None),
+            Statement::Pause(query) => decider.control(query.as_ref(), Some(true)),
+            Statement::Resume(query) => decider.control(query.as_ref(), Some(false)),
+            _ => Err(Error::invalid("The statement changes no stream, table, type or query.")),
+        }
+    }
+
+    /// The topics that [`Self::decide`] asks the cluster for.
+    pub fn topics_of(&self, statement: &Statement, settings: &Settings) -> Vec<String> {
+        let (sink, query) = match statement {
+            Statement::Create(create) => (topic_name(create, settings).ok(), create.query.as_ref()),
+            Statement::InsertInto { target, query, .. } => {
+                (self.source(&target.text).map(|it| it.topic.clone()), Some(&**query))
+            }
+            Statement::Explain(statement) => return self.topics_of(statement, settings),
+            _ => (None, None),
+        };
+        let sources =
+            query.iter().flat_map(|query| query.relations()).filter_map(|it| self.source(&it.name.text));
+        sources.map(|source| source.topic.clone()).chain(sink).collect()
+    }
+
+    /// The plan of a push query, or of the query that a statement would start.
+    pub fn explain(&self, statement: &Statement, text: &str, request: &Request<'_>) -> Result<Explanation> {
+        if let Statement::Query(query) = statement {
+            let plan = Plan::new(query, self.sources_of(query)?, Target::Client, request.settings)?;
+            return Ok(Explanation::of(
+                &plan,
+                None,
+                &Job::push(&plan, request.settings, &Environment::default())?,
+            ));
+        }
+        match self.decide(statement, text, request)?.command {
+            Some(Command { change: Change::Put { query: Some(query), .. }, .. }) => query.explain(),
+            _ => Err(Error::invalid("The statement starts no query, so there is nothing to explain.")),
+        }
+    }
+}
+
+impl Decision {
+    pub(super) fn without_change(command_id: String, message: String) -> Self {
+        Self {
+            command: None,
+            effects: Vec::new(),
+            message,
+            query_id: None,
+            command_id,
+            registrations: Vec::new(),
+        }
+    }
+}
+
+impl Decider<'_> {
+    pub(super) fn decision(&self, change: Change, command_id: String, message: String) -> Decision {
+        let command = Command {
+            version: VERSION,
+            statement: self.text.to_owned(),
+            number: self.catalog.next_number(),
+            change,
+        };
+        Decision { command: Some(command), ..Decision::without_change(command_id, message) }
+    }
+
+    fn find(&self, kind: SourceKind, name: &Name) -> Result<&Source> {
+        let source = self.catalog.find(name)?;
+        let other = || format!("{} is a {}, not a {}.", quoted(&name.text), noun(source.kind), noun(kind));
+        if source.kind == kind { Ok(source) } else { Err(Error::invalid(other()).at(name.span)) }
+    }
+
+    fn drop(&self, kind: SourceKind, name: &Name, deletes_topic: bool) -> Result<Decision> {
+        let (source, shown) = (self.find(kind, name)?, quoted(&name.text));
+        let inserters =
+            self.catalog.writers_of(&source.name).filter(|query| query.purpose == Purpose::Insert);
+        let users: Vec<_> =
+            self.catalog.readers_of(&source.name).chain(inserters).map(|query| &query.id).collect();
+        let sharer =
+            self.catalog.sources().find(|other| other.topic == source.topic && other.name != source.name);
+        let refusal = match sharer {
+            _ if !users.is_empty() => {
+                Some(format!("{shown} is used by {}. Terminate these queries first.", listed(users)))
+            }
+            _ if deletes_topic && source.is_read_only => {
+                Some(format!("{shown} is read-only, so its topic cannot be deleted."))
+            }
+            Some(other) if deletes_topic => {
+                Some(format!("The topic {} is also that of {}.", source.topic, quoted(&other.name)))
+            }
+            _ => None,
+        };
+        if let Some(message) = refusal {
+            return Err(Error::invalid(message).at(name.span));
+        }
+        let message = format!("Source `{}` (topic: {}) was dropped.", source.name, source.topic);
+        let mut decision =
+            self.decision(Change::Drop { name: source.name.clone() }, id(noun(kind), name, "drop"), message);
+        if deletes_topic {
+            let registered =
+                [true, false].into_iter().filter(|is_key| source.part(*is_key).0.format.is_registered());
+            decision.effects.push(Effect::DeleteTopic(source.topic.clone()));
+            decision.effects.extend(registered.map(|is_key| Effect::DeleteSubject(source.subject(is_key))));
+        }
+        Ok(decision)
+    }
+
+    fn alter(&self, kind: SourceKind, name: &Name, added: &[(Name, Type)]) -> Result<Decision> {
+        let (mut source, shown) = (self.find(kind, name)?.clone(), quoted(&name.text));
+        let refusal = match &source {
+            Source { is_read_only: true, .. } => {
+                Some(format!("{shown} is read-only, so it cannot be altered."))
+            }
+            Source { is_derived: true, .. } => {
+                Some(format!("A query gives {shown} its columns. Use CREATE OR REPLACE."))
+            }
+            _ => None,
+        };
+        if let Some(message) = refusal {
+            return Err(Error::invalid(message).at(name.span));
+        }
+        for (name, ty) in added {
+            source
+                .add_column(Column::new(&name.text, ty.clone(), Role::Value))
+                .map_err(|error| error.at(name.span))?;
+        }
+        source.check()?;
+        source.value_format.written.take_if(|_| source.value_format.schema_id.is_none());
+        source.statement += &format!("\n{}", self.text);
+        let message = format!("{} {} altered.", capitalized(kind), source.name);
+        Ok(self.decision(
+            Change::Put { source: Some(source), query: None },
+            id(noun(kind), name, "alter"),
+            message,
+        ))
+    }
+
+    fn create_type(&self, name: &Name, if_not_exists: bool, definition: &Type) -> Result<Decision> {
+        let command_id = format!("type/{}/create", name.text);
+        if let Some(known) = self.catalog.types().get(&name.text) {
+            let message = format!("{} is already registered with type {known}", name.text);
+            return if if_not_exists {
+                Ok(Decision::without_change(command_id, message))
+            } else {
+                Err(Error::invalid(message + ".").at(name.span))
+            };
+        }
+        let message = format!("Registered custom type with name '{}' and SQL type {definition}", name.text);
+        Ok(self.decision(
+            Change::PutType { name: name.text.clone(), definition: definition.clone() },
+            command_id,
+            message,
+        ))
+    }
+
+    fn drop_type(&self, name: &Name, if_exists: bool) -> Result<Decision> {
+        let (command_id, types) = (format!("type/{}/drop", name.text), self.catalog.types());
+        match types.contains_key(&name.text) {
+            true => Ok(self.decision(
+                Change::DropType { name: name.text.clone() },
+                command_id,
+                format!("Dropped type '{}'", name.text),
+            )),
+            false if if_exists => {
+                Ok(Decision::without_change(command_id, format!("Type '{}' does not exist", name.text)))
+            }
+            false => Err(Error::unknown("type", &name.text, types.keys().map(String::as_str)).at(name.span)),
+        }
+    }
+
+    /// Pauses or resumes one query or all, or without `is_paused` terminates them.
+    fn control(&self, name: Option<&Name>, is_paused: Option<bool>) -> Result<Decision> {
+        let is_chosen = |id: &str| name.is_none_or(|name| name.text == id);
+        // The query of a source table ends with its table.
+        let (kept, chosen): (Vec<_>, Vec<_>) = self
+            .catalog
+            .queries()
+            .filter(|query| is_chosen(&query.id))
+            .partition(|query| query.purpose == Purpose::Keep && is_paused.is_none());
+        if let Some(name) = name.filter(|_| chosen.is_empty()) {
+            return Err(match kept.first() {
+                Some(query) => Error::invalid(format!(
+                    "{} keeps a source table. Drop {} to end it.",
+                    query.id,
+                    quoted(&query.sink.name)
+                )),
+                None => {
+                    Error::unknown("query", &name.text, self.catalog.queries().map(|query| query.id.as_str()))
+                }
+            }
+            .at(name.span));
+        }
+        let ids = chosen.iter().map(|query| query.id.clone()).collect();
+        let (change, verb, done) = match is_paused {
+            None => (Change::Terminate { ids }, "terminate", "terminated"),
+            Some(true) => (Change::SetPaused { ids, is_paused: true }, "pause", "paused"),
+            Some(false) => (Change::SetPaused { ids, is_paused: false }, "resume", "resumed"),
+        };
+        let command_id = format!("{verb}/{}/execute", name.map_or("ALL", |name| &name.text));
+        Ok(self.decision(change, command_id, format!("Query {done}.")))
+    }
+}
+
+pub(super) fn id(entity: &str, name: &Name, action: &str) -> String {
+    format!("{entity}/`{}`/{action}", name.text)
+}
+
+pub(super) fn capitalized(kind: SourceKind) -> &'static str {
+    match kind {
+        SourceKind::Stream => "Stream",
+        SourceKind::Table => "Table",
+    }
+}

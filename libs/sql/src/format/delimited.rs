@@ -1,0 +1,135 @@
+//! The format `DELIMITED`: one line of CSV, quoted where Apache Commons CSV quotes.
+
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use ottla_schema::{DataError, decimal, java};
+
+use crate::expression::fit_decimal;
+use crate::{Type, Value};
+
+const QUOTE: char = '"';
+
+/// The fields of the first line that is not empty.
+pub(super) fn fields(text: &str, delimiter: char) -> Result<Vec<Cow<'_, str>>, DataError> {
+    let is_end = |c| c == delimiter || c == '\r' || c == '\n';
+    let (mut rest, mut fields) = (text.trim_start_matches(['\r', '\n']), Vec::new());
+    if rest.is_empty() {
+        return Err(DataError::new("it has no fields"));
+    }
+    loop {
+        let (field, after) = match rest.strip_prefix(QUOTE) {
+            Some(quoted) => unquote(quoted)?,
+            None => {
+                let (field, after) = rest.split_at(rest.find(is_end).unwrap_or(rest.len()));
+                (field.into(), after)
+            }
+        };
+        fields.push(field);
+        let mut after = after.trim_start_matches(|c: char| c.is_whitespace() && !is_end(c)).chars();
+        match after.next() {
+            Some(c) if c == delimiter => rest = after.as_str(),
+            Some(c) if !is_end(c) => return Err(DataError::new("text follows the closing quote of a field")),
+            _ => return Ok(fields),
+        }
+    }
+}
+
+/// A field up to its closing quote, and the text behind that.
+fn unquote(mut rest: &str) -> Result<(Cow<'_, str>, &str), DataError> {
+    let mut field = Cow::default();
+    loop {
+        let (piece, after) = rest.split_once(QUOTE).ok_or_else(|| DataError::new("a quote is not closed"))?;
+        field += piece;
+        let Some(after) = after.strip_prefix(QUOTE) else { return Ok((field, after)) };
+        field.to_mut().push(QUOTE);
+        rest = after;
+    }
+}
+
+/// An empty field is a null.
+pub(super) fn value(field: &str, ty: &Type) -> Result<Value, DataError> {
+    let value = match ty {
+        _ if field.is_empty() => Some(Value::Null),
+        Type::Boolean => Some(field.eq_ignore_ascii_case("true").into()),
+        Type::Integer => field.parse().ok().map(Value::Int32),
+        Type::BigInt => field.parse().ok().map(Value::Int64),
+        Type::Double => java::parse_double(field).map(Value::Float64),
+        Type::Decimal { precision, scale } => {
+            let exact = decimal::parse(field).and_then(|number| decimal::rescale(&number, (*scale).into()));
+            exact.ok().and_then(|number| fit_decimal(number, *precision, *scale)).map(Value::from)
+        }
+        Type::Bytes => BASE64_STANDARD.decode(field).ok().map(Value::from),
+        Type::Date => field.parse().ok().map(Value::Date),
+        Type::Time => field.parse().ok().filter(|ms| (0..86_400_000).contains(ms)).map(Value::Time),
+        Type::Timestamp => field.parse().ok().map(Value::Timestamp),
+        _ => Some(field.into()),
+    };
+    value.ok_or_else(|| DataError::new(format_args!("{} is no {ty}", java::quoted(field))))
+}
+
+pub(super) fn write(values: &[Value], delimiter: char, bytes: &mut Vec<u8>) {
+    for (index, value) in values.iter().enumerate() {
+        if index > 0 {
+            bytes.extend_from_slice(delimiter.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        let text = match value {
+            Value::Null => continue,
+            Value::String(text) => Cow::from(&**text),
+            Value::Decimal(number) => java::plain_decimal(number).into(),
+            Value::Date(number) | Value::Time(number) => number.to_string().into(),
+            Value::Timestamp(ms) => ms.to_string().into(),
+            other => java::to_string(None, other).into(),
+        };
+        match needs_quotes(&text, delimiter, index == 0) {
+            true => {
+                bytes.extend_from_slice(format!("{QUOTE}{}{QUOTE}", text.replace(QUOTE, "\"\"")).as_bytes())
+            }
+            false => bytes.extend_from_slice(text.as_bytes()),
+        }
+    }
+}
+
+fn needs_quotes(text: &str, delimiter: char, is_first: bool) -> bool {
+    let Some(first) = text.chars().next() else { return is_first };
+    (is_first && !first.is_ascii_alphanumeric())
+        || first <= '#'
+        || text.ends_with(|last| last <= ' ')
+        || text.contains([delimiter, QUOTE, '\r', '\n'])
+}
+
+/// Any text is refused, or has fields that are written and read back as they are.
+pub(crate) fn fuzz_delimited(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    if let Ok(read) = fields(&text, ',') {
+        let mut written = Vec::new();
+        write(&read.iter().map(|field| field.as_ref().into()).collect::<Vec<_>>(), ',', &mut written);
+        assert_eq!(fields(&String::from_utf8_lossy(&written), ',').as_ref(), Ok(&read));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    #[test]
+    fn fields_may_be_quoted_and_empty() {
+        assert_eq!(fields("서울·\"a·\"\"b\"\"\" ··\r\nnext", '·').unwrap(), ["서울", "a·\"b\"", "", ""]);
+        for malformed in ["", "\"a", "\"a\"b"] {
+            assert!(fields(malformed, ',').is_err(), "{malformed}");
+        }
+    }
+
+    #[test]
+    fn random_text_survives_a_round_trip() {
+        let mut rng = Rng::from_seed(1);
+        for _ in 0..20_000 {
+            let text: Vec<u8> =
+                (0..rng.below(9)).map(|_| b"a,\"\" \r\n#\xff"[rng.below(9) as usize]).collect();
+            fuzz_delimited(&text);
+        }
+    }
+}

@@ -1,0 +1,432 @@
+//! [`RowReader`]: a record becomes the columns that a query uses.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_client::ConsumerRecord;
+use ottla_schema::json::Decoder;
+use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
+use ottla_schema::{DataError, Schema};
+
+use super::registered::{Registry, SchemaReader};
+use super::{Format, delimited, kafka};
+use crate::catalog::{Role, Source, SourceWindow};
+use crate::syntax::quoted;
+use crate::{Error, Result, Type, Value};
+
+/// A record of a topic.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(missing_docs, reason = "named as in Kafka")]
+pub struct RawRecord<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(Bytes, Option<Bytes>)],
+}
+
+/// The facts of a record beside its row.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Reading {
+    /// The value is null. The row has all columns but those of the value.
+    pub is_tombstone: bool,
+    /// The values that a lenient reader has made null.
+    pub unfit: u64,
+    /// `ROWTIME`
+    pub timestamp_ms: i64,
+    /// The columns of the key, after [`RowReader::with_key`]; none if it is null.
+    pub key: Vec<Value>,
+    /// The start and the end of that key's window.
+    pub window: Option<(i64, i64)>,
+}
+
+/// A record has no row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadError {
+    /// The fault is in the key.
+    pub is_key: bool,
+    /// The fault is in the column that gives `ROWTIME`.
+    pub is_time: bool,
+    /// The registry is away. The record is to be read again, not skipped.
+    pub is_transient: bool,
+    /// The reason.
+    pub message: String,
+}
+
+/// Reads the records of one source.
+#[derive(Debug)]
+pub struct RowReader {
+    width: usize,
+    key: PartReader,
+    value: PartReader,
+    /// The positions in a row that the value does not fill.
+    others: Vec<(usize, Origin)>,
+    /// The position that the time is read from.
+    time: Option<(usize, RowTime)>,
+    window: Option<SourceWindow>,
+    uses_key: bool,
+    gives_key: bool,
+}
+
+#[derive(Debug)]
+enum Origin {
+    Key(usize),
+    Headers,
+    Header(String),
+    Time,
+    Partition,
+    Offset,
+    WindowStart,
+    WindowEnd,
+}
+
+/// For each position in a row, the name and type of the column of a key or value that fills it.
+pub(super) type Layout = [Option<(String, Type)>];
+
+/// Reads a key or a value into a row.
+#[derive(Debug)]
+struct PartReader {
+    codec: Codec,
+    width: usize,
+    /// The codec gives one value, for this position if it has one.
+    bare: Option<Option<usize>>,
+    is_lenient: bool,
+}
+
+#[derive(Debug)]
+enum Codec {
+    /// There are no columns.
+    Nothing,
+    Kafka(Type),
+    /// With the position of each field, if it is used.
+    Delimited(char, Vec<Option<(usize, Type)>>),
+    Json(Decoder),
+    Schema(SchemaReader),
+}
+
+/// The column that gives the rows of a source their time.
+#[derive(Clone, Debug)]
+pub(crate) struct RowTime {
+    /// Its position among the source's columns.
+    pub column: usize,
+    pattern: Option<TimePattern>,
+}
+
+impl RowReader {
+    /// Gives rows of all [`Source::fields`], in which those that are not `used` are null.
+    pub fn new(source: &Source, used: &[bool], registry: Option<Arc<dyn Registry>>) -> Result<Self> {
+        let fields = (0..source.fields().len()).map(|field| used.get(field).filter(|it| **it).map(|_| field));
+        Self::of_layout(source, fields.collect(), registry)
+    }
+
+    /// Gives rows of only these fields.
+    pub(crate) fn of_fields(
+        source: &Source,
+        fields: &[usize],
+        registry: Option<Arc<dyn Registry>>,
+    ) -> Result<Self> {
+        Self::of_layout(source, fields.iter().copied().map(Some).collect(), registry)
+    }
+
+    fn of_layout(
+        source: &Source,
+        mut fields: Vec<Option<usize>>,
+        registry: Option<Arc<dyn Registry>>,
+    ) -> Result<Self> {
+        let width = fields.len();
+        let time = RowTime::new(source)?.map(|time| {
+            let known = fields.iter().position(|field| *field == Some(time.column));
+            fields.extend(known.is_none().then_some(Some(time.column)));
+            (known.unwrap_or(width), time)
+        });
+        let origin =
+            |(position, field): (usize, &Option<usize>)| Some((position, Origin::of(source, (*field)?)?));
+        let others: Vec<_> = fields.iter().enumerate().filter_map(origin).collect();
+        let value = |field: &Option<usize>| source.columns.get((*field)?).filter(|it| it.role == Role::Value);
+        let values: Vec<_> =
+            fields.iter().map(|field| value(field).map(|it| (it.name.clone(), it.ty.clone()))).collect();
+        let keys: Vec<_> = source.part(true).1.into_iter().map(Some).collect();
+        Ok(Self {
+            width,
+            key: PartReader::new(source, true, &keys, registry.clone())?,
+            value: PartReader::new(source, false, &values, registry)?,
+            uses_key: others
+                .iter()
+                .any(|(_, it)| matches!(it, Origin::Key(_) | Origin::WindowStart | Origin::WindowEnd)),
+            others,
+            time,
+            window: source.window,
+            gives_key: false,
+        })
+    }
+
+    /// Gives null for a value of JSON or `DELIMITED` that does not fit its column, and counts it.
+    #[must_use]
+    pub fn lenient(self) -> Self {
+        Self { key: self.key.lenient(), value: self.value.lenient(), ..self }
+    }
+
+    /// Fills [`Reading::key`] and [`Reading::window`].
+    #[must_use]
+    pub fn with_key(self) -> Self {
+        Self { uses_key: true, gives_key: true, ..self }
+    }
+
+    /// Replaces the contents of `row`.
+    pub fn read(&self, record: &RawRecord<'_>, row: &mut Vec<Value>) -> Result<Reading, ReadError> {
+        let mut reading = Reading {
+            is_tombstone: record.value.is_none(),
+            timestamp_ms: record.timestamp_ms,
+            ..Reading::default()
+        };
+        if self.uses_key {
+            self.read_key(record, &mut reading)?;
+        }
+        *row = match record.value {
+            Some(bytes) => self.value.read(bytes, &mut reading.unfit)?,
+            None => vec![Value::Null; self.value.width],
+        };
+        for (position, origin) in &self.others {
+            row[*position] = origin.value(record, &reading);
+        }
+        if let Some((position, time)) = &self.time {
+            reading.timestamp_ms = match &row[*position] {
+                Value::Null if reading.is_tombstone => record.timestamp_ms,
+                value => time
+                    .of(value)
+                    .map_err(|cause| ReadError { is_time: true, ..DataError::new(cause).into() })?,
+            };
+            for (position, _) in self.others.iter().filter(|(_, origin)| matches!(origin, Origin::Time)) {
+                row[*position] = reading.timestamp_ms.into();
+            }
+            row.truncate(self.width);
+        }
+        if !self.gives_key {
+            reading.key.clear();
+        }
+        Ok(reading)
+    }
+
+    /// The columns of a record's key, then the bounds of its window; none for a null.
+    pub fn key(&self, record: &RawRecord<'_>) -> Result<Vec<Value>, ReadError> {
+        let mut reading = Reading::default();
+        self.read_key(record, &mut reading)?;
+        reading.key.extend(reading.window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
+        Ok(reading.key)
+    }
+
+    fn read_key(&self, record: &RawRecord<'_>, reading: &mut Reading) -> Result<(), ReadError> {
+        let Some(mut bytes) = record.key else { return Ok(()) };
+        let mut take = || {
+            let short =
+                || ReadError { is_key: true, ..DataError::new("it is too short to have a window").into() };
+            let (before, time) = bytes.split_last_chunk().ok_or_else(short)?;
+            bytes = before;
+            Ok::<_, ReadError>(i64::from_be_bytes(*time))
+        };
+        if let Some(window) = self.window {
+            let start = take()?;
+            reading.window =
+                Some((start, window.size_ms().map_or_else(take, |ms| Ok(start.saturating_add(ms)))?));
+        }
+        reading.key =
+            self.key.read(bytes, &mut reading.unfit).map_err(|error| ReadError { is_key: true, ..error })?;
+        Ok(())
+    }
+}
+
+impl Origin {
+    /// `None` for a column of the value.
+    fn of(source: &Source, field: usize) -> Option<Self> {
+        let Some(column) = source.columns.get(field) else {
+            let pseudo = [Self::Time, Self::Partition, Self::Offset, Self::WindowStart, Self::WindowEnd];
+            return pseudo.into_iter().nth(field - source.columns.len());
+        };
+        match &column.role {
+            Role::Key => source.keys().position(|key| key == column).map(Self::Key),
+            Role::Value => None,
+            Role::Headers => Some(Self::Headers),
+            Role::Header(name) => Some(Self::Header(name.clone())),
+        }
+    }
+
+    fn value(&self, record: &RawRecord<'_>, reading: &Reading) -> Value {
+        let header = |(name, value): &(Bytes, Option<Bytes>)| {
+            Value::Struct(vec![String::from_utf8_lossy(name).as_ref().into(), value.clone().into()])
+        };
+        match self {
+            Self::Key(index) => reading.key.get(*index).cloned().unwrap_or_default(),
+            Self::Headers => Value::Array(record.headers.iter().map(header).collect()),
+            Self::Header(name) => {
+                record.headers.iter().rfind(|(its, _)| its == name).and_then(|it| it.1.clone()).into()
+            }
+            Self::Time => record.timestamp_ms.into(),
+            Self::Partition => record.partition.into(),
+            Self::Offset => record.offset.into(),
+            Self::WindowStart => reading.window.map(|(start, _)| start).into(),
+            Self::WindowEnd => reading.window.map(|(_, end)| end).into(),
+        }
+    }
+}
+
+impl PartReader {
+    fn new(
+        source: &Source,
+        is_key: bool,
+        layout: &Layout,
+        registry: Option<Arc<dyn Registry>>,
+    ) -> Result<Self> {
+        let (encoding, columns) = source.part(is_key);
+        let position = |column: &(String, Type)| layout.iter().position(|it| it.as_ref() == Some(column));
+        let only = columns.first().filter(|_| encoding.is_bare() || encoding.format == Format::Kafka);
+        let codec = match (encoding.format, only) {
+            _ if columns.is_empty() => Codec::Nothing,
+            (Format::None, _) => Codec::Nothing,
+            (Format::Kafka, _) => Codec::Kafka(columns[0].1.clone()),
+            (Format::Delimited, _) => {
+                let fields = columns.iter().map(|column| position(column).map(|it| (it, column.1.clone())));
+                Codec::Delimited(encoding.delimiter.unwrap_or(','), fields.collect())
+            }
+            (Format::Json, Some((_, ty))) => Codec::Json(Decoder::new(&ty.schema())),
+            (Format::Json, None) => {
+                let field = |it: &Option<(String, Type)>| {
+                    it.as_ref()
+                        .map_or((String::new(), Schema::string()), |(name, ty)| (name.clone(), ty.schema()))
+                };
+                Codec::Json(
+                    Decoder::new(&Schema::structure(layout.iter().map(field)))
+                        .only(columns.iter().filter_map(position)),
+                )
+            }
+            _ => Codec::Schema(SchemaReader::new(&source.topic, encoding, &columns, layout, registry)?),
+        };
+        let bare = only.filter(|_| encoding.format != Format::Delimited).map(position);
+        Ok(Self { codec, width: layout.len(), bare, is_lenient: false })
+    }
+
+    fn lenient(self) -> Self {
+        let codec = match self.codec {
+            Codec::Json(decoder) => Codec::Json(decoder.lenient()),
+            codec => codec,
+        };
+        Self { codec, is_lenient: true, ..self }
+    }
+
+    fn read(&self, bytes: &[u8], unfit: &mut u64) -> Result<Vec<Value>, ReadError> {
+        let whole = match &self.codec {
+            Codec::Nothing => return Ok(vec![Value::Null; self.width]),
+            Codec::Kafka(ty) => kafka::read(bytes, ty)?,
+            Codec::Delimited(delimiter, fields) => {
+                return Ok(self.read_delimited(bytes, *delimiter, fields, unfit)?);
+            }
+            Codec::Json(decoder) => decoder.decode_counting(bytes, unfit)?,
+            Codec::Schema(reader) => reader.read(bytes)?,
+        };
+        match (self.bare, whole) {
+            (Some(position), value) => {
+                let mut row = vec![Value::Null; self.width];
+                if let Some(position) = position {
+                    row[position] = value;
+                }
+                Ok(row)
+            }
+            (None, Value::Struct(row)) => Ok(row),
+            (None, _) => Err(DataError::new("it has no columns").into()),
+        }
+    }
+
+    fn read_delimited(
+        &self,
+        bytes: &[u8],
+        delimiter: char,
+        columns: &[Option<(usize, Type)>],
+        unfit: &mut u64,
+    ) -> Result<Vec<Value>, DataError> {
+        let text = String::from_utf8_lossy(bytes);
+        let (fields, mut row) = (delimited::fields(&text, delimiter)?, vec![Value::Null; self.width]);
+        if fields.len() != columns.len() {
+            return Err(DataError::new(format_args!(
+                "it has {} fields, not {}",
+                fields.len(),
+                columns.len()
+            )));
+        }
+        for (field, (position, ty)) in
+            fields.iter().zip(columns).filter_map(|(field, column)| Some((field, column.as_ref()?)))
+        {
+            match delimited::value(field, ty) {
+                Err(_) if self.is_lenient => *unfit += 1,
+                value => row[*position] = value?,
+            }
+        }
+        Ok(row)
+    }
+}
+
+impl RowTime {
+    /// Fails if the source names a column that is no time.
+    pub(crate) fn new(source: &Source) -> Result<Option<Self>> {
+        let Some(timestamp) = &source.timestamp else { return Ok(None) };
+        let (column, name) = (source.position(&timestamp.column)?, quoted(&timestamp.column));
+        let message = match (&source.columns[column].ty, &timestamp.pattern) {
+            (Type::BigInt | Type::Timestamp, None) => return Ok(Some(Self { column, pattern: None })),
+            (Type::String, Some(pattern)) => match TimePattern::new(pattern, Dialect::DateTimeFormatter) {
+                Ok(pattern) => return Ok(Some(Self { column, pattern: Some(pattern) })),
+                Err(cause) => format!("TIMESTAMP_FORMAT is no pattern: {cause}."),
+            },
+            (Type::String, None) => {
+                format!("The TIMESTAMP column {name} is a STRING, so it needs TIMESTAMP_FORMAT.")
+            }
+            (ty, Some(_)) => {
+                format!("TIMESTAMP_FORMAT needs a column of the type STRING, and {name} is {ty}.")
+            }
+            (ty, None) => format!("The TIMESTAMP column {name} is {ty}, not BIGINT, TIMESTAMP or STRING."),
+        };
+        Err(Error::invalid(message))
+    }
+
+    /// The error is a reason.
+    pub(crate) fn of(&self, value: &Value) -> Result<i64, String> {
+        let time = match (value, &self.pattern) {
+            (Value::Int64(ms) | Value::Timestamp(ms), _) => Ok(*ms),
+            (Value::String(text), Some(pattern)) => {
+                pattern.parse(text).and_then(|it| it.epoch_ms(&Zone::UTC))
+            }
+            _ => return Err("its TIMESTAMP column is null".to_owned()),
+        };
+        match time {
+            Ok(..0) => Err("its TIMESTAMP column is before 1970".to_owned()),
+            time => time.map_err(|cause| format!("its TIMESTAMP column is no time: {cause}")),
+        }
+    }
+}
+
+impl<'a> From<&'a ConsumerRecord> for RawRecord<'a> {
+    fn from(record: &'a ConsumerRecord) -> Self {
+        Self {
+            partition: record.partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        }
+    }
+}
+
+impl From<DataError> for ReadError {
+    fn from(error: DataError) -> Self {
+        Self { is_key: false, is_time: false, is_transient: false, message: error.to_string() }
+    }
+}
+
+impl std::fmt::Display for ReadError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the {}: {}", if self.is_key { "key" } else { "value" }, self.message)
+    }
+}
+
+impl std::error::Error for ReadError {}

@@ -1,0 +1,212 @@
+//! The subjects of a stream or table: columns from their schemas, and schemas from its columns.
+
+use ottla_schema::ParsedSchema;
+use ottla_schema::registry::{self, Definition, ErrorKind};
+use ottla_schema::wire::SchemaId;
+
+use super::conversion::named_as;
+use super::{Registry, codec, kind, no_registry, own_codec, unfit};
+use crate::catalog::Source;
+use crate::format::{Format, WrittenSchema};
+use crate::plan::listed;
+use crate::{Error, Result, Type};
+
+/// A schema that a subject is to get.
+#[derive(Clone, Debug)]
+pub(crate) struct Registration {
+    pub is_key: bool,
+    format: Format,
+    subject: String,
+    definition: Definition,
+}
+
+/// A schema that the registry has.
+struct Found {
+    id: i32,
+    definition: Definition,
+    parsed: ParsedSchema,
+}
+
+impl Registration {
+    /// Gives the schema's id.
+    pub(crate) fn register(&self, registry: Option<&dyn Registry>) -> Result<i32> {
+        let registered = needed(registry, self.format)?.register(&self.subject, &self.definition, false);
+        registered.map(|it| it.id).map_err(|cause| failure(&self.subject, &cause))
+    }
+}
+
+/// The columns of the schema that the source names by its id, else of its subject's latest one.
+/// Only the former keep the case of their names.
+pub(crate) fn columns(
+    source: &mut Source,
+    is_key: bool,
+    registry: Option<&dyn Registry>,
+) -> Result<Vec<(String, Type)>> {
+    let (subject, part) = (source.subject(is_key), if is_key { "KEY" } else { "VALUE" });
+    let Some(Found { parsed, .. }) = find(source, is_key, registry)? else {
+        return Err(Error::invalid(format!(
+            "The registry has no subject {subject} to take the {} columns from. Declare them, or choose another {part}_FORMAT.",
+            part.to_lowercase()
+        )));
+    };
+    let encoding = source.format_mut(is_key);
+    let messages: Vec<_> = parsed
+        .protobuf()
+        .iter()
+        .flat_map(|file| file.messages())
+        .map(|it| it.full_name().to_owned())
+        .collect();
+    if encoding.schema_name.is_none() && encoding.schema_id.is_some() {
+        encoding.schema_name = parsed.name().map(str::to_owned);
+    }
+    if messages.len() > 1 && encoding.schema_name.is_none() {
+        return Err(Error::invalid(format!(
+            "The schema has the messages {}. Choose one with {part}_SCHEMA_FULL_NAME.",
+            listed(messages)
+        )));
+    }
+    let ty = with_text_keys(Type::of_schema(
+        codec(encoding, &parsed)?.schema().map_err(|cause| unfit(encoding.format, cause))?,
+    )?);
+    match if encoding.schema_id.is_some() { ty } else { ty.folded() } {
+        ty if encoding.is_bare() => Ok(vec![(if is_key { "ROWKEY" } else { "ROWVAL" }.to_owned(), ty)]),
+        Type::Struct(fields) if !fields.is_empty() => Ok(fields),
+        ty => Err(Error::invalid(format!(
+            "The schema of {subject} is {ty}, and has no columns. Add WRAP_SINGLE_VALUE=false to WITH."
+        ))),
+    }
+}
+
+/// The keys of every map are read as text.
+fn with_text_keys(ty: Type) -> Type {
+    match ty {
+        Type::Array(element) => Type::array(with_text_keys(*element)),
+        Type::Map(_, value) => Type::map(Type::String, with_text_keys(*value)),
+        Type::Struct(fields) => {
+            Type::Struct(fields.into_iter().map(|(name, ty)| (name, with_text_keys(ty))).collect())
+        }
+        primitive => primitive,
+    }
+}
+
+/// Gives the source the schema by which it is written, and says how that is registered.
+///
+/// A subject that exists is left as it is, unless a query is about to write its topic.
+pub(crate) fn prepare(
+    source: &mut Source,
+    is_key: bool,
+    is_written: bool,
+    registry: Option<&dyn Registry>,
+) -> Result<Option<Registration>> {
+    let (subject, (encoding, columns)) = (source.subject(is_key), source.part(is_key));
+    let format = encoding.format;
+    if !format.is_registered() || columns.is_empty() {
+        return Ok(None);
+    }
+    let found =
+        if encoding.schema_id.is_some() || !is_written { find(source, is_key, registry)? } else { None };
+    let (parsed, definition) = match found {
+        Some(found) if encoding.schema_id.is_some() => (found.parsed, found.definition),
+        Some(_) => return Ok(None),
+        None => {
+            let parsed = own_codec(
+                encoding,
+                &columns,
+                &if is_key { key_record(&source.name) } else { String::new() },
+            )?
+            .parsed()
+            .clone();
+            (parsed.clone(), Definition::from(&parsed))
+        }
+    };
+    let faults = needed(registry, format)?
+        .test_compatibility(&subject, &definition)
+        .map_err(|cause| failure(&subject, &cause))?;
+    if let Some(fault) = faults.first() {
+        return Err(Error::invalid(format!(
+            "The columns are not compatible with the schemas of {subject}: {fault}"
+        )));
+    }
+    source.format_mut(is_key).written = Some(WrittenSchema::of(&parsed, None));
+    Ok(Some(Registration { is_key, format, subject, definition }))
+}
+
+/// Gives the source its subjects' latest schemas where they have all its columns, and registers
+/// its own elsewhere.
+pub(crate) fn prepare_inserts(source: &mut Source, registry: Option<&dyn Registry>) -> Result<()> {
+    for is_key in [true, false] {
+        let (encoding, columns) = source.part(is_key);
+        if !encoding.format.is_registered() || encoding.written.is_some() || columns.is_empty() {
+            continue;
+        }
+        let fits = |found: &Found| {
+            let Ok(Ok(schema)) =
+                codec(encoding, &found.parsed).map(|codec| codec.schema().cloned().map_err(Clone::clone))
+            else {
+                return false;
+            };
+            match named_as(&encoding.whole(&columns), Some(&schema)) {
+                Type::Struct(fields) => fields.iter().all(|(name, _)| schema.field(name).is_some()),
+                _ => true,
+            }
+        };
+        if let Some(found) = find(source, is_key, registry)?.filter(fits) {
+            source.format_mut(is_key).written = Some(WrittenSchema::of(&found.parsed, Some(found.id)));
+        } else if let Some(registration) = prepare(source, is_key, true, registry)? {
+            let id = registration.register(registry)?;
+            source.format_mut(is_key).written.iter_mut().for_each(|schema| schema.id = Some(id));
+        }
+    }
+    Ok(())
+}
+
+/// The schema of the source's id, which has to exist, or else its subject's latest one.
+fn find(source: &Source, is_key: bool, registry: Option<&dyn Registry>) -> Result<Option<Found>> {
+    let (subject, encoding) = (source.subject(is_key), source.part(is_key).0);
+    let registry = needed(registry, encoding.format)?;
+    let (id, definition) = match encoding.schema_id {
+        Some(id) => (
+            id,
+            registry
+                .schema(SchemaId::Id(id), None)
+                .map_err(|cause| failure(&format!("the schema {id}"), &cause))?,
+        ),
+        None => match registry.version(&subject, None) {
+            Ok(latest) => (latest.id, latest.definition),
+            Err(error) if error.kind == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(failure(&subject, &error)),
+        },
+    };
+    if definition.format != kind(encoding.format) {
+        return Err(Error::invalid(format!(
+            "The schema {id} of {subject} is {}, not {}.",
+            definition.format,
+            encoding.format.name()
+        )));
+    }
+    let parsed = registry.parse(&definition).map_err(|cause| failure(&subject, &cause))?;
+    Ok(Some(Found { id, definition, parsed }))
+}
+
+/// `PAGE_VIEWS` has keys of the record `PageViewsKey`, so that classes made of them do not clash.
+fn key_record(source: &str) -> String {
+    let capitalized = |word: &str| {
+        let mut letters = word.chars().filter(char::is_ascii_alphanumeric);
+        letters
+            .next()
+            .map(|first| first.to_ascii_uppercase())
+            .into_iter()
+            .chain(letters.map(|c| c.to_ascii_lowercase()))
+            .collect()
+    };
+    let name = source.split('_').map(capitalized).collect::<Vec<String>>().concat();
+    format!("{}Key", name.trim_start_matches(|c: char| c.is_ascii_digit()))
+}
+
+fn needed(registry: Option<&dyn Registry>, format: Format) -> Result<&dyn Registry> {
+    registry.ok_or_else(|| Error::invalid(format!("The statement cannot be run: {}.", no_registry(format))))
+}
+
+fn failure(subject: &str, cause: &registry::Error) -> Error {
+    Error::invalid(format!("The registry has failed for {subject}: {cause}."))
+}

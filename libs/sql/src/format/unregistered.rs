@@ -1,0 +1,83 @@
+//! In place of the formats with schemas, in a build without the feature `formats`.
+
+use std::sync::Arc;
+
+use ottla_schema::DataError;
+
+use super::reader::{Layout, ReadError};
+use super::{Encoding, Format};
+use crate::catalog::Source;
+use crate::{Error, Result, Type, Value};
+
+/// A schema registry. This build has no use for one.
+pub trait Registry: std::fmt::Debug + Send + Sync {}
+
+#[derive(Debug)]
+pub(super) enum SchemaReader {}
+
+#[derive(Clone, Debug)]
+pub(super) enum SchemaWriter {}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Registration {
+    pub is_key: bool,
+    never: std::convert::Infallible,
+}
+
+impl SchemaReader {
+    pub(super) fn new(
+        _: &str,
+        encoding: &Encoding,
+        _: &[(String, Type)],
+        _: &Layout,
+        _: Option<Arc<dyn Registry>>,
+    ) -> Result<Self> {
+        Err(absent(encoding.format))
+    }
+
+    pub(super) fn read(&self, _: &[u8]) -> Result<Value, ReadError> {
+        match *self {}
+    }
+}
+
+impl SchemaWriter {
+    pub(super) fn new(encoding: &Encoding, _: &[(String, Type)]) -> Result<Self> {
+        Err(absent(encoding.format))
+    }
+
+    pub(super) fn write(&self, _: &Value, _: &mut Vec<u8>) -> Result<(), DataError> {
+        match *self {}
+    }
+}
+
+impl Registration {
+    pub(crate) fn register(&self, _: Option<&dyn Registry>) -> Result<i32> {
+        match self.never {}
+    }
+}
+
+pub(crate) fn columns(
+    source: &mut Source,
+    is_key: bool,
+    _: Option<&dyn Registry>,
+) -> Result<Vec<(String, Type)>> {
+    Err(absent(source.part(is_key).0.format))
+}
+
+pub(crate) fn prepare(
+    source: &mut Source,
+    is_key: bool,
+    _: bool,
+    _: Option<&dyn Registry>,
+) -> Result<Option<Registration>> {
+    let format = source.part(is_key).0.format;
+    if format.is_registered() || format.is_protobuf() { Err(absent(format)) } else { Ok(None) }
+}
+
+pub(crate) fn prepare_inserts(_: &mut Source, _: Option<&dyn Registry>) -> Result<()> {
+    Ok(())
+}
+
+fn absent(format: Format) -> Error {
+    Error::not_built(format_args!("In this edition, the format {}", format.name()))
+}

@@ -1,0 +1,133 @@
+//! [`RowWriter`]: a row becomes the bytes that ksqlDB writes.
+
+use ottla_client::ProducerRecord;
+use ottla_schema::json::{Mapping, Writer};
+use ottla_schema::{DataError, Schema};
+
+use super::registered::SchemaWriter;
+use super::{Format, delimited, kafka};
+use crate::catalog::{Source, SourceWindow};
+use crate::{Result, Value};
+
+/// Writes the records of one stream or table.
+#[derive(Clone, Debug)]
+pub(crate) struct RowWriter {
+    topic: String,
+    key: PartWriter,
+    value: PartWriter,
+    pub window: Option<SourceWindow>,
+}
+
+/// Writes the columns of a key or of a value.
+#[derive(Clone, Debug)]
+pub(crate) struct PartWriter {
+    codec: Codec,
+    /// A null in the one column makes the whole null.
+    is_bare: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Codec {
+    Nothing,
+    Kafka,
+    Delimited(char),
+    /// With the schema of the whole key or value.
+    Json(Schema),
+    Schema(SchemaWriter),
+}
+
+impl RowWriter {
+    pub(crate) fn new(source: &Source) -> Result<Self> {
+        let (key, value) = (PartWriter::new(source, true)?, PartWriter::new(source, false)?);
+        Ok(Self { topic: source.topic.clone(), key, value, window: source.window })
+    }
+
+    /// Appends a key; false for a null.
+    pub(crate) fn write_key(
+        &self,
+        key: &[Value],
+        window: Option<(i64, i64)>,
+        bytes: &mut Vec<u8>,
+    ) -> Result<bool, DataError> {
+        let is_written = self.key.write(key, bytes)?;
+        let Some((kind, (start, end))) = self.window.zip(window) else { return Ok(is_written) };
+        if kind == SourceWindow::Session {
+            bytes.extend(end.to_be_bytes());
+        }
+        bytes.extend(start.to_be_bytes());
+        Ok(true)
+    }
+
+    /// Appends a value; false for a null.
+    pub(crate) fn write_value(&self, values: &[Value], bytes: &mut Vec<u8>) -> Result<bool, DataError> {
+        self.value.write(values, bytes)
+    }
+
+    pub(crate) fn record(
+        &self,
+        key: &[Value],
+        window: Option<(i64, i64)>,
+        values: &[Value],
+        timestamp: i64,
+    ) -> Result<ProducerRecord, DataError> {
+        let (mut key_bytes, mut value_bytes) = (Vec::new(), Vec::new());
+        Ok(ProducerRecord {
+            topic: self.topic.as_str().into(),
+            partition: None,
+            timestamp: Some(timestamp),
+            key: self.write_key(key, window, &mut key_bytes)?.then(|| key_bytes.into()),
+            value: self.write_value(values, &mut value_bytes)?.then(|| value_bytes.into()),
+            headers: Vec::new(),
+        })
+    }
+}
+
+impl PartWriter {
+    pub(crate) fn new(source: &Source, is_key: bool) -> Result<Self> {
+        let (encoding, columns) = source.part(is_key);
+        let codec = match encoding.format {
+            _ if columns.is_empty() => Codec::Nothing,
+            Format::None => Codec::Nothing,
+            Format::Kafka => Codec::Kafka,
+            Format::Delimited => Codec::Delimited(encoding.delimiter.unwrap_or(',')),
+            Format::Json => Codec::Json(encoding.whole(&columns).schema()),
+            _ => Codec::Schema(SchemaWriter::new(encoding, &columns)?),
+        };
+        let is_bare =
+            encoding.format == Format::Kafka || encoding.is_bare() && encoding.format != Format::Delimited;
+        Ok(Self { codec, is_bare })
+    }
+
+    /// Appends the bytes; false for a null, which no values stand for.
+    pub(crate) fn write(&self, values: &[Value], bytes: &mut Vec<u8>) -> Result<bool, DataError> {
+        let Some(first) = values.first().filter(|first| !(self.is_bare && first.is_null())) else {
+            return Ok(false);
+        };
+        match &self.codec {
+            Codec::Nothing => return Ok(false),
+            Codec::Kafka => kafka::write(first, bytes)?,
+            Codec::Delimited(delimiter) => delimited::write(values, *delimiter, bytes),
+            Codec::Json(schema) => bytes.extend_from_slice(self.json(schema, values)?.as_bytes()),
+            Codec::Schema(writer) if self.is_bare => writer.write(first, bytes)?,
+            Codec::Schema(writer) => writer.write(&Value::Struct(values.to_vec()), bytes)?,
+        }
+        Ok(true)
+    }
+
+    fn json(&self, schema: &Schema, values: &[Value]) -> Result<String, DataError> {
+        let (mut out, mapping) = (Writer::record(), Mapping::default().numeric_decimals(true));
+        if self.is_bare {
+            mapping.write(&mut out, Some(schema), &values[0])?;
+        } else {
+            out.begin_object();
+            for (field, value) in schema.fields().iter().zip(values) {
+                out.key(field.name());
+                mapping
+                    .write(&mut out, Some(field.schema()), value)
+                    .map_err(|error| error.within(field.name()))?;
+            }
+            out.end_object();
+        }
+        Ok(out.finish())
+    }
+}

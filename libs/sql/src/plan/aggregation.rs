@@ -1,0 +1,210 @@
+//! `GROUP BY`, `WINDOW` and `HAVING`.
+
+use super::joins::Joins;
+use super::relations::Relations;
+use super::{Plan, listed};
+use crate::catalog::{Source, SourceWindow, WINDOW_BOUNDS};
+use crate::expression::{Column, Expression, Scope};
+use crate::format::Format;
+use crate::functions::is_aggregate;
+use crate::select::Grouping;
+use crate::syntax::{Emit, Expr, ExprKind, Query, SourceKind, Window, WindowKind};
+use crate::{Error, ErrorKind, Result, Type};
+
+/// The most hopping windows that one record is added to.
+const WINDOWS_PER_RECORD_MAX: i64 = 100_000;
+
+#[derive(Clone)]
+pub(crate) struct Aggregation {
+    /// Its scope ends with the bounds of the window, if there is one.
+    pub grouping: Grouping,
+    /// Rows have the key of their group already.
+    pub is_keyed: bool,
+    /// For the first columns of a row, whether they are needed after its group is known.
+    pub kept: Vec<bool>,
+    pub window: Option<Window>,
+    /// `EMIT FINAL`
+    pub is_final: bool,
+    pub having: Option<Expression>,
+}
+
+/// The clauses, qualified.
+pub(super) struct Clauses {
+    pub group_by: Vec<Expr>,
+    pub having: Option<Expr>,
+    window: Option<Window>,
+    is_final: bool,
+}
+
+impl Clauses {
+    /// `None` if the query does not aggregate.
+    pub(super) fn new(
+        query: &Query,
+        relations: &Relations,
+        selected: &[(String, Expr)],
+        is_persistent: bool,
+    ) -> Result<Option<Self>> {
+        let clauses = Self {
+            group_by: relations.keys(&query.group_by, "GROUP BY")?,
+            having: query.having.as_ref().map(|having| relations.qualify(having)).transpose()?,
+            window: query.window,
+            is_final: query.emit == Some(Emit::Final),
+        };
+        let refuse = |message: &str, span| Err(Error::invalid(message).at(span));
+        match (clauses.calls(selected).next(), clauses.group_by.first()) {
+            (Some(call), None) if is_persistent => {
+                return refuse("A table needs a key, so its aggregates need GROUP BY.", call.span);
+            }
+            (None, Some(key)) => {
+                return refuse("GROUP BY needs an aggregate function in SELECT or HAVING.", key.span);
+            }
+            (None, None) => {
+                return match (query.window, &query.having) {
+                    (Some(window), _) => refuse("WINDOW needs GROUP BY.", window.span),
+                    (None, Some(having)) => refuse("HAVING needs GROUP BY. Use WHERE.", having.span),
+                    (None, None) => Ok(None),
+                };
+            }
+            (Some(_), _) => {}
+        }
+        if let Some(window) = query.window {
+            check_window(window)?;
+            let early = query
+                .filter
+                .iter()
+                .chain(&query.group_by)
+                .chain(&query.having)
+                .chain(clauses.calls(selected));
+            let is_bound = |expr: &&Expr| matches!(&expr.kind, ExprKind::Column { name, .. } if WINDOW_BOUNDS.contains(&&*name.text));
+            if let Some(bound) = early.flat_map(Expr::walk).find(is_bound) {
+                return refuse(
+                    "The bounds of a window stand only in SELECT, outside of aggregate functions.",
+                    bound.span,
+                );
+            }
+        }
+        Ok(Some(clauses))
+    }
+
+    fn outputs<'a>(&'a self, values: &'a [(String, Expr)]) -> impl Iterator<Item = &'a Expr> {
+        values.iter().map(|(_, expr)| expr).chain(&self.having)
+    }
+
+    fn calls<'a>(&'a self, values: &'a [(String, Expr)]) -> impl Iterator<Item = &'a Expr> {
+        let is_call =
+            |expr: &&Expr| matches!(&expr.kind, ExprKind::Call { name, .. } if is_aggregate(&name.text));
+        self.outputs(values).flat_map(Expr::walk).filter(is_call)
+    }
+
+    /// The expressions whose columns may reach a store or an internal topic.
+    pub(super) fn stored<'a>(&'a self, values: &'a [(String, Expr)]) -> impl Iterator<Item = &'a Expr> {
+        self.calls(values).chain(&self.group_by)
+    }
+
+    pub(super) fn compile(
+        &self,
+        plan: &Plan,
+        joins: &Joins,
+        values: &[(String, Expr)],
+        scope: &Scope,
+    ) -> Result<Aggregation> {
+        let mut grouping = Grouping::new(scope, &self.group_by, self.outputs(values))?;
+        let is_table = plan.kind == SourceKind::Table;
+        if is_table {
+            self.check_table(&grouping)?;
+        }
+        let having =
+            self.having.as_ref().map(|it| grouping.scope.compile_condition(it, "HAVING")).transpose()?;
+        for name in self.window.iter().flat_map(|_| WINDOW_BOUNDS) {
+            grouping.scope.push(Column::new(None, name, Type::BigInt));
+        }
+        // A table's old row has to find its old group.
+        let needed = self.calls(values).chain(self.group_by.iter().filter(|_| is_table));
+        let mut kept = Vec::new();
+        for expr in needed.flat_map(Expr::walk) {
+            if let ExprKind::Column { source, name } = &expr.kind {
+                let index = scope.resolve(source.as_ref(), name)?;
+                kept.resize(kept.len().max(index + 1), false);
+                kept[index] = true;
+            }
+        }
+        // The other side of an outer join may be null where the key is not.
+        let is_inner = plan.joins.iter().all(|join| join.kind == crate::syntax::JoinKind::Inner);
+        let is_keyed = !is_table && is_inner && plan.window.is_none() && joins.is_keyed_by(&self.group_by);
+        Ok(Aggregation { grouping, is_keyed, kept, window: self.window, is_final: self.is_final, having })
+    }
+
+    fn check_table(&self, grouping: &Grouping) -> Result<()> {
+        if let Some(window) = self.window {
+            return Err(
+                Error::invalid("WINDOW needs a stream: the rows of a table are no events.").at(window.span)
+            );
+        }
+        match grouping.aggregates.iter().find(|aggregate| !aggregate.can_undo()) {
+            Some(aggregate) => Err(Error::invalid(format!(
+                "{} cannot be applied to a table, since it cannot take back a row that changes.",
+                aggregate.name()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn describe(&self, values: &[(String, Expr)]) -> String {
+        let window = self.window.map(|window| match window.kind {
+            WindowKind::Tumbling { size_ms } => format!(" IN TUMBLING WINDOWS OF {size_ms} MS"),
+            WindowKind::Hopping { size_ms, advance_ms } => {
+                format!(" IN WINDOWS OF {size_ms} MS EVERY {advance_ms} MS")
+            }
+            WindowKind::Session { gap_ms } => format!(" IN SESSIONS WITH GAPS OF {gap_ms} MS"),
+        });
+        let (calls, keys) = (listed(self.calls(values)), listed(&self.group_by));
+        format!(
+            "AGGREGATE {calls} BY ({keys}){}{}",
+            window.unwrap_or_default(),
+            if self.is_final { " FINAL" } else { "" }
+        )
+    }
+}
+
+impl Aggregation {
+    pub(super) fn source_window(&self) -> Option<SourceWindow> {
+        self.window.map(|window| match window.kind {
+            WindowKind::Tumbling { size_ms } => SourceWindow::Tumbling { size_ms },
+            WindowKind::Hopping { size_ms, .. } => SourceWindow::Hopping { size_ms },
+            WindowKind::Session { .. } => SourceWindow::Session,
+        })
+    }
+
+    /// ksqlDB stores aggregates in the source's value format, and refuses those that do not fit.
+    pub(super) fn check_format(&self, source: &Source) -> Result<()> {
+        let mut aggregates =
+            self.grouping.aggregates.iter().filter(|_| source.value_format.format == Format::Delimited);
+        match aggregates
+            .find(|it| matches!(it.state_type(), Type::Array(_) | Type::Map(..) | Type::Struct(_)))
+        {
+            Some(aggregate) => Err(Error::invalid(format!(
+                "{} cannot be kept over a source of the value format DELIMITED. Copy it to a stream of JSON.",
+                aggregate.name()
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn check_window(window: Window) -> Result<()> {
+    let (size_ms, advance_ms) = match window.kind {
+        WindowKind::Tumbling { size_ms } | WindowKind::Session { gap_ms: size_ms } => (size_ms, size_ms),
+        WindowKind::Hopping { size_ms, advance_ms } => (size_ms, advance_ms),
+    };
+    let error = if !(1..=size_ms).contains(&advance_ms) {
+        Error::invalid("A window lasts at least 1 millisecond, and advances by at most its size.")
+    } else if size_ms / advance_ms > WINDOWS_PER_RECORD_MAX {
+        let message = format!(
+            "A record would be in more than {WINDOWS_PER_RECORD_MAX} windows (WINDOWS_PER_RECORD_MAX)."
+        );
+        Error::new(ErrorKind::Limit, message)
+    } else {
+        return Ok(());
+    };
+    Err(error.at(window.span))
+}

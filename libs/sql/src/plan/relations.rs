@@ -1,0 +1,236 @@
+//! The sources of a query with all their columns: what its names and its `*` stand for.
+
+use super::joins::Joins;
+use super::{Input, type_of};
+use crate::catalog::{PSEUDO_COLUMNS, Source, WINDOW_BOUNDS, is_reserved};
+use crate::expression::{Column, Scope};
+use crate::format::check_key_type;
+use crate::select::{self, Names};
+use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, quoted};
+use crate::{Error, Result, Type};
+
+/// The most streams and tables in one query. A record passes a few processors for each of them,
+/// one within the call of the other.
+const RELATIONS_MAX: usize = 32;
+
+pub(super) struct Relations {
+    /// Each with the name that qualifies its columns.
+    pub all: Vec<(String, Source)>,
+    pub scope: Scope,
+}
+
+impl Relations {
+    pub(super) fn new(query: &Query, sources: Vec<Source>) -> Result<Self> {
+        let mut relations = Self { all: Vec::new(), scope: Scope::default() };
+        for (relation, source) in query.relations().zip(sources) {
+            let qualifier = relation.qualifier();
+            relations.check_another(qualifier, &source).map_err(|error| error.at(relation.name.span))?;
+            // The bounds of the query's own windows hide those of its source.
+            let is_hidden = |name: &str| query.window.is_some() && WINDOW_BOUNDS.contains(&name);
+            for (name, ty) in source.fields().into_iter().filter(|(name, _)| !is_hidden(name)) {
+                relations.scope.push(Column::new(Some(&qualifier.text), &name, ty));
+            }
+            relations.all.push((qualifier.text.clone(), source));
+        }
+        for name in query.window.iter().flat_map(|_| WINDOW_BOUNDS) {
+            relations.scope.push(Column::new(None, name, Type::BigInt));
+        }
+        Ok(relations)
+    }
+
+    fn check_another(&self, qualifier: &Name, source: &Source) -> Result<()> {
+        if self.all.len() == RELATIONS_MAX {
+            let message =
+                format!("A query joins at most {RELATIONS_MAX} streams and tables (RELATIONS_MAX).");
+            return Err(Error::new(crate::ErrorKind::Limit, message));
+        }
+        let message = if self.sources().any(|other| other.topic == source.topic) {
+            format!(
+                "A query that keeps running cannot read the topic {} twice. Join a copy of it.",
+                source.topic
+            )
+        } else if self.all.iter().any(|(other, _)| *other == qualifier.text) {
+            format!("Two sources are called {}.", quoted(&qualifier.text))
+        } else {
+            return Ok(());
+        };
+        Err(Error::invalid(message))
+    }
+
+    pub(super) fn sources(&self) -> impl Iterator<Item = &Source> {
+        self.all.iter().map(|(_, source)| source)
+    }
+
+    pub(super) fn qualify(&self, expr: &Expr) -> Result<Expr> {
+        self.scope.qualify(expr)
+    }
+
+    /// Qualifies and checks the expressions of a new key.
+    pub(super) fn keys(&self, exprs: &[Expr], clause: &str) -> Result<Vec<Expr>> {
+        let mut keys = Vec::new();
+        for expr in exprs {
+            let key = self.qualify(expr)?;
+            check_key_type(&type_of(&self.scope, &key)?).map_err(|error| error.at(expr.span))?;
+            if keys.contains(&key) {
+                return Err(Error::invalid(format!("{clause} has {expr} twice.")).at(expr.span));
+            }
+            keys.push(key);
+        }
+        Ok(keys)
+    }
+
+    /// The key columns of one relation.
+    pub(super) fn keys_of(&self, index: usize) -> Vec<Expr> {
+        let (qualifier, source) = &self.all[index];
+        source.keys().map(|key| Expr::column(Some(qualifier), &key.name)).collect()
+    }
+
+    /// The relation and the name of each column in a qualified expression.
+    pub(super) fn columns<'a>(&'a self, expr: &'a Expr) -> impl Iterator<Item = (usize, &'a str)> {
+        expr.walk().filter_map(|expr| match &expr.kind {
+            ExprKind::Column { source: Some(source), name } => {
+                Some((self.all.iter().position(|(qualifier, _)| *qualifier == source.text)?, &*name.text))
+            }
+            _ => None,
+        })
+    }
+
+    /// The inputs with the columns that qualified expressions use, in the order of their first use.
+    pub(super) fn inputs<'a>(&'a self, exprs: impl Iterator<Item = &'a Expr>) -> Vec<Input> {
+        let fields: Vec<_> = self.sources().map(Source::fields).collect();
+        let mut inputs: Vec<_> =
+            self.sources().map(|it| Input { source: it.clone(), fields: Vec::new() }).collect();
+        for (index, name) in exprs.flat_map(|expr| self.columns(expr)) {
+            let (field, used) =
+                (fields[index].iter().position(|(its, _)| its == name), &mut inputs[index].fields);
+            used.extend(field.filter(|field| !used.contains(field)));
+        }
+        inputs
+    }
+
+    /// Adds the columns of an input's row.
+    pub(super) fn extend(&self, scope: &mut Scope, index: usize, input: &Input) {
+        let fields = input.source.fields();
+        for (name, ty) in input.fields.iter().map(|field| &fields[*field]) {
+            scope.push(Column::new(Some(&self.all[index].0), name, ty.clone()));
+        }
+    }
+
+    pub(super) fn names(&self) -> Names {
+        Names::new(self.sources().flat_map(|source| &source.columns).map(|column| column.name.as_str()))
+    }
+
+    /// The names and the qualified expressions of the select list.
+    pub(super) fn select(
+        &self,
+        query: &Query,
+        joins: &Joins,
+        partition_by: Option<&[Expr]>,
+        is_persistent: bool,
+    ) -> Result<Vec<(String, Expr)>> {
+        let mut items = query.select.clone();
+        for item in &mut items {
+            if let SelectItem::Single { expr, alias } = item {
+                if query.window.is_some() {
+                    detach_window_bounds(expr);
+                }
+                self.name_column(expr, alias, is_persistent)?;
+            }
+        }
+        let star = |source: Option<&Name>| {
+            let mut columns = self.star(source, joins, partition_by)?;
+            // A sink has the bounds in its keys.
+            columns.retain(|(name, _)| !(is_persistent && is_reserved(name)));
+            Ok(columns)
+        };
+        let selected = select::expand(&items, &self.scope, star, &mut self.names())?;
+        selected.into_iter().map(|(name, expr)| Ok((name, self.qualify(&expr)?))).collect()
+    }
+
+    /// Names a selected column that two sources have after its source, and checks the name.
+    fn name_column(&self, expr: &Expr, alias: &mut Option<Name>, is_persistent: bool) -> Result<()> {
+        let mut own_name = None;
+        if let ExprKind::Column { source, name } = self.qualify(expr)?.kind {
+            let holders =
+                self.sources().filter(|it| it.columns.iter().any(|column| column.name == name.text));
+            let is_pseudo = PSEUDO_COLUMNS.iter().any(|(pseudo, _)| *pseudo == name.text);
+            let text = match source {
+                Some(source) if is_pseudo || holders.count() > 1 => {
+                    self.output_name(&source.text, &name.text)
+                }
+                _ => name.text.clone(),
+            };
+            alias.get_or_insert(Name { text, span: expr.span });
+            own_name = Some(name.text);
+        }
+        match alias {
+            Some(Name { text, span })
+                if is_reserved(&text.to_uppercase())
+                    && (is_persistent || own_name.as_ref() != Some(text)) =>
+            {
+                Err(Error::invalid(format!(
+                    "{text} is a reserved column name. Give the column another with AS."
+                ))
+                .at(*span))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn output_name(&self, qualifier: &str, name: &str) -> String {
+        if self.all.len() > 1 { format!("{qualifier}_{name}") } else { name.to_owned() }
+    }
+
+    /// The columns of `*` or of `source.*`, in ksqlDB's order.
+    fn star(
+        &self,
+        only: Option<&Name>,
+        joins: &Joins,
+        partition_by: Option<&[Expr]>,
+    ) -> Result<Vec<(String, Expr)>> {
+        let is_chosen = |qualifier: &str| only.is_none_or(|name| name.text == qualifier);
+        if let Some(name) = only.filter(|_| !self.all.iter().any(|(qualifier, _)| is_chosen(qualifier))) {
+            let known = self.all.iter().map(|(qualifier, _)| qualifier.as_str());
+            return Err(Error::unknown("stream or table in this query", &name.text, known).at(name.span));
+        }
+        let mut columns = Vec::new();
+        for (qualifier, source) in self.all.iter().filter(|(qualifier, _)| is_chosen(qualifier)) {
+            let names = star_of(source, partition_by.is_some(), self.all.len() > 1).into_iter();
+            columns.extend(
+                names.map(|name| (self.output_name(qualifier, name), Expr::column(Some(qualifier), name))),
+            );
+        }
+        let synthetic = joins.synthetic_key.iter().filter(|_| only.is_none());
+        let synthetic = synthetic.map(|(name, _)| (name.clone(), Expr::column(None, name)));
+        let Some(keys) = partition_by else { return Ok(synthetic.chain(columns).collect()) };
+        columns.extend(synthetic);
+        let mut names = self.names();
+        let mut named = |key: &Expr| match (columns.iter().position(|(_, expr)| expr == key), &key.kind) {
+            (Some(index), _) => columns.remove(index),
+            (None, ExprKind::Column { name, .. }) => (name.text.clone(), key.clone()),
+            (None, _) => (names.for_expr(key), key.clone()),
+        };
+        let keys: Vec<_> = keys.iter().map(&mut named).collect();
+        Ok([keys, columns].concat())
+    }
+}
+
+/// The names in a source's `*`. A key that `PARTITION BY` has replaced follows the values.
+fn star_of(source: &Source, has_new_key: bool, is_joined: bool) -> Vec<&str> {
+    let keys: Vec<_> = source.keys().map(|column| column.name.as_str()).collect();
+    let values: Vec<_> = source.values().chain(source.headers()).map(|column| column.name.as_str()).collect();
+    let bounds = source.window.iter().flat_map(|_| WINDOW_BOUNDS).collect();
+    match (has_new_key, is_joined) {
+        (false, _) => [keys, bounds, values].concat(),
+        (true, false) => [bounds, values, keys].concat(),
+        (true, true) => [values, PSEUDO_COLUMNS.map(|(name, _)| name).into(), keys, bounds].concat(),
+    }
+}
+
+/// The bounds of an aggregation's windows belong to no source, though they may be written so.
+fn detach_window_bounds(expr: &mut Expr) {
+    match &mut expr.kind {
+        ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => *source = None,
+        _ => expr.operands_mut().into_iter().for_each(detach_window_bounds),
+    }
+}

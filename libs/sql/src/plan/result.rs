@@ -1,0 +1,109 @@
+//! The select list as the key and the value of a query's result.
+
+use super::relations::Relations;
+use super::{Plan, Target, listed, type_of};
+use crate::catalog::{Column, Role, Source, WINDOW_BOUNDS};
+use crate::expression::Scope;
+use crate::syntax::{Expr, ExprKind, Literal, quoted};
+use crate::{Error, Result, Type};
+
+pub(super) struct Selection {
+    /// The selected columns that the key of a sink holds.
+    keys: Vec<Column>,
+    /// All others; for a client, all.
+    pub values: Vec<(String, Expr)>,
+    repeated_keys: Vec<Option<usize>>,
+}
+
+impl Selection {
+    /// `keys` has, for each column of the rows' key, the expressions that may stand for it.
+    pub(super) fn new(
+        mut values: Vec<(String, Expr)>,
+        keys: &[Vec<Expr>],
+        relations: &Relations,
+        is_persistent: bool,
+    ) -> Result<Self> {
+        if !is_persistent {
+            let position = |(_, expr): &(String, Expr)| match &expr.kind {
+                ExprKind::Column { name, .. } if WINDOW_BOUNDS.contains(&&*name.text) => {
+                    Some(keys.len() + usize::from(name.text == WINDOW_BOUNDS[1]))
+                }
+                _ => keys.iter().position(|key| key.contains(expr)),
+            };
+            return Ok(Self {
+                keys: Vec::new(),
+                repeated_keys: values.iter().map(position).collect(),
+                values,
+            });
+        }
+        let mut columns = Vec::new();
+        for candidates in keys {
+            let Some(key) = candidates.iter().find(|key| values.iter().any(|(_, expr)| expr == *key)) else {
+                let wanted = candidates.iter().map(Expr::to_string).collect::<Vec<_>>().join(" or ");
+                return Err(Error::invalid(format!(
+                    "The key of the result is missing: SELECT has to have {wanted}."
+                )));
+            };
+            let mut selected = values.extract_if(.., |(_, expr)| expr == key);
+            let name = selected.next().map(|(name, _)| name).unwrap_or_default();
+            if let Some((_, again)) = selected.next() {
+                let message =
+                    format!("SELECT has the key {key} twice. For a copy in the value, use AS_VALUE({key}).");
+                return Err(Error::invalid(message).at(again.span));
+            }
+            columns.push(Column::new(name, type_of(&relations.scope, key)?, Role::Key));
+        }
+        if values.is_empty() {
+            return Err(Error::invalid(
+                "SELECT has only the key. The result needs a column for its value too.",
+            ));
+        }
+        Ok(Self { keys: columns, values, repeated_keys: Vec::new() })
+    }
+
+    /// Gives the plan its last step.
+    pub(super) fn finish(self, plan: &mut Plan, scope: &Scope, target: Target<'_>) -> Result<()> {
+        (plan.columns, plan.repeated_keys) = (self.keys, self.repeated_keys);
+        for (index, (name, mut expr)) in self.values.into_iter().enumerate() {
+            if let Target::Existing(sink) = target
+                && let Some(column) = sink.values().nth(index)
+                && widens(&expr, &type_of(scope, &expr)?, &column.ty)
+            {
+                expr = Expr::new(ExprKind::Cast { value: Box::new(expr), to: column.ty.clone() });
+            }
+            if plan.columns.iter().any(|column| column.name == name) {
+                let message =
+                    format!("The result has two columns {}. Give one another name with AS.", quoted(&name));
+                return Err(Error::invalid(message).at(expr.span));
+            }
+            plan.columns.push(Column::new(name, type_of(scope, &expr)?, Role::Value));
+            plan.values.push(scope.compile(&expr)?);
+        }
+        plan.steps.push(format!("PROJECT {}", listed(&plan.columns)));
+        if let Target::Existing(sink) = target { check_fit(plan, sink) } else { Ok(()) }
+    }
+}
+
+/// Whether a decimal or a literal number goes into a wider decimal without a loss.
+fn widens(expr: &Expr, from: &Type, to: &Type) -> bool {
+    let (digits, places) = match (&expr.kind, from) {
+        (_, Type::Decimal { precision, scale }) => (precision - scale, *scale),
+        (ExprKind::Literal(Literal::Integer(number)), _) => {
+            (number.unsigned_abs().checked_ilog10().unwrap_or(0) + 1, 0)
+        }
+        _ => return false,
+    };
+    matches!(to, Type::Decimal { precision, scale } if places <= *scale && digits <= precision - scale)
+}
+
+fn check_fit(plan: &Plan, sink: &Source) -> Result<()> {
+    let (name, wanted) = (quoted(&sink.name), || sink.keys().chain(sink.values()));
+    let message = if !plan.columns.iter().eq(wanted()) {
+        format!("The query gives ({}), but {name} has ({}).", listed(&plan.columns), listed(wanted()))
+    } else if plan.window != sink.window {
+        format!("The keys of the query and of {name} have different windows.")
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid(message))
+}

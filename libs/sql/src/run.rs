@@ -1,0 +1,133 @@
+//! Running a plan: as a Streams topology, as a push query, or as a record of `INSERT VALUES`.
+
+mod aggregation;
+mod ends;
+mod insert;
+mod joins;
+mod push;
+mod row;
+mod table;
+mod topology;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use bytes::Bytes;
+use ottla_client::{ConsumerRecord, ProducerRecord};
+
+pub use self::insert::Inserter;
+pub(crate) use self::push::local_task;
+pub use self::push::{Change, PushQuery};
+pub(crate) use self::row::fuzz_row;
+pub use self::table::{Lookup, Materialization};
+pub use self::topology::Job;
+use crate::expression::Context;
+use crate::format::Registry;
+
+/// Everything outside of a query that it may use. The default has no registry and no clock.
+#[derive(Clone)]
+pub struct Environment {
+    /// Is asked for the schemas of records.
+    pub registry: Option<Arc<dyn Registry>>,
+    /// The wall clock, in ms since 1970.
+    pub now_ms: Arc<dyn Fn() -> i64 + Send + Sync>,
+    /// For `RANDOM` and `UUID`. Each instance of a query needs another.
+    pub seed: u64,
+    /// Is called on the thread that processes the record.
+    pub log: Arc<dyn Fn(Incident) + Send + Sync>,
+}
+
+/// Something that went wrong with one record, after which the query went on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Incident {
+    /// The record was skipped.
+    Unreadable {
+        /// The topic of the record.
+        topic: String,
+        /// Its partition.
+        partition: i32,
+        /// Its offset.
+        offset: i64,
+        /// Whether the key or the value could not be read.
+        is_key: bool,
+        /// The reason.
+        message: String,
+        /// That key or value.
+        bytes: Option<Bytes>,
+    },
+    /// An expression gave NULL for an error, or a row was left out.
+    Failed {
+        /// The reason.
+        message: String,
+    },
+}
+
+impl Default for Environment {
+    fn default() -> Self {
+        Self { registry: None, now_ms: Arc::new(|| 0), seed: 0, log: Arc::new(|_| {}) }
+    }
+}
+
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Environment").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for Incident {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreadable { topic, partition, offset, is_key, message, .. } => {
+                let part = if *is_key { "key" } else { "value" };
+                write!(f, "{topic}-{partition} at offset {offset}: the {part} cannot be read: {message}")
+            }
+            Self::Failed { message } => f.write_str(message),
+        }
+    }
+}
+
+/// A record as a consumer gets it from partition 0.
+pub(crate) fn consumed(record: ProducerRecord, offset: i64) -> ConsumerRecord {
+    let ProducerRecord { topic, timestamp, key, value, headers, .. } = record;
+    let timestamp = timestamp.unwrap_or(0);
+    ConsumerRecord {
+        topic,
+        partition: 0,
+        offset,
+        timestamp,
+        log_append_time: false,
+        key,
+        value,
+        headers,
+        leader_epoch: -1,
+    }
+}
+
+/// Gives each evaluation of a query's expressions its context, and logs its errors.
+#[derive(Clone)]
+struct Evaluator {
+    environment: Environment,
+    /// Counts evaluations, from a number above those of earlier runs. Sessions that merge know by
+    /// it which has the latest row.
+    sequence: Arc<AtomicI64>,
+}
+
+impl Evaluator {
+    fn new(environment: &Environment) -> Self {
+        Self { environment: environment.clone(), sequence: Arc::new(((environment.now_ms)() << 20).into()) }
+    }
+
+    fn run<T>(&self, evaluate: impl FnOnce(&mut Context) -> T) -> T {
+        let number = self.sequence.fetch_add(1, Ordering::Relaxed);
+        let seed = self.environment.seed.wrapping_add_signed(number);
+        let mut context = Context::new((self.environment.now_ms)(), seed).at_offset(number);
+        let result = evaluate(&mut context);
+        context.take_errors().into_iter().for_each(|message| self.report(message));
+        result
+    }
+
+    fn report(&self, message: String) {
+        (self.environment.log)(Incident::Failed { message });
+    }
+}

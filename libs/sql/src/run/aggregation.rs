@@ -1,0 +1,215 @@
+//! An aggregation of a plan, as operations of Streams. A store holds the states of its functions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_streams::{
+    KGroupedStream, KStream, KTable, Materialized, Serde, Session, SessionWindows, Suppressed, TimeWindows,
+    Windowed,
+};
+
+use super::Evaluator;
+use super::row::{Key, Row};
+use super::topology::{Assembly, Flow, RESULT_STORE};
+use crate::Value;
+use crate::expression::{Context, Expression};
+use crate::functions::Aggregate;
+use crate::plan::Aggregation;
+use crate::syntax::{Window, WindowKind};
+
+pub(super) const DAY_MS: i64 = 86_400_000;
+/// The name of the repartition topic.
+const GROUP_BY: &str = "GroupBy";
+
+/// The key of an aggregate's store.
+pub(super) trait Group: Serde {
+    fn into_key(self) -> Key;
+}
+
+impl Group for Key {
+    fn into_key(self) -> Key {
+        self
+    }
+}
+
+impl Group for Windowed<Key> {
+    fn into_key(self) -> Key {
+        Key { window: Some((self.start, self.end)), ..self.key }
+    }
+}
+
+impl Group for Session<Key> {
+    fn into_key(self) -> Key {
+        Key { window: Some((self.start, self.end)), ..self.key }
+    }
+}
+
+/// A plan's aggregation with all that its processors share.
+#[derive(Clone)]
+pub(super) struct Finisher(Arc<Parts>);
+
+struct Parts {
+    aggregation: Aggregation,
+    values: Vec<Expression>,
+    evaluator: Evaluator,
+}
+
+pub(super) fn aggregate(assembly: &Assembly<'_>, finisher: Finisher, flow: Flow) -> KStream<Key, Row> {
+    let [selector, keeper, initializer, adder, subtractor] = [(); 5].map(|()| finisher.clone());
+    let initial = move || initializer.initial();
+    let add = move |_: &Key, row: &Row, states| adder.change(states, row, Aggregate::add);
+    let Flow::Events(events) = flow else {
+        let rows = assembly.select(flow, "Rows", move |row| keeper.kept(row));
+        let groups = rows.named(GROUP_BY).group_by(move |_, row| (selector.key(row), row.clone()));
+        let undo = move |_: &Key, row: &Row, states| subtractor.change(states, row, Aggregate::undo);
+        return finisher.emit(&groups.materialized(RESULT_STORE).aggregate(initial, add, undo));
+    };
+    let (groups, aggregation) = (finisher.group(&assembly.filter(events)), &finisher.0.aggregation);
+    let Some(window) = aggregation.window else {
+        return finisher.emit(&groups.materialized(RESULT_STORE).aggregate(initial, add));
+    };
+    let store = Materialized::from(RESULT_STORE).retention(duration(window.retention_ms.unwrap_or(0)));
+    let grace = duration(grace_ms(window, aggregation.is_final));
+    let (size_ms, advance_ms) = match window.kind {
+        WindowKind::Tumbling { size_ms } => (size_ms, size_ms),
+        WindowKind::Hopping { size_ms, advance_ms } => (size_ms, advance_ms),
+        WindowKind::Session { gap_ms } => {
+            let sessions =
+                groups.windowed_by(SessionWindows::of_inactivity_gap(duration(gap_ms)).grace(grace));
+            let table =
+                sessions.materialized(store).aggregate(initial, add, move |_, a, b| subtractor.merge(a, b));
+            // A session still takes a record in the millisecond in which its grace ends.
+            return finisher.emit_windows(&table, Suppressed::until_window_closes().later_by(duration(1)));
+        }
+    };
+    let windows =
+        groups.windowed_by(TimeWindows::hopping(duration(size_ms), duration(advance_ms)).grace(grace));
+    finisher
+        .emit_windows(&windows.materialized(store).aggregate(initial, add), Suppressed::until_window_closes())
+}
+
+/// Unless it is said, a window is open for a day from its start, and a final one until its end.
+pub(super) fn grace_ms(window: Window, is_final: bool) -> i64 {
+    let (WindowKind::Tumbling { size_ms }
+    | WindowKind::Hopping { size_ms, .. }
+    | WindowKind::Session { gap_ms: size_ms }) = window.kind;
+    window.grace_ms.unwrap_or(if is_final { 0 } else { (DAY_MS - size_ms).max(0) })
+}
+
+pub(super) fn duration(ms: i64) -> Duration {
+    Duration::from_millis(ms.try_into().unwrap_or(0))
+}
+
+impl Finisher {
+    pub(super) fn new(assembly: &Assembly<'_>) -> Option<Self> {
+        let (aggregation, values) = (assembly.plan.aggregation.clone()?, assembly.plan.values.clone());
+        Some(Self(Arc::new(Parts { aggregation, values, evaluator: assembly.evaluator.clone() })))
+    }
+
+    fn aggregates(&self) -> &[Aggregate] {
+        &self.0.aggregation.grouping.aggregates
+    }
+
+    fn group(&self, events: &KStream<Key, Row>) -> KGroupedStream<Key, Row> {
+        let (this, events) = (self.clone(), events.filter(|_, row| !row.is_null()));
+        if self.0.aggregation.is_keyed {
+            return events.group_by_key();
+        }
+        let keyed = events.map(move |_, row| (this.key(&row), Row(row.0.map(|row| this.kept(row)))));
+        keyed.named(GROUP_BY).group_by_key()
+    }
+
+    /// The key of a row's group. A row in which a part of it is null has none, and is left out.
+    fn key(&self, row: &Row) -> Key {
+        let Parts { aggregation, evaluator, .. } = &*self.0;
+        if aggregation.grouping.keys.is_empty() {
+            return Key::of(vec![true.into()]);
+        }
+        let values = evaluator.all(&aggregation.grouping.keys, row.0.as_deref().unwrap_or_default());
+        let Some(null) = values.iter().position(Value::is_null) else { return Key::of(values) };
+        evaluator.report(format!("A row is left out, since expression {} of GROUP BY is NULL.", null + 1));
+        Key::default()
+    }
+
+    /// A row without the columns that no longer matter.
+    fn kept(&self, mut row: Vec<Value>) -> Vec<Value> {
+        let kept = &self.0.aggregation.kept;
+        row.truncate(kept.len());
+        row.iter_mut()
+            .zip(kept)
+            .filter(|(_, is_kept)| !**is_kept)
+            .for_each(|(value, _)| *value = Value::Null);
+        row
+    }
+
+    fn initial(&self) -> Row {
+        Row::of(self.aggregates().iter().map(Aggregate::initial).collect())
+    }
+
+    fn change(
+        &self,
+        mut states: Row,
+        row: &Row,
+        apply: fn(&Aggregate, &mut Value, &[Value], &mut Context),
+    ) -> Row {
+        // A shorter row was not written by this query, but by another producer of its topic.
+        if let Some(row) = row.0.as_ref().filter(|row| row.len() >= self.0.aggregation.kept.len()) {
+            let all = self.aggregates().iter().zip(states.0.iter_mut().flatten());
+            self.0.evaluator.run(|cx| all.for_each(|(aggregate, state)| apply(aggregate, state, row, cx)));
+        }
+        states
+    }
+
+    fn merge(&self, mut states: Row, others: Row) -> Row {
+        let pairs = states.0.iter_mut().flatten().zip(others.0.into_iter().flatten());
+        self.aggregates()
+            .iter()
+            .zip(pairs)
+            .for_each(|(aggregate, (state, other))| aggregate.merge(state, other));
+        states
+    }
+
+    /// The selected values of a group, unless `HAVING` drops it.
+    pub(super) fn finish(&self, key: &Key, states: Row) -> Row {
+        let Parts { aggregation, values, evaluator } = &*self.0;
+        if states.is_null() {
+            return states;
+        }
+        let mut row = Vec::with_capacity(aggregation.grouping.scope.columns().len());
+        row.extend_from_slice(&key.values);
+        row.resize(aggregation.grouping.keys.len(), Value::Null);
+        let states = states.padded(self.aggregates().len());
+        row.extend(self.aggregates().iter().zip(&states).map(|(aggregate, state)| aggregate.result(state)));
+        row.extend(key.window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]));
+        let holds =
+            aggregation.having.as_ref().is_none_or(|having| evaluator.run(|cx| having.holds(&row, cx)));
+        Row(holds.then(|| evaluator.all(values, &row)))
+    }
+
+    fn emit_windows<G: Group>(&self, table: &KTable<G, Row>, rule: Suppressed<G>) -> KStream<Key, Row> {
+        if !self.0.aggregation.is_final {
+            return self.emit(table);
+        }
+        self.finished(&table.named("Final").suppress(rule)).filter(|_, row| !row.is_null())
+    }
+
+    fn emit<G: Group>(&self, table: &KTable<G, Row>) -> KStream<Key, Row> {
+        if self.0.aggregation.having.is_none() {
+            return self.finished(table);
+        }
+        // The filter drops the deletions of groups that were never there.
+        let this = self.clone();
+        let rows = table.map_values(move |group, states| this.finish(&group.clone().into_key(), states));
+        let changes = rows.named("Having").filter(|_, _| true).to_stream();
+        changes.map(|group, row| (group.into_key(), row.unwrap_or_default()))
+    }
+
+    fn finished<G: Group>(&self, table: &KTable<G, Row>) -> KStream<Key, Row> {
+        let this = self.clone();
+        table.to_stream().named("Project").map(move |group, states| {
+            let key = group.into_key();
+            let row = this.finish(&key, states.unwrap_or_default());
+            (key, row)
+        })
+    }
+}

@@ -1,0 +1,143 @@
+//! The two ends of a topology: records become rows, and rows become records.
+
+use ottla_client::ConsumerRecord;
+use ottla_streams::{Context, Decoder, Encoder, ErrorKind, Processor, Record, Result};
+
+use super::row::{Key, Row};
+use super::{Environment, Evaluator, Incident};
+use crate::Value;
+use crate::catalog::{Settings, Source};
+use crate::format::{ReadError, RowReader, RowTime, RowWriter};
+use crate::plan::Input;
+
+/// Reads the records of one input.
+pub(super) struct Inlet {
+    rows: RowReader,
+    /// Reads no more than the column of the time, if there is one.
+    times: Option<RowReader>,
+    environment: Environment,
+    /// The kinds of errors that end the query.
+    fails_on_time: bool,
+    fails_on_bytes: bool,
+}
+
+impl Inlet {
+    pub(super) fn new(
+        input: &Input,
+        reads_key: bool,
+        settings: &Settings,
+        environment: &Environment,
+    ) -> crate::Result<Self> {
+        let reader = |fields| RowReader::of_fields(&input.source, fields, environment.registry.clone());
+        let rows = reader(&input.fields)?;
+        Ok(Self {
+            rows: if reads_key { rows.with_key() } else { rows },
+            times: input.source.timestamp.as_ref().map(|_| reader(&[])).transpose()?,
+            environment: environment.clone(),
+            fails_on_time: settings.flag("ksql.timestamp.throw.on.invalid") == Some(true),
+            fails_on_bytes: settings.flag("ksql.fail.on.deserialization.error") == Some(true),
+        })
+    }
+
+    /// Logs a record that cannot be read, and gives the error if that is not to be skipped.
+    fn refuse(&self, raw: &ConsumerRecord, error: ReadError) -> Result {
+        if error.is_transient {
+            return Err(ErrorKind::Unavailable.because(error.message));
+        }
+        let is_fatal = if error.is_time { self.fails_on_time } else { self.fails_on_bytes };
+        let outcome = if is_fatal { Err(ErrorKind::Processing.because(&error.message)) } else { Ok(()) };
+        (self.environment.log)(Incident::Unreadable {
+            topic: raw.topic.to_string(),
+            partition: raw.partition,
+            offset: raw.offset,
+            is_key: error.is_key,
+            message: error.message,
+            bytes: if error.is_key { raw.key.clone() } else { raw.value.clone() },
+        });
+        outcome
+    }
+}
+
+impl Decoder<Key, Row> for Inlet {
+    fn has_timestamps(&self) -> bool {
+        self.times.is_some()
+    }
+
+    fn timestamp(&self, raw: &ConsumerRecord) -> Result<i64> {
+        let Some(times) = &self.times else { return Ok(raw.timestamp) };
+        let reading = times.read(&raw.into(), &mut Vec::new());
+        reading.map(|it| it.timestamp_ms).map_err(|error| ErrorKind::Deserialization.because(error.message))
+    }
+
+    fn decode(&self, raw: &ConsumerRecord) -> Result<Option<Record<Key, Row>>> {
+        let mut values = Vec::new();
+        match self.rows.read(&raw.into(), &mut values) {
+            Ok(reading) => Ok(Some(Record {
+                key: Key { values: reading.key, window: reading.window, route: None },
+                value: Row((!reading.is_tombstone).then_some(values)),
+                timestamp: reading.timestamp_ms,
+                headers: raw.headers.clone(),
+            })),
+            Err(error) => self.refuse(raw, error).map(|()| None),
+        }
+    }
+}
+
+impl Encoder<Key, Row> for RowWriter {
+    fn window_bytes(&self) -> usize {
+        self.window.map_or(0, |window| window.bytes())
+    }
+
+    fn key(&self, key: &Key, bytes: &mut Vec<u8>) -> Result<bool> {
+        self.write_key(&key.values, key.window, bytes).map_err(|cause| ErrorKind::Production.because(cause))
+    }
+
+    fn value(&self, row: &Row, bytes: &mut Vec<u8>) -> Result<bool> {
+        let Some(values) = &row.0 else { return Ok(false) };
+        self.write_value(values, bytes).map_err(|cause| ErrorKind::Production.because(cause))
+    }
+}
+
+/// Gives a sink's records the time in its `TIMESTAMP` column.
+#[derive(Clone)]
+pub(super) struct Stamper {
+    time: RowTime,
+    /// The column's position among the key's columns followed by the value's.
+    position: usize,
+    key_width: usize,
+    evaluator: Evaluator,
+}
+
+impl Stamper {
+    pub(super) fn new(sink: &Source, evaluator: &Evaluator) -> crate::Result<Option<Self>> {
+        let Some(time) = RowTime::new(sink)? else { return Ok(None) };
+        let position =
+            sink.keys().chain(sink.values()).position(|it| it.name == sink.columns[time.column].name);
+        let key_width = sink.keys().count();
+        Ok(position.map(|position| Self { time, position, key_width, evaluator: evaluator.clone() }))
+    }
+}
+
+impl Processor<Key, Row> for Stamper {
+    fn process(&mut self, cx: &mut Context<'_, Key, Row>, record: Record<Key, Row>) -> Result {
+        let Some(values) = &record.value.0 else {
+            let now = cx.stream_time().max(0);
+            return cx.forward(record.with_timestamp(now));
+        };
+        let value = match self.position.checked_sub(self.key_width) {
+            Some(position) => values.get(position),
+            None => record.key.values.get(self.position),
+        };
+        match self.time.of(value.unwrap_or(&Value::Null)) {
+            Ok(timestamp) => cx.forward(record.with_timestamp(timestamp)),
+            Err(cause) => {
+                self.evaluator.report(format!("A row is left out: {cause}"));
+                Ok(())
+            }
+        }
+    }
+
+    fn fork(&self) -> Option<Self> {
+        Some(self.clone())
+    }
+}

@@ -1,0 +1,143 @@
+//! One join of a plan, as operations of Streams.
+
+use std::time::Duration;
+
+use ottla_client::partitioner::murmur2;
+use ottla_streams::{JoinWindows, KStream, KTable};
+
+use super::Evaluator;
+use super::aggregation::{DAY_MS, duration};
+use super::row::{Key, Row};
+use super::topology::{Assembly, Flow};
+use crate::Value;
+use crate::expression::Expression;
+use crate::format::PartWriter;
+use crate::plan::{JoinStep, Side, Strategy};
+use crate::syntax::{JoinKind, Within};
+
+pub(super) fn join(assembly: &Assembly<'_>, index: usize, step: &JoinStep, left: Flow, right: Flow) -> Flow {
+    let name = format!("Join-{index}");
+    let (widths, kind) = ([step.left.width, step.right.width], step.kind);
+    let joined = move |left: Option<&Row>, right: Option<&Row>| {
+        let mut values = Vec::with_capacity(widths[0] + widths[1] + 1);
+        for (row, end) in [(left, widths[0]), (right, widths[0] + widths[1])] {
+            values.extend_from_slice(row.and_then(|row| row.0.as_deref()).unwrap_or_default());
+            values.resize(end, Value::Null);
+        }
+        Row::of(values)
+    };
+    let keyer = |side: &Side| Keyer {
+        key: side.key.clone(),
+        router: step.router.clone(),
+        evaluator: assembly.evaluator.clone(),
+    };
+    let stream = |flow: Flow, side: &Side| keyer(side).apply(flow.into_stream(), side);
+    let table = |flow: Flow, side: &Side, suffix: &str| match flow {
+        Flow::Table(table) if !side.is_repartitioned => table,
+        flow => stream(flow, side)
+            .named(&format!("{name}-{suffix}"))
+            .materialized(&*format!("{name}-{suffix}"))
+            .to_table(),
+    };
+    match step.strategy {
+        Strategy::Streams(within) => {
+            let (left, right) = (stream(left, &step.left), stream(right, &step.right));
+            Flow::Events(streams(&name, kind, windows(within), [&left, &right], joined))
+        }
+        Strategy::StreamTable => {
+            let (left, right) = (stream(left, &step.left).named(&name), table(right, &step.right, "right"));
+            Flow::Events(match kind {
+                JoinKind::Inner => {
+                    left.join_table(&right, move |left, right| joined(Some(left), Some(right)))
+                }
+                _ => left.left_join_table(&right, move |left, right| joined(Some(left), right)),
+            })
+        }
+        Strategy::Tables => {
+            let (left, right) = (table(left, &step.left, "left"), table(right, &step.right, "right"));
+            Flow::Table(tables(&name, kind, [&left, &right], joined))
+        }
+        Strategy::ForeignKey => {
+            let (left, right) = (table(left, &step.left, "left"), table(right, &step.right, "right"));
+            let (left, keyer) = (left.named(&name).materialized(&*name), keyer(&step.left));
+            let key = move |key: &Key, row: &Row| Some(keyer.key(key, row));
+            Flow::Table(match kind {
+                JoinKind::Inner => {
+                    left.join_by_foreign_key(&right, key, move |left, right| joined(Some(left), Some(right)))
+                }
+                _ => left.left_join_by_foreign_key(&right, key, move |left, right| joined(Some(left), right)),
+            })
+        }
+    }
+}
+
+fn streams(
+    name: &str,
+    kind: JoinKind,
+    windows: JoinWindows,
+    [left, right]: [&KStream<Key, Row>; 2],
+    joined: impl Fn(Option<&Row>, Option<&Row>) -> Row + Send + Sync + 'static,
+) -> KStream<Key, Row> {
+    let first = if kind == JoinKind::Right { right } else { left }.named(name).materialized(name);
+    match kind {
+        JoinKind::Inner => first.join(right, windows, move |left, right| joined(Some(left), Some(right))),
+        JoinKind::Left => first.left_join(right, windows, move |left, right| joined(Some(left), right)),
+        JoinKind::Right => first.left_join(left, windows, move |right, left| joined(left, Some(right))),
+        JoinKind::Full => first.outer_join(right, windows, joined),
+    }
+}
+
+fn tables(
+    name: &str,
+    kind: JoinKind,
+    [left, right]: [&KTable<Key, Row>; 2],
+    joined: impl Fn(Option<&Row>, Option<&Row>) -> Row + Send + Sync + 'static,
+) -> KTable<Key, Row> {
+    let first = if kind == JoinKind::Right { right } else { left }.named(name);
+    match kind {
+        JoinKind::Inner => first.join(right, move |left, right| joined(Some(left), Some(right))),
+        JoinKind::Left => first.left_join(right, move |left, right| joined(Some(left), right)),
+        JoinKind::Right => first.left_join(left, move |right, left| joined(left, Some(right))),
+        JoinKind::Full => first.outer_join(right, joined),
+    }
+}
+
+/// Without `GRACE PERIOD`, records are kept for a day, and one without a partner does not wait.
+fn windows(within: Within) -> JoinWindows {
+    let windows = JoinWindows::of_time_difference(Duration::ZERO)
+        .before(duration(within.before_ms))
+        .after(duration(within.after_ms));
+    match within.grace_ms {
+        Some(grace_ms) => windows.grace(duration(grace_ms)),
+        None => windows.grace(duration(DAY_MS.saturating_sub(within.before_ms.saturating_mul(2)))).eager(),
+    }
+}
+
+/// Gives the rows of one side the keys by which they meet those of the other.
+struct Keyer {
+    key: Option<Expression>,
+    router: Option<PartWriter>,
+    evaluator: Evaluator,
+}
+
+impl Keyer {
+    fn apply(self, records: KStream<Key, Row>, side: &Side) -> KStream<Key, Row> {
+        if side.is_repartitioned { records.select_key(move |key, row| self.key(key, row)) } else { records }
+    }
+
+    fn key(&self, old: &Key, row: &Row) -> Key {
+        let mut key = match (&self.key, &row.0) {
+            (None, _) => old.clone(),
+            (Some(_), None) => Key::default(),
+            (Some(key), Some(row)) => match self.evaluator.run(|cx| key.evaluate(row, cx)) {
+                Value::Null => Key::default(),
+                value => Key::of(vec![value]),
+            },
+        };
+        let mut bytes = Vec::new();
+        let is_routed =
+            self.router.as_ref().is_some_and(|router| router.write(&key.values, &mut bytes) == Ok(true));
+        key.route = is_routed.then(|| (murmur2(&bytes) & i32::MAX).cast_unsigned());
+        key
+    }
+}

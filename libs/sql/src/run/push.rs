@@ -1,0 +1,237 @@
+//! [`PushQuery`]: a `SELECT … EMIT` as one task that is fed the records of all partitions.
+
+use ottla_client::ConsumerRecord;
+use ottla_streams::{Serde, StreamsConfig, TopologyTest};
+
+use super::aggregation::grace_ms;
+use super::row::{Key, Row};
+use super::{Environment, Job};
+use crate::catalog::{Catalog, Settings};
+use crate::plan::{Plan, Target};
+use crate::syntax::{Query, SourceKind, Window, WindowKind};
+use crate::{Error, ErrorKind, Result, Type, Value};
+
+/// The most bytes of keys and values in the stores of one push query.
+const PUSH_STATE_BYTES_MAX: usize = 256 << 20;
+/// No topic has this name, so no source reads it.
+pub(super) const CLIENT_TOPIC: &str = "(client)";
+
+/// A push query with its state, which is in memory.
+#[derive(Debug)]
+pub struct PushQuery {
+    task: TopologyTest,
+    columns: Vec<(String, Type)>,
+    inputs: Vec<(String, bool)>,
+    repeated_keys: Vec<Option<usize>>,
+    is_table: bool,
+    /// The window of `EMIT FINAL`.
+    final_window: Option<Window>,
+    rows: Vec<Change>,
+    /// The rows that `LIMIT` still allows.
+    rows_left: u64,
+    is_waiting: bool,
+    /// At least the bytes in the stores: they are counted again when this reaches the limit.
+    state_bytes: usize,
+    state_bytes_max: usize,
+}
+
+/// A row of a push query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Change {
+    /// One for each column.
+    pub values: Vec<Value>,
+    /// The row of a table is deleted. Only the columns of its key have values.
+    pub is_tombstone: bool,
+}
+
+impl PushQuery {
+    /// Plans the query.
+    pub fn new(
+        catalog: &Catalog,
+        query: &Query,
+        settings: &Settings,
+        environment: &Environment,
+    ) -> Result<Self> {
+        let plan = Plan::new(query, catalog.sources_of(query)?, Target::Client, settings)?;
+        let topology = Job::push(&plan, settings, environment)?.topology;
+        let input = |index: usize| {
+            (plan.inputs[index].source.topic.clone(), settings.reads_from_start() || plan.reads_whole(index))
+        };
+        Ok(Self {
+            task: local_task(topology, settings)?,
+            columns: plan.columns.iter().map(|column| (column.name.clone(), column.ty.clone())).collect(),
+            inputs: (0..plan.inputs.len()).map(input).collect(),
+            is_table: plan.kind == SourceKind::Table,
+            final_window: plan.aggregation.filter(|it| it.is_final).and_then(|it| it.window),
+            repeated_keys: plan.repeated_keys,
+            rows: Vec::new(),
+            rows_left: query.limit()?.unwrap_or(u64::MAX),
+            is_waiting: false,
+            state_bytes: 0,
+            state_bytes_max: PUSH_STATE_BYTES_MAX,
+        })
+    }
+
+    /// The names and types of its rows.
+    pub fn columns(&self) -> &[(String, Type)] {
+        &self.columns
+    }
+
+    /// The topics to read, each with whether that is from its start or from its end.
+    pub fn inputs(&self) -> &[(String, bool)] {
+        &self.inputs
+    }
+
+    /// Whether a row replaces the earlier one of its key.
+    pub fn is_table(&self) -> bool {
+        self.is_table
+    }
+
+    /// Processes a record. Those of several partitions are to come in the order of their times.
+    /// An error ends the query.
+    pub fn feed(&mut self, record: ConsumerRecord) -> Result<()> {
+        let outcome = self.task.pipe_consumed(record).map(|_| ());
+        self.collect(outcome)
+    }
+
+    /// Whether a record waits for the registry. Until it is back, [`Self::resume`] is to be called
+    /// now and then, and no record is to be fed.
+    pub fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
+    /// Tries the records that wait again.
+    pub fn resume(&mut self) -> Result<()> {
+        let outcome = self.task.settle();
+        self.collect(outcome)
+    }
+
+    /// The rows since the last call.
+    pub fn take_rows(&mut self) -> Vec<Change> {
+        std::mem::take(&mut self.rows)
+    }
+
+    /// Whether `LIMIT` is reached.
+    pub fn is_satisfied(&self) -> bool {
+        self.rows_left == 0
+    }
+
+    /// The highest `ROWTIME` so far.
+    pub fn stream_time(&self) -> Option<i64> {
+        Some(self.task.stream_time()).filter(|time| *time >= 0)
+    }
+
+    /// For `EMIT FINAL`, the stream time at which the window of the latest record closes.
+    pub fn next_close_ms(&self) -> Option<i64> {
+        let (window, now) = self.final_window.zip(self.stream_time())?;
+        let end = match window.kind {
+            WindowKind::Tumbling { size_ms } => (now - now % size_ms).saturating_add(size_ms),
+            WindowKind::Hopping { size_ms, advance_ms } => {
+                let first = (now - size_ms).saturating_add(advance_ms).max(0);
+                (first - first % advance_ms).saturating_add(size_ms)
+            }
+            WindowKind::Session { gap_ms } => now.saturating_add(gap_ms).saturating_add(1),
+        };
+        Some(end.saturating_add(grace_ms(window, true)))
+    }
+
+    fn collect(&mut self, outcome: ottla_streams::Result) -> Result<()> {
+        self.is_waiting =
+            outcome.as_ref().is_err_and(|error| error.kind() == ottla_streams::ErrorKind::Unavailable);
+        for (topic, records) in self.task.take_unread() {
+            for record in records {
+                let (key, value) = (record.key.as_deref(), record.value.as_deref());
+                if *topic == *CLIENT_TOPIC {
+                    self.add_row(key, value).map_err(failure)?;
+                } else {
+                    self.state_bytes += [key, value].into_iter().flatten().map(<[u8]>::len).sum::<usize>();
+                }
+            }
+        }
+        // The margin keeps a state just below the limit from being counted at every record.
+        if self.state_bytes > self.state_bytes_max + self.state_bytes_max / 4 {
+            self.state_bytes = self.task.stored_bytes();
+            if self.state_bytes > self.state_bytes_max {
+                let message = format!(
+                    "The query has more than {} bytes of state (PUSH_STATE_BYTES_MAX). CREATE TABLE … AS keeps it on disk.",
+                    self.state_bytes_max
+                );
+                return Err(Error::new(ErrorKind::Limit, message));
+            }
+        }
+        if self.is_waiting { Ok(()) } else { outcome.map_err(failure) }
+    }
+
+    fn add_row(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> ottla_streams::Result {
+        if self.is_satisfied() || (value.is_none() && !self.is_table) {
+            return Ok(());
+        }
+        let values = match Row::deserialize(value)?.0 {
+            Some(values) => values,
+            None => {
+                let key = Key::deserialize(key)?;
+                let bounds = key.window.into_iter().flat_map(|(start, end)| [start.into(), end.into()]);
+                let known: Vec<_> = key.values.into_iter().chain(bounds).collect();
+                self.repeated_keys
+                    .iter()
+                    .map(|it| it.and_then(|it| known.get(it)).cloned().unwrap_or_default())
+                    .collect()
+            }
+        };
+        self.rows.push(Change { values, is_tombstone: value.is_none() });
+        self.rows_left -= 1;
+        Ok(())
+    }
+}
+
+/// One task for a whole topology, which forwards every change at once.
+pub(crate) fn local_task(topology: ottla_streams::Topology, settings: &Settings) -> Result<TopologyTest> {
+    let config = settings.configure(StreamsConfig::new("query", "unused:9092"));
+    let config = config.set("statestore.cache.max.bytes", 0).set("producer.max.request.size", i32::MAX);
+    TopologyTest::with_config(topology, &config.set("production.exception.handler", "fail")).map_err(failure)
+}
+
+fn failure(error: ottla_streams::Error) -> Error {
+    Error::invalid(format!("The query has failed: {error}."))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::ProducerRecord;
+
+    use super::*;
+    use crate::catalog::{Column, Format, Role, Source};
+    use crate::syntax::{self, Statement};
+
+    /// Counts a thousand records of so many keys, with room for a hundred.
+    fn count(keys: i32) -> Result<()> {
+        let (mut catalog, column) = (Catalog::default(), Column::new("N", Type::Integer, Role::Value));
+        catalog.declare(Source::new("S", SourceKind::Stream, "s", vec![column], Format::None, Format::Kafka));
+        let Statement::Query(query) =
+            syntax::parse("SELECT COUNT(*) FROM s GROUP BY n EMIT CHANGES", catalog.types())?
+        else {
+            panic!()
+        };
+        let mut push = PushQuery::new(&catalog, &query, &Settings::default(), &Environment::default())?;
+        push.state_bytes_max = 1_500;
+        (0..1_000).try_for_each(|number| {
+            let value = (number % keys).serialize().unwrap();
+            let record = ProducerRecord {
+                topic: "s".into(),
+                partition: None,
+                timestamp: None,
+                key: None,
+                value,
+                headers: Vec::new(),
+            };
+            push.feed(crate::run::consumed(record, 0))
+        })
+    }
+
+    #[test]
+    fn the_limit_counts_the_state_and_not_its_changes() {
+        assert_eq!(count(50), Ok(()));
+        assert_eq!(count(500).unwrap_err().kind(), ErrorKind::Limit);
+    }
+}

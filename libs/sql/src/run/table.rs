@@ -1,0 +1,236 @@
+//! [`Materialization`]: the rows of a table, read from the stores of the query that keeps it.
+
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+use ottla_client::ConsumerRecord;
+use ottla_streams::ErrorKind;
+use ottla_streams::state::Stores;
+
+use super::aggregation::{Finisher, Group};
+use super::row::{Key, Row};
+use super::topology::RESULT_STORE;
+use crate::catalog::{Column, Role, Source, SourceWindow, WINDOW_BOUNDS};
+use crate::expression::{Context, Scope, coerce};
+use crate::format::{Encoding, Format, RowWriter};
+use crate::syntax::{Comparison, Expr, ExprKind, Query};
+use crate::{Result, Type, Value};
+
+/// The entries of a store without windows that are read at a time.
+const PAGE_ENTRIES: usize = 4_096;
+/// With more combinations of keys in `WHERE`, the table is scanned.
+const LOOKUP_KEYS_MAX: usize = 4_096;
+
+/// Turns the entries of a table's store into records.
+#[derive(Clone)]
+pub struct Materialization {
+    rows: Rows,
+    writer: RowWriter,
+}
+
+#[derive(Clone)]
+pub(super) enum Rows {
+    Stored { width: usize },
+    Aggregates(Finisher),
+}
+
+/// The part of a table that a query needs, and how much of it has been read. It may be more than
+/// `WHERE` allows, so that is still to be applied.
+#[derive(Clone, Debug)]
+pub struct Lookup {
+    /// The keys that are left, unless it is a scan.
+    keys: Option<Vec<Key>>,
+    range: (Bound<Key>, Bound<Key>),
+    /// The starts of time windows.
+    starts: (i64, i64),
+    is_done: bool,
+}
+
+impl Materialization {
+    pub(super) fn new(table: &Source, rows: Rows) -> Result<Self> {
+        Ok(Self { rows, writer: RowWriter::new(&Self::source(table))? })
+    }
+
+    /// The source by which the records of [`Self::records`] are read: the table with its columns
+    /// in JSON, which needs no registry.
+    pub fn source(table: &Source) -> Source {
+        let role = |column: &Column| if column.role == Role::Key { Role::Key } else { Role::Value };
+        let columns = table.columns.iter().map(|it| Column::new(&it.name, it.ty.clone(), role(it))).collect();
+        let json = Encoding::new(Format::Json);
+        Source { columns, key_format: json.clone(), value_format: json, timestamp: None, ..table.clone() }
+    }
+
+    /// The name of the store in the query's topology.
+    pub fn store(&self) -> &str {
+        RESULT_STORE
+    }
+
+    /// The next rows of this instance's share, until [`Lookup::is_done`]. They may be none though
+    /// more follow. The windows of a key, or of a scan, come at once.
+    pub fn records(
+        &self,
+        stores: Stores<'_>,
+        lookup: &mut Lookup,
+    ) -> ottla_streams::Result<Vec<ConsumerRecord>> {
+        let entries = match (&mut lookup.keys, self.writer.window) {
+            _ if lookup.is_done => Vec::new(),
+            (Some(keys), _) => {
+                let key = keys.pop();
+                lookup.is_done = keys.is_empty();
+                key.map_or(Ok(Vec::new()), |key| self.entries(stores, Some(&key), lookup.starts))?
+            }
+            (None, Some(_)) => {
+                lookup.is_done = true;
+                self.entries(stores, None, lookup.starts)?
+            }
+            (None, None) => {
+                let page =
+                    stores.key_value(RESULT_STORE)?.page_timestamped(lookup.range.clone(), PAGE_ENTRIES)?;
+                lookup.is_done = page.len() < PAGE_ENTRIES;
+                lookup.range.0 =
+                    page.last().map_or(Unbounded, |(key, ..): &(Key, Row, _)| Excluded(key.clone()));
+                page
+            }
+        };
+        entries
+            .into_iter()
+            .filter_map(|(key, row, timestamp)| self.record(&key, row, timestamp).transpose())
+            .collect()
+    }
+
+    fn entries(
+        &self,
+        stores: Stores<'_>,
+        key: Option<&Key>,
+        (from, to): (i64, i64),
+    ) -> ottla_streams::Result<Vec<(Key, Row, i64)>> {
+        fn keyed(entries: Vec<(impl Group, Row, i64)>) -> Vec<(Key, Row, i64)> {
+            entries.into_iter().map(|(group, row, timestamp)| (group.into_key(), row, timestamp)).collect()
+        }
+        Ok(match (self.writer.window, key) {
+            (Some(SourceWindow::Session), _) => {
+                keyed(stores.session::<Key, Row>(RESULT_STORE)?.fetch_timestamped(key, from..)?)
+            }
+            (Some(_), _) => {
+                keyed(stores.window::<Key, Row>(RESULT_STORE)?.fetch_timestamped(key, from..=to)?)
+            }
+            (None, None) => Vec::new(),
+            (None, Some(key)) => {
+                let found = stores.key_value(RESULT_STORE)?.get_timestamped(key)?;
+                found.into_iter().map(|(row, timestamp)| (key.clone(), row, timestamp)).collect()
+            }
+        })
+    }
+
+    fn record(&self, key: &Key, row: Row, timestamp: i64) -> ottla_streams::Result<Option<ConsumerRecord>> {
+        let row = match &self.rows {
+            Rows::Stored { width } => Some(row.padded(*width)),
+            Rows::Aggregates(finisher) => finisher.finish(key, row).0,
+        };
+        let Some(values) = row else { return Ok(None) };
+        let record = self.writer.record(&key.values, key.window, &values, timestamp);
+        Ok(Some(super::consumed(record.map_err(|cause| ErrorKind::State.because(cause))?, -1)))
+    }
+}
+
+impl std::fmt::Debug for Materialization {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Materialization").finish_non_exhaustive()
+    }
+}
+
+impl Default for Lookup {
+    /// The whole table.
+    fn default() -> Self {
+        Self { keys: None, range: (Unbounded, Unbounded), starts: (0, i64::MAX), is_done: false }
+    }
+}
+
+impl Lookup {
+    /// Finds the conditions on keys and on `WINDOWSTART` in a query over this table alone.
+    pub fn of(table: &Source, query: &Query) -> Self {
+        let mut lookup = Self::default();
+        let conditions = query.filter.iter().filter(|_| query.joins.is_empty()).flat_map(Expr::conjuncts);
+        let conditions: Vec<_> = conditions.collect();
+        lookup.keys = table.keys().try_fold(vec![Key::default()], |keys, column| {
+            let values = conditions.iter().find_map(|condition| allowed(condition, column))?;
+            let longer =
+                |key: &Key, value: &Value| Key::of([&key.values[..], std::slice::from_ref(value)].concat());
+            let all = keys.iter().flat_map(|key| values.iter().map(move |value| longer(key, value)));
+            (keys.len() * values.len() <= LOOKUP_KEYS_MAX).then(|| all.collect())
+        });
+        // Keys are taken from the end.
+        lookup.keys.iter_mut().for_each(|keys| keys.reverse());
+        if let [column] = table.keys().collect::<Vec<_>>()[..] {
+            let [from, to] = bounds(&conditions, column)
+                .map(|bound| bound.map_or(Unbounded, |it| Included(Key::of(vec![it]))));
+            lookup.range = (from, to);
+        }
+        let [from, to] = bounds(&conditions, &Column::new(WINDOW_BOUNDS[0], Type::BigInt, Role::Key));
+        lookup.starts = (
+            from.and_then(|it| it.as_i64()).unwrap_or(0).max(0),
+            to.and_then(|it| it.as_i64()).unwrap_or(i64::MAX),
+        );
+        lookup
+    }
+
+    /// Whether all has been read.
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+}
+
+/// The only values of a column for which a condition can hold.
+fn allowed(condition: &Expr, column: &Column) -> Option<Vec<Value>> {
+    let all: Vec<_> = match &condition.kind {
+        ExprKind::In { value, list } if is_column(value, column) => {
+            list.iter().map(|it| constant(it, column)).collect::<Option<_>>()?
+        }
+        ExprKind::Or(all) => all.iter().map(|it| allowed(it, column)).collect::<Option<Vec<_>>>()?.concat(),
+        _ => vec![comparison(condition, column).filter(|(operator, _)| *operator == Comparison::Equal)?.1],
+    };
+    let is_new = |(index, value): &(usize, &Value)| !all[..*index].contains(value);
+    (all.len() <= LOOKUP_KEYS_MAX)
+        .then(|| all.iter().enumerate().filter(is_new).map(|(_, value)| value.clone()).collect())
+}
+
+/// A lower and an upper bound of a column whose bytes sort as its values do.
+fn bounds(conditions: &[&Expr], column: &Column) -> [Option<Value>; 2] {
+    let mut bounds = [None, None];
+    for condition in conditions {
+        match (&condition.kind, comparison(condition, column)) {
+            (ExprKind::Between { value, low, high }, _) if is_column(value, column) => {
+                bounds = [constant(low, column), constant(high, column)];
+            }
+            (_, Some((Comparison::Equal, value))) => bounds = [Some(value.clone()), Some(value)],
+            (_, Some((Comparison::Greater | Comparison::GreaterOrEqual, value))) => bounds[0] = Some(value),
+            (_, Some((Comparison::Less | Comparison::LessOrEqual, value))) => bounds[1] = Some(value),
+            _ => {}
+        }
+    }
+    // Beyond ASCII, strings compare as Java's do, which is not by their UTF-8.
+    bounds.map(|bound| bound.filter(|it| it.as_i64().is_some() || it.as_str().is_some_and(str::is_ascii)))
+}
+
+fn comparison(condition: &Expr, column: &Column) -> Option<(Comparison, Value)> {
+    let ExprKind::Compare { operator, left, right } = &condition.kind else { return None };
+    match (is_column(left, column), is_column(right, column)) {
+        (true, _) => Some((*operator, constant(right, column)?)),
+        (_, true) => Some((operator.flipped(), constant(left, column)?)),
+        _ => None,
+    }
+}
+
+fn is_column(expr: &Expr, column: &Column) -> bool {
+    matches!(&expr.kind, ExprKind::Column { name, .. } if name.text == column.name)
+}
+
+/// The value of an expression without columns and calls, if it has the bytes of an equal key.
+fn constant(expr: &Expr, column: &Column) -> Option<Value> {
+    let compiled = Scope::default().compile(expr).ok()?;
+    let is_exact = match (compiled.ty()?, &column.ty) {
+        (Type::Integer | Type::BigInt, Type::Integer | Type::BigInt) => true,
+        (own, ty) => own == ty && ty.is_primitive() && *ty != Type::Double,
+    };
+    let is_fixed = !expr.walk().any(|expr| matches!(expr.kind, ExprKind::Call { .. }));
+    coerce((is_exact && is_fixed).then(|| compiled.evaluate(&[], &mut Context::new(0, 0)))?, &column.ty)
+}

@@ -1,0 +1,233 @@
+//! [`Job`]: a plan as a topology of Streams.
+//!
+//! Stores and internal topics have names that no filter and no select list changes, so that a
+//! query that replaces another finds them.
+
+use ottla_streams::{Consumed, KStream, KTable, Produced, StreamsBuilder, Topology};
+
+use super::aggregation::{Finisher, aggregate};
+use super::ends::{Inlet, Stamper};
+use super::push::CLIENT_TOPIC;
+use super::row::{Key, Row};
+use super::table::{Materialization, Rows};
+use super::{Environment, Evaluator, joins};
+use crate::catalog::{PersistentQuery, Purpose, Settings};
+use crate::expression::Expression;
+use crate::format::RowWriter;
+use crate::plan::Plan;
+use crate::syntax::SourceKind;
+use crate::{Result, Value};
+
+/// The store of a table's result, or of its aggregates.
+pub(super) const RESULT_STORE: &str = "Result";
+
+/// A persistent query, ready to be run by Streams.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Job {
+    /// Its processors and stores.
+    pub topology: Topology,
+    /// The way to the rows of the table that it keeps.
+    pub table: Option<Materialization>,
+}
+
+/// Rows on their way.
+pub(super) enum Flow {
+    Events(KStream<Key, Row>),
+    /// The changes of a table that no store holds yet.
+    Updates(KStream<Key, Row>),
+    Table(KTable<Key, Row>),
+}
+
+/// Adds a plan's steps to a topology.
+pub(super) struct Assembly<'a> {
+    pub builder: StreamsBuilder,
+    pub plan: &'a Plan,
+    pub evaluator: Evaluator,
+    settings: &'a Settings,
+}
+
+impl Job {
+    pub(crate) fn persistent(
+        plan: &Plan,
+        query: &PersistentQuery,
+        environment: &Environment,
+    ) -> Result<Self> {
+        let assembly = Assembly::new(plan, &query.settings, environment);
+        let mut result = assembly.result(query.purpose == Purpose::Keep)?;
+        if query.purpose != Purpose::Keep {
+            if let Some(stamper) = Stamper::new(&query.sink, &assembly.evaluator)? {
+                result = result.named("Timestamp").process_values(move || stamper.clone(), &[]);
+            }
+            result.named("Sink").to(Produced::from(&*query.sink.topic).encoder(RowWriter::new(&query.sink)?));
+        }
+        let table = (plan.kind == SourceKind::Table).then(|| {
+            let rows = match Finisher::new(&assembly) {
+                Some(finisher) => Rows::Aggregates(finisher),
+                None => Rows::Stored { width: plan.values.len() },
+            };
+            Materialization::new(&query.sink, rows)
+        });
+        Ok(Self { topology: assembly.builder.build(), table: table.transpose()? })
+    }
+
+    /// The result goes to [`CLIENT_TOPIC`], in the bytes of stores.
+    pub(crate) fn push(plan: &Plan, settings: &Settings, environment: &Environment) -> Result<Self> {
+        let assembly = Assembly::new(plan, settings, environment);
+        assembly.result(false)?.named("Client").to(CLIENT_TOPIC);
+        Ok(Self { topology: assembly.builder.build(), table: None })
+    }
+}
+
+impl<'a> Assembly<'a> {
+    fn new(plan: &'a Plan, settings: &'a Settings, environment: &Environment) -> Self {
+        Self { builder: StreamsBuilder::new(), plan, evaluator: Evaluator::new(environment), settings }
+    }
+
+    fn result(&self, is_kept: bool) -> Result<KStream<Key, Row>> {
+        let mut flow = self.input(0, is_kept)?;
+        for (index, step) in (1..).zip(&self.plan.joins) {
+            flow = joins::join(self, index, step, flow, self.input(index, false)?);
+        }
+        if self.plan.appends_key {
+            flow = flow.map(|key, mut row| {
+                row.push(key.values.first().cloned().unwrap_or_default());
+                row
+            });
+        }
+        Ok(match (flow, Finisher::new(self)) {
+            (flow, Some(finisher)) => aggregate(self, finisher, flow),
+            (Flow::Events(events), None) => self.project(self.explode(self.partition(self.filter(events)))),
+            (table, None) => {
+                let (values, evaluator) = (self.plan.values.clone(), self.evaluator.clone());
+                changes(&self.select(table, RESULT_STORE, move |row| evaluator.all(&values, &row)))
+            }
+        })
+    }
+
+    fn input(&self, index: usize, is_kept: bool) -> Result<Flow> {
+        let input = &self.plan.inputs[index];
+        let inlet =
+            Inlet::new(input, self.plan.reads_key(index), self.settings, &self.evaluator.environment)?;
+        let mut from = Consumed::from(&*input.source.topic).decoder(inlet);
+        if is_kept || self.plan.reads_whole(index) {
+            from = from.earliest();
+        }
+        let records = self.builder.named(&format!("Source-{index}")).stream(from);
+        Ok(if input.source.kind == SourceKind::Table {
+            Flow::Updates(records)
+        } else {
+            Flow::Events(records)
+        })
+    }
+
+    /// Whether a row passes `WHERE`.
+    fn condition(&self) -> Option<impl Fn(&Row) -> bool + Send + Sync + use<>> {
+        let (filter, evaluator) = (self.plan.filter.clone()?, self.evaluator.clone());
+        Some(move |row: &Row| row.0.as_ref().is_some_and(|row| evaluator.run(|cx| filter.holds(row, cx))))
+    }
+
+    pub(super) fn filter(&self, events: KStream<Key, Row>) -> KStream<Key, Row> {
+        match self.condition() {
+            Some(holds) => events.named("Where").filter(move |_, row| holds(row)),
+            None => events,
+        }
+    }
+
+    /// The table of the rows that pass `WHERE`, as `map` makes them, in the store `name`.
+    pub(super) fn select(
+        &self,
+        table: Flow,
+        name: &str,
+        map: impl Fn(Vec<Value>) -> Vec<Value> + Send + Sync + 'static,
+    ) -> KTable<Key, Row> {
+        let condition = self.condition();
+        let has_filter = condition.is_some();
+        let select = move |_: &Key, row: Row| match condition.as_ref().is_none_or(|holds| holds(&row)) {
+            true => Row(row.0.map(&map)),
+            false => Row::NULL,
+        };
+        let table = match table {
+            Flow::Table(table) => table.materialized(name).map_values(select),
+            Flow::Events(updates) | Flow::Updates(updates) => {
+                updates.map_values(select).materialized(name).to_table()
+            }
+        };
+        // Behind a filter, a row that was not there is not deleted.
+        if has_filter { table.named("Where").filter(|_, _| true) } else { table }
+    }
+
+    fn partition(&self, events: KStream<Key, Row>) -> KStream<Key, Row> {
+        let Some(keys) = self.plan.partition_by.clone() else { return events };
+        let (evaluator, key_columns) = (self.evaluator.clone(), self.plan.key_columns());
+        events.named("PartitionBy").select_key(move |old, row| {
+            let values = match &row.0 {
+                Some(row) => evaluator.all(&keys, row),
+                None => evaluator.of_key(&keys, &key_columns, old),
+            };
+            Key { values, window: old.window, route: None }
+        })
+    }
+
+    fn explode(&self, events: KStream<Key, Row>) -> KStream<Key, Row> {
+        let Some(explosion) = self.plan.explosion.clone() else { return events };
+        let evaluator = self.evaluator.clone();
+        events.named("FlatMap").flat_map_values(move |_, row| {
+            let rows = row.0.map(|row| evaluator.run(|cx| explosion.apply(&row, cx)));
+            rows.into_iter().flatten().map(Row::of)
+        })
+    }
+
+    fn project(&self, events: KStream<Key, Row>) -> KStream<Key, Row> {
+        let (values, evaluator) = (self.plan.values.clone(), self.evaluator.clone());
+        // A select list that names each column of the row once, in their order, has nothing to do.
+        let is_prefix = values.iter().enumerate().all(|(index, value)| value.as_column() == Some(index));
+        events.named("Project").map_values(move |_, row| match row.0 {
+            Some(_) if is_prefix => Row::of(row.padded(values.len())),
+            row => Row(row.map(|row| evaluator.all(&values, &row))),
+        })
+    }
+}
+
+impl Flow {
+    fn map(self, map: impl Fn(&Key, Vec<Value>) -> Vec<Value> + Send + Sync + 'static) -> Self {
+        let map = move |key: &Key, row: Row| Row(row.0.map(|row| map(key, row)));
+        match self {
+            Self::Events(events) => Self::Events(events.map_values(map)),
+            Self::Updates(updates) => Self::Updates(updates.map_values(map)),
+            Self::Table(table) => Self::Table(table.map_values(map)),
+        }
+    }
+
+    pub(super) fn into_stream(self) -> KStream<Key, Row> {
+        match self {
+            Self::Events(records) | Self::Updates(records) => records,
+            Self::Table(table) => changes(&table),
+        }
+    }
+}
+
+fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
+    table.to_stream().map_values(|_, row| row.unwrap_or_default())
+}
+
+impl Evaluator {
+    pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
+        self.run(|cx| expressions.iter().map(|expression| expression.evaluate(row, cx)).collect())
+    }
+
+    /// For a record without a value: NULL for each expression that needs more than the key.
+    fn of_key(&self, expressions: &[Expression], key_columns: &[Option<usize>], key: &Key) -> Vec<Value> {
+        let value =
+            |column: &Option<usize>| column.and_then(|it| key.values.get(it)).cloned().unwrap_or_default();
+        let row: Vec<_> = key_columns.iter().map(value).collect();
+        let is_known =
+            |expression: &Expression| expression.columns().iter().all(|it| key_columns[*it].is_some());
+        self.run(|cx| {
+            expressions
+                .iter()
+                .map(|it| if is_known(it) { it.evaluate(&row, cx) } else { Value::Null })
+                .collect()
+        })
+    }
+}

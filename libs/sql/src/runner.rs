@@ -1,0 +1,283 @@
+//! `ksql-test-runner`: statements, input records and expected records, without a cluster.
+//!
+//! Every topic has one partition, and every change of a table is written at once. The queries run
+//! one after the other in the order of their statements, each over all records so far.
+
+mod case;
+#[cfg(feature = "native")]
+mod command;
+mod records;
+#[cfg(feature = "formats")]
+mod schemas;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use ottla_client::{ConsumerRecord, ProducerRecord};
+use ottla_schema::json::Json;
+
+pub use self::case::Case;
+#[cfg(feature = "native")]
+pub(crate) use self::command::COMMAND;
+use crate::catalog::{Catalog, PersistentQuery, Purpose, Settings, Source};
+use crate::command::{Command, Effect, Request, TopicFacts};
+use crate::run::{Environment, Incident, consumed, local_task};
+use crate::syntax::{self, Statement};
+use crate::{Error, ErrorKind, Result};
+
+/// The incidents of a case that a failure lists.
+const INCIDENTS_MAX: usize = 5;
+
+/// The result of one case.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    /// The records and sources are as expected, or the case expects the refusal that it got.
+    Passed,
+    /// The case is switched off, or calls a function that is only in its author's Java.
+    Skipped(String),
+    /// A statement was refused that the case expects to run.
+    Refused(String),
+    /// The answer is another than the case expects.
+    Failed(String),
+}
+
+/// The cluster of one case.
+struct Run<'a> {
+    case: &'a Case,
+    catalog: Catalog,
+    settings: Settings,
+    variables: BTreeMap<String, String>,
+    topics: BTreeMap<String, TopicFacts>,
+    environment: Environment,
+    /// The records of all topics, in the order in which they were written.
+    log: Vec<ConsumerRecord>,
+    next_offsets: BTreeMap<String, i64>,
+}
+
+/// The reason why a run has ended early.
+enum Stop {
+    /// With the error as a user sees it.
+    Refused(Error, String),
+    Failed(String),
+}
+
+impl Case {
+    /// Runs the case with a clock that stands at `now_ms`.
+    pub fn run(&self, now_ms: i64) -> Outcome {
+        if !self.is_enabled {
+            return Outcome::Skipped("it is not enabled".to_owned());
+        }
+        let incidents = Arc::new(Mutex::new(Vec::new()));
+        let shared = incidents.clone();
+        let log = move |incident: Incident| {
+            let mut incidents = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            if incidents.len() < INCIDENTS_MAX {
+                incidents.push(format!("\n  logged: {incident}"));
+            }
+        };
+        let environment =
+            Environment { now_ms: Arc::new(move || now_ms), log: Arc::new(log), ..Environment::default() };
+        match (Run::new(self, environment).and_then(Run::play), &self.expected_error) {
+            (Ok(()), None) => Outcome::Passed,
+            (Ok(()), Some(expected)) => Outcome::Failed(format!("Nothing was refused. Expected: {expected}")),
+            (Err(Stop::Failed(reason)), _) => {
+                Outcome::Failed(reason + &incidents.lock().unwrap_or_else(PoisonError::into_inner).concat())
+            }
+            (Err(Stop::Refused(error, shown)), expected) => match expected {
+                _ if self.lacks_function(&error) => Outcome::Skipped(error.to_string()),
+                Some(_) if error.kind() != ErrorKind::NotBuilt => Outcome::Passed,
+                _ => Outcome::Refused(shown),
+            },
+        }
+    }
+
+    fn lacks_function(&self, error: &Error) -> bool {
+        let is_expected = self.expected_error.as_ref().is_some_and(|it| it.contains("find any function"));
+        error.kind() == ErrorKind::Unknown
+            && error.to_string().starts_with("There is no function")
+            && !is_expected
+    }
+}
+
+impl<'a> Run<'a> {
+    fn new(case: &'a Case, environment: Environment) -> Result<Self, Stop> {
+        let mut settings = Settings::default();
+        for (key, value) in case.properties.iter().filter(|(key, _)| Settings::is_known(key)) {
+            settings.set(key, value)?;
+        }
+        let count = |topic: &Json, key| topic[key].as_i64().unwrap_or(1);
+        let facts = |topic: &Json| TopicFacts {
+            partitions: count(topic, "partitions").try_into().unwrap_or(1),
+            replicas: count(topic, "replicas").try_into().unwrap_or(1),
+            retention_ms: None,
+        };
+        Ok(Self {
+            case,
+            catalog: Catalog::default(),
+            settings,
+            variables: BTreeMap::new(),
+            topics: case
+                .topics
+                .iter()
+                .filter_map(|topic| Some((topic["name"].as_str()?.to_owned(), facts(topic))))
+                .collect(),
+            #[cfg(feature = "formats")]
+            environment: Environment {
+                registry: Some(schemas::registry(&case.topics).map_err(Stop::Failed)?),
+                ..environment
+            },
+            #[cfg(not(feature = "formats"))]
+            environment,
+            log: Vec::new(),
+            next_offsets: BTreeMap::new(),
+        })
+    }
+
+    fn play(mut self) -> Result<(), Stop> {
+        for piece in self.case.scripts.iter().flat_map(|script| syntax::split(script)) {
+            let text = syntax::substitute(piece.text, &self.variables)?.into_owned();
+            self.execute(&text)
+                .map_err(|error| Stop::Refused(error.clone(), error.show(&text, piece.line)))?;
+        }
+        let inserted = std::mem::take(&mut self.log);
+        for input in &self.case.inputs {
+            let record =
+                self.source_of(input).and_then(|source| records::write(input, source, &self.environment));
+            self.append(
+                record
+                    .map_err(|cause| Stop::Failed(format!("The input {input} cannot be written: {cause}")))?,
+            );
+        }
+        self.log.extend(inserted);
+        let mut queries: Vec<_> =
+            self.catalog.queries().filter(|it| it.purpose != Purpose::Keep).cloned().collect();
+        queries.sort_by_key(|query| query.revision);
+        queries.iter().try_for_each(|query| self.run(query))?;
+        if self.case.expected_error.is_none() {
+            self.check_outputs()
+                .and_then(|()| self.case.check_sources(&self.catalog))
+                .map_err(Stop::Failed)?;
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, text: &str) -> Result<()> {
+        match syntax::parse(text, self.catalog.types())? {
+            Statement::Set { key, value } => self.settings.set(&key, &value)?,
+            Statement::Unset { key } => _ = self.settings.unset(&key),
+            Statement::Define { name, value } => _ = self.variables.insert(name, value),
+            Statement::Undefine { name } => _ = self.variables.remove(&name),
+            Statement::InsertValues(values) => self.append(self.catalog.insert(&values, &self.environment)?),
+            statement => self.decide(&statement, text)?,
+        }
+        Ok(())
+    }
+
+    fn decide(&mut self, statement: &Statement, text: &str) -> Result<()> {
+        // A topic that a statement reads is there, unless the statement says how to create it.
+        if let Statement::Create(create) = statement
+            && create.query.is_none()
+            && !create.properties.iter().any(|property| property.key.text.eq_ignore_ascii_case("PARTITIONS"))
+        {
+            for name in self.catalog.topics_of(statement, &self.settings) {
+                self.topics.entry(name).or_insert(TopicFacts {
+                    partitions: 1,
+                    replicas: 1,
+                    retention_ms: None,
+                });
+            }
+        }
+        let registry = self.environment.registry.as_deref();
+        let request = Request { settings: &self.settings, owner: None, cluster: &self.topics, registry };
+        let mut decision = self.catalog.decide(statement, text, &request)?;
+        decision.register(registry)?;
+        for effect in decision.effects {
+            if let Effect::CreateTopic { name, partitions, replicas, .. } = effect {
+                self.topics.insert(
+                    name,
+                    TopicFacts { partitions, replicas: replicas.unwrap_or(1), retention_ms: None },
+                );
+            }
+        }
+        // A server runs a command as it reads it from the command topic.
+        decision
+            .command
+            .map_or(Ok(()), |command| self.catalog.replay(&Command::from_bytes(&command.to_bytes())?))
+    }
+
+    fn append(&mut self, record: ProducerRecord) {
+        let offset =
+            self.next_offsets.entry(record.topic.to_string()).and_modify(|offset| *offset += 1).or_default();
+        self.log.push(consumed(record, *offset));
+    }
+
+    fn run(&mut self, query: &PersistentQuery) -> Result<()> {
+        if query.sources.iter().any(|source| source.topic == query.sink.topic) {
+            return Err(Error::not_built("A test of a query that reads the topic that it writes"));
+        }
+        let mut task = local_task(query.build(&self.environment)?.topology, &query.settings)?;
+        for record in self.log.clone() {
+            task.pipe_consumed(record)
+                .map_err(|cause| Error::invalid(format!("{} has failed: {cause}.", query.id)))?;
+            let written = task.take_unread().remove(&*query.sink.topic);
+            written.into_iter().flatten().for_each(|record| self.append(record));
+        }
+        Ok(())
+    }
+
+    /// The source whose formats a case's record is in.
+    fn source_of(&self, record: &Json) -> Result<&Source, String> {
+        let topic = record["topic"].as_str().ok_or("it has no \"topic\"")?;
+        self.catalog
+            .sources()
+            .find(|source| source.topic == topic)
+            .ok_or_else(|| format!("no stream or table has the topic {topic}"))
+    }
+
+    /// Each topic that the case names has exactly the records that it expects there.
+    fn check_outputs(&self) -> Result<(), String> {
+        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+        self.case
+            .outputs
+            .iter()
+            .for_each(|record| by_topic.entry(record["topic"].as_str()).or_default().push(record));
+        for expected in by_topic.values() {
+            let source = self
+                .source_of(expected[0])
+                .map_err(|cause| format!("The output {} cannot be read: {cause}", expected[0]))?;
+            let written = self.log.iter().filter(|record| *record.topic == *source.topic);
+            let read = written
+                .map(|record| records::Actual::read(record, source, &self.environment, self.case.is_exact()));
+            let actual = read
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(|cause| format!("Topic {}: {cause}", source.topic))?;
+            if actual.len() != expected.len() {
+                let all: String = actual.iter().map(|record| format!("\n  {record}")).collect();
+                return Err(format!(
+                    "Topic {}: expected {} records, but there are {}:{all}",
+                    source.topic,
+                    expected.len(),
+                    actual.len()
+                ));
+            }
+            let has_inputs = !self.case.inputs.is_empty();
+            if let Some(index) = actual
+                .iter()
+                .zip(expected)
+                .position(|(actual, expected)| !actual.matches(expected, has_inputs))
+            {
+                return Err(format!(
+                    "Topic {}, record {index}:\n  expected {}\n  but was  {}",
+                    source.topic, expected[index], actual[index]
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Refused(error.clone(), error.to_string())
+    }
+}

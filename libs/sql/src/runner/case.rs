@@ -1,0 +1,162 @@
+//! [`Case`]: one test, from three files or from a file of many.
+
+use std::collections::BTreeMap;
+
+use ottla_schema::json::Json;
+
+use super::records::text;
+use crate::catalog::{Catalog, Column, Role, Source, SourceWindow, noun};
+use crate::format::Encoding;
+use crate::plan::listed;
+use crate::syntax::{self, Constraint, CustomTypes, Statement};
+
+/// Statements with their input, and the result that they are to have.
+#[derive(Clone, Debug)]
+pub struct Case {
+    pub(super) scripts: Vec<String>,
+    pub(super) properties: BTreeMap<String, String>,
+    /// Topics with their partitions and schemas.
+    pub(super) topics: Vec<Json>,
+    pub(super) inputs: Vec<Json>,
+    pub(super) outputs: Vec<Json>,
+    /// The message of the refusal that the case expects. Its wording is not compared.
+    pub(super) expected_error: Option<String>,
+    sources: Vec<Json>,
+    pub(super) is_enabled: bool,
+}
+
+impl Case {
+    /// The case of a script and of the JSON of its `inputs` and `outputs`. An error names the
+    /// member that is wrong.
+    pub fn new(script: &str, input: Option<&Json>, output: &Json) -> Result<Self, String> {
+        let records = |file: &Json, key: &str| {
+            file[key].as_array().map(<[Json]>::to_vec).ok_or_else(|| format!("it has no array \"{key}\""))
+        };
+        Ok(Self {
+            scripts: vec![script.to_owned()],
+            inputs: input.map_or(Ok(Vec::new()), |input| records(input, "inputs"))?,
+            outputs: records(output, "outputs")?,
+            ..Self::of(&Json::Null, "")
+        })
+    }
+
+    /// The tests of a file in the form of ksqlDB's query validation tests: each with its name, and
+    /// one case for each of its formats.
+    pub fn all(file: &Json) -> Result<Vec<(String, Vec<Self>)>, String> {
+        let tests = file["tests"].as_array().ok_or("it has no array \"tests\"")?;
+        let test = |(index, test): (usize, &Json)| {
+            let name = test["name"].as_str().map_or_else(|| format!("test {}", index + 1), str::to_owned);
+            if array(&test["statements"]).is_empty()
+                || (test["outputs"].is_null()
+                    && test["expectedException"].is_null()
+                    && test["post"].is_null())
+            {
+                return Err(format!("{name} needs \"statements\", and \"outputs\" or \"expectedException\""));
+            }
+            let formats: Vec<_> = array(&test["format"]).iter().filter_map(Json::as_str).collect();
+            let formats = if formats.is_empty() { vec!["{FORMAT}"] } else { formats };
+            Ok((name, formats.into_iter().map(|format| Self::of(test, format)).collect()))
+        };
+        tests.iter().enumerate().map(test).collect()
+    }
+
+    fn of(test: &Json, format: &str) -> Self {
+        let filled = |json: &Json| {
+            let filled =
+                |item: &Json| Json::parse(item.to_string().replace("{FORMAT}", format)).unwrap_or_default();
+            array(json).iter().map(filled).collect::<Vec<_>>()
+        };
+
+        let properties = test["properties"].as_object().into_iter().flatten();
+        Self {
+            scripts: filled(&test["statements"]).iter().map(text).collect(),
+            properties: properties.map(|(key, value)| (key.clone(), text(value))).collect(),
+            topics: filled(&test["topics"]),
+            inputs: array(&test["inputs"]).to_vec(),
+            outputs: array(&test["outputs"]).to_vec(),
+            expected_error: test
+                .get("expectedException")
+                .map(|error| text(error.get("message").unwrap_or(error))),
+            sources: filled(&test["post"]["sources"]),
+            is_enabled: test["enabled"].as_bool() != Some(false),
+        }
+    }
+
+    /// Whether the numbers of JSON are compared digit by digit.
+    pub(super) fn is_exact(&self) -> bool {
+        self.properties.get("use.exact.numeric.comparison").is_none_or(|flag| flag != "false")
+    }
+
+    /// Compares the catalogue with the case's `post.sources`.
+    pub(super) fn check_sources(&self, catalog: &Catalog) -> Result<(), String> {
+        for expected in &self.sources {
+            let name = expected["name"].as_str().unwrap_or_default();
+            let source =
+                catalog.source(name).ok_or_else(|| format!("There is no stream or table {name}."))?;
+            if let Some((member, actual)) = difference(source, expected) {
+                return Err(format!(
+                    "Source {name}: expected the {member} {}, but it is {actual}",
+                    expected[member]
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The first member that the source does not match, and what the source has there.
+fn difference(source: &Source, expected: &Json) -> Option<(&'static str, String)> {
+    let is = |json: &Json, actual: &str| json.as_str().is_none_or(|text| text.eq_ignore_ascii_case(actual));
+    let features = |member: &'static str, encoding: &Encoding| {
+        let own = encoding.is_wrapped.map(|wraps| if wraps { "WRAP_SINGLES" } else { "UNWRAP_SINGLES" });
+        let is_same =
+            expected[member].as_array().is_none_or(|all| all.iter().filter_map(Json::as_str).eq(own));
+        (member, is_same, listed(own))
+    };
+    let (key, value, wanted) =
+        (source.key_format.format.name(), source.value_format.format.name(), &expected["keyFormat"]);
+    let window = (source.window.map(SourceWindow::name), source.window.and_then(SourceWindow::size_ms));
+    let has_window =
+        wanted.is_null() || (wanted["windowType"].as_str(), wanted["windowSize"].as_i64()) == window;
+    let members = [
+        ("type", is(&expected["type"], noun(source.kind)), noun(source.kind).to_owned()),
+        (
+            "schema",
+            expected["schema"].as_str().is_none_or(|text| columns(text).as_ref() == Some(&source.columns)),
+            listed(&source.columns),
+        ),
+        (
+            "keyFormat",
+            is(&wanted["format"], key) && has_window,
+            format!("{key} with the window {:?}", source.window),
+        ),
+        ("valueFormat", is(&expected["valueFormat"], value), value.to_owned()),
+        features("keyFeatures", &source.key_format),
+        features("valueFeatures", &source.value_format),
+        (
+            "isSource",
+            expected["isSource"].as_bool().is_none_or(|it| it == source.is_read_only),
+            source.is_read_only.to_string(),
+        ),
+    ];
+    members.into_iter().find(|(_, is_same, _)| !is_same).map(|(member, _, actual)| (member, actual))
+}
+
+fn columns(text: &str) -> Option<Vec<Column>> {
+    let Statement::Create(create) =
+        syntax::parse(&format!("CREATE STREAM S ({text})"), &CustomTypes::new()).ok()?
+    else {
+        return None;
+    };
+    let role = |constraint| match constraint {
+        None => Role::Value,
+        Some(Constraint::Key | Constraint::PrimaryKey) => Role::Key,
+        Some(Constraint::Headers) => Role::Headers,
+        Some(Constraint::Header(name)) => Role::Header(name),
+    };
+    Some(create.columns.into_iter().map(|it| Column::new(it.name.text, it.ty, role(it.constraint))).collect())
+}
+
+pub(super) fn array(json: &Json) -> &[Json] {
+    json.as_array().unwrap_or_default()
+}

@@ -1,0 +1,185 @@
+//! The registry of a case, and its records in the formats with schemas.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use ottla_schema::codec::Codec;
+use ottla_schema::json::Json;
+use ottla_schema::registry::{Definition, Deserializer, MemoryRegistry, Registry, Settings, Writer};
+use ottla_schema::wire::SchemaId;
+use ottla_schema::{Compatibility, Field, Logical, Reference, Schema, Type as Kind, decimal, java};
+
+use super::case::array;
+use super::records::text;
+use crate::Value;
+use crate::catalog::Source;
+use crate::format::{Format, registered};
+use crate::run::Environment;
+
+/// A registry with the schemas of a case's `topics`. It takes any change of a schema.
+pub(super) fn registry(topics: &[Json]) -> Result<Arc<dyn Registry>, String> {
+    let registry = MemoryRegistry::default();
+    registry.set_compatibility(Compatibility::None);
+    let mut parts: Vec<_> = topics.iter().flat_map(|topic| [(topic, "key"), (topic, "value")]).collect();
+    // The ids that the case has chosen are taken first.
+    parts.sort_by_key(|(topic, part)| topic[&*format!("{part}SchemaId")].is_null());
+    for (topic, part) in parts {
+        add(&registry, topic, part)
+            .map_err(|cause| format!("The {part} schema of the topic {}: {cause}", topic["name"]))?;
+    }
+    Ok(Arc::new(registry))
+}
+
+fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dyn Error>> {
+    let member = |suffix: &str| &topic[&*format!("{part}{suffix}")];
+    if member("Schema").is_null() {
+        return Ok(());
+    }
+    let definition = |format: &Json, schema: &Json| -> Result<_, Box<dyn Error>> {
+        let format = match Format::named(format.as_str().unwrap_or("AVRO"))? {
+            Format::Json => Format::JsonSr,
+            format => format,
+        };
+        Ok(Definition::new(
+            registered::kind(format),
+            if format.is_protobuf() { text(schema) } else { schema.to_string() },
+        ))
+    };
+    let mut references = Vec::new();
+    for reference in array(member("SchemaReferences")) {
+        let name = text(&reference["name"]);
+        let version = registry
+            .register(&name, &definition(&reference["format"], &reference["schema"])?, false)?
+            .version;
+        references.push(Reference::new(&name, &name, version));
+    }
+    let (subject, definition) = (
+        format!("{}-{part}", text(&topic["name"])),
+        definition(member("Format"), member("Schema"))?.with_references(references),
+    );
+    match member("SchemaId").as_i64() {
+        Some(id) => _ = registry.insert(&subject, id.try_into()?, definition)?,
+        None => _ = registry.register(&subject, &definition, false)?,
+    }
+    Ok(())
+}
+
+/// Writes with the latest schema of the topic's subject.
+pub(super) fn write(
+    json: &Json,
+    source: &Source,
+    is_key: bool,
+    environment: &Environment,
+) -> Result<Vec<u8>, String> {
+    let (encoding, columns) = source.part(is_key);
+    let write = || -> Result<_, Box<dyn Error>> {
+        let Some(registry) = environment.registry.as_ref().filter(|_| encoding.format.is_registered()) else {
+            let (codec, mut bytes) = (registered::own_codec(encoding, &columns, "")?, Vec::new());
+            codec.encode(Some(schema(&codec)?), &value(json, schema(&codec)?)?, &mut bytes)?;
+            return Ok(bytes);
+        };
+        let latest = registry.version(&source.subject(is_key), None)?;
+        let codec = registered::codec(encoding, &registry.parse(&latest.definition)?)?;
+        Ok(Writer::of(SchemaId::Id(latest.id), codec.clone())
+            .write(Some(schema(&codec)?), &value(json, schema(&codec)?)?)?)
+    };
+    write().map_err(|cause| cause.to_string())
+}
+
+pub(super) fn read(
+    bytes: &[u8],
+    source: &Source,
+    is_key: bool,
+    environment: &Environment,
+) -> Result<Value, String> {
+    let (encoding, columns) = source.part(is_key);
+    let read = || -> Result<_, Box<dyn Error>> {
+        let Some(registry) = environment.registry.clone().filter(|_| encoding.format.is_registered()) else {
+            let codec = registered::own_codec(encoding, &columns, "")?;
+            return Ok(plain(codec.decode(bytes)?, Some(schema(&codec)?)));
+        };
+        let mut settings = Settings::default();
+        settings.options = registered::options(encoding);
+        let read = Deserializer::new(registry, settings).deserialize(&source.topic, bytes, None)?;
+        Ok(plain(read.value, read.schema.as_ref()))
+    };
+    read().map_err(|cause| cause.to_string())
+}
+
+fn schema(codec: &Codec) -> Result<&Schema, String> {
+    codec.schema().map_err(ToString::to_string)
+}
+
+/// Members are matched with fields in any case, and numbers may be quoted.
+fn value(json: &Json, schema: &Schema) -> Result<Value, Box<dyn Error>> {
+    let (no, text) = (|| format!("{json} is no {}", schema.type_name()), text(json));
+    let inner = |json: &Json, schema: Option<&Schema>| value(json, schema.ok_or_else(no)?);
+    Ok(match (schema.kind(), schema.logical()) {
+        _ if json.is_null() => Value::Null,
+        (_, Some(Logical::Decimal)) => {
+            decimal::rescale(&decimal::parse(&text)?, schema.scale().unwrap_or(0).into())?.into()
+        }
+        (_, Some(Logical::Date)) => Value::Date(text.parse()?),
+        (_, Some(Logical::Time)) => Value::Time(text.parse()?),
+        (_, Some(Logical::Timestamp)) => Value::Timestamp(text.parse()?),
+        (Kind::Int8, _) => Value::Int8(text.parse()?),
+        (Kind::Int16, _) => Value::Int16(text.parse()?),
+        (Kind::Int32, _) => Value::Int32(text.parse()?),
+        (Kind::Int64, _) => Value::Int64(text.parse()?),
+        (Kind::Float32, _) => Value::Float32(text.parse()?),
+        (Kind::Float64, _) => Value::Float64(text.parse()?),
+        (Kind::Boolean, _) => text.eq_ignore_ascii_case("true").into(),
+        (Kind::String, _) => text.into(),
+        (Kind::Bytes, _) => BASE64_STANDARD.decode(text)?.into(),
+        (Kind::Array, _) => Value::Array(
+            json.as_array()
+                .ok_or_else(no)?
+                .iter()
+                .map(|it| inner(it, schema.value_schema()))
+                .collect::<Result<_, _>>()?,
+        ),
+        (Kind::Map, _) => {
+            let entry = |(key, it): (&String, _)| {
+                Ok((inner(&key.as_str().into(), schema.key_schema())?, inner(it, schema.value_schema())?))
+            };
+            Value::Map(
+                json.as_object().ok_or_else(no)?.iter().map(entry).collect::<Result<_, Box<dyn Error>>>()?,
+            )
+        }
+        (Kind::Struct, _) => {
+            let members = json.as_object().ok_or_else(no)?;
+            let like = |name: &str| {
+                members.iter().find(|(its, _)| its.to_uppercase() == name.to_uppercase()).map(|(_, it)| it)
+            };
+            let field = |field: &Field| {
+                value(members.get(field.name()).or(like(field.name())).unwrap_or(&Json::Null), field.schema())
+            };
+            Value::Struct(schema.fields().iter().map(field).collect::<Result<_, _>>()?)
+        }
+    })
+}
+
+/// The value without what only its schema tells.
+fn plain(value: Value, schema: Option<&Schema>) -> Value {
+    let inner = schema.and_then(Schema::value_schema);
+    match value {
+        Value::Date(number) | Value::Time(number) => number.into(),
+        Value::Timestamp(ms) => ms.into(),
+        Value::Array(values) => Value::Array(values.into_iter().map(|it| plain(it, inner)).collect()),
+        Value::Map(entries) => Value::Map(
+            entries
+                .into_iter()
+                .map(|(key, it)| (java::to_string(None, &key).into(), plain(it, inner)))
+                .collect(),
+        ),
+        Value::Struct(values) => {
+            let fields = schema.map_or(&[][..], Schema::fields).iter().zip(values);
+            Value::Map(
+                fields.map(|(field, it)| (field.name().into(), plain(it, Some(field.schema())))).collect(),
+            )
+        }
+        other => other,
+    }
+}

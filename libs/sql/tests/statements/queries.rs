@@ -1,0 +1,200 @@
+//! Push queries, the stores of tables, and records that cannot be read.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+
+use ottla_client::{ConsumerRecord, ProducerRecord};
+use ottla_schema::registry::{self, Definition, MemoryRegistry, Registered, Registry};
+use ottla_schema::wire::SchemaId;
+use ottla_sql::Value;
+use ottla_sql::format::RowReader;
+use ottla_sql::run::{Incident, Inserter, Lookup, Materialization, PushQuery};
+use ottla_streams::TopologyTest;
+
+use crate::session::{Session, query};
+
+fn sales() -> Session {
+    let mut session = Session::default();
+    session.run("CREATE STREAM sales (item INT KEY, n INT) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON', PARTITIONS=1);").unwrap();
+    session
+}
+
+fn push(session: &Session, text: &str) -> PushQuery {
+    PushQuery::new(&session.catalog, &query(text), &session.settings, &session.environment).unwrap()
+}
+
+/// The record of an `INSERT … VALUES`, as it is read.
+fn record(session: &Session, insert: &str) -> ConsumerRecord {
+    let ProducerRecord { topic, timestamp, key, value, headers, .. } = session.insert(insert);
+    let timestamp = timestamp.unwrap();
+    ConsumerRecord {
+        topic,
+        partition: 0,
+        offset: 0,
+        timestamp,
+        log_append_time: false,
+        key,
+        value,
+        headers,
+        leader_epoch: -1,
+    }
+}
+
+fn rows(push: &mut PushQuery) -> Vec<(Vec<Value>, bool)> {
+    push.take_rows().into_iter().map(|change| (change.values, change.is_tombstone)).collect()
+}
+
+#[test]
+fn a_push_query_gives_deleted_rows_their_keys_and_stops_at_its_limit() {
+    let session = sales();
+    let mut push =
+        push(&session, "SELECT SUM(n), item FROM sales GROUP BY item HAVING SUM(n) > 0 EMIT CHANGES LIMIT 2");
+    assert_eq!(push.inputs(), [("sales".to_owned(), false)]);
+    for n in [-1, 3, -2, 5] {
+        push.feed(record(&session, &format!("INSERT INTO sales VALUES (7, {n})"))).unwrap();
+    }
+    assert_eq!(rows(&mut push), [(vec![2.into(), 7.into()], false), (vec![Value::Null, 7.into()], true)]);
+    assert!(push.is_satisfied());
+}
+
+#[test]
+fn a_final_push_query_says_when_its_window_closes() {
+    let session = sales();
+    let mut push = push(
+        &session,
+        "SELECT COUNT(*) FROM sales WINDOW TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 2 MILLISECONDS) EMIT FINAL",
+    );
+    let mut feed = |time: i64| {
+        push.feed(record(&session, &format!("INSERT INTO sales (ROWTIME, n) VALUES ({time}, 1)"))).unwrap();
+        (rows(&mut push).len(), push.next_close_ms().unwrap())
+    };
+    assert_eq!([3, 11, 12].map(&mut feed), [(0, 12), (0, 12), (1, 22)]);
+}
+
+#[test]
+fn a_record_that_cannot_be_read_is_logged_and_skipped() {
+    let (mut session, incidents) = (sales(), Arc::new(Mutex::new(Vec::<Incident>::new())));
+    let log = incidents.clone();
+    session.environment.log = Arc::new(move |incident| log.lock().unwrap().push(incident));
+    let mut push = push(&session, "SELECT 6 / n FROM sales EMIT CHANGES");
+    let record = record(&session, "INSERT INTO sales VALUES (1, 0)");
+    push.feed(ConsumerRecord { value: Some("{\"n\":".into()), offset: 9, ..record.clone() }).unwrap();
+    push.feed(record).unwrap();
+    assert_eq!(rows(&mut push), [(vec![Value::Null], false)]);
+    let incidents = incidents.lock().unwrap();
+    assert!(
+        matches!(
+            incidents[..],
+            [Incident::Unreadable { offset: 9, is_key: false, .. }, Incident::Failed { .. }]
+        ),
+        "{incidents:?}"
+    );
+}
+
+#[test]
+fn a_table_is_read_by_keys_by_a_range_and_in_pages() {
+    let mut session = sales();
+    session
+        .run("CREATE TABLE sold AS SELECT item, SUM(n) AS total FROM sales GROUP BY item HAVING SUM(n) <> 0;")
+        .unwrap();
+    let job = session.catalog.queries().next().unwrap().build(&session.environment).unwrap();
+    let (mut test, table) = (TopologyTest::new(job.topology).unwrap(), job.table.unwrap());
+    for item in -2..5_000_i32 {
+        test.pipe("sales", item, format!("{{\"n\": {item}}}")).unwrap();
+    }
+    let source = Materialization::source(session.catalog.source("SOLD").unwrap());
+    let reader = RowReader::new(&source, &[true, true], None).unwrap();
+    let totals = |condition: &str| {
+        let (mut lookup, mut totals) =
+            (Lookup::of(&source, &query(&format!("SELECT * FROM sold WHERE {condition}"))), Vec::new());
+        while !lookup.is_done() {
+            for record in table.records(test.stores(), &mut lookup).unwrap() {
+                let mut row = Vec::new();
+                reader.read(&(&record).into(), &mut row).unwrap();
+                totals.extend(row[1].as_i64());
+            }
+        }
+        totals
+    };
+    assert_eq!(totals("item IN (9, 0, 7, 9) AND total > 8"), [9, 7]);
+    assert_eq!(totals("3 = item OR item = 6000"), [3]);
+    assert_eq!(totals("item > -1 AND item < 2"), [-1, 1, 2]);
+    assert_eq!(totals("item = 1.5 OR total = 2").len(), 5_001);
+}
+
+#[test]
+fn an_object_is_inserted_by_the_names_of_its_members() {
+    let session = sales();
+    let inserter = Inserter::new(session.catalog.source("SALES").unwrap(), &session.environment).unwrap();
+    let record = inserter.json(br#"{"item": 1, "N": "2", "rowtime": 3}"#).unwrap();
+    assert_eq!(
+        (record.key.unwrap(), record.value.unwrap(), record.timestamp),
+        (vec![0, 0, 0, 1].into(), r#"{"N":2}"#.into(), Some(3))
+    );
+    assert!(inserter.json(br#"{"iten": 1}"#).unwrap_err().to_string().contains("Did you mean ITEM?"));
+}
+
+/// A registry that can be taken away.
+#[derive(Debug, Default)]
+struct Distant {
+    registry: MemoryRegistry,
+    is_away: AtomicBool,
+}
+
+impl Distant {
+    fn reach(&self) -> registry::Result<&MemoryRegistry> {
+        if self.is_away.load(Relaxed) {
+            Err(registry::ErrorKind::Unreachable.because("it is away"))
+        } else {
+            Ok(&self.registry)
+        }
+    }
+}
+
+macro_rules! forward {
+    ($($name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($argument: $type),*) -> registry::Result<$result> {
+            self.reach()?.$name($($argument),*)
+        }
+    )*};
+}
+
+impl Registry for Distant {
+    forward! {
+        schema(id: SchemaId, subject: Option<&str>) -> Definition;
+        register(subject: &str, definition: &Definition, normalize: bool) -> Registered;
+        lookup(subject: &str, definition: &Definition, normalize: bool) -> Registered;
+        version(subject: &str, version: Option<i32>) -> Registered;
+        subjects() -> Vec<String>;
+        versions(subject: &str) -> Vec<i32>;
+        delete(subject: &str, version: Option<i32>, permanent: bool) -> Vec<i32>;
+        test_compatibility(subject: &str, definition: &Definition) -> Vec<String>;
+    }
+}
+
+#[test]
+fn a_query_starts_without_the_registry_and_its_records_wait_for_it() {
+    let (mut session, registry) = (sales(), Arc::new(Distant::default()));
+    session.environment.registry = Some(registry.clone());
+    session.run("CREATE STREAM coded WITH (FORMAT='AVRO') AS SELECT * FROM sales;").unwrap();
+    let names = ["CODED-key", "CODED-value"];
+    assert_eq!(registry.subjects().unwrap(), names);
+    let value = registry.version(names[1], None).unwrap().definition.text;
+    assert!(
+        value.starts_with(
+            r#"{"type":"record","name":"KsqlDataSourceSchema","namespace":"io.confluent.ksql.avro_schemas""#
+        ),
+        "{value}"
+    );
+
+    registry.is_away.store(true, Relaxed);
+    session.catalog.queries().next().unwrap().build(&session.environment).unwrap();
+    let mut push = push(&session, "SELECT n FROM coded EMIT CHANGES");
+    push.feed(record(&session, "INSERT INTO coded VALUES (1, 2)")).unwrap();
+    push.resume().unwrap();
+    assert!(push.is_waiting() && push.take_rows().is_empty());
+    registry.is_away.store(false, Relaxed);
+    push.resume().unwrap();
+    assert_eq!((push.is_waiting(), rows(&mut push)), (false, vec![(vec![2.into()], false)]));
+}
