@@ -185,8 +185,14 @@ impl MariaDb {
 
     /// Kills the server if it runs, and starts it on the same data.
     pub fn restart(&mut self) {
+        self.restart_with(&[]);
+    }
+
+    /// The same with more options.
+    pub fn restart_with(&mut self, options: &[&str]) {
         self.stop();
         let mut server = self.program("/usr/sbin/mariadbd");
+        server.args(options);
         server.args(["--bind-address=127.0.0.1", &format!("--port={}", self.port())]);
         server.args(["socket", "pid-file"].map(|name| format!("--{name}={}", self.0.path(name))));
         server.arg(format!("--init-file={}", self.0.path("init.sql")));
@@ -202,6 +208,11 @@ impl MariaDb {
 
     pub fn port(&self) -> u16 {
         self.0.port
+    }
+
+    /// The folder that has the server's files in `data`.
+    pub fn directory(&self) -> &Path {
+        &self.0.directory
     }
 
     /// The JDBC URL of a database, without user and password.

@@ -3,8 +3,22 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+#[cfg(feature = "native")]
+mod calendar;
+#[cfg(feature = "native")]
+mod capture;
+#[cfg(feature = "native")]
+mod database;
 #[doc(hidden)]
 pub mod fuzz;
+#[cfg(feature = "native")]
+mod jdbc;
+#[cfg(feature = "native")]
+mod postgres;
+#[cfg(feature = "native")]
+mod s3;
+#[cfg(feature = "native")]
+mod waiting;
 
 use std::sync::Arc;
 
@@ -13,5 +27,14 @@ use ottla_connect_api::Connector;
 /// All connectors of this crate, for a worker's catalogue.
 #[doc(hidden)]
 pub fn connectors() -> Vec<Arc<dyn Connector>> {
-    vec![]
+    vec![
+        #[cfg(feature = "native")]
+        Arc::new(jdbc::JdbcSink),
+        #[cfg(feature = "native")]
+        Arc::new(jdbc::JdbcSource),
+        #[cfg(feature = "native")]
+        Arc::new(capture::PostgresCapture),
+        #[cfg(feature = "native")]
+        Arc::new(s3::S3Sink),
+    ]
 }

@@ -24,7 +24,8 @@ pub mod registry;
 mod schema;
 pub mod time_pattern;
 mod value;
-mod varint;
+#[doc(hidden)]
+pub mod varint;
 pub mod wire;
 
 pub use bigdecimal::{self, BigDecimal};

@@ -9,7 +9,7 @@ pub(crate) fn write(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// In zigzag encoding.
-pub(crate) fn write_signed(out: &mut Vec<u8>, value: i64) {
+pub fn write_signed(out: &mut Vec<u8>, value: i64) {
     write(out, ((value << 1) ^ (value >> 63)) as u64);
 }
 

@@ -1,25 +1,51 @@
 //! The suites of the connectors in the box.
 
 use std::path::Path;
+use std::time::Duration;
 
 use crate::phase::Given;
-use crate::shell::Outcome;
+use crate::phases::{live_tests, suites};
+use crate::shell::{Outcome, command, run};
 use crate::tools;
 
-pub fn gate(_: &Given) -> Outcome {
-    databases()
+const BENCH_MAX: Duration = Duration::from_secs(60 * 60);
+
+pub fn gate(given: &Given) -> Outcome {
+    servers()?;
+    suites(&["databases"], given, |_| {})
 }
 
-pub fn deep(_: &Given) -> Outcome {
-    Ok(())
+/// Debezium itself answers, and the pipelines also run against Apache Kafka.
+pub fn deep(given: &Given) -> Outcome {
+    servers()?;
+    debezium()?;
+    live_tests(&["databases"], &["debezium", "pipelines"], given)
 }
 
-/// Measures the optimised binary.
-pub fn bench(_binary: &Path, _arguments: &[&str]) -> Outcome {
-    Ok(())
+/// Measures the optimised binary beside Debezium in Java's worker. An argument is the number of rows.
+pub fn bench(binary: &Path, arguments: &[&str]) -> Outcome {
+    databases()?;
+    debezium()?;
+    tools::jars("debezium-jdbc-3.2.0", "tests/peers/debezium-jdbc.xml")?;
+    let mut bench = command("cargo run --package ottla-connectors --example connectors_bench --".split(' '));
+    bench.args(arguments).env("OTTLA_BIN", binary);
+    run(bench, BENCH_MAX)
 }
 
 /// Installs PostgreSQL and MariaDB.
 pub fn databases() -> Outcome {
     tools::debian(&[("pg_createcluster", "postgresql"), ("mariadb-install-db", "mariadb-server")])
+}
+
+fn servers() -> Outcome {
+    databases()?;
+    tools::python_packages(
+        "s3",
+        &["moto[s3]==5.2.5", "flask==3.1.3", "flask-cors==6.0.5", "cramjam==2.15.1", "fastavro==1.14.0"],
+    )
+}
+
+fn debezium() -> Outcome {
+    tools::kafka()?;
+    tools::jars("debezium-postgres-3.7.1", "tests/peers/debezium-postgres.xml")
 }

@@ -1,0 +1,82 @@
+//! Debezium's `PostgresConnector`: a snapshot of the tables, and then their changes from the log.
+
+mod catalogue;
+mod definition;
+mod events;
+mod offset;
+mod pgoutput;
+mod settings;
+mod slot;
+mod snapshot;
+mod stream;
+mod table;
+mod task;
+mod types;
+mod values;
+
+use ottla_connect_api::{
+    Config, ConfigDef, Connector, ConnectorKind, Context, Error, Result, SourceOffset, Task,
+};
+
+use self::offset::Position;
+use self::settings::Settings;
+pub(crate) use self::values::parse_any as parse_any_value;
+
+/// The release whose events these are.
+const DEBEZIUM_VERSION: &str = "3.7.1.Final";
+/// A struct of `scale` and `value`, for a `numeric` that declares no scale.
+pub(crate) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
+
+pub(crate) struct PostgresCapture;
+
+impl Connector for PostgresCapture {
+    fn class(&self) -> &str {
+        "io.debezium.connector.postgresql.PostgresConnector"
+    }
+
+    fn kind(&self) -> ConnectorKind {
+        ConnectorKind::Source
+    }
+
+    fn definition(&self) -> ConfigDef {
+        definition::definition()
+    }
+
+    /// Like Debezium's, it logs in.
+    fn validate(&self, config: &Config, context: &Context) -> Vec<Error> {
+        let checked = Settings::new(config).and_then(|settings| {
+            let mut connection = slot::connect(&settings, context)?;
+            match config.string("snapshot.mode") {
+                "initial_only" => Ok(()),
+                _ => slot::check_server(&mut connection, &settings, context),
+            }
+        });
+        checked.err().into_iter().collect()
+    }
+
+    fn alter_offsets(&self, _: &Config, offsets: &[SourceOffset], _: &Context) -> Result<bool> {
+        let is_sound = |given: &SourceOffset| {
+            given
+                .offset
+                .as_ref()
+                .is_none_or(|offset| given.partition.contains_key("server") && Position::of(offset).is_some())
+        };
+        match offsets.iter().all(is_sound) {
+            true => Ok(true),
+            false => Err(Error::record("A partition has the key server, and an offset the integer lsn.")),
+        }
+    }
+
+    fn supports_exactly_once(&self, _: &Config) -> bool {
+        true
+    }
+
+    fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
+        task::CaptureTask::start(Settings::new(config)?, context).map(Task::source)
+    }
+}
+
+/// For the fuzzer.
+pub(crate) fn parse_any_frame(bytes: &[u8]) {
+    let _ = pgoutput::parse(bytes);
+}

@@ -1,0 +1,130 @@
+//! Questions to PostgreSQL's catalogue.
+
+use std::str::FromStr;
+
+use postgres_protocol::escape::escape_identifier;
+
+use super::pgoutput::RelationColumn;
+use super::settings::Settings;
+use crate::database::Result;
+use crate::postgres::{Connection, text, unexpected};
+
+/// Domains and arrays may be built on each other this deep.
+const TYPE_DEPTH_MAX: usize = 16;
+
+pub(super) struct CapturedTable {
+    pub(super) oid: u32,
+    pub(super) schema: String,
+    pub(super) name: String,
+    /// An unlogged table cannot be published.
+    pub(super) is_logged: bool,
+}
+
+impl CapturedTable {
+    pub(super) fn full_name(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
+    pub(super) fn quoted(&self) -> String {
+        format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name))
+    }
+}
+
+/// In the order of `table.include.list`, and then by name.
+pub(super) fn captured_tables(
+    connection: &mut Connection,
+    settings: &Settings,
+) -> Result<Vec<CapturedTable>> {
+    let sql = "SELECT c.oid, nspname, relname, relpersistence FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+               WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)'";
+    let mut tables = Vec::new();
+    for [oid, schema, name, persistence] in connection.rows(sql, &[])? {
+        if settings.captures(&schema, &name) {
+            tables.push(CapturedTable { oid: number(&oid)?, schema, name, is_logged: persistence == "p" });
+        }
+    }
+    tables.sort_by_cached_key(|table| {
+        (settings.tables.included.position(&table.full_name()), table.full_name().to_lowercase())
+    });
+    Ok(tables)
+}
+
+/// A column as the table has it now.
+pub(super) struct CurrentColumn {
+    pub(super) column: RelationColumn,
+    pub(super) is_required: bool,
+    /// The expression; empty if there is none.
+    pub(super) default: String,
+}
+
+pub(super) fn columns(connection: &mut Connection, table: u32) -> Result<Vec<CurrentColumn>> {
+    let sql = "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, pg_get_expr(adbin, adrelid) \
+               FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
+               LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
+               WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
+    let column = |[name, type_oid, modifier, required, default]: [String; 5]| {
+        let column = RelationColumn {
+            name,
+            type_oid: number(&type_oid)?,
+            modifier: number(&modifier)?,
+            identifies: false,
+        };
+        Ok(CurrentColumn { column, is_required: required == "t", default })
+    };
+    connection.rows(sql, &[&table.to_string()])?.into_iter().map(column).collect()
+}
+
+/// The columns of the primary key, or else of a unique index.
+pub(super) fn key(connection: &mut Connection, table: u32) -> Result<Vec<String>> {
+    let sql = "WITH chosen AS (SELECT indkey, indnkeyatts FROM pg_index JOIN pg_class c ON c.oid = indexrelid \
+                   WHERE indrelid = $1 AND indisunique AND indexprs IS NULL AND indpred IS NULL \
+                   ORDER BY indisprimary DESC, indisreplident DESC, relname LIMIT 1) \
+               SELECT attname FROM chosen, unnest(indkey::int2[]) WITH ORDINALITY k(number, place), pg_attribute \
+               WHERE attrelid = $1 AND attnum = number AND place <= indnkeyatts ORDER BY place";
+    Ok(connection.rows::<1>(sql, &[&table.to_string()])?.into_flattened())
+}
+
+/// A column's type, with its domains resolved.
+#[derive(Debug, Default)]
+pub(super) struct ColumnType {
+    /// Of the elements, if it is an array. Empty for a composite type, whose name says nothing.
+    pub(super) name: String,
+    pub(super) modifier: i32,
+    pub(super) labels: Option<Vec<String>>,
+    pub(super) is_array: bool,
+    pub(super) is_domain: bool,
+}
+
+pub(super) fn column_type(connection: &mut Connection, column: &RelationColumn) -> Result<ColumnType> {
+    let sql = "SELECT typname, typtype, typcategory, typbasetype, typelem, typtypmod, \
+                      ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder) \
+               FROM pg_type t WHERE t.oid = $1";
+    let (mut oid, mut found) =
+        (column.type_oid.to_string(), ColumnType { modifier: column.modifier, ..ColumnType::default() });
+    for _ in 0..TYPE_DEPTH_MAX {
+        // A type may have been dropped since the change. Its values are still text.
+        let Some([name, kind, category, base, element, modifier, labels]) =
+            connection.rows(sql, &[&oid])?.pop()
+        else {
+            return Ok(ColumnType { name: "text".to_owned(), ..found });
+        };
+        match (kind.as_str(), category.as_str()) {
+            ("d", _) => {
+                (oid, found.is_domain, found.modifier) = (base, true, found.modifier.max(number(&modifier)?))
+            }
+            ("b", "A") if name.starts_with('_') && !found.is_array => (oid, found.is_array) = (element, true),
+            ("c", _) => break,
+            ("e", _) => {
+                let labels =
+                    text::array(&labels).ok_or_else(unexpected)?.into_iter().flatten().map(String::from);
+                return Ok(ColumnType { labels: Some(labels.collect()), ..found });
+            }
+            _ => return Ok(ColumnType { name, ..found }),
+        }
+    }
+    Ok(found)
+}
+
+pub(super) fn number<T: FromStr>(text: &str) -> Result<T> {
+    text.parse().map_err(|_| unexpected())
+}

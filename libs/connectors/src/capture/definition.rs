@@ -1,0 +1,295 @@
+//! The keys of Debezium's `PostgresConnector`.
+
+use ottla_connect_api::{ConfigDef, ConfigKey};
+
+pub(super) const UNICODE_TOPICS: &str = "io.debezium.schema.SchemaUnicodeTopicNamingStrategy";
+const PLAIN_TOPICS: &str = "io.debezium.schema.SchemaTopicNamingStrategy";
+
+/// Keys that would change the events. Those that only tune Debezium's threads and queues are ignored.
+const NOT_BUILT: &[&str] = &[
+    "column.mask.hash.",
+    "column.propagate.source.type",
+    "converters",
+    "database.connection.factory.class",
+    "database.sslfactory",
+    "datatype.propagate.source.type",
+    "notification.enabled.channels",
+    "post.processors",
+    "signal.data.collection",
+    "signal.kafka.",
+    "slot.stream.params",
+    // Names before Debezium 2. Ignored, they would let more be captured than was meant.
+    "column.blacklist",
+    "column.whitelist",
+    "schema.blacklist",
+    "schema.whitelist",
+    "table.blacklist",
+    "table.whitelist",
+];
+const ONLY: &[(&str, &str)] = &[
+    ("include.schema.comments", "false"),
+    ("money.fraction.digits", "2"),
+    ("offset.mismatch.strategy", "no_validation"),
+    ("openlineage.integration.enabled", "false"),
+    ("signal.enabled.channels", "source"),
+    ("slot.failover", "false"),
+    ("snapshot.query.mode", "select_all"),
+    ("sourceinfo.struct.maker", "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"),
+    ("table.ignore.builtin", "true"),
+    ("transaction.metadata.factory", "io.debezium.pipeline.txmetadata.DefaultTransactionMetadataFactory"),
+    ("xmin.fetch.interval.ms", "0"),
+];
+
+pub(super) fn definition() -> ConfigDef {
+    let definition = ConfigDef::new()
+        .group("Connection", connection())
+        .group("Replication", replication())
+        .group("Filters", filters())
+        .group("Snapshot", snapshot())
+        .group("Events", events())
+        .group("Types", types());
+    ONLY.iter().fold(definition.not_built(NOT_BUILT), |definition, (key, value)| definition.only(key, value))
+}
+
+/// The first value is the default.
+fn choice(name: &str, values: &[&str], doc: &str) -> ConfigKey {
+    ConfigKey::string(name).default(values[0]).one_of(values).doc(doc)
+}
+
+fn text(name: &str, doc: &str) -> ConfigKey {
+    ConfigKey::string(name).optional().doc(doc)
+}
+
+fn flag(name: &str, default: bool, doc: &str) -> ConfigKey {
+    ConfigKey::boolean(name).default(default).doc(doc)
+}
+
+fn only_of(letters: &'static str, is_allowed: fn(char) -> bool) -> impl Fn(&str) -> Result<(), String> {
+    move |text| if text.chars().all(is_allowed) { Ok(()) } else { Err(format!("It may have only {letters}")) }
+}
+
+fn connection() -> [ConfigKey; 11] {
+    let modes = ["prefer", "disable", "allow", "require", "verify-ca", "verify-full"];
+    [
+        ConfigKey::string("database.hostname").non_empty().high().doc("The server's host."),
+        ConfigKey::int("database.port").default(5432).between(1, 65_535).high().doc("The server's port."),
+        ConfigKey::string("database.user").non_empty().high().doc("A user with the attribute REPLICATION."),
+        ConfigKey::password("database.password").optional().high().doc("The user's password."),
+        ConfigKey::string("database.dbname")
+            .non_empty()
+            .high()
+            .doc("The database whose changes are captured."),
+        choice(
+            "database.sslmode",
+            &modes,
+            "Whether the connection is encrypted, and how the server is checked.",
+        ),
+        text("database.sslrootcert", "A file with the certificates that the server's is checked against.")
+            .path(),
+        text("database.sslcert", "A file with the client's certificate.").path(),
+        text("database.sslkey", "A file with the client's key: PEM, DER or PKCS #12.").path(),
+        ConfigKey::password("database.sslpassword").optional().doc("The password of that key."),
+        text(
+            "database.initial.statements",
+            "SQL for the start of each connection that is not for replication.",
+        )
+        .low(),
+    ]
+}
+
+fn replication() -> [ConfigKey; 12] {
+    let slot = only_of("a-z, 0-9 and _", |letter| matches!(letter, 'a'..='z' | '0'..='9' | '_'));
+    [
+        choice("plugin.name", &["pgoutput"], "The decoding plugin. Only PostgreSQL's own is supported."),
+        text(
+            "slot.name",
+            "The replication slot, which is created if it is missing. Each connector needs its own.",
+        )
+        .default("debezium")
+        .non_empty()
+        .check(slot),
+        flag(
+            "slot.drop.on.stop",
+            false,
+            "Whether the slot is dropped when the task stops. Changes are then missed.",
+        ),
+        text("publication.name", "The publication whose tables the server sends.")
+            .default("dbz_publication")
+            .non_empty(),
+        choice(
+            "publication.autocreate.mode",
+            &["all_tables", "filtered", "no_tables", "disabled"],
+            "What a missing publication is created for. With filtered it is also kept equal to the captured tables.",
+        ),
+        flag(
+            "publish.via.partition.root",
+            false,
+            "Whether a new publication names the partitioned table, not its partitions.",
+        ),
+        text(
+            "replica.identity.autoset.values",
+            "PATTERN:IDENTITY,… sets the replica identity of tables, such as public.*:FULL.",
+        ),
+        ConfigKey::int("status.update.interval.ms")
+            .default(10_000)
+            .at_least(1)
+            .doc("How often the server is told that the task lives."),
+        flag("flush.lsn.source", true, "The old name of lsn.flush.mode; false is manual.").low(),
+        choice(
+            "lsn.flush.mode",
+            &["connector", "connector_and_driver", "manual"],
+            "With manual the slot is never advanced, and the server keeps its log.",
+        )
+        .low(),
+        ConfigKey::int("heartbeat.interval.ms")
+            .default(0)
+            .at_least(0)
+            .doc("How often a heartbeat is written; 0 is never. An idle slot advances without it."),
+        text("heartbeat.action.query", "SQL to run at each heartbeat.").low(),
+    ]
+}
+
+fn filters() -> [ConfigKey; 10] {
+    let list = |name, doc| ConfigKey::list(name).optional().doc(doc);
+    [
+        list("schema.include.list", "Regular expressions for the schemas to capture.").high(),
+        list("schema.exclude.list", "Regular expressions for the schemas not to capture."),
+        list("table.include.list", "Regular expressions for the SCHEMA.TABLE to capture.").high(),
+        list("table.exclude.list", "Regular expressions for the SCHEMA.TABLE not to capture."),
+        list("column.include.list", "Regular expressions for the SCHEMA.TABLE.COLUMN that values have."),
+        list(
+            "column.exclude.list",
+            "Regular expressions for the SCHEMA.TABLE.COLUMN that values do not have.",
+        ),
+        list(
+            "message.prefix.include.list",
+            "Regular expressions for the prefixes of logical messages to capture.",
+        ),
+        list(
+            "message.prefix.exclude.list",
+            "Regular expressions for the prefixes of logical messages not to capture.",
+        ),
+        list("skipped.operations", "The operations that give no event: c, u, d, t (truncate), or none.")
+            .default("t")
+            .one_of(&["c", "u", "d", "t", "none"])
+            .low(),
+        flag(
+            "skip.messages.without.change",
+            false,
+            "Whether an update of no captured column is skipped. It needs REPLICA IDENTITY FULL.",
+        ),
+    ]
+}
+
+fn snapshot() -> [ConfigKey; 4] {
+    [
+        choice(
+            "snapshot.mode",
+            &["initial", "always", "initial_only", "no_data", "never", "when_needed"],
+            "When the existing rows are read: at the first start, at each, at the first with no changes after it, \
+             never, or also when the slot is lost.",
+        ),
+        ConfigKey::list("snapshot.include.collection.list")
+            .optional()
+            .doc("Regular expressions for the captured tables whose rows are read."),
+        text(
+            "snapshot.select.statement.overrides",
+            "The SCHEMA.TABLE,… that are read by the query in snapshot.select.statement.overrides.SCHEMA.TABLE.",
+        ),
+        choice(
+            "snapshot.locking.mode",
+            &["none", "shared"],
+            "With shared, no table can be altered during a snapshot.",
+        )
+        .low(),
+    ]
+}
+
+fn events() -> [ConfigKey; 13] {
+    let topic = || {
+        only_of("letters, digits, '.', '_' and '-'", |letter| {
+            letter.is_ascii_alphanumeric() || "._-".contains(letter)
+        })
+    };
+    let adjustments = ["none", "avro", "avro_unicode"];
+    [
+        ConfigKey::string("topic.prefix")
+            .non_empty()
+            .check(topic())
+            .high()
+            .doc("A table's topic is PREFIX.SCHEMA.TABLE. It also names the offsets."),
+        text("topic.delimiter", "The text between the parts of a topic.").default(".").check(topic()).low(),
+        ConfigKey::class("topic.naming.strategy")
+            .default(PLAIN_TOPICS)
+            .one_of(&[PLAIN_TOPICS, UNICODE_TOPICS])
+            .doc("Whether a letter that no topic may have becomes _ or, as Hangul needs it, _uXXXX."),
+        text("topic.transaction", "The last part of the topic of transactions.")
+            .default("transaction")
+            .check(topic())
+            .low(),
+        text("topic.heartbeat.prefix", "The first part of the topic of heartbeats.")
+            .default("__debezium-heartbeat")
+            .check(topic())
+            .low(),
+        text("heartbeat.topics.prefix", "The old name of topic.heartbeat.prefix.").check(topic()).low(),
+        text(
+            "message.key.columns",
+            "TABLE:COLUMN,COLUMN;… as regular expressions: the keys of tables, in the place of their primary keys.",
+        ),
+        flag("tombstones.on.delete", true, "Whether a record without a value follows a delete."),
+        flag(
+            "provide.transaction.metadata",
+            false,
+            "Whether the start and end of each transaction are written to a topic.",
+        )
+        .low(),
+        flag("extended.headers.enabled", true, "Whether each event has the headers __debezium.context.*.")
+            .low(),
+        choice(
+            "schema.name.adjustment.mode",
+            &adjustments,
+            "How the names of schemas are made fit for Avro.",
+        )
+        .low(),
+        choice("field.name.adjustment.mode", &adjustments, "How the names of fields are made fit for Avro.")
+            .low(),
+        ConfigKey::int("max.batch.size").default(2048).at_least(1).doc("The most events of one poll."),
+    ]
+}
+
+fn types() -> [ConfigKey; 8] {
+    let precisions =
+        ["adaptive", "adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"];
+    [
+        choice("decimal.handling.mode", &["precise", "double", "string"], "The type of numeric and money."),
+        choice(
+            "time.precision.mode",
+            &precisions,
+            "The types of date, time and timestamp. With connect they are Connect's own.",
+        ),
+        choice("binary.handling.mode", &["bytes", "base64", "base64-url-safe", "hex"], "The form of bytea.")
+            .low(),
+        choice("hstore.handling.mode", &["json", "map"], "The form of hstore.").low(),
+        choice(
+            "interval.handling.mode",
+            &["numeric", "string"],
+            "Whether an interval is microseconds or text of ISO 8601.",
+        )
+        .low(),
+        flag(
+            "include.unknown.datatypes",
+            false,
+            "Whether a column of an unknown type is given as the bytes of its text, or left out.",
+        ),
+        text(
+            "unavailable.value.placeholder",
+            "What stands for a large value that an update has not changed.",
+        )
+        .default("__debezium_unavailable_value"),
+        choice(
+            "event.converting.failure.handling.mode",
+            &["warn", "skip", "fail"],
+            "Whether a value that its field cannot hold, such as a decimal NaN, becomes null or fails the task.",
+        ),
+    ]
+}

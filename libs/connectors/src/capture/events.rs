@@ -1,0 +1,376 @@
+//! Debezium's records: changes in their envelopes, logical messages, transactions and heartbeats.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ottla_connect_api::{Context, Header, Record, Result};
+use ottla_schema::{Schema, SchemaAndValue, Value};
+
+use super::pgoutput::Datum;
+use super::settings::Settings;
+use super::table::Table;
+use super::values::name_uuid;
+use super::{DEBEZIUM_VERSION, types};
+
+/// Where in the log, or in a snapshot, an event comes from.
+#[derive(Default)]
+pub(super) struct Source {
+    /// In microseconds.
+    pub(super) time: i64,
+    pub(super) xid: Option<i64>,
+    pub(super) lsn: u64,
+    /// The end of the transaction before.
+    pub(super) last_commit: Option<u64>,
+    pub(super) origin: Option<(Value, u64)>,
+}
+
+/// Makes records, and holds them until they are polled.
+pub(super) struct Events {
+    pub(super) records: Vec<Record>,
+    pub(super) source: Source,
+    /// The events of the current transaction by table, with `provide.transaction.metadata`.
+    counts: Option<BTreeMap<String, i64>>,
+    /// The fields of `source` that never change: version, connector, name and database.
+    constants: [Value; 4],
+    headers: Vec<Header>,
+    /// The letters of `skipped.operations`.
+    skipped: String,
+    skips_unchanged: bool,
+    writes_tombstones: bool,
+    messages: Topic,
+    transactions: Topic,
+    heartbeats: Topic,
+}
+
+/// A topic whose keys have one field.
+struct Topic {
+    name: Arc<str>,
+    key: Schema,
+    value: Schema,
+}
+
+impl Topic {
+    fn record(&self, key: Value, value: Vec<Value>) -> Record {
+        let record =
+            Record::new(self.name.clone(), SchemaAndValue::new(self.value.clone(), Value::Struct(value)));
+        record.with_key(SchemaAndValue::new(self.key.clone(), Value::Struct(vec![key])))
+    }
+}
+
+impl Events {
+    pub(super) fn new(settings: &Settings, context: &Context) -> Self {
+        let config = &settings.config;
+        let prefix = config.string("topic.prefix");
+        let run =
+            name_uuid(format!("{} {} {}", context.connector(), std::process::id(), now_nanos()).as_bytes());
+        let headers = [
+            ("connectorLogicalName", prefix),
+            ("taskId", "0"),
+            ("connectorName", "postgresql"),
+            ("runId", &run),
+        ];
+        let header = |(name, value): (&str, &str)| Header {
+            key: format!("__debezium.context.{name}"),
+            data: SchemaAndValue::new(Schema::string(), value),
+        };
+        let heartbeats =
+            config.optional("heartbeat.topics.prefix").unwrap_or(config.string("topic.heartbeat.prefix"));
+        Self {
+            records: Vec::new(),
+            source: Source::default(),
+            counts: config.boolean("provide.transaction.metadata").then(BTreeMap::new),
+            constants: [DEBEZIUM_VERSION, "postgresql", prefix, &settings.server.database].map(Value::from),
+            headers: headers
+                .into_iter()
+                .filter(|_| config.boolean("extended.headers.enabled"))
+                .map(header)
+                .collect(),
+            skipped: config.list("skipped.operations").concat().replace("none", ""),
+            skips_unchanged: config.boolean("skip.messages.without.change"),
+            writes_tombstones: config.boolean("tombstones.on.delete"),
+            messages: message_topic(settings.topic(&["message"])),
+            transactions: transaction_topic(settings.topic(&[config.string("topic.transaction")])),
+            heartbeats: heartbeat_topic([heartbeats, prefix].join(config.string("topic.delimiter"))),
+        }
+    }
+
+    /// A row of a snapshot. `place` says whether it is a first or a last one.
+    pub(super) fn read(&mut self, table: &Table, key: SchemaAndValue, value: Value, place: &str) {
+        let source = self.source_block(&table.names, place.into());
+        self.push(table, key, [Value::Null, value, source, Value::Null], "r", None);
+    }
+
+    pub(super) fn insert(&mut self, table: &Table, new: &[Datum<'_>]) -> Result<()> {
+        self.change(table, table.key(new)?, [Value::Null, table.value(new)?], "c", None);
+        Ok(())
+    }
+
+    /// An update of the key is a delete and an insert, so that compaction forgets the old key.
+    /// With `only_deletes` no more than that delete is written.
+    pub(super) fn update<'a>(
+        &mut self,
+        table: &Table,
+        old: Option<&[Datum<'a>]>,
+        new: &mut [Datum<'a>],
+        only_deletes: bool,
+    ) -> Result<()> {
+        for (new, old) in new.iter_mut().zip(old.unwrap_or_default()) {
+            if let (Datum::Unchanged, Datum::Text(_)) = (*new, old) {
+                *new = *old;
+            }
+        }
+        let (key, after) = (table.key(new)?, table.value(new)?);
+        let before = old.map(|old| table.value(old)).transpose()?.unwrap_or_default();
+        let old_key = old.filter(|old| table.has_key(old)).map(|old| table.key(old)).transpose()?;
+        let header =
+            |key: &str, data: &SchemaAndValue| Some(Header { key: key.to_owned(), data: data.clone() });
+        match old_key.filter(|old_key| old_key.value != key.value) {
+            Some(old_key) => {
+                let (to_new, to_old) =
+                    (header("__debezium.newkey", &key), header("__debezium.oldkey", &old_key));
+                self.change(table, old_key, [before, Value::Null], "d", to_new);
+                if !only_deletes {
+                    self.change(table, key, [Value::Null, after], "c", to_old);
+                }
+            }
+            None if only_deletes || self.skips_unchanged && before == after => {}
+            None => self.change(table, key, [before, after], "u", None),
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, table: &Table, old: &[Datum<'_>]) -> Result<()> {
+        self.change(table, table.key(old)?, [table.value(old)?, Value::Null], "d", None);
+        Ok(())
+    }
+
+    pub(super) fn truncate(&mut self, table: &Table) {
+        self.change(table, SchemaAndValue::NULL, [Value::Null, Value::Null], "t", None);
+    }
+
+    fn change(
+        &mut self,
+        table: &Table,
+        key: SchemaAndValue,
+        [before, after]: [Value; 2],
+        operation: &str,
+        header: Option<Header>,
+    ) {
+        if self.skipped.contains(operation) {
+            return;
+        }
+        let transaction = self.count(|| format!("{}.{}", table.relation.schema, table.relation.name));
+        self.push(
+            table,
+            key,
+            [before, after, self.source_block(&table.names, Value::Null), transaction],
+            operation,
+            header,
+        );
+        if let Some(delete) = self.records.last().filter(|_| operation == "d" && self.writes_tombstones) {
+            let mut tombstone =
+                Record::new(delete.topic.clone(), SchemaAndValue::NULL).with_key(delete.key.clone());
+            tombstone.headers.clone_from(&delete.headers);
+            self.records.push(tombstone);
+        }
+    }
+
+    fn push(
+        &mut self,
+        table: &Table,
+        key: SchemaAndValue,
+        start: [Value; 4],
+        operation: &str,
+        header: Option<Header>,
+    ) {
+        let ([before, after, source, transaction], nanos) = (start, now_nanos());
+        let [millis, micros, nanos] = [nanos / 1_000_000, nanos / 1000, nanos].map(Value::Int64);
+        let envelope =
+            Value::Struct(vec![before, after, source, transaction, operation.into(), millis, micros, nanos]);
+        let mut record =
+            Record::new(table.topic.clone(), SchemaAndValue::new(table.envelope.clone(), envelope))
+                .with_key(key);
+        record.headers = header.into_iter().chain(self.headers.iter().cloned()).collect();
+        self.records.push(record);
+    }
+
+    pub(super) fn message(&mut self, prefix: &str, content: &[u8]) {
+        let transaction = if self.source.xid.is_some() { self.count(String::new) } else { Value::Null };
+        let message = Value::Struct(vec![prefix.into(), content.to_vec().into()]);
+        let source = self.source_block(&["".into(), "".into()], Value::Null);
+        let value = vec!["m".into(), (now_nanos() / 1_000_000).into(), source, transaction, message];
+        self.records.push(self.messages.record(prefix.into(), value));
+    }
+
+    pub(super) fn begin(&mut self) {
+        if let Some(counts) = &mut self.counts {
+            counts.clear();
+            self.transaction("BEGIN", Value::Null, Value::Null);
+        }
+    }
+
+    pub(super) fn commit(&mut self) {
+        if let Some(counts) = &self.counts {
+            let tables = counts
+                .iter()
+                .map(|(table, count)| Value::Struct(vec![table.as_str().into(), (*count).into()]));
+            let tables = if counts.is_empty() { Value::Null } else { Value::Array(tables.collect()) };
+            self.transaction("END", counts.values().sum::<i64>().into(), tables);
+        }
+    }
+
+    fn transaction(&mut self, status: &str, count: Value, tables: Value) {
+        let value =
+            vec![status.into(), self.transaction_id(), count, tables, (self.source.time / 1000).into()];
+        self.records.push(self.transactions.record(self.transaction_id(), value));
+    }
+
+    pub(super) fn heartbeat(&mut self) {
+        let [_, _, name, _] = &self.constants;
+        let mut record = self.heartbeats.record(name.clone(), vec![(now_nanos() / 1_000_000).into()]);
+        record.partition = Some(0);
+        self.records.push(record);
+    }
+
+    /// The field `transaction` of the next event of a table.
+    fn count(&mut self, table: impl FnOnce() -> String) -> Value {
+        let Some(counts) = &mut self.counts else { return Value::Null };
+        let of_table = *counts.entry(table()).and_modify(|count| *count += 1).or_insert(1);
+        let total: i64 = counts.values().sum();
+        Value::Struct(vec![self.transaction_id(), total.into(), of_table.into()])
+    }
+
+    fn transaction_id(&self) -> Value {
+        format!("{}:{}", self.source.xid.unwrap_or_default(), self.source.lsn).into()
+    }
+
+    fn source_block(&self, [schema, table]: &[Value; 2], snapshot: Value) -> Value {
+        let (Source { time, xid, lsn, last_commit, origin }, [version, connector, name, database]) =
+            (&self.source, self.constants.clone());
+        let sequence = match last_commit {
+            Some(last_commit) => format!("[\"{last_commit}\",\"{lsn}\"]"),
+            None => format!("[null,\"{lsn}\"]"),
+        };
+        let (origin, origin_lsn) = origin.clone().map(|(name, lsn)| (name, lsn.cast_signed())).unzip();
+        let [millis, micros, nanos, lsn] =
+            [time / 1000, *time, time.saturating_mul(1000), lsn.cast_signed()].map(Value::Int64);
+        Value::Struct(vec![
+            version,
+            connector,
+            name,
+            millis,
+            snapshot,
+            database,
+            sequence.into(),
+            micros,
+            nanos,
+            schema.clone(),
+            table.clone(),
+            (*xid).into(),
+            lsn,
+            Value::Null,
+            origin.into(),
+            origin_lsn.into(),
+        ])
+    }
+}
+
+pub(super) fn now_nanos() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_nanos() as i64)
+}
+
+fn maybe_long() -> Schema {
+    Schema::int64().optional()
+}
+
+fn named<const N: usize>(name: &str, fields: [(&str, Schema); N]) -> Schema {
+    Schema::structure(fields).with_name(name).with_version(1)
+}
+
+pub(super) fn envelope(row: Schema) -> Schema {
+    let rows = [("before", row.clone()), ("after", row)];
+    let about =
+        [("source", source_schema()), ("transaction", transaction_schema()), ("op", Schema::string())];
+    let times = ["ts_ms", "ts_us", "ts_ns"].map(|name| (name, maybe_long()));
+    Schema::structure(rows.into_iter().chain(about).chain(times)).with_version(2)
+}
+
+fn source_schema() -> Schema {
+    let places = "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
+    let fields = [
+        ("version", Schema::string()),
+        ("connector", Schema::string()),
+        ("name", Schema::string()),
+        ("ts_ms", Schema::int64()),
+        ("snapshot", types::enumeration(places).optional().with_default("false")),
+        ("db", Schema::string()),
+        ("sequence", Schema::string().optional()),
+        ("ts_us", maybe_long()),
+        ("ts_ns", maybe_long()),
+        ("schema", Schema::string()),
+        ("table", Schema::string()),
+        ("txId", maybe_long()),
+        ("lsn", maybe_long()),
+        ("xmin", maybe_long()),
+        ("origin", Schema::string().optional()),
+        ("origin_lsn", maybe_long()),
+    ];
+    named("io.debezium.connector.postgresql.Source", fields)
+}
+
+fn transaction_schema() -> Schema {
+    let fields = [
+        ("id", Schema::string()),
+        ("total_order", Schema::int64()),
+        ("data_collection_order", Schema::int64()),
+    ];
+    named("event.block", fields).optional()
+}
+
+fn message_topic(name: String) -> Topic {
+    let prefix = || ("prefix", Schema::string().optional());
+    let fields = [
+        ("op", Schema::string()),
+        ("ts_ms", maybe_long()),
+        ("source", source_schema()),
+        ("transaction", transaction_schema()),
+        (
+            "message",
+            named(
+                "io.debezium.connector.postgresql.Message",
+                [prefix(), ("content", Schema::bytes().optional())],
+            ),
+        ),
+    ];
+    Topic {
+        name: name.into(),
+        key: named("io.debezium.connector.postgresql.MessageKey", [prefix()]),
+        value: named("io.debezium.connector.postgresql.MessageValue", fields),
+    }
+}
+
+fn transaction_topic(name: String) -> Topic {
+    let table =
+        named("event.collection", [("data_collection", Schema::string()), ("event_count", Schema::int64())]);
+    let fields = [
+        ("status", Schema::string()),
+        ("id", Schema::string()),
+        ("event_count", maybe_long()),
+        ("data_collections", Schema::array(table.optional()).optional()),
+        ("ts_ms", Schema::int64()),
+    ];
+    Topic {
+        name: name.into(),
+        key: named("io.debezium.connector.common.TransactionMetadataKey", [("id", Schema::string())]),
+        value: named("io.debezium.connector.common.TransactionMetadataValue", fields),
+    }
+}
+
+fn heartbeat_topic(name: String) -> Topic {
+    Topic {
+        name: name.into(),
+        key: named("io.debezium.connector.common.ServerNameKey", [("serverName", Schema::string())]),
+        value: named("io.debezium.connector.common.Heartbeat", [("ts_ms", Schema::int64())]),
+    }
+}

@@ -1,0 +1,130 @@
+//! How far the changes have been read, as Debezium's offsets say it.
+
+use ottla_connect_api::{Fields, json};
+use serde_json::Value;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    /// Transactions that committed before this have been read. During a snapshot, those are in it.
+    pub(super) lsn: u64,
+    pub(super) stage: Stage,
+    /// Of the last transaction, or of the snapshot.
+    pub(super) xid: Option<i64>,
+    pub(super) time: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Nothing has been read.
+    #[default]
+    New,
+    InSnapshot,
+    AfterSnapshot,
+    BetweenTransactions,
+    /// The transaction `xid` has been read up to this event.
+    InTransaction(Event, &'static str),
+}
+
+/// The place of an event in its transaction. The rows of a `COPY` share one LSN.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Event {
+    pub(super) lsn: u64,
+    /// From 1; the transaction's start is 0.
+    pub(super) number: u64,
+}
+
+impl Position {
+    /// None if the offset has no LSN.
+    pub(super) fn of(offset: &Fields) -> Option<Self> {
+        let number = |key| offset.get(key).and_then(Value::as_u64);
+        let is_set = |key| {
+            offset.get(key).is_some_and(|value| *value == true || *value == "true" || *value == "INITIAL")
+        };
+        let lsn = number("lsn").or(number("lsn_proc"))?;
+        let event = Event { lsn, number: number("lsn_events_processed").unwrap_or(1) };
+        let kind = offset.get("messageType").and_then(Value::as_str);
+        let stage = match ["BEGIN", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "MESSAGE"]
+            .into_iter()
+            .find(|it| Some(*it) == kind)
+        {
+            _ if is_set("snapshot_completed") || is_set("last_snapshot_record") => Stage::AfterSnapshot,
+            _ if is_set("snapshot") => Stage::InSnapshot,
+            Some("BEGIN") => Stage::InTransaction(Event { lsn, number: 0 }, "BEGIN"),
+            Some(kind) => Stage::InTransaction(event, kind),
+            None => Stage::BetweenTransactions,
+        };
+        Some(Self {
+            lsn: number("lsn_commit").filter(|_| stage != Stage::AfterSnapshot).unwrap_or(lsn),
+            stage,
+            xid: offset.get("txId").and_then(Value::as_i64),
+            time: offset.get("ts_usec").and_then(Value::as_i64).unwrap_or(0),
+        })
+    }
+
+    pub(super) fn offset(&self) -> Value {
+        let mut offset = match self.stage {
+            Stage::New | Stage::InSnapshot | Stage::AfterSnapshot => {
+                let is_done = self.stage == Stage::AfterSnapshot;
+                json!({"lsn": self.lsn, "snapshot": "INITIAL", "snapshot_completed": is_done, "last_snapshot_record": is_done})
+            }
+            Stage::BetweenTransactions => {
+                json!({"lsn": self.lsn, "lsn_proc": self.lsn, "lsn_commit": self.lsn, "messageType": "COMMIT"})
+            }
+            Stage::InTransaction(Event { lsn, number }, kind) => json!({
+                "lsn": lsn, "lsn_proc": lsn, "lsn_commit": self.lsn, "lsn_events_processed": number, "messageType": kind,
+            }),
+        };
+        offset["ts_usec"] = self.time.into();
+        if let Some(xid) = self.xid {
+            offset["txId"] = xid.into();
+        }
+        offset
+    }
+
+    /// The stream can go on from here. The server may forget the log before it once it is saved.
+    pub(super) fn resumable(&self) -> Option<u64> {
+        (!matches!(self.stage, Stage::New | Stage::InSnapshot)).then_some(self.lsn)
+    }
+
+    /// Whether an event that the server sends again has been read before.
+    pub(super) fn covers(&self, xid: u32, event: Event) -> bool {
+        matches!(self.stage, Stage::InTransaction(last, _) if self.xid == Some(xid.into()) && event <= last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(offset: Value) -> Position {
+        Position::of(offset.as_object().expect("an object")).expect("a position")
+    }
+
+    #[test]
+    fn each_stage_is_read_as_it_was_written() {
+        let within = Stage::InTransaction(Event { lsn: 40, number: 2 }, "INSERT");
+        for stage in [Stage::InSnapshot, Stage::AfterSnapshot, Stage::BetweenTransactions, within] {
+            let position = Position { lsn: 50, stage, xid: Some(7), time: 1 };
+            assert_eq!(read(position.offset()), position);
+        }
+    }
+
+    #[test]
+    fn offsets_of_debezium_say_where_to_go_on() {
+        let copy = read(json!({
+            "lsn_proc": 90, "lsn_events_processed": 2, "messageType": "INSERT", "lsn_commit": 80, "lsn": 90, "txId": 7,
+        }));
+        let covers = [(7, 85, 9), (7, 90, 2), (7, 90, 3), (8, 85, 1)]
+            .map(|(xid, lsn, number)| copy.covers(xid, Event { lsn, number }));
+        assert_eq!((copy.resumable(), covers), (Some(80), [true, true, false, false]));
+        assert_eq!(
+            read(json!({"lsn": 9, "snapshot": true, "last_snapshot_record": false})).resumable(),
+            None
+        );
+        assert_eq!(
+            read(json!({"lsn": 9, "snapshot": true, "last_snapshot_record": true})).resumable(),
+            Some(9)
+        );
+        assert_eq!(read(json!({"lsn": 9, "txId": 7, "ts_usec": 1})).resumable(), Some(9));
+    }
+}

@@ -1,0 +1,228 @@
+//! The messages of a replication stream, with version 1 of the plugin `pgoutput` inside.
+
+use crate::calendar::SECOND;
+
+/// PostgreSQL counts time from 2000.
+const EPOCH_MICROS: i64 = 946_684_800 * SECOND;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Frame<'a> {
+    /// A message, and its place in the log.
+    Data(u64, Message<'a>),
+    /// All transactions that committed before `sent` have been sent.
+    Keepalive { sent: u64, wants_reply: bool },
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Message<'a> {
+    /// `time` is that of the commit, in microseconds since 1970.
+    Begin {
+        commit_lsn: u64,
+        time: i64,
+        xid: u32,
+    },
+    Commit {
+        end_lsn: u64,
+    },
+    Origin {
+        lsn: u64,
+        name: &'a str,
+    },
+    Relation(u32, Relation),
+    Type,
+    Insert {
+        relation: u32,
+        new: Vec<Datum<'a>>,
+    },
+    /// There is an old row only if the key has changed, or with `REPLICA IDENTITY FULL`.
+    Update {
+        relation: u32,
+        old: Option<Vec<Datum<'a>>>,
+        new: Vec<Datum<'a>>,
+    },
+    Delete {
+        relation: u32,
+        old: Vec<Datum<'a>>,
+    },
+    Truncate {
+        relations: Vec<u32>,
+    },
+    /// Of `pg_logical_emit_message`.
+    Logical {
+        is_transactional: bool,
+        prefix: &'a str,
+        content: &'a [u8],
+    },
+}
+
+/// A table as it was when a change was made.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Relation {
+    pub(super) schema: String,
+    pub(super) name: String,
+    pub(super) columns: Vec<RelationColumn>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct RelationColumn {
+    pub(super) name: String,
+    pub(super) type_oid: u32,
+    pub(super) modifier: i32,
+    /// It is part of the replica identity, and that is not the whole row.
+    pub(super) identifies: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Datum<'a> {
+    Null,
+    /// A large value that an update has left as it was. The log does not have it.
+    Unchanged,
+    Text(&'a str),
+}
+
+/// None if the bytes are no frame.
+pub(super) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
+    let mut reader = Reader(bytes);
+    match reader.byte()? {
+        b'w' => {
+            let (lsn, _end, _time) = (reader.long()?, reader.long()?, reader.long()?);
+            Some(Frame::Data(lsn, reader.message()?))
+        }
+        b'k' => {
+            let (sent, _time) = (reader.long()?, reader.long()?);
+            Some(Frame::Keepalive { sent, wants_reply: reader.byte()? != 0 })
+        }
+        _ => None,
+    }
+}
+
+/// Tells the server that it may forget the log before `confirmed`.
+pub(super) fn status(received: u64, confirmed: u64, now_micros: i64, wants_reply: bool) -> Vec<u8> {
+    let numbers = [received, confirmed, confirmed, (now_micros - EPOCH_MICROS).cast_unsigned()];
+    [b'r']
+        .into_iter()
+        .chain(numbers.into_iter().flat_map(u64::to_be_bytes))
+        .chain([wants_reply.into()])
+        .collect()
+}
+
+/// `16/B374D848`
+pub(super) fn lsn_text(lsn: u64) -> String {
+    format!("{:X}/{:X}", lsn >> 32, lsn as u32)
+}
+
+pub(super) fn parse_lsn(text: &str) -> Option<u64> {
+    let (high, low) = text.split_once('/')?;
+    Some(u64::from(u32::from_str_radix(high, 16).ok()?) << 32 | u64::from(u32::from_str_radix(low, 16).ok()?))
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn message(&mut self) -> Option<Message<'a>> {
+        Some(match self.byte()? {
+            b'B' => {
+                let (commit_lsn, time) =
+                    (self.long()?, self.long()?.cast_signed().checked_add(EPOCH_MICROS)?);
+                Message::Begin { commit_lsn, time, xid: self.int()? }
+            }
+            b'C' => {
+                let (_flags, _commit_lsn) = (self.byte()?, self.long()?);
+                Message::Commit { end_lsn: self.long()? }
+            }
+            b'O' => Message::Origin { lsn: self.long()?, name: self.string()? },
+            b'R' => Message::Relation(self.int()?, self.relation()?),
+            b'Y' => Message::Type,
+            b'I' => Message::Insert { relation: self.int()?, new: self.tuple()? },
+            b'U' => {
+                let relation = self.int()?;
+                let old = if self.0.first() == Some(&b'N') { None } else { Some(self.tuple()?) };
+                Message::Update { relation, old, new: self.tuple()? }
+            }
+            b'D' => Message::Delete { relation: self.int()?, old: self.tuple()? },
+            b'T' => {
+                let (count, _options) = (self.int()?, self.byte()?);
+                Message::Truncate { relations: (0..count).map(|_| self.int()).collect::<Option<_>>()? }
+            }
+            b'M' => {
+                let (flags, _lsn) = (self.byte()?, self.long()?);
+                Message::Logical {
+                    is_transactional: flags & 1 == 1,
+                    prefix: self.string()?,
+                    content: self.bytes()?,
+                }
+            }
+            _ => return None,
+        })
+    }
+
+    fn relation(&mut self) -> Option<Relation> {
+        let (schema, name, is_full) =
+            (self.string()?.to_owned(), self.string()?.to_owned(), self.byte()? == b'f');
+        let columns = (0..self.short()?).map(|_| {
+            let (identifies, name) = (self.byte()? & 1 == 1 && !is_full, self.string()?.to_owned());
+            Some(RelationColumn {
+                name,
+                type_oid: self.int()?,
+                modifier: self.int()?.cast_signed(),
+                identifies,
+            })
+        });
+        Some(Relation { schema, name, columns: columns.collect::<Option<_>>()? })
+    }
+
+    fn tuple(&mut self) -> Option<Vec<Datum<'a>>> {
+        let (_role, count) = (self.byte()?, usize::from(self.short()?));
+        let mut tuple = Vec::with_capacity(count.min(self.0.len()));
+        for _ in 0..count {
+            tuple.push(match self.byte()? {
+                b'n' => Datum::Null,
+                b'u' => Datum::Unchanged,
+                b't' => Datum::Text(str::from_utf8(self.bytes()?).ok()?),
+                _ => return None,
+            });
+        }
+        Some(tuple)
+    }
+
+    fn string(&mut self) -> Option<&'a str> {
+        let text = self.0.split_off(..self.0.iter().position(|byte| *byte == 0)?)?;
+        self.byte().and(str::from_utf8(text).ok())
+    }
+
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let length = self.int()? as usize;
+        self.0.split_off(..length)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.0.split_off_first().copied()
+    }
+
+    fn short(&mut self) -> Option<u16> {
+        self.0.split_off(..2)?.try_into().ok().map(u16::from_be_bytes)
+    }
+
+    fn int(&mut self) -> Option<u32> {
+        self.0.split_off(..4)?.try_into().ok().map(u32::from_be_bytes)
+    }
+
+    fn long(&mut self) -> Option<u64> {
+        self.0.split_off(..8)?.try_into().ok().map(u64::from_be_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_is_read_whole_or_not_at_all() {
+        let frame =
+            [b"w\0\0\0\0\0\0\0\x07", &[0; 16][..], b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u"]
+                .concat();
+        let (old, new) = (vec![Datum::Text("1"), Datum::Null], vec![Datum::Text("2"), Datum::Unchanged]);
+        assert_eq!(parse(&frame), Some(Frame::Data(7, Message::Update { relation: 9, old: Some(old), new })));
+        assert!((0..frame.len()).all(|length| parse(&frame[..length]).is_none()));
+    }
+}

@@ -1,0 +1,180 @@
+//! The settings of change capture that have to be parsed: server, filters and names.
+
+use ottla_connect_api::{Config, Error, Result};
+
+use super::definition::UNICODE_TOPICS;
+use crate::database::{CONNECT_TIMEOUT, Patterns, Server, Tls, TlsMode};
+
+pub(super) struct Settings {
+    /// For the keys that are read as they are.
+    pub(super) config: Config,
+    pub(super) server: Server,
+    schemas: Filter,
+    pub(super) tables: Filter,
+    pub(super) columns: Filter,
+    pub(super) messages: Filter,
+    pub(super) snapshot_tables: Patterns,
+    /// Tables, and the columns of their keys.
+    pub(super) keys: Vec<(Patterns, Patterns)>,
+    /// Tables, and what follows `REPLICA IDENTITY`.
+    pub(super) identities: Vec<(Patterns, String)>,
+    /// The first that matches a column counts.
+    pub(super) disguises: Vec<(Patterns, Disguise)>,
+}
+
+/// What `column.truncate.to.N.chars` or `column.mask.with.N.chars` does to a value.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Disguise {
+    Truncate(usize),
+    Mask(usize),
+}
+
+pub(super) struct Filter {
+    pub(super) included: Patterns,
+    excluded: Patterns,
+}
+
+impl Filter {
+    fn new(config: &Config, subject: &str) -> Result<Self> {
+        let [include, exclude] = ["include", "exclude"].map(|verb| format!("{subject}.{verb}.list"));
+        let (included, excluded) = (patterns(config, &include)?, patterns(config, &exclude)?);
+        if !included.is_empty() && !excluded.is_empty() {
+            return Err(Error::setting(&exclude, format!("{include} and {exclude} exclude each other.")));
+        }
+        Ok(Self { included, excluded })
+    }
+
+    pub(super) fn takes(&self, name: &str) -> bool {
+        (self.included.is_empty() || self.included.matches(name)) && !self.excluded.matches(name)
+    }
+}
+
+impl Settings {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let text = |key| config.optional(key).map(str::to_owned);
+        let server = Server {
+            hosts: vec![(config.string("database.hostname").to_owned(), config.int("database.port") as u16)],
+            database: config.string("database.dbname").to_owned(),
+            user: config.string("database.user").to_owned(),
+            password: config.string("database.password").to_owned(),
+            tls: Tls {
+                mode: TlsMode::named(config.string("database.sslmode")).unwrap_or_default(),
+                root_certificate: text("database.sslrootcert"),
+                certificate: text("database.sslcert"),
+                key: text("database.sslkey"),
+                key_password: text("database.sslpassword"),
+            },
+            connect_timeout: CONNECT_TIMEOUT,
+        };
+        Ok(Self {
+            config: config.clone(),
+            server,
+            schemas: Filter::new(config, "schema")?,
+            tables: Filter::new(config, "table")?,
+            columns: Filter::new(config, "column")?,
+            messages: Filter::new(config, "message.prefix")?,
+            snapshot_tables: patterns(config, "snapshot.include.collection.list")?,
+            keys: by_table(config, "message.key.columns", ';', |key, columns| Patterns::new(key, columns))?,
+            identities: by_table(config, "replica.identity.autoset.values", ',', identity)?,
+            disguises: disguises(config)?,
+        })
+    }
+
+    pub(super) fn captures(&self, schema: &str, table: &str) -> bool {
+        // PostGIS has this table in every database.
+        table != "spatial_ref_sys"
+            && self.schemas.takes(schema)
+            && self.tables.takes(&format!("{schema}.{table}"))
+    }
+
+    /// `topic.prefix`, followed by these parts.
+    pub(super) fn topic(&self, parts: &[&str]) -> String {
+        let name = [&[self.config.string("topic.prefix")], parts]
+            .concat()
+            .join(self.config.string("topic.delimiter"));
+        let escapes = self.config.string("topic.naming.strategy") == UNICODE_TOPICS;
+        replaced(&name, escapes, |_, letter| letter.is_ascii_alphanumeric() || ".-".contains(letter))
+    }
+
+    pub(super) fn schema_name(&self, name: &str) -> String {
+        adjusted(name, self.config.string("schema.name.adjustment.mode"), ".")
+    }
+
+    pub(super) fn field_name(&self, name: &str) -> String {
+        adjusted(name, self.config.string("field.name.adjustment.mode"), "")
+    }
+}
+
+fn patterns(config: &Config, key: &str) -> Result<Patterns> {
+    Patterns::new(key, &config.list(key).join(","))
+}
+
+/// Entries of the form `TABLE:VALUE`.
+fn by_table<T>(
+    config: &Config,
+    key: &str,
+    separator: char,
+    value: fn(&str, &str) -> Result<T>,
+) -> Result<Vec<(Patterns, T)>> {
+    let entry = |entry: &str| match entry.rsplit_once(':') {
+        Some((table, text)) => Ok((Patterns::new(key, table)?, value(key, text.trim())?)),
+        None => Err(Error::setting(key, format!("{entry} has no colon after its table."))),
+    };
+    config.string(key).split(separator).filter(|entry| !entry.trim().is_empty()).map(entry).collect()
+}
+
+fn identity(key: &str, text: &str) -> Result<String> {
+    match text.split_once(' ') {
+        Some((word, index)) if word.eq_ignore_ascii_case("INDEX") => {
+            Ok(format!("USING INDEX {}", postgres_protocol::escape::escape_identifier(index.trim())))
+        }
+        _ if ["DEFAULT", "FULL", "NOTHING"].iter().any(|word| word.eq_ignore_ascii_case(text)) => {
+            Ok(text.to_owned())
+        }
+        _ => Err(Error::setting(key, format!("{text} is none of DEFAULT, FULL, NOTHING and INDEX name."))),
+    }
+}
+
+fn disguises(config: &Config) -> Result<Vec<(Patterns, Disguise)>> {
+    let kinds: [(_, fn(usize) -> Disguise); 2] =
+        [("column.mask.with.", Disguise::Mask), ("column.truncate.to.", Disguise::Truncate)];
+    let mut disguises = Vec::new();
+    for (prefix, disguise) in kinds {
+        for (rest, columns) in config.below(prefix) {
+            let key = format!("{prefix}{rest}");
+            let Some(count) = rest.strip_suffix(".chars").and_then(|count| count.parse::<u16>().ok()) else {
+                return Err(Error::setting(
+                    key,
+                    format!("The key must be {prefix}N.chars, with N up to {}.", u16::MAX),
+                ));
+            };
+            disguises.push((Patterns::new(&key, &columns)?, disguise(count.into())));
+        }
+    }
+    Ok(disguises)
+}
+
+/// A name that Avro takes, unless the mode is `none`.
+fn adjusted(name: &str, mode: &str, separators: &str) -> String {
+    if mode == "none" {
+        return name.to_owned();
+    }
+    let escapes = mode == "avro_unicode";
+    let start = if !escapes && name.starts_with(|letter: char| letter.is_ascii_digit()) { "_" } else { "" };
+    replaced(&[start, name].concat(), escapes, |index, letter| {
+        letter.is_ascii_alphabetic() || index > 0 && (letter.is_ascii_digit() || separators.contains(letter))
+    })
+}
+
+/// Each of Java's characters that is not valid becomes `_`, or with `escapes` `_uXXXX`.
+fn replaced(name: &str, escapes: bool, is_valid: impl Fn(usize, char) -> bool) -> String {
+    let mut replaced = String::new();
+    for (index, unit) in name.encode_utf16().enumerate() {
+        match char::from_u32(unit.into()).filter(|letter| is_valid(index, *letter)) {
+            Some(letter) => replaced.push(letter),
+            None if escapes => replaced.push_str(&format!("_u{unit:04x}")),
+            None => replaced.push('_'),
+        }
+    }
+    replaced
+}

@@ -1,0 +1,271 @@
+//! Reads the changes of a replication slot, and keeps the position up to date.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use ottla_connect_api::{Context, Result};
+use postgres_protocol::escape::escape_identifier;
+
+use super::events::{Events, Source, now_nanos};
+use super::offset::{Event, Position, Stage};
+use super::pgoutput::{self, Datum, Frame, Message, Relation};
+use super::settings::Settings;
+use super::table::Table;
+use super::{catalogue, slot};
+use crate::postgres::{Connection, unexpected};
+
+/// The first release whose `pgoutput` sends logical messages.
+const MESSAGES_VERSION: u32 = 140_000;
+
+pub(super) struct Stream {
+    connection: Connection,
+    /// By their identifiers; `None` for a table that is not captured.
+    tables: HashMap<u32, Option<Table>>,
+    /// The transaction that is arriving, and its last event.
+    transaction: Option<(u32, Event)>,
+    last_commit: Option<u64>,
+    /// All transactions that committed before this have arrived.
+    received: u64,
+    confirmed: u64,
+    status_due: Instant,
+    status_interval: Duration,
+    /// Before a snapshot that is not the slot's first, only deletes are read, up to its LSN. It has
+    /// every row that exists, but could not tell that one has gone.
+    deletes_until: Option<u64>,
+}
+
+/// What a step of the stream works with.
+pub(super) struct Reading<'a> {
+    pub(super) catalogue: &'a mut Connection,
+    pub(super) settings: &'a Settings,
+    pub(super) events: &'a mut Events,
+    pub(super) position: &'a mut Position,
+}
+
+impl Stream {
+    /// From the position, or from the slot's own if that is later.
+    pub(super) fn start(
+        position: &Position,
+        deletes_until: Option<u64>,
+        settings: &Settings,
+        context: &Context,
+    ) -> Result<Self> {
+        let (config, mut connection) = (&settings.config, slot::connect_for_replication(settings, context)?);
+        let version: u32 =
+            catalogue::number(&connection.command("SHOW server_version_num")?.concat().concat())?;
+        // The command's strings know no backslash.
+        let publication = escape_identifier(config.string("publication.name")).replace('\'', "''");
+        connection.start_copy(&format!(
+            "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{publication}'{})",
+            escape_identifier(config.string("slot.name")),
+            pgoutput::lsn_text(position.resumable().unwrap_or(0)),
+            if version >= MESSAGES_VERSION { ", messages 'true'" } else { "" },
+        ))?;
+        Ok(Self {
+            connection,
+            tables: HashMap::new(),
+            transaction: None,
+            last_commit: position.resumable().filter(|_| position.stage != Stage::AfterSnapshot),
+            received: 0,
+            confirmed: 0,
+            status_due: Instant::now(),
+            status_interval: Duration::from_millis(config.long("status.update.interval.ms") as u64),
+            deletes_until,
+        })
+    }
+
+    /// Lets the server forget the log before an LSN whose offset is saved, and shows it that the task lives.
+    pub(super) fn confirm(&mut self, lsn: u64) -> Result<()> {
+        if lsn > self.confirmed || Instant::now() >= self.status_due {
+            self.confirmed = self.confirmed.max(lsn);
+            self.send_status(true)?;
+        }
+        Ok(())
+    }
+
+    fn send_status(&mut self, wants_reply: bool) -> Result<()> {
+        self.status_due = Instant::now() + self.status_interval;
+        Ok(self.connection.send_copy(&pgoutput::status(
+            self.received,
+            self.confirmed,
+            now_nanos() / 1000,
+            wants_reply,
+        ))?)
+    }
+
+    pub(super) fn has_caught_up(&self) -> bool {
+        self.deletes_until.is_some_and(|lsn| self.received >= lsn)
+    }
+
+    /// Reads one frame, and gives its size; `None` if the server is silent for `wait`.
+    pub(super) fn step(&mut self, wait: Duration, reading: &mut Reading<'_>) -> Result<Option<usize>> {
+        let next = self
+            .connection
+            .next_copy(wait)
+            .map_err(|error| error.within("Cannot read the replication slot"))?;
+        let Some(bytes) = next else { return Ok(None) };
+        match pgoutput::parse(&bytes).ok_or_else(unexpected)? {
+            Frame::Data(lsn, message) => self.handle(lsn, message, reading)?,
+            Frame::Keepalive { sent, wants_reply } => {
+                if self.transaction.is_none() {
+                    self.advance(sent, reading.position);
+                }
+                if wants_reply {
+                    self.send_status(false)?;
+                }
+            }
+        }
+        Ok(Some(bytes.len()))
+    }
+
+    /// A transaction that was read in part stays noted: it commits later than `lsn`.
+    fn advance(&mut self, lsn: u64, position: &mut Position) {
+        self.received = self.received.max(lsn);
+        if self.deletes_until.is_none() && lsn > position.lsn {
+            position.lsn = lsn;
+            if position.stage == Stage::AfterSnapshot {
+                position.stage = Stage::BetweenTransactions;
+            }
+        }
+    }
+
+    fn handle(&mut self, lsn: u64, message: Message<'_>, reading: &mut Reading<'_>) -> Result<()> {
+        let only_deletes = self.deletes_until.is_some();
+        match message {
+            Message::Begin { commit_lsn, time, xid } => {
+                self.received = self.received.max(commit_lsn);
+                reading.events.source =
+                    Source { time, xid: Some(xid.into()), lsn, last_commit: self.last_commit, origin: None };
+                self.transaction = Some((xid, Event { lsn, number: 0 }));
+                let length = reading.events.records.len();
+                if !self.has_caught_up() {
+                    reading.events.begin();
+                }
+                self.note("BEGIN", length, reading)
+            }
+            Message::Commit { end_lsn } => {
+                reading.events.source.lsn = end_lsn;
+                reading.events.commit();
+                self.end(end_lsn, reading);
+                Ok(())
+            }
+            Message::Origin { lsn, name } => {
+                reading.events.source.origin = Some((name.into(), lsn));
+                Ok(())
+            }
+            Message::Type => Ok(()),
+            Message::Relation(oid, relation) => self.describe(oid, relation, reading),
+            Message::Insert { .. } | Message::Logical { .. } if only_deletes => Ok(()),
+            Message::Insert { relation, new } => {
+                self.refresh(relation, &new, reading)?;
+                self.change(lsn, "INSERT", relation, reading, |table, events| events.insert(table, &new))
+            }
+            Message::Update { relation, old, mut new } => {
+                self.refresh(relation, &new, reading)?;
+                self.change(lsn, "UPDATE", relation, reading, |table, events| {
+                    events.update(table, old.as_deref(), &mut new, only_deletes)
+                })
+            }
+            Message::Delete { relation, old } => {
+                self.change(lsn, "DELETE", relation, reading, |table, events| events.delete(table, &old))
+            }
+            Message::Truncate { relations } => relations.into_iter().try_for_each(|relation| {
+                self.change(lsn, "TRUNCATE", relation, reading, |table, events| {
+                    events.truncate(table);
+                    Ok(())
+                })
+            }),
+            Message::Logical { is_transactional, prefix, content } => {
+                self.message(lsn, is_transactional, prefix, content, reading)
+            }
+        }
+    }
+
+    fn end(&mut self, lsn: u64, reading: &mut Reading<'_>) {
+        (self.transaction, self.last_commit) = (None, Some(lsn));
+        self.advance(lsn, reading.position);
+        if self.deletes_until.is_none() {
+            let Source { xid, time, .. } = reading.events.source;
+            *reading.position =
+                Position { stage: Stage::BetweenTransactions, xid, time, ..*reading.position };
+        }
+    }
+
+    fn describe(&mut self, oid: u32, relation: Relation, reading: &mut Reading<'_>) -> Result<()> {
+        let is_captured = reading.settings.captures(&relation.schema, &relation.name);
+        let table = is_captured.then(|| Table::new(oid, relation, reading.catalogue, reading.settings));
+        self.tables.insert(oid, table.transpose()?);
+        Ok(())
+    }
+
+    fn refresh(&mut self, oid: u32, tuple: &[Datum<'_>], reading: &mut Reading<'_>) -> Result<()> {
+        match self.tables.get(&oid) {
+            Some(Some(table)) if table.lacks_label(tuple) => {
+                self.describe(oid, table.relation.clone(), reading)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn message(
+        &mut self,
+        lsn: u64,
+        is_transactional: bool,
+        prefix: &str,
+        content: &[u8],
+        reading: &mut Reading<'_>,
+    ) -> Result<()> {
+        let length = reading.events.records.len();
+        match is_transactional {
+            true => self.count(lsn, reading),
+            false => {
+                reading.events.source =
+                    Source { time: now_nanos() / 1000, lsn, last_commit: Some(lsn), ..Source::default() }
+            }
+        }
+        if reading.settings.messages.takes(prefix) {
+            reading.events.message(prefix, content);
+        }
+        if is_transactional {
+            return self.note("MESSAGE", length, reading);
+        }
+        self.advance(lsn, reading.position);
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        lsn: u64,
+        kind: &'static str,
+        relation: u32,
+        reading: &mut Reading<'_>,
+        write: impl FnOnce(&Table, &mut Events) -> Result<()>,
+    ) -> Result<()> {
+        self.count(lsn, reading);
+        let length = reading.events.records.len();
+        if let Some(table) = self.tables.get(&relation).ok_or_else(unexpected)? {
+            write(table, reading.events)?;
+        }
+        self.note(kind, length, reading)
+    }
+
+    fn count(&mut self, lsn: u64, reading: &mut Reading<'_>) {
+        reading.events.source.lsn = lsn;
+        if let Some((_, event)) = &mut self.transaction {
+            *event = Event { lsn, number: if event.lsn == lsn { event.number + 1 } else { 1 } };
+        }
+    }
+
+    /// Moves the position past the current event, whose records begin at `length`. They are taken
+    /// back if it was read before a restart; they were made since a transaction counts its events.
+    fn note(&self, kind: &'static str, length: usize, reading: &mut Reading<'_>) -> Result<()> {
+        let (xid, event) = self.transaction.ok_or_else(unexpected)?;
+        if reading.position.covers(xid, event) {
+            reading.events.records.truncate(length);
+        } else if self.deletes_until.is_none() && reading.events.records.len() > length {
+            let (stage, time) = (Stage::InTransaction(event, kind), reading.events.source.time);
+            *reading.position = Position { stage, xid: Some(xid.into()), time, ..*reading.position };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,232 @@
+//! Debezium's schema for each of PostgreSQL's types, by the handling modes.
+
+use ottla_connect_api::Config;
+use ottla_schema::Schema;
+
+use super::VARIABLE_SCALE_DECIMAL;
+use super::catalogue::ColumnType;
+use super::values::{Binary, Form, Number, Unit};
+use crate::postgres::text::numeric_size;
+
+/// Debezium has structs for these types, which are not built.
+pub(super) const NOT_BUILT: [&str; 9] =
+    ["box", "circle", "geography", "geometry", "line", "lseg", "path", "polygon", "sparsevec"];
+/// Debezium leaves out arrays of these.
+const NO_ARRAYS: [&str; 7] = ["bit", "interval", "money", "name", "point", "varbit", "xml"];
+const TEXTS: [&str; 17] = [
+    "bpchar",
+    "char",
+    "cidr",
+    "citext",
+    "daterange",
+    "inet",
+    "int4range",
+    "int8range",
+    "isbn",
+    "macaddr",
+    "macaddr8",
+    "name",
+    "numrange",
+    "text",
+    "tsrange",
+    "tstzrange",
+    "varchar",
+];
+const MONEY_SCALE: i32 = 2;
+
+/// None if the column is left out.
+pub(super) fn field(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
+    let unknown = || {
+        let (schema, binary) = binary(config);
+        config.boolean("include.unknown.datatypes").then_some((schema, Form::Unknown(binary)))
+    };
+    if !column.is_array {
+        return scalar(column, config).or_else(unknown);
+    }
+    if NO_ARRAYS.contains(&column.name.as_str()) {
+        return None;
+    }
+    let (element, form) = scalar(column, config).or_else(unknown)?;
+    let is_optional = column.labels.is_none();
+    Some((
+        Schema::array(element.with_optional(is_optional)),
+        Form::Array { element: Box::new(form), is_optional },
+    ))
+}
+
+pub(super) fn enumeration(labels: &str) -> Schema {
+    named(Schema::string(), "data.Enum").with_parameter("allowed", labels)
+}
+
+fn named(schema: Schema, name: &str) -> Schema {
+    schema.with_name(format!("io.debezium.{name}")).with_version(1)
+}
+
+fn scalar(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
+    if let Some(labels) = &column.labels {
+        return Some((enumeration(&labels.join(",")), Form::Text));
+    }
+    let text = |name| (named(Schema::string(), name), Form::Text);
+    let vector = |element, name, form| (named(Schema::array(element), name), Form::Vector(Box::new(form)));
+    let digits = usize::try_from(column.modifier).unwrap_or(6).min(6);
+    Some(match column.name.as_str() {
+        "bool" => (Schema::boolean(), Form::Boolean),
+        "int2" => (Schema::int16(), Form::Int16),
+        "int4" => (Schema::int32(), Form::Int32),
+        "int8" | "oid" => (Schema::int64(), Form::Int64),
+        "float4" => (Schema::float32(), Form::Float32),
+        "float8" => (Schema::float64(), Form::Float64),
+        "numeric" => {
+            let size = numeric_size(column.modifier);
+            let (schema, number) =
+                decimal(size.map(|(precision, _)| precision), size.map(|(_, scale)| scale), config);
+            (schema, Form::Numeric(number, size.map(|(_, scale)| scale)))
+        }
+        "money" => {
+            let (schema, number) = decimal(None, Some(MONEY_SCALE), config);
+            (schema, Form::Money(Box::new(Form::Numeric(number, Some(MONEY_SCALE)))))
+        }
+        "bytea" => {
+            let (schema, binary) = binary(config);
+            (schema, Form::Bytea(binary))
+        }
+        "bit" | "varbit" if column.modifier == 1 => (Schema::boolean(), Form::Boolean),
+        "bit" | "varbit" => {
+            let length = if column.modifier < 0 { i32::MAX } else { column.modifier };
+            (named(Schema::bytes(), "data.Bits").with_parameter("length", length.to_string()), Form::Bits)
+        }
+        "date" | "time" | "timestamp" => temporal(&column.name, digits, config),
+        "timetz" => (named(Schema::string(), "time.ZonedTime"), Form::ZonedTime),
+        "timestamptz" => (named(Schema::string(), "time.ZonedTimestamp"), Form::ZonedTimestamp(digits)),
+        "interval" if config.string("interval.handling.mode") == "string" => {
+            (named(Schema::string(), "time.Interval"), Form::IntervalText)
+        }
+        "interval" => (named(Schema::int64(), "time.MicroDuration"), Form::IntervalMicros),
+        "hstore" if config.string("hstore.handling.mode") == "map" => {
+            (Schema::map(Schema::string(), Schema::string().optional()), Form::HstoreMap)
+        }
+        "hstore" => (named(Schema::string(), "data.Json"), Form::HstoreJson),
+        "point" => {
+            let (number, wkb, srid) =
+                (Schema::float64(), Schema::bytes().optional(), Schema::int32().optional());
+            let point =
+                Schema::structure([("x", number.clone()), ("y", number), ("wkb", wkb), ("srid", srid)]);
+            (named(point, "data.geometry.Point").with_doc("Geometry (POINT)"), Form::Point)
+        }
+        "vector" => vector(Schema::float64(), "data.DoubleVector", Form::Float64),
+        "halfvec" => vector(Schema::float32(), "data.FloatVector", Form::Float32),
+        "json" | "jsonb" => text("data.Json"),
+        "ltree" => text("data.Ltree"),
+        "tsvector" => text("data.Tsvector"),
+        "uuid" => text("data.Uuid"),
+        "xml" => text("data.Xml"),
+        name if TEXTS.contains(&name) => (Schema::string(), Form::Text),
+        _ => return None,
+    })
+}
+
+fn decimal(precision: Option<i32>, scale: Option<i32>, config: &Config) -> (Schema, Number) {
+    match (config.string("decimal.handling.mode"), scale) {
+        ("double", _) => (Schema::float64(), Number::Double),
+        ("string", _) => (Schema::string(), Number::Text),
+        (_, Some(scale)) => {
+            let with_precision =
+                |schema: Schema, digits: i32| schema.with_parameter(Schema::PRECISION, digits.to_string());
+            (precision.into_iter().fold(Schema::decimal(scale), with_precision), Number::Precise)
+        }
+        (_, None) => {
+            let schema = Schema::structure([("scale", Schema::int32()), ("value", Schema::bytes())]);
+            (
+                schema.with_name(VARIABLE_SCALE_DECIMAL).with_version(1).with_doc("Variable scaled decimal"),
+                Number::Precise,
+            )
+        }
+    }
+}
+
+fn binary(config: &Config) -> (Schema, Binary) {
+    match config.string("binary.handling.mode") {
+        "base64" => (Schema::string(), Binary::Base64),
+        "base64-url-safe" => (Schema::string(), Binary::Base64Url),
+        "hex" => (Schema::string(), Binary::Hex),
+        _ => (Schema::bytes(), Binary::Bytes),
+    }
+}
+
+fn temporal(name: &str, digits: usize, config: &Config) -> (Schema, Form) {
+    let unit = match config.string("time.precision.mode") {
+        "connect" => Unit::Connect,
+        "isostring" => Unit::Iso,
+        "nanoseconds" => Unit::Nanos,
+        "microseconds" => Unit::Micros,
+        "adaptive_time_microseconds" if name == "time" => Unit::Micros,
+        _ if digits <= 3 => Unit::Millis,
+        _ => Unit::Micros,
+    };
+    let (word, connect, millis, form) = match name {
+        "date" => ("Date", Schema::date(), Schema::int32(), Form::Date(unit)),
+        "time" => ("Time", Schema::time(), Schema::int32(), Form::Time(unit)),
+        _ => ("Timestamp", Schema::timestamp(), Schema::int64(), Form::Timestamp(unit)),
+    };
+    let schema = match unit {
+        Unit::Connect => connect,
+        Unit::Iso => named(Schema::string(), &format!("time.Iso{word}")),
+        Unit::Micros if name != "date" => named(Schema::int64(), &format!("time.Micro{word}")),
+        Unit::Nanos if name != "date" => named(Schema::int64(), &format!("time.Nano{word}")),
+        _ => named(millis, &format!("time.{word}")),
+    };
+    (schema, form)
+}
+
+/// The text of the value that Debezium makes the default of a column's field. For a default that a
+/// function gives, such as `now()`, that is a zero of the type.
+pub(super) fn default_text(column: &ColumnType, form: &Form, expression: &str) -> Option<String> {
+    const WITH_DEFAULTS: [&str; 21] = [
+        "bit",
+        "bool",
+        "bpchar",
+        "date",
+        "float4",
+        "float8",
+        "int2",
+        "int4",
+        "int8",
+        "interval",
+        "json",
+        "jsonb",
+        "numeric",
+        "text",
+        "time",
+        "timestamp",
+        "timestamptz",
+        "uuid",
+        "varbit",
+        "varchar",
+        "xml",
+    ];
+    let has_defaults = column.labels.is_some() || WITH_DEFAULTS.contains(&column.name.as_str());
+    if !has_defaults
+        || column.is_array
+        || column.is_domain
+        || expression.is_empty()
+        || expression.starts_with("NULL::")
+    {
+        return None;
+    }
+    let call = expression.strip_prefix('(').unwrap_or(expression);
+    let arguments =
+        call.trim_start_matches(|letter: char| letter.is_ascii_alphanumeric() || "_.".contains(letter));
+    let clocks = ["CURRENT_TIMESTAMP", "CURRENT_TIME", "CURRENT_DATE", "LOCALTIME", "LOCALTIMESTAMP"];
+    if arguments.len() < call.len() && arguments.starts_with('(') || clocks.contains(&expression) {
+        let zero = match column.name.as_str() {
+            "" => return None,
+            "json" | "jsonb" => "{}",
+            "numeric" => "0.0",
+            "uuid" => "00000000-0000-0000-0000-000000000000",
+            _ => form.zero(),
+        };
+        return Some(zero.to_owned());
+    }
+    let Some((_, quoted)) = expression.split_once('\'') else { return Some(expression.to_owned()) };
+    Some(quoted.replace("''", "\0").split('\'').next()?.replace('\0', "'"))
+}

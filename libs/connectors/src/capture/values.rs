@@ -1,0 +1,298 @@
+//! Debezium's value for the text of one of PostgreSQL's.
+
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
+use md5::{Digest, Md5};
+use ottla_schema::bigdecimal::RoundingMode;
+use ottla_schema::json::Json;
+use ottla_schema::time_pattern::Zone;
+use ottla_schema::{Value, decimal, java};
+
+use crate::calendar::{self, DAY, Reading, SECOND};
+use crate::postgres::text;
+
+/// The milliseconds that PostgreSQL's Java driver has for `infinity` and `-infinity`.
+const INFINITY_MS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
+/// Debezium's month of an interval: 30.4375 days.
+const MONTH: i64 = DAY / 16 * 487;
+
+/// How a text becomes a value.
+#[derive(Clone, Debug)]
+pub(super) enum Form {
+    Boolean,
+    Int16,
+    Int32,
+    Int64,
+    Float32,
+    Float64,
+    Text,
+    /// With its scale, if it has one.
+    Numeric(Number, Option<i32>),
+    Money(Box<Form>),
+    Bytea(Binary),
+    /// The bytes of the text.
+    Unknown(Binary),
+    Bits,
+    Date(Unit),
+    Time(Unit),
+    Timestamp(Unit),
+    ZonedTime,
+    /// With the digits of a second.
+    ZonedTimestamp(usize),
+    IntervalMicros,
+    IntervalText,
+    HstoreJson,
+    HstoreMap,
+    Point,
+    Vector(Box<Form>),
+    Array {
+        element: Box<Form>,
+        is_optional: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Number {
+    Precise,
+    Double,
+    Text,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Binary {
+    Bytes,
+    Base64,
+    Base64Url,
+    Hex,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Unit {
+    Connect,
+    Millis,
+    Micros,
+    Nanos,
+    Iso,
+}
+
+impl Form {
+    /// None if the field cannot hold the value.
+    pub(super) fn value(&self, text: &str) -> Option<Value> {
+        Some(match self {
+            Self::Boolean => matches!(text, "t" | "true" | "1").into(),
+            Self::Int16 => Value::Int16(text.parse().ok()?),
+            Self::Int32 => Value::Int32(text.parse().ok()?),
+            Self::Int64 => Value::Int64(text.parse().ok()?),
+            Self::Float32 => Value::Float32(text.parse().ok()?),
+            Self::Float64 => Value::Float64(text.parse().ok()?),
+            Self::Text => text.into(),
+            Self::Numeric(number, scale) => numeric(text, *number, *scale)?,
+            Self::Money(form) => {
+                let sign = text.contains(['-', '(']).then_some('-');
+                form.value(
+                    &sign
+                        .into_iter()
+                        .chain(text.chars().filter(|it| it.is_ascii_digit() || *it == '.'))
+                        .collect::<String>(),
+                )?
+            }
+            Self::Bytea(binary) => binary.value(text::bytea(text)?),
+            Self::Unknown(binary) => binary.value(text.into()),
+            Self::Bits => {
+                let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | bit & 1);
+                text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect::<Vec<u8>>().into()
+            }
+            Self::Date(unit) => date(text, *unit)?,
+            Self::Time(unit) => time(Reading::of_time(text)?.local, *unit)?,
+            Self::Timestamp(unit) => timestamp(text, *unit)?,
+            Self::ZonedTime if text == "24:00:00+00" => "24:00:00Z".into(),
+            Self::ZonedTime => time(Reading::of_time(text)?.instant(&Zone::UTC).rem_euclid(DAY), Unit::Iso)?,
+            Self::ZonedTimestamp(_) if text.ends_with("infinity") => text.into(),
+            Self::ZonedTimestamp(digits) => {
+                calendar::iso_timestamp(Reading::of_timestamp(text)?.instant(&Zone::UTC), *digits).into()
+            }
+            Self::IntervalMicros => {
+                let text::Interval { years, months, days, micros } = text::interval(text)?;
+                let months = (i64::from(years) * 12 + i64::from(months)).checked_mul(MONTH)?;
+                months.checked_add(i64::from(days).checked_mul(DAY)?)?.checked_add(micros)?.into()
+            }
+            Self::IntervalText => {
+                let text::Interval { years, months, days, micros } = text::interval(text)?;
+                let (minutes, seconds) =
+                    (micros / (60 * SECOND), (micros % (60 * SECOND)) as f64 / SECOND as f64);
+                format!("P{years}Y{months}M{days}DT{}H{}M{seconds}S", minutes / 60, minutes % 60).into()
+            }
+            Self::HstoreJson | Self::HstoreMap => {
+                let pairs = text::hstore(text)?
+                    .into_iter()
+                    .map(|(key, value)| ((*key).into(), value.as_deref().into()));
+                self.hstore(pairs.collect())
+            }
+            Self::Point => {
+                let (x, y) = text.strip_prefix('(')?.strip_suffix(')')?.split_once(',')?;
+                let (x, y): (f64, f64) = (x.parse().ok()?, y.parse().ok()?);
+                let wkb = [&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat();
+                Value::Struct(vec![x.into(), y.into(), wkb.into(), Value::Null])
+            }
+            Self::Vector(form) => Value::Array(
+                text.trim_matches(['[', ']'])
+                    .split_terminator(',')
+                    .map(|it| form.value(it))
+                    .collect::<Option<_>>()?,
+            ),
+            Self::Array { element, is_optional } => {
+                let value = |text: Option<std::borrow::Cow<'_, str>>| match text {
+                    None if *is_optional => Some(Value::Null),
+                    text => element.value(text.as_deref().unwrap_or(element.zero())),
+                };
+                Value::Array(text::array(text)?.into_iter().map(value).collect::<Option<_>>()?)
+            }
+        })
+    }
+
+    fn hstore(&self, pairs: Vec<(Value, Value)>) -> Value {
+        let pairs = java::hash_map(pairs);
+        if matches!(self, Self::HstoreMap) {
+            return Value::Map(pairs);
+        }
+        let json = |value: &Value| value.as_str().map_or(Json::Null, |text| Json::String(text.to_owned()));
+        Json::object(pairs.iter().map(|(key, value)| (key.as_str().unwrap_or_default(), json(value))))
+            .to_string()
+            .into()
+    }
+
+    /// The text of the value that a required field has where the log has none.
+    pub(super) fn zero(&self) -> &'static str {
+        match self {
+            Self::Text | Self::Unknown(_) | Self::HstoreJson | Self::HstoreMap | Self::Vector(_) => "",
+            Self::Bytea(_) => "\\x",
+            Self::Date(_) | Self::Timestamp(_) | Self::ZonedTimestamp(_) => "1970-01-01",
+            Self::Point => "(0,0)",
+            Self::Array { .. } => "{}",
+            _ => "0",
+        }
+    }
+
+    /// What stands for an unchanged large value, if the field can hold it.
+    pub(super) fn placeholder(&self, placeholder: &[u8], is_uuid: bool) -> Option<Value> {
+        let text = || Value::from(&*String::from_utf8_lossy(placeholder));
+        let bytes = placeholder.iter().map(|byte| byte.cast_signed());
+        Some(match self {
+            Self::Bytea(Binary::Bytes) | Self::Unknown(Binary::Bytes) => placeholder.to_vec().into(),
+            Self::Text | Self::Bytea(_) | Self::Unknown(_) => text(),
+            Self::HstoreJson | Self::HstoreMap => self.hstore(vec![(text(), text())]),
+            Self::Array { element, .. } => Value::Array(match **element {
+                Self::Text if is_uuid => vec![name_uuid(placeholder).into()],
+                Self::Int32 | Self::Date(Unit::Millis | Unit::Micros | Unit::Nanos) => {
+                    bytes.map(|it| Value::Int32(it.into())).collect()
+                }
+                Self::Int64 => bytes.map(|byte| Value::Int64(byte.into())).collect(),
+                _ => vec![element.placeholder(placeholder, false)?],
+            }),
+            _ => return None,
+        })
+    }
+}
+
+impl Binary {
+    fn value(self, bytes: Vec<u8>) -> Value {
+        match self {
+            Self::Bytes => bytes.into(),
+            Self::Base64 => BASE64_STANDARD.encode(bytes).into(),
+            Self::Base64Url => BASE64_URL_SAFE.encode(bytes).into(),
+            Self::Hex => hex::encode(bytes).into(),
+        }
+    }
+}
+
+fn numeric(text: &str, number: Number, scale: Option<i32>) -> Option<Value> {
+    let exact = || {
+        let exact = decimal::parse(text).ok()?;
+        match scale.map(i64::from).filter(|scale| *scale != exact.fractional_digit_count()) {
+            Some(scale) => Some(exact.with_scale_round(scale, RoundingMode::HalfUp)),
+            None => Some(exact),
+        }
+    };
+    Some(match (number, text) {
+        (Number::Double, _) => Value::Float64(text.parse().ok()?),
+        (Number::Text, "NaN") => "NAN".into(),
+        (Number::Text, "Infinity") => "POSITIVE_INFINITY".into(),
+        (Number::Text, "-Infinity") => "NEGATIVE_INFINITY".into(),
+        (Number::Text, _) => java::plain_decimal(&exact()?).into(),
+        (Number::Precise, _) if scale.is_some() => exact()?.into(),
+        (Number::Precise, _) => {
+            let shortest = if text.contains('.') { text.trim_end_matches('0') } else { text };
+            let exact = decimal::parse(shortest).ok()?;
+            Value::Struct(vec![
+                Value::Int32(exact.fractional_digit_count().try_into().ok()?),
+                decimal::to_bytes(&exact).into(),
+            ])
+        }
+    })
+}
+
+fn date(text: &str, unit: Unit) -> Option<Value> {
+    let days = match text {
+        "infinity" | "-infinity" if matches!(unit, Unit::Iso) => return Some(text.into()),
+        "infinity" => i32::MAX.into(),
+        "-infinity" => i32::MIN.into(),
+        _ => calendar::parse_date(text)?,
+    };
+    Some(match unit {
+        Unit::Iso => (calendar::iso_date(days) + "Z").into(),
+        Unit::Connect => Value::Date(days.try_into().ok()?),
+        _ => Value::Int32(days.try_into().ok()?),
+    })
+}
+
+fn time(micros: i64, unit: Unit) -> Option<Value> {
+    Some(match unit {
+        Unit::Connect => Value::Time((micros / 1000).try_into().ok()?),
+        Unit::Millis => Value::Int32((micros / 1000).try_into().ok()?),
+        Unit::Micros => micros.into(),
+        Unit::Nanos => micros.checked_mul(1000)?.into(),
+        Unit::Iso => (calendar::iso_time(micros, 0) + "Z").into(),
+    })
+}
+
+fn timestamp(text: &str, unit: Unit) -> Option<Value> {
+    let infinity = ["infinity", "-infinity"].iter().position(|it| *it == text).map(|sign| INFINITY_MS[sign]);
+    let micros = || Some(Reading::of_timestamp(text)?.local);
+    let millis = || infinity.or_else(|| Some(micros()?.div_euclid(1000)));
+    Some(match (unit, infinity) {
+        (Unit::Connect, _) => Value::Timestamp(millis()?),
+        (Unit::Millis, _) => millis()?.into(),
+        (Unit::Micros | Unit::Nanos, Some(infinity)) => infinity.saturating_mul(1000).into(),
+        (Unit::Micros, None) => micros()?.into(),
+        (Unit::Nanos, None) => micros()?.checked_mul(1000)?.into(),
+        (Unit::Iso, Some(_)) => text.into(),
+        (Unit::Iso, None) => calendar::iso_timestamp(micros()?, 0).into(),
+    })
+}
+
+/// Java's `UUID.nameUUIDFromBytes`.
+pub(super) fn name_uuid(name: &[u8]) -> String {
+    let mut bytes = Md5::digest(name);
+    (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x30, bytes[8] & 0x3f | 0x80);
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&bytes[range])).join("-")
+}
+
+/// For the fuzzer: reads the text as a value of each type.
+pub(crate) fn parse_any(text: &str) {
+    let units = [Unit::Connect, Unit::Nanos, Unit::Iso].into_iter();
+    let temporal = units.flat_map(|unit| [Form::Date(unit), Form::Time(unit), Form::Timestamp(unit)]);
+    let others = [
+        Form::Money(Box::new(Form::Numeric(Number::Text, Some(2)))),
+        Form::Numeric(Number::Precise, None),
+        Form::Bytea(Binary::Hex),
+        Form::Bits,
+        Form::ZonedTime,
+        Form::ZonedTimestamp(3),
+        Form::IntervalMicros,
+        Form::IntervalText,
+        Form::HstoreJson,
+        Form::Point,
+        Form::Array { element: Box::new(Form::Vector(Box::new(Form::Float32))), is_optional: false },
+    ];
+    temporal.chain(others).for_each(|form| drop(form.value(text)));
+}

@@ -1,0 +1,193 @@
+//! What the connectors to databases share: a server's address and login, and its errors.
+
+use std::time::Duration;
+use std::{fmt, io};
+
+use ottla_connect_api::{Error, ErrorKind};
+use ottla_pattern::JavaPattern;
+
+/// For a connection and its login, unless a setting says otherwise.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A call that waits for a server looks this often whether its task is to stop.
+pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection that is silent for this long is probed, so that a vanished server is noticed.
+pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+/// A poll ends once its rows have this many bytes.
+pub(crate) const POLL_BYTES_MAX: usize = 4 << 20;
+
+pub(crate) type Result<T, E = DatabaseError> = std::result::Result<T, E>;
+
+/// A database on a server. It is not `Debug`, since it holds passwords.
+#[derive(Clone)]
+pub(crate) struct Server {
+    /// They are tried in this order.
+    pub(crate) hosts: Vec<(String, u16)>,
+    pub(crate) database: String,
+    pub(crate) user: String,
+    pub(crate) password: String,
+    pub(crate) tls: Tls,
+    pub(crate) connect_timeout: Duration,
+}
+
+/// The files are named as in PostgreSQL's URLs.
+#[derive(Clone, Default)]
+pub(crate) struct Tls {
+    pub(crate) mode: TlsMode,
+    pub(crate) root_certificate: Option<String>,
+    pub(crate) certificate: Option<String>,
+    pub(crate) key: Option<String>,
+    pub(crate) key_password: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TlsMode {
+    Disable,
+    #[default]
+    Prefer,
+    Require,
+    VerifyCa,
+    VerifyFull,
+}
+
+impl TlsMode {
+    /// By the names of PostgreSQL's, MySQL's and MariaDB's drivers.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Some(match name.to_ascii_lowercase().replace('_', "-").as_str() {
+            "disable" | "disabled" | "false" => Self::Disable,
+            "allow" | "prefer" | "preferred" => Self::Prefer,
+            "require" | "required" | "trust" => Self::Require,
+            "verify-ca" => Self::VerifyCa,
+            "verify-full" | "verify-identity" | "true" => Self::VerifyFull,
+            _ => return None,
+        })
+    }
+}
+
+impl Server {
+    /// The connection to the first host that gives one, or the error of the last.
+    pub(crate) fn connect<T>(&self, mut connect: impl FnMut(&str, u16) -> Result<T>) -> Result<T> {
+        let mut last = DatabaseError::new(Cause::Other, "No host is named");
+        for (host, port) in &self.hosts {
+            match connect(host, *port) {
+                Ok(connection) => return Ok(connection),
+                Err(error) => last = error.within(format_args!("Cannot connect to {host}:{port}")),
+            }
+        }
+        Err(last)
+    }
+}
+
+/// A failed call of a database.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct DatabaseError {
+    pub(crate) cause: Cause,
+    message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The connection is lost, or another session is in the way.
+    Transient,
+    /// The user or the password is refused.
+    Login,
+    /// A value is refused.
+    Data,
+    Other,
+}
+
+impl DatabaseError {
+    pub(crate) fn new(cause: Cause, message: impl fmt::Display) -> Self {
+        Self { cause, message: message.to_string() }
+    }
+
+    /// An error of the server, judged by the class of its SQLSTATE.
+    pub(crate) fn of_state(state: &str, message: impl fmt::Display) -> Self {
+        let cause = match state.get(..2).unwrap_or_default() {
+            "08" | "40" | "53" | "57" => Cause::Transient,
+            "28" => Cause::Login,
+            "21" | "22" | "23" | "44" | "45" | "54" | "P0" => Cause::Data,
+            _ => Cause::Other,
+        };
+        Self::new(cause, format_args!("{message} (SQLSTATE {state})"))
+    }
+
+    pub(crate) fn stopped() -> Self {
+        Self::new(Cause::Transient, "the task was stopped while it waited for the database")
+    }
+
+    pub(crate) fn within(self, action: impl fmt::Display) -> Self {
+        Self { message: format!("{action}: {}", self.message), ..self }
+    }
+
+    /// The error of a first connection. The worker tries again unless the login is refused.
+    pub(crate) fn at_login(self, address_key: &str, password_key: &str) -> Error {
+        match self.cause {
+            Cause::Login => Error::setting(password_key, self),
+            _ => Error::failed(self).with_key(address_key),
+        }
+    }
+}
+
+impl From<io::Error> for DatabaseError {
+    fn from(error: io::Error) -> Self {
+        Self::new(Cause::Transient, error)
+    }
+}
+
+impl From<DatabaseError> for Error {
+    fn from(error: DatabaseError) -> Self {
+        Self::new(
+            if error.cause == Cause::Transient { ErrorKind::Retriable } else { ErrorKind::Failed },
+            error,
+        )
+    }
+}
+
+/// Regular expressions for whole names, in any case.
+#[derive(Debug, Default)]
+pub(crate) struct Patterns(Vec<JavaPattern>);
+
+impl Patterns {
+    /// `list` has commas between the expressions. One that belongs to an expression is written
+    /// `\,`, unless it stands in braces.
+    pub(crate) fn new(key: &str, list: &str) -> Result<Self, Error> {
+        let (mut previous, mut in_braces) = (' ', false);
+        let items = list.split(|letter| {
+            let is_escaped = std::mem::replace(&mut previous, letter) == '\\';
+            in_braces = letter == '{' && !is_escaped || in_braces && letter != '}';
+            letter == ',' && !is_escaped && !in_braces
+        });
+        let compile = |text| {
+            let pattern = JavaPattern::new(&format!("(?i){text}"));
+            pattern.map_err(|error| Error::setting(key, format!("{text} is no regular expression: {error}")))
+        };
+        items.map(str::trim).filter(|text| !text.is_empty()).map(compile).collect::<Result<_, _>>().map(Self)
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.position(name).is_some()
+    }
+
+    /// Of the first expression that matches.
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|pattern| pattern.matches(name).unwrap_or(false))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Patterns;
+
+    #[test]
+    fn a_list_of_patterns_is_split_at_its_own_commas() {
+        let patterns = Patterns::new("key", r"public\.a{1,2}, x\,y ,,주문").expect("patterns");
+        let matched = ["PUBLIC.aa", "x,y", "주문", "public.aaa", "x", ""].map(|name| patterns.matches(name));
+        assert_eq!(matched, [true, true, true, false, false, false]);
+        assert_eq!(Patterns::new("key", "a,(").expect_err("no pattern").key.as_deref(), Some("key"));
+    }
+}

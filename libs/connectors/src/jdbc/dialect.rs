@@ -1,0 +1,216 @@
+//! Where the SQL of the three databases differs. Every name in a statement is quoted here.
+
+use std::fmt;
+
+use ottla_schema::time_pattern::Zone;
+use ottla_schema::{Logical, Schema, Type};
+use postgres_protocol::escape::escape_literal;
+use serde::{Deserialize, Serialize};
+
+use super::driver::Cell;
+use crate::calendar::{self, DAY};
+use crate::capture::VARIABLE_SCALE_DECIMAL;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Postgres,
+    MySql,
+    Sqlite,
+}
+
+/// A table. In MySQL its schema is a database.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TableId {
+    pub(super) schema: Option<String>,
+    pub(super) name: String,
+}
+
+impl fmt::Display for TableId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.schema {
+            Some(schema) => write!(formatter, "{schema}.{}", self.name),
+            None => formatter.write_str(&self.name),
+        }
+    }
+}
+
+impl Dialect {
+    /// SQLite would take an unknown name in double quotes for a string.
+    pub(super) fn quote(self, name: &str) -> String {
+        match self {
+            Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
+            Self::MySql | Self::Sqlite => format!("`{}`", name.replace('`', "``")),
+        }
+    }
+
+    pub(super) fn table(self, table: &TableId) -> String {
+        let parts: Vec<String> =
+            table.schema.iter().chain([&table.name]).map(|part| self.quote(part)).collect();
+        parts.join(".")
+    }
+
+    /// The place of a parameter, counted from 1.
+    pub(super) fn placeholder(self, number: usize) -> String {
+        if self == Self::Postgres { format!("${number}") } else { "?".to_owned() }
+    }
+
+    /// Gives name, type, whether it may be null, and whether it counts up by itself.
+    pub(super) fn columns_query(self, table: &TableId) -> (&'static str, Vec<Cell<'_>>) {
+        let name = Cell::Text(table.name.as_str().into());
+        match self {
+            Self::Postgres => (
+                "SELECT attname, format_type(atttypid, NULL), NOT attnotnull, \
+                        attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%' \
+                 FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
+                 WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+                vec![Cell::Text(self.table(table).into())],
+            ),
+            Self::MySql => (
+                "SELECT column_name, data_type, is_nullable = 'YES', extra LIKE '%auto_increment%' \
+                 FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
+                 ORDER BY ordinal_position",
+                vec![table.schema.as_deref().map_or(Cell::Null, |schema| Cell::Text(schema.into())), name],
+            ),
+            Self::Sqlite => (
+                "SELECT name, type, NOT (`notnull` OR is_rowid), is_rowid FROM \
+                 (SELECT *, pk AND upper(type) = 'INTEGER' AND max(pk) OVER () = 1 AS is_rowid \
+                  FROM pragma_table_xinfo(?) WHERE hidden <> 1)",
+                vec![name],
+            ),
+        }
+    }
+
+    /// Gives schema, name, and the kind as JDBC calls it, of the tables whose schema is `LIKE` the
+    /// parameter.
+    pub(super) fn tables_query(self) -> &'static str {
+        match self {
+            Self::Postgres => {
+                "SELECT nspname, relname, CASE relkind WHEN 'r' THEN 'TABLE' WHEN 'p' THEN 'PARTITIONED TABLE' \
+                        WHEN 'v' THEN 'VIEW' WHEN 'm' THEN 'MATERIALIZED VIEW' WHEN 'f' THEN 'FOREIGN TABLE' END \
+                 FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace \
+                 WHERE nspname LIKE $1 AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2"
+            }
+            Self::MySql => {
+                "SELECT table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') \
+                 FROM information_schema.tables WHERE table_schema LIKE ? \
+                 AND table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') ORDER BY 1, 2"
+            }
+            Self::Sqlite => {
+                "SELECT '', name, upper(type) FROM sqlite_schema \
+                 WHERE ? IS NOT NULL AND name NOT GLOB 'sqlite_*' ORDER BY 2"
+            }
+        }
+    }
+
+    /// An expression that can be compared with [`timestamp`](Self::timestamp). SQLite holds a
+    /// timestamp as milliseconds or as text.
+    pub(super) fn comparable(self, timestamp: &str) -> String {
+        match self {
+            Self::Sqlite => format!(
+                "iif(typeof({timestamp}) = 'text', CAST(round(unixepoch({timestamp}, 'subsec') * 1000) AS INTEGER), \
+                 {timestamp})"
+            ),
+            Self::Postgres | Self::MySql => timestamp.to_owned(),
+        }
+    }
+
+    /// An instant in microseconds, as the clocks of `zone` show it.
+    pub(super) fn timestamp(self, instant: i64, zone: &Zone) -> Cell<'static> {
+        let offset = calendar::offset_at(zone, instant);
+        let local = instant.saturating_add(offset);
+        let time = [" ", &calendar::iso_time(local.rem_euclid(DAY), 0)].concat();
+        match self {
+            // A column without a time zone ignores the offset.
+            Self::Postgres => {
+                let offset =
+                    [if offset < 0 { "-" } else { "+" }, &calendar::iso_time(offset.abs(), 0)].concat();
+                day_and(local.div_euclid(DAY), &(time + &offset))
+            }
+            Self::MySql => day_and(local.div_euclid(DAY), &time),
+            Self::Sqlite => Cell::Integer(instant.div_euclid(1000)),
+        }
+    }
+
+    pub(super) fn date(self, days: i32) -> Cell<'static> {
+        if self == Self::Sqlite {
+            Cell::Integer(i64::from(days) * (DAY / 1000))
+        } else {
+            day_and(days.into(), "")
+        }
+    }
+
+    /// A time of day in microseconds.
+    pub(super) fn time(self, micros: i64) -> Cell<'static> {
+        match self {
+            Self::Sqlite => Cell::Integer(micros / 1000),
+            Self::Postgres | Self::MySql => Cell::Text(calendar::iso_time(micros, 0).into()),
+        }
+    }
+
+    /// The type of a new column, if the database has one for this schema.
+    pub(super) fn column_type(self, schema: &Schema, is_key: bool) -> Option<String> {
+        let [postgres, mysql, sqlite] = match (schema.logical(), schema.kind()) {
+            (Some(Logical::Decimal), _) if self == Self::MySql => {
+                return Some(format!("DECIMAL(65,{})", schema.scale()?.clamp(0, 30)));
+            }
+            (Some(Logical::Decimal), _) => ["DECIMAL", "", "NUMERIC"],
+            (Some(Logical::Date), _) => ["DATE", "DATE", "NUMERIC"],
+            (Some(Logical::Time), _) => ["TIME", "TIME(3)", "NUMERIC"],
+            (Some(Logical::Timestamp), _) => ["TIMESTAMP", "DATETIME(3)", "NUMERIC"],
+            (_, Type::Int8) => ["SMALLINT", "TINYINT", "INTEGER"],
+            (_, Type::Int16) => ["SMALLINT", "SMALLINT", "INTEGER"],
+            (_, Type::Int32) => ["INT", "INT", "INTEGER"],
+            (_, Type::Int64) => ["BIGINT", "BIGINT", "INTEGER"],
+            (_, Type::Float32) => ["REAL", "FLOAT", "REAL"],
+            (_, Type::Float64) => ["DOUBLE PRECISION", "DOUBLE", "REAL"],
+            (_, Type::Boolean) => ["BOOLEAN", "TINYINT", "INTEGER"],
+            // MySQL has neither keys nor defaults of the type TEXT. Its usual collations would
+            // make one row of the keys `a` and `A`.
+            (_, Type::String) if is_key => ["TEXT", "VARCHAR(256) COLLATE utf8mb4_bin", "TEXT"],
+            (_, Type::String) if schema.default_value().is_some() => ["TEXT", "VARCHAR(1024)", "TEXT"],
+            (_, Type::String) => ["TEXT", "TEXT", "TEXT"],
+            (_, Type::Bytes) if is_key || schema.default_value().is_some() => {
+                ["BYTEA", "VARBINARY(1024)", "BLOB"]
+            }
+            (_, Type::Bytes) => ["BYTEA", "LONGBLOB", "BLOB"],
+            (_, Type::Struct) if schema.name() == Some(VARIABLE_SCALE_DECIMAL) => {
+                ["DECIMAL", "DECIMAL(65,30)", "NUMERIC"]
+            }
+            (_, Type::Array) if self == Self::Postgres => {
+                let element = schema.value_schema().filter(|element| element.kind() != Type::Array)?;
+                return Some(self.column_type(element, false)? + "[]");
+            }
+            (_, Type::Array | Type::Map | Type::Struct) => return None,
+        };
+        let name = match self {
+            Self::Postgres => postgres,
+            Self::MySql => mysql,
+            Self::Sqlite => sqlite,
+        };
+        Some(name.to_owned())
+    }
+
+    /// A column's default, which no database takes as a parameter.
+    pub(super) fn literal(self, cell: &Cell<'_>) -> String {
+        match (self, cell) {
+            (_, Cell::Null) => "NULL".to_owned(),
+            (_, Cell::Integer(number)) => number.to_string(),
+            (_, Cell::Float(number)) => format!("'{number:?}'"),
+            (Self::Postgres, Cell::Text(text)) => escape_literal(text),
+            (Self::Postgres, Cell::Bytes(bytes)) => format!("E'\\\\x{}'", hex::encode(bytes)),
+            (_, Cell::Bytes(bytes)) => format!("X'{}'", hex::encode(bytes)),
+            // The meaning of a backslash depends on `sql_mode`.
+            (Self::MySql, Cell::Text(text)) if text.contains('\\') => {
+                format!("_utf8mb4 X'{}'", hex::encode(&**text))
+            }
+            (_, Cell::Text(text)) => format!("'{}'", text.replace('\'', "''")),
+        }
+    }
+}
+
+fn day_and(days: i64, rest: &str) -> Cell<'static> {
+    Cell::Text(match calendar::civil(days) {
+        (year @ 1.., month, day) => format!("{year:04}-{month:02}-{day:02}{rest}").into(),
+        (year, month, day) => format!("{:04}-{month:02}-{day:02}{rest} BC", 1 - year).into(),
+    })
+}

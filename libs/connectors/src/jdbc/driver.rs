@@ -1,0 +1,138 @@
+//! What the source and the sink need of a connection.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+use super::dialect::{Dialect, TableId};
+use crate::database::Result;
+
+pub(super) trait Driver: Send {
+    /// Runs a statement without parameters.
+    fn run(&mut self, sql: &str) -> Result<()>;
+
+    /// Runs a statement that is kept prepared. The error may come only with the next `run`.
+    fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()>;
+
+    /// Gives each row to `each` as it arrives. After a break the connection is to be dropped.
+    fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()>;
+}
+
+pub(super) type RowHandler<'a> = dyn FnMut(&[ResultColumn], &[Cell<'_>]) -> ControlFlow<()> + 'a;
+
+/// A parameter, or a value of a result. Decimals, dates and times are text.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Cell<'a> {
+    Null,
+    Integer(i64),
+    Float(f64),
+    Text(Cow<'a, str>),
+    Bytes(Cow<'a, [u8]>),
+}
+
+impl Cell<'_> {
+    pub(super) fn into_owned(self) -> Cell<'static> {
+        match self {
+            Self::Null => Cell::Null,
+            Self::Integer(number) => Cell::Integer(number),
+            Self::Float(number) => Cell::Float(number),
+            Self::Text(text) => Cell::Text(text.into_owned().into()),
+            Self::Bytes(bytes) => Cell::Bytes(bytes.into_owned().into()),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Null | Self::Integer(_) | Self::Float(_) => size_of::<i64>(),
+            Self::Text(text) => text.len(),
+            Self::Bytes(bytes) => bytes.len(),
+        }
+    }
+
+    pub(super) fn text(&self) -> Option<Cow<'_, str>> {
+        match self {
+            Self::Null => None,
+            Self::Integer(number) => Some(number.to_string().into()),
+            Self::Float(number) => Some(number.to_string().into()),
+            Self::Text(text) => Some(Cow::Borrowed(text)),
+            Self::Bytes(bytes) => str::from_utf8(bytes).ok().map(Cow::Borrowed),
+        }
+    }
+
+    pub(super) fn integer(&self) -> Option<i64> {
+        if let Self::Integer(number) = self { Some(*number) } else { self.text()?.parse().ok() }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ResultColumn {
+    pub(super) name: String,
+    pub(super) kind: SqlType,
+    /// The driver may give null even where the table has none.
+    pub(super) adds_nulls: bool,
+}
+
+/// The type of a column, as far as JDBC tells them apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SqlType {
+    Boolean,
+    Int8,
+    Int16,
+    Int32,
+    Int64,
+    Float32,
+    Float64,
+    /// With precision and scale, if it has them. `numeric.mapping` applies to it.
+    Numeric(Option<(i32, i32)>),
+    Decimal(i32, i32),
+    Text,
+    Bytes,
+    Date,
+    Time,
+    Timestamp,
+}
+
+/// A column as the catalogue has it.
+#[derive(Debug)]
+pub(super) struct TableColumn {
+    pub(super) name: String,
+    pub(super) is_nullable: bool,
+    pub(super) is_auto_increment: bool,
+    /// It holds dates, times or timestamps.
+    pub(super) is_temporal: bool,
+}
+
+impl dyn Driver + '_ {
+    /// The rows of a small result. Null is given as empty.
+    pub(super) fn texts<const N: usize>(
+        &mut self,
+        sql: &str,
+        parameters: &[Cell<'_>],
+    ) -> Result<Vec<[String; N]>> {
+        let mut rows = Vec::new();
+        self.query(sql, parameters, &mut |_, cells| {
+            rows.push(std::array::from_fn(|index| {
+                cells.get(index).and_then(Cell::text).unwrap_or_default().into_owned()
+            }));
+            ControlFlow::Continue(())
+        })?;
+        Ok(rows)
+    }
+
+    /// None if there is no such table.
+    pub(super) fn columns(&mut self, dialect: Dialect, table: &TableId) -> Result<Vec<TableColumn>> {
+        let (sql, parameters) = dialect.columns_query(table);
+        let column = |[name, kind, nullable, increments]: [String; 4]| TableColumn {
+            name,
+            is_nullable: nullable == "1",
+            is_auto_increment: increments == "1",
+            is_temporal: ["date", "time"].iter().any(|start| kind.to_ascii_lowercase().starts_with(start)),
+        };
+        Ok(self.texts(sql, &parameters)?.into_iter().map(column).collect())
+    }
+}
+
+/// The column of this name, or else one whose name differs only in case.
+pub(super) fn find_column<'a>(columns: &'a [TableColumn], name: &str) -> Option<&'a TableColumn> {
+    let exact = columns.iter().find(|column| column.name == name);
+    exact.or_else(|| columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+}

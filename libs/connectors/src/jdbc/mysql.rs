@@ -1,0 +1,216 @@
+//! The driver of MySQL and MariaDB, on `mysql_async`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use mysql_async::consts::{ColumnFlags, ColumnType};
+use mysql_async::prelude::Queryable;
+use mysql_async::{ClientIdentity, Column, Conn, DriverError, IoError, OptsBuilder, Params, SslOpts, Value};
+use ottla_connect_api::Context;
+use tokio::runtime::Runtime;
+
+use super::driver::{Cell, Driver, ResultColumn, RowHandler, SqlType};
+use super::url::ServerUrl;
+use crate::database::{Cause, DatabaseError, KEEPALIVE_IDLE, Result, Tls, TlsMode};
+use crate::waiting::{runtime, unless_stopped};
+
+/// The statements that stay prepared on one connection. All clients of a server share 16,382.
+const PREPARED_MAX: usize = 128;
+const BINARY_CHARACTER_SET: u16 = 63;
+/// A value that does not fit is an error, as with Java's driver. The server waits for a reader
+/// whose brokers lag behind.
+const SESSION: &str = "SET NAMES utf8mb4, SESSION net_write_timeout = 3600, SESSION autocommit = 1, \
+                       SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_TRANS_TABLES')";
+
+pub(super) struct MySql {
+    /// Taken when it is closed.
+    connection: Option<Conn>,
+    runtime: Runtime,
+    context: Context,
+    zero_dates_are_null: bool,
+    tiny_int_is_bit: bool,
+}
+
+impl MySql {
+    pub(super) fn connect(url: &ServerUrl, context: &Context) -> Result<Self> {
+        let (server, parameters, runtime) = (&url.server, &url.parameters, runtime()?);
+        let variables = parameters.get("sessionVariables").map(|variables| format!("SET {variables}"));
+        let options = OptsBuilder::default()
+            .user(Some(&server.user))
+            .pass(Some(&server.password))
+            .db_name(Some(&server.database).filter(|name| !name.is_empty()))
+            .init([SESSION.to_owned()].into_iter().chain(variables).collect())
+            .stmt_cache_size(PREPARED_MAX)
+            .tcp_keepalive(Some(KEEPALIVE_IDLE))
+            .prefer_socket(false);
+        let connection = server.connect(|host, port| {
+            let connecting = log_in(options.clone().ip_or_hostname(host).tcp_port(port), &server.tls);
+            let timed = async { tokio::time::timeout(server.connect_timeout, connecting).await };
+            let late = |_| DatabaseError::new(Cause::Transient, "the server has not answered in time");
+            Ok(unless_stopped(&runtime, context, timed)
+                .ok_or_else(DatabaseError::stopped)?
+                .map_err(late)??)
+        })?;
+        Ok(Self {
+            connection: Some(connection),
+            runtime,
+            context: context.clone(),
+            zero_dates_are_null: ["convertToNull", "CONVERT_TO_NULL"]
+                .iter()
+                .any(|it| parameters.is("zeroDateTimeBehavior", it)),
+            tiny_int_is_bit: !parameters.is("tinyInt1isBit", "false"),
+        })
+    }
+
+    fn call(&mut self, call: impl AsyncFnOnce(&mut Conn) -> mysql_async::Result<()>) -> Result<()> {
+        let ended =
+            self.connection.as_mut().and_then(|it| unless_stopped(&self.runtime, &self.context, call(it)));
+        Ok(ended.ok_or_else(DatabaseError::stopped)??)
+    }
+}
+
+async fn log_in(options: OptsBuilder, tls: &Tls) -> mysql_async::Result<Conn> {
+    let file = |path: &String| PathBuf::from(path).into();
+    let identity = tls.certificate.as_ref().zip(tls.key.as_ref());
+    let encrypted = SslOpts::default()
+        .with_root_certs(tls.root_certificate.iter().map(file).collect())
+        .with_disable_built_in_roots(tls.root_certificate.is_some())
+        .with_client_identity(
+            identity.map(|(certificate, key)| ClientIdentity::new(file(certificate), file(key))),
+        )
+        .with_danger_accept_invalid_certs(tls.mode < TlsMode::VerifyCa)
+        .with_danger_skip_domain_validation(tls.mode < TlsMode::VerifyFull);
+    match Conn::new(options.clone().ssl_opts((tls.mode != TlsMode::Disable).then_some(encrypted))).await {
+        Err(
+            mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
+            | mysql_async::Error::Io(IoError::Tls(_)),
+        ) if tls.mode == TlsMode::Prefer => Conn::new(options).await,
+        other => other,
+    }
+}
+
+impl Driver for MySql {
+    fn run(&mut self, sql: &str) -> Result<()> {
+        self.call(async |connection| connection.query_drop(sql).await)
+    }
+
+    fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()> {
+        self.call(async |connection| connection.exec_drop(sql, params(parameters)).await)
+    }
+
+    fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
+        let (zero_dates_are_null, tiny_int_is_bit) = (self.zero_dates_are_null, self.tiny_int_is_bit);
+        self.call(async |connection| {
+            let mut result = connection.exec_iter(sql, params(parameters)).await?;
+            let result_column = |column: &Column| {
+                let kind = sql_type(column, tiny_int_is_bit);
+                let adds_nulls = zero_dates_are_null && matches!(kind, SqlType::Date | SqlType::Timestamp);
+                ResultColumn { name: column.name_str().into_owned(), kind, adds_nulls }
+            };
+            let columns: Vec<_> = result.columns_ref().iter().map(result_column).collect();
+            while let Some(row) = result.next().await? {
+                let cells: Vec<_> = row.unwrap().into_iter().zip(&columns).map(read_cell).collect();
+                if each(&columns, &cells).is_break() {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Drop for MySql {
+    /// Spares the server's log a line about a lost client.
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            let _ = self.runtime.block_on(async {
+                tokio::time::timeout(Duration::from_millis(100), connection.disconnect()).await
+            });
+        }
+    }
+}
+
+fn params<'a, 'b: 'a>(cells: impl IntoIterator<Item = &'a Cell<'b>>) -> Params {
+    let value = |cell: &Cell<'_>| match cell {
+        Cell::Null => Value::NULL,
+        Cell::Integer(number) => Value::Int(*number),
+        Cell::Float(number) => Value::Double(*number),
+        Cell::Text(text) => Value::Bytes(text.as_bytes().to_vec()),
+        Cell::Bytes(bytes) => Value::Bytes(bytes.to_vec()),
+    };
+    cells.into_iter().map(value).collect::<Vec<_>>().into()
+}
+
+fn read_cell((value, column): (Value, &ResultColumn)) -> Cell<'static> {
+    let text = |text: String| Cell::Text(text.into());
+    match (value, column.kind) {
+        (Value::NULL, _) => Cell::Null,
+        (Value::Date(0, 0, 0, ..) | Value::Int(0) | Value::UInt(0), _) if column.adds_nulls => Cell::Null,
+        (Value::Int(year), SqlType::Date) => text(format!("{year}-01-01")),
+        (Value::Int(number), _) => Cell::Integer(number),
+        (Value::UInt(number), _) => {
+            number.try_into().map_or_else(|_| text(number.to_string()), Cell::Integer)
+        }
+        (Value::Float(number), _) => Cell::Float(number.into()),
+        (Value::Double(number), _) => Cell::Float(number),
+        (Value::Bytes(bits), SqlType::Int8) => {
+            Cell::Integer(bits.last().map_or(0, |byte| byte.cast_signed().into()))
+        }
+        (Value::Bytes(bytes), _) => Cell::Bytes(bytes.into()),
+        (Value::Date(year, month, day, hour, minute, second, micros), _) => {
+            text(format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{micros:06}"))
+        }
+        (Value::Time(is_negative, days, hour, minute, second, micros), _) => {
+            let (sign, hours) = (if is_negative { "-" } else { "" }, u64::from(days) * 24 + u64::from(hour));
+            text(format!("{sign}{hours:02}:{minute:02}:{second:02}.{micros:06}"))
+        }
+    }
+}
+
+/// As Connector/J reports a column, and the next wider type for one without a sign.
+fn sql_type(column: &Column, tiny_int_is_bit: bool) -> SqlType {
+    let (is_unsigned, length) = (column.flags().contains(ColumnFlags::UNSIGNED_FLAG), column.column_length());
+    match column.column_type() {
+        ColumnType::MYSQL_TYPE_TINY if !is_unsigned || tiny_int_is_bit && length == 1 => SqlType::Int8,
+        ColumnType::MYSQL_TYPE_BIT if length <= 8 => SqlType::Int8,
+        ColumnType::MYSQL_TYPE_TINY => SqlType::Int16,
+        ColumnType::MYSQL_TYPE_SHORT if !is_unsigned => SqlType::Int16,
+        ColumnType::MYSQL_TYPE_SHORT => SqlType::Int32,
+        ColumnType::MYSQL_TYPE_INT24 | ColumnType::MYSQL_TYPE_LONG if !is_unsigned => SqlType::Int32,
+        ColumnType::MYSQL_TYPE_INT24 | ColumnType::MYSQL_TYPE_LONG | ColumnType::MYSQL_TYPE_LONGLONG => {
+            SqlType::Int64
+        }
+        ColumnType::MYSQL_TYPE_FLOAT => SqlType::Float32,
+        ColumnType::MYSQL_TYPE_DOUBLE => SqlType::Float64,
+        ColumnType::MYSQL_TYPE_DECIMAL | ColumnType::MYSQL_TYPE_NEWDECIMAL => {
+            // The length counts the sign and the point.
+            let scale = i32::from(column.decimals());
+            SqlType::Decimal(length.min(100) as i32 - i32::from(scale > 0) - i32::from(!is_unsigned), scale)
+        }
+        ColumnType::MYSQL_TYPE_DATE | ColumnType::MYSQL_TYPE_YEAR => SqlType::Date,
+        ColumnType::MYSQL_TYPE_TIME => SqlType::Time,
+        ColumnType::MYSQL_TYPE_DATETIME | ColumnType::MYSQL_TYPE_TIMESTAMP => SqlType::Timestamp,
+        ColumnType::MYSQL_TYPE_JSON => SqlType::Text,
+        _ if column.character_set() == BINARY_CHARACTER_SET => SqlType::Bytes,
+        _ => SqlType::Text,
+    }
+}
+
+impl From<mysql_async::Error> for DatabaseError {
+    fn from(error: mysql_async::Error) -> Self {
+        let mysql_async::Error::Server(error) = error else {
+            let is_too_large = matches!(error, mysql_async::Error::Driver(DriverError::PacketTooLarge));
+            return Self::new(if is_too_large { Cause::Other } else { Cause::Transient }, error);
+        };
+        let judged = Self::of_state(&error.state, format_args!("{}; error {}", error.message, error.code));
+        match error.code {
+            // A lock was not given in time, the server is read-only, or the session was ended.
+            1205 | 1290 | 1317 | 1927 | 4031 => Self::new(Cause::Transient, judged),
+            // A cut or missing value, a failed check, or a name or default that cannot be one.
+            1059 | 1060 | 1067 | 1103 | 1166 | 1265 | 1300 | 1364 | 1366 | 3819 => {
+                Self::new(Cause::Data, judged)
+            }
+            _ => judged,
+        }
+    }
+}

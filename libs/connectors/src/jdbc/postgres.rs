@@ -1,0 +1,107 @@
+//! PostgreSQL's driver. Parameters are text without a type, so the server reads each as its column
+//! wants it: a string may go to a `uuid`, a `jsonb` or an enum.
+
+use std::fmt::Write;
+
+use bytes::BytesMut;
+use ottla_connect_api::Context;
+use postgres_protocol::IsNull;
+
+use super::driver::{Cell, Driver, ResultColumn, RowHandler, SqlType};
+use super::url::ServerUrl;
+use crate::database::{Cause, DatabaseError, Result};
+use crate::postgres::text::{self, oid};
+use crate::postgres::{Column, Connection};
+
+pub(super) struct Postgres {
+    connection: Connection,
+    /// `prepareThreshold=0` is for poolers that lose prepared statements.
+    keeps_statements: bool,
+}
+
+impl Postgres {
+    pub(super) fn connect(url: &ServerUrl, context: &Context) -> Result<Self> {
+        let names = [
+            ("currentSchema", "search_path"),
+            ("ApplicationName", "application_name"),
+            ("options", "options"),
+        ];
+        let startup: Vec<_> =
+            names.iter().filter_map(|(name, key)| Some((*key, url.parameters.get(name)?))).collect();
+        let wants_primary =
+            ["primary", "master"].iter().any(|kind| url.parameters.is("targetServerType", kind));
+        let connection = url.server.connect(|host, port| {
+            let mut connection = Connection::open(&url.server, (host, port), &startup, context)?;
+            if wants_primary && connection.command("SHOW transaction_read_only")? == [["on"]] {
+                return Err(DatabaseError::new(Cause::Transient, "the server is no primary"));
+            }
+            Ok(connection)
+        })?;
+        Ok(Self { connection, keeps_statements: !url.parameters.is("prepareThreshold", "0") })
+    }
+}
+
+impl Driver for Postgres {
+    fn run(&mut self, sql: &str) -> Result<()> {
+        self.connection.rows::<0>(sql, &[]).map(drop)
+    }
+
+    fn write(&mut self, sql: &str, parameters: &mut dyn Iterator<Item = &Cell<'_>>) -> Result<()> {
+        self.connection.queue(sql, self.keeps_statements, parameters, write_cell)
+    }
+
+    fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
+        self.connection.start(sql, parameters, write_cell)?;
+        let mut columns = Vec::new();
+        while let Some(row) = self.connection.next_row()? {
+            if columns.is_empty() {
+                columns.extend(self.connection.columns().iter().map(result_column));
+            }
+            let cells: Vec<_> = row.texts()?.into_iter().zip(&columns).map(read_cell).collect();
+            if each(&columns, &cells).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write_cell(cell: &Cell<'_>, out: &mut BytesMut) -> IsNull {
+    let _ = match cell {
+        Cell::Null => return IsNull::Yes,
+        Cell::Integer(number) => write!(out, "{number}"),
+        Cell::Float(number) => write!(out, "{number}"),
+        Cell::Text(text) => out.write_str(text),
+        Cell::Bytes(bytes) => write!(out, "\\x{}", hex::encode(bytes)),
+    };
+    IsNull::No
+}
+
+fn read_cell<'a>((text, column): (Option<&'a str>, &ResultColumn)) -> Cell<'a> {
+    match (text, column.kind) {
+        (None, _) => Cell::Null,
+        (Some(text), SqlType::Boolean) => Cell::Integer((text == "t").into()),
+        (Some(text), SqlType::Bytes) => {
+            text::bytea(text).map_or(Cell::Text(text.into()), |it| Cell::Bytes(it.into()))
+        }
+        (Some(text), _) => Cell::Text(text.into()),
+    }
+}
+
+fn result_column(column: &Column) -> ResultColumn {
+    let kind = match column.type_oid {
+        oid::BOOL => SqlType::Boolean,
+        oid::INT2 => SqlType::Int16,
+        oid::INT4 => SqlType::Int32,
+        oid::INT8 | oid::OID => SqlType::Int64,
+        oid::FLOAT4 => SqlType::Float32,
+        oid::FLOAT8 => SqlType::Float64,
+        oid::NUMERIC => SqlType::Numeric(text::numeric_size(column.modifier)),
+        oid::BYTEA => SqlType::Bytes,
+        oid::DATE => SqlType::Date,
+        oid::TIME | oid::TIMETZ => SqlType::Time,
+        oid::TIMESTAMP | oid::TIMESTAMPTZ => SqlType::Timestamp,
+        _ => SqlType::Text,
+    };
+    ResultColumn { name: column.name.clone(), kind, adds_nulls: false }
+}

@@ -1,0 +1,277 @@
+//! `JdbcSinkConnector`. Each call of `put` is one transaction.
+
+mod cells;
+mod layout;
+mod tables;
+
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, ErrorKind, Result, SinkRecord,
+    SinkTask, Task,
+};
+
+use self::layout::{Layout, Operation, Settings};
+use self::tables::Tables;
+use super::driver::{Cell, Driver};
+use super::{Database, Dialect};
+use crate::database::{self, Cause, DatabaseError};
+
+/// Larger statements are no faster. A power of two.
+const STATEMENT_ROWS_MAX: usize = 256;
+/// SQLite's limit, the lowest of the three.
+const STATEMENT_PARAMETERS_MAX: usize = 32_766;
+/// Well below MySQL's `max_allowed_packet`. A larger row has a statement of its own.
+const STATEMENT_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) struct JdbcSink;
+
+impl Connector for JdbcSink {
+    fn class(&self) -> &str {
+        "io.confluent.connect.jdbc.JdbcSinkConnector"
+    }
+
+    fn kind(&self) -> ConnectorKind {
+        ConnectorKind::Sink
+    }
+
+    fn definition(&self) -> ConfigDef {
+        let writes = [
+            ConfigKey::string("insert.mode").default("insert").one_of(&["insert", "upsert", "update"]).high().doc(
+                "With insert, a record that is read twice is written twice. upsert and update need a pk.mode.",
+            ),
+            ConfigKey::boolean("delete.enabled").default(false).doc(
+                "Whether a record without a value deletes the row of its key. It needs pk.mode=record_key.",
+            ),
+            ConfigKey::int("batch.size").default(3000).at_least(0).doc("The most rows in one statement."),
+            ConfigKey::boolean("replace.null.with.default").default(true).low().doc(
+                "Whether a null is written as the default of its field.",
+            ),
+            ConfigKey::int("max.retries").default(10).at_least(0).doc(
+                "How often a write is repeated after a lost connection or a deadlock, before the task restarts.",
+            ),
+        ];
+        let modes = ["none", "kafka", "record_key", "record_value"];
+        let mapping = [
+            ConfigKey::string("table.name.format").default("${topic}").non_empty().doc(
+                "The table, maybe as SCHEMA.TABLE. ${topic} stands for the record's topic.",
+            ),
+            ConfigKey::string("pk.mode").default("none").one_of(&modes).high().doc(
+                "Where the primary key comes from: the record's topic, partition and offset (kafka), its key, or its value.",
+            ),
+            ConfigKey::list("pk.fields").default("").doc(
+                "The fields of the primary key; all by default. For pk.mode=kafka, the names of three columns; for a \
+                 key that is no struct, the name of one.",
+            ),
+            ConfigKey::list("fields.whitelist").default("").doc("The fields of the value that are written; all by default."),
+            ConfigKey::boolean("auto.create").default(false).doc("Whether a missing table is created."),
+            ConfigKey::boolean("auto.evolve").default(false).doc(
+                "Whether a missing column is added. Its field must be optional or have a default.",
+            ),
+        ];
+        super::definition()
+            .group("Writes", writes)
+            .group("Tables", mapping)
+            .not_built(&["timestamp.fields.list"])
+    }
+
+    fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
+        [Database::new(config).err(), Settings::new(config).err()].into_iter().flatten().collect()
+    }
+
+    fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
+        let (database, settings) = (Database::new(config)?, Settings::new(config)?);
+        Ok(Task::sink(Writer {
+            driver: Some(database.connect(true, context)?),
+            tables: Tables::new(database, settings),
+            rows_max: (config.int("batch.size") as usize).clamp(1, STATEMENT_ROWS_MAX),
+            retries_max: config.int("max.retries"),
+            retries: 0,
+            context: context.clone(),
+        }))
+    }
+}
+
+struct Writer {
+    /// None after a failure.
+    driver: Option<Box<dyn Driver>>,
+    tables: Tables,
+    rows_max: usize,
+    retries_max: i32,
+    retries: i32,
+    context: Context,
+}
+
+/// A record as the parameters of its layout's statement.
+struct Row<'a> {
+    record: &'a SinkRecord,
+    layout: Rc<Layout>,
+    cells: Vec<Cell<'a>>,
+}
+
+/// Records that cannot be written. They are reported after the commit, so a retry reports none twice.
+struct Refusals<'a> {
+    records: Vec<(&'a SinkRecord, Error)>,
+    are_tolerated: bool,
+}
+
+impl Refusals<'_> {
+    fn end_the_task(&self) -> bool {
+        !self.are_tolerated && !self.records.is_empty()
+    }
+}
+
+impl SinkTask for Writer {
+    fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        match self.write(records) {
+            Ok(mut refusals) => {
+                self.retries = 0;
+                refusals.records.sort_by_key(|(record, _)| record.original_offset);
+                refusals
+                    .records
+                    .into_iter()
+                    .try_for_each(|(record, error)| self.context.report(record, error))
+            }
+            Err(error) if error.kind == ErrorKind::Retriable && self.retries >= self.retries_max => {
+                Err(Error::failed(error))
+            }
+            Err(error) => {
+                self.retries += 1;
+                self.tables.forget();
+                Err(error)
+            }
+        }
+    }
+}
+
+impl Writer {
+    /// A failure drops the connection, which ends its transaction.
+    fn write<'a>(&mut self, records: &'a [SinkRecord]) -> Result<Refusals<'a>> {
+        let mut driver =
+            self.driver.take().map_or_else(|| self.tables.database().connect(true, &self.context), Ok)?;
+        // Tables are changed first: in MySQL that would commit a transaction.
+        let (rows, mut refusals) = self.rows(&mut *driver, records)?;
+        if refusals.end_the_task() {
+            return Ok(refusals);
+        }
+        driver.run("BEGIN")?;
+        match self.send(&mut *driver, &rows).and_then(|()| driver.run("COMMIT")) {
+            Ok(()) => {}
+            Err(error) if error.cause == Cause::Transient => return Err(error.into()),
+            Err(_) => {
+                // Some errors have ended the transaction already.
+                let _ = driver.run("ROLLBACK");
+                self.tables.forget();
+                refusals = self.write_carefully(&mut *driver, records)?;
+            }
+        }
+        self.driver = Some(driver);
+        Ok(refusals)
+    }
+
+    /// Reads the tables anew, and finds the records that the database refuses.
+    fn write_carefully<'a>(
+        &mut self,
+        driver: &mut dyn Driver,
+        records: &'a [SinkRecord],
+    ) -> Result<Refusals<'a>> {
+        let (rows, mut refusals) = self.rows(driver, records)?;
+        driver.run("BEGIN")?;
+        if self.tables.database().dialect == Dialect::Postgres {
+            driver.run("SET CONSTRAINTS ALL IMMEDIATE")?;
+        }
+        for rows in rows.chunk_by(|first, second| Rc::ptr_eq(&first.layout, &second.layout)) {
+            self.bisect(driver, rows, &mut refusals)?;
+        }
+        driver.run(if refusals.end_the_task() { "ROLLBACK" } else { "COMMIT" })?;
+        Ok(refusals)
+    }
+
+    fn bisect<'a>(
+        &self,
+        driver: &mut dyn Driver,
+        rows: &[Row<'a>],
+        refusals: &mut Refusals<'a>,
+    ) -> database::Result<()> {
+        let Some(first) = rows.first().filter(|_| !refusals.end_the_task()) else { return Ok(()) };
+        driver.run("SAVEPOINT part")?;
+        let Err(error) = self.send(driver, rows).and_then(|()| driver.run("RELEASE SAVEPOINT part")) else {
+            return Ok(());
+        };
+        let error: DatabaseError =
+            error.within(format_args!("Cannot write to the table {}", first.layout.table));
+        if error.cause != Cause::Data {
+            return Err(error);
+        }
+        driver.run("ROLLBACK TO SAVEPOINT part")?;
+        driver.run("RELEASE SAVEPOINT part")?;
+        if rows.len() == 1 {
+            refusals.records.push((first.record, Error::record(error)));
+            return Ok(());
+        }
+        let (earlier, later) = rows.split_at(rows.len() / 2);
+        self.bisect(driver, earlier, refusals)?;
+        self.bisect(driver, later, refusals)
+    }
+
+    fn rows<'a>(
+        &mut self,
+        driver: &mut dyn Driver,
+        records: &'a [SinkRecord],
+    ) -> Result<(Vec<Row<'a>>, Refusals<'a>)> {
+        let mut rows = Vec::with_capacity(records.len());
+        let mut refusals = Refusals { records: Vec::new(), are_tolerated: self.context.tolerates_errors() };
+        for record in records {
+            let row = self.tables.layout(driver, record).and_then(|layout| {
+                let row = |layout: Rc<Layout>| {
+                    Ok(Row { record, cells: layout.cells(record, self.tables.database())?, layout })
+                };
+                layout.map(row).transpose()
+            });
+            match row {
+                Ok(row) => rows.extend(row),
+                Err(error) if error.kind == ErrorKind::Record => refusals.records.push((record, error)),
+                Err(error) => return Err(error),
+            }
+            if refusals.end_the_task() {
+                break;
+            }
+        }
+        Ok((rows, refusals))
+    }
+
+    /// Writes the rows in their order. Statements have a power of two of them, so few are prepared.
+    fn send(&self, driver: &mut dyn Driver, mut rows: &[Row<'_>]) -> database::Result<()> {
+        while let Some(first) = rows.first() {
+            let statement;
+            (statement, rows) = rows.split_at(1 << self.fitting(first, rows).ilog2());
+            let sql = first.layout.statement(statement.len());
+            driver.write(&sql, &mut statement.iter().flat_map(|row| &row.cells))?;
+        }
+        Ok(())
+    }
+
+    /// How many rows fit into one statement with the first.
+    fn fitting(&self, first: &Row<'_>, rows: &[Row<'_>]) -> usize {
+        let layout = &first.layout;
+        let count_max = match layout.takes_many_rows() {
+            true => self.rows_max.min(STATEMENT_PARAMETERS_MAX / first.cells.len().max(1)),
+            false => 1,
+        };
+        // PostgreSQL refuses an upsert that meets a row twice.
+        let needs_distinct_keys =
+            layout.operation == Operation::Upsert && layout.dialect == Dialect::Postgres;
+        let (mut bytes, mut keys) = (0, HashSet::new());
+        let fits = |row: &&Row<'_>| {
+            bytes += row.cells.iter().map(Cell::bytes).sum::<usize>();
+            Rc::ptr_eq(&row.layout, layout)
+                && bytes <= STATEMENT_BYTES_MAX
+                && (!needs_distinct_keys || keys.insert(layout.key_hash(&row.cells)))
+        };
+        rows.iter().take(count_max).take_while(fits).count().max(1)
+    }
+}

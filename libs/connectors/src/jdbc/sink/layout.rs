@@ -1,0 +1,355 @@
+//! The columns that records of one topic and schema are written to, and their statements.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::rc::Rc;
+
+use ottla_connect_api::{Config, Error, Result, SinkRecord};
+use ottla_schema::{Schema, Type, Value};
+
+use super::cells;
+use crate::jdbc::dialect::{Dialect, TableId};
+use crate::jdbc::driver::Cell;
+use crate::jdbc::{Database, require};
+
+const KAFKA_KEY: [&str; 3] = ["__connect_topic", "__connect_partition", "__connect_offset"];
+
+pub(super) struct Settings {
+    pub(super) table_format: String,
+    pub(super) creates: bool,
+    pub(super) evolves: bool,
+    operation: Operation,
+    deletes: bool,
+    key_mode: KeyMode,
+    key_fields: Vec<String>,
+    value_fields: Vec<String>,
+    replaces_nulls: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Insert,
+    Upsert,
+    Update,
+    Delete,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyMode {
+    None,
+    Kafka,
+    RecordKey,
+    RecordValue,
+}
+
+/// A part of a record that goes to a column.
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) schema: Schema,
+    pub(super) is_key: bool,
+    /// The table's column holds dates or times.
+    pub(super) is_temporal: bool,
+    source: Source,
+}
+
+#[derive(Clone, Copy)]
+enum Source {
+    Topic,
+    Partition,
+    Offset,
+    Key,
+    KeyField(usize),
+    ValueField(usize),
+}
+
+impl Settings {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let operation = match config.string("insert.mode") {
+            "upsert" => Operation::Upsert,
+            "update" => Operation::Update,
+            _ => Operation::Insert,
+        };
+        let key_mode = match config.string("pk.mode") {
+            "kafka" => KeyMode::Kafka,
+            "record_key" => KeyMode::RecordKey,
+            "record_value" => KeyMode::RecordValue,
+            _ => KeyMode::None,
+        };
+        let (deletes, mut key_fields) = (config.boolean("delete.enabled"), config.list("pk.fields").to_vec());
+        if key_mode == KeyMode::Kafka && key_fields.is_empty() {
+            key_fields = KAFKA_KEY.map(str::to_owned).into();
+        }
+        let has_key = operation == Operation::Insert || key_mode != KeyMode::None;
+        require(has_key, "pk.mode", "An upsert or an update needs a primary key.")?;
+        require(
+            !deletes || key_mode == KeyMode::RecordKey,
+            "pk.mode",
+            "delete.enabled=true needs pk.mode=record_key.",
+        )?;
+        let names_three = key_mode != KeyMode::Kafka || key_fields.len() == KAFKA_KEY.len();
+        require(
+            names_three,
+            "pk.fields",
+            "pk.mode=kafka needs three columns: for topic, partition and offset.",
+        )?;
+        Ok(Self {
+            table_format: config.string("table.name.format").to_owned(),
+            creates: config.boolean("auto.create"),
+            evolves: config.boolean("auto.evolve"),
+            operation,
+            deletes,
+            key_mode,
+            key_fields,
+            value_fields: config.list("fields.whitelist").to_vec(),
+            replaces_nulls: config.boolean("replace.null.with.default"),
+        })
+    }
+
+    pub(super) fn operation(&self, record: &SinkRecord) -> Result<Operation> {
+        match (record.value.value.is_null(), self.deletes) {
+            (false, _) => Ok(self.operation),
+            (true, true) => Ok(Operation::Delete),
+            (true, false) => {
+                Err(refusal("delete.enabled", "The record has no value, and deletes are not enabled."))
+            }
+        }
+    }
+
+    /// The columns of the key, in its order, and then the others.
+    pub(super) fn columns(&self, record: &SinkRecord, operation: Operation) -> Result<Vec<Column>> {
+        let mut columns = self.key_columns(record)?;
+        if operation != Operation::Delete {
+            let is_wanted = |column: &Column| {
+                (self.value_fields.is_empty() || self.value_fields.contains(&column.name))
+                    && columns.iter().all(|key| key.name != column.name)
+            };
+            let values: Vec<_> =
+                fields(value_schema(record)?, Source::ValueField).filter(is_wanted).collect();
+            columns.extend(values);
+        }
+        match columns.is_empty() {
+            true => Err(refusal("fields.whitelist", "The record has no field to write.")),
+            false => Ok(columns),
+        }
+    }
+
+    fn key_columns(&self, record: &SinkRecord) -> Result<Vec<Column>> {
+        let columns = match (self.key_mode, &record.key.schema, &self.key_fields[..]) {
+            (KeyMode::None, ..) => return Ok(Vec::new()),
+            (KeyMode::Kafka, _, names) => {
+                let parts = [
+                    (Schema::string(), Source::Topic),
+                    (Schema::int32(), Source::Partition),
+                    (Schema::int64(), Source::Offset),
+                ];
+                names
+                    .iter()
+                    .zip(parts)
+                    .map(|(name, (schema, source))| Column::new(name, schema, source))
+                    .collect()
+            }
+            (KeyMode::RecordValue, ..) => self.chosen(value_schema(record)?, "value", Source::ValueField)?,
+            (KeyMode::RecordKey, None, _) if record.key.value.is_null() => return Err(no_key()),
+            (KeyMode::RecordKey, None, _) => {
+                return Err(refusal("key.converter", "The record's key has no schema."));
+            }
+            (KeyMode::RecordKey, Some(schema), _) if schema.kind() == Type::Struct => {
+                self.chosen(schema, "key", Source::KeyField)?
+            }
+            (KeyMode::RecordKey, Some(schema), [name]) => {
+                vec![Column::new(name, schema.clone(), Source::Key)]
+            }
+            (KeyMode::RecordKey, Some(_), _) => {
+                return Err(refusal(
+                    "pk.fields",
+                    "The record's key is no struct, so pk.fields must name one column.",
+                ));
+            }
+        };
+        if columns.is_empty() {
+            return Err(no_key());
+        }
+        Ok(columns.into_iter().map(|column| Column { is_key: true, ..column }).collect())
+    }
+
+    fn chosen(&self, schema: &Schema, part: &str, source: fn(usize) -> Source) -> Result<Vec<Column>> {
+        if self.key_fields.is_empty() {
+            return Ok(fields(schema, source).collect());
+        }
+        let find = |name: &String| {
+            let found = fields(schema, source).find(|column| column.name == *name);
+            found.ok_or_else(|| refusal("pk.fields", format!("The record's {part} has no field {name}.")))
+        };
+        self.key_fields.iter().map(find).collect()
+    }
+}
+
+fn value_schema(record: &SinkRecord) -> Result<&Schema> {
+    let advice = "A row is made of a struct: use Avro, Protobuf, or JSON with schemas.enable=true.";
+    match &record.value.schema {
+        Some(schema) if schema.kind() == Type::Struct => Ok(schema),
+        Some(schema) => {
+            Err(refusal("value.converter", format!("The record's value is a {}. {advice}", schema.kind())))
+        }
+        None => Err(refusal("value.converter", format!("The record's value has no schema. {advice}"))),
+    }
+}
+
+fn fields(schema: &Schema, source: fn(usize) -> Source) -> impl Iterator<Item = Column> {
+    schema
+        .fields()
+        .iter()
+        .map(move |field| Column::new(field.name(), field.schema().clone(), source(field.index())))
+}
+
+fn no_key() -> Error {
+    refusal("pk.mode", "The record has no key.")
+}
+
+/// The error of a record that another value of `key` would let pass.
+pub(super) fn refusal(key: &str, message: impl std::fmt::Display) -> Error {
+    Error::record(message).with_key(key)
+}
+
+impl Column {
+    fn new(name: &str, schema: Schema, source: Source) -> Self {
+        Self { name: name.to_owned(), schema, is_key: false, is_temporal: false, source }
+    }
+}
+
+pub(super) struct Layout {
+    pub(super) dialect: Dialect,
+    pub(super) table: TableId,
+    pub(super) operation: Operation,
+    /// In the order of the parameters: the key is last, where an update needs it.
+    columns: Vec<Column>,
+    replaces_nulls: bool,
+    /// By their number of rows.
+    statements: RefCell<HashMap<usize, Rc<str>>>,
+}
+
+impl Layout {
+    pub(super) fn new(
+        dialect: Dialect,
+        table: TableId,
+        operation: Operation,
+        mut columns: Vec<Column>,
+        settings: &Settings,
+    ) -> Self {
+        columns.sort_by_key(|column| column.is_key);
+        Self {
+            dialect,
+            table,
+            operation,
+            columns,
+            replaces_nulls: settings.replaces_nulls,
+            statements: RefCell::default(),
+        }
+    }
+
+    pub(super) fn cells<'a>(&self, record: &'a SinkRecord, database: &Database) -> Result<Vec<Cell<'a>>> {
+        let field = |value: &'a Value, index| match value {
+            Value::Struct(values) => {
+                values.get(index).ok_or_else(|| Error::record("A struct does not fit its schema."))
+            }
+            _ => Err(no_key()),
+        };
+        let cell = |column: &Column| {
+            let value = match column.source {
+                Source::Topic => return Ok(Cell::Text((*record.topic).into())),
+                Source::Partition => return Ok(Cell::Integer(record.partition.unwrap_or_default().into())),
+                Source::Offset => return Ok(Cell::Integer(record.original_offset)),
+                Source::Key if record.key.value.is_null() => return Err(no_key()),
+                Source::Key => &record.key.value,
+                Source::KeyField(index) => field(&record.key.value, index)?,
+                Source::ValueField(index) => field(&record.value.value, index)?,
+            };
+            let cell = match column.schema.default_value().filter(|_| self.replaces_nulls && value.is_null())
+            {
+                Some(default) => cells::of(default, column, database).map(Cell::into_owned),
+                None => cells::of(value, column, database),
+            };
+            cell.ok_or_else(|| cells::unsupported(column))
+        };
+        self.columns.iter().map(cell).collect()
+    }
+
+    pub(super) fn key_hash(&self, cells: &[Cell<'_>]) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for (_, cell) in self.columns.iter().zip(cells).filter(|(column, _)| column.is_key) {
+            match cell {
+                Cell::Integer(number) => number.hash(&mut hasher),
+                Cell::Bytes(bytes) => bytes.hash(&mut hasher),
+                other => other.text().hash(&mut hasher),
+            }
+        }
+        hasher.finish()
+    }
+
+    pub(super) fn takes_many_rows(&self) -> bool {
+        match self.operation {
+            Operation::Insert | Operation::Upsert => true,
+            Operation::Update => false,
+            Operation::Delete => self.columns.len() == 1,
+        }
+    }
+
+    pub(super) fn statement(&self, rows: usize) -> Rc<str> {
+        self.statements.borrow_mut().entry(rows).or_insert_with(|| self.sql(rows).into()).clone()
+    }
+
+    fn sql(&self, rows: usize) -> String {
+        let (dialect, table) = (self.dialect, self.dialect.table(&self.table));
+        let names: Vec<String> = self.columns.iter().map(|column| dialect.quote(&column.name)).collect();
+        let (values, keys) = names.split_at(self.columns.partition_point(|column| !column.is_key));
+        let mut places = (1..).map(|number| dialect.placeholder(number));
+        let mut equal = |names: &[String], separator| {
+            names
+                .iter()
+                .zip(&mut places)
+                .map(|(name, place)| format!("{name} = {place}"))
+                .collect::<Vec<_>>()
+                .join(separator)
+        };
+        match self.operation {
+            Operation::Update => {
+                format!("UPDATE {table} SET {} WHERE {}", equal(values, ", "), equal(keys, " AND "))
+            }
+            Operation::Delete if rows == 1 => format!("DELETE FROM {table} WHERE {}", equal(keys, " AND ")),
+            Operation::Delete => {
+                format!(
+                    "DELETE FROM {table} WHERE {} IN ({})",
+                    keys.concat(),
+                    places.take(rows).collect::<Vec<_>>().join(", ")
+                )
+            }
+            Operation::Insert | Operation::Upsert => {
+                let row =
+                    |_| format!("({})", places.by_ref().take(names.len()).collect::<Vec<_>>().join(", "));
+                let rows = (0..rows).map(row).collect::<Vec<_>>().join(", ");
+                let conflict = if self.operation == Operation::Upsert {
+                    on_conflict(dialect, keys, values)
+                } else {
+                    String::new()
+                };
+                format!("INSERT INTO {table} ({}) VALUES {rows}{conflict}", names.join(", "))
+            }
+        }
+    }
+}
+
+fn on_conflict(dialect: Dialect, keys: &[String], values: &[String]) -> String {
+    let assignments = |names: &[String], new: fn(&String) -> String| {
+        names.iter().map(|name| format!("{name} = {}", new(name))).collect::<Vec<_>>().join(", ")
+    };
+    if dialect == Dialect::MySql {
+        let names = if values.is_empty() { keys } else { values };
+        return format!(" ON DUPLICATE KEY UPDATE {}", assignments(names, |name| format!("VALUES({name})")));
+    }
+    let action = match values {
+        [] => "NOTHING".to_owned(),
+        _ => format!("UPDATE SET {}", assignments(values, |name| format!("excluded.{name}"))),
+    };
+    format!(" ON CONFLICT ({}) DO {action}", keys.join(", "))
+}

@@ -1,0 +1,186 @@
+//! Finds the table of a record, and creates or widens it if that is allowed.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ottla_connect_api::{Error, Result, SinkRecord};
+use ottla_schema::{Schema, java};
+
+use super::cells;
+use super::layout::{Column, Layout, Operation, Settings, refusal};
+use crate::database::Cause;
+use crate::jdbc::Database;
+use crate::jdbc::dialect::{Dialect, TableId};
+use crate::jdbc::driver::{Cell, Driver, TableColumn, find_column};
+
+/// The layouts that a task remembers.
+const LAYOUTS_MAX: usize = 1000;
+
+pub(super) struct Tables {
+    database: Database,
+    settings: Settings,
+    /// By topic, schema of the key, and schema of the value unless that is null.
+    layouts: HashMap<(Arc<str>, Option<Schema>, Option<Option<Schema>>), Rc<Layout>>,
+}
+
+impl Tables {
+    pub(super) fn new(database: Database, settings: Settings) -> Self {
+        Self { database, settings, layouts: HashMap::new() }
+    }
+
+    pub(super) fn database(&self) -> &Database {
+        &self.database
+    }
+
+    pub(super) fn forget(&mut self) {
+        self.layouts.clear();
+    }
+
+    /// None if the record can change nothing.
+    pub(super) fn layout(
+        &mut self,
+        driver: &mut dyn Driver,
+        record: &SinkRecord,
+    ) -> Result<Option<Rc<Layout>>> {
+        let operation = self.settings.operation(record)?;
+        let value_schema = (operation != Operation::Delete).then(|| record.value.schema.clone());
+        let key = (record.topic.clone(), record.key.schema.clone(), value_schema);
+        if let Some(layout) = self.layouts.get(&key) {
+            return Ok(Some(layout.clone()));
+        }
+        let (table, mut columns) =
+            (self.table(driver, &record.topic)?, self.settings.columns(record, operation)?);
+        for column in &mut columns {
+            column.name = self.name(&column.name)?;
+        }
+        let mut existing = driver.columns(self.database.dialect, &table)?;
+        let deletes_nothing = operation == Operation::Delete && existing.is_empty() && self.settings.creates;
+        if deletes_nothing || operation == Operation::Update && columns.iter().all(|column| column.is_key) {
+            return Ok(None);
+        }
+        if existing.is_empty() {
+            let statement = self.create(&table, &columns, record)?;
+            existing = self.change(driver, &table, &statement, &existing)?;
+        }
+        let is_missing = |column: &&Column| find_column(&existing, &column.name).is_none();
+        let additions: Vec<_> =
+            columns.iter().filter(is_missing).map(|it| self.add(&table, it)).collect::<Result<_>>()?;
+        for statement in additions {
+            existing = self.change(driver, &table, &statement, &existing)?;
+        }
+        for column in &mut columns {
+            let found = find_column(&existing, &column.name);
+            let found =
+                found.ok_or_else(|| Error::retriable(format!("The table {table} is being changed.")))?;
+            (column.name, column.is_temporal) = (found.name.clone(), found.is_temporal);
+        }
+        if self.layouts.len() == LAYOUTS_MAX {
+            self.forget();
+        }
+        let layout = Rc::new(Layout::new(self.database.dialect, table, operation, columns, &self.settings));
+        self.layouts.insert(key, layout.clone());
+        Ok(Some(layout))
+    }
+
+    fn name(&self, name: &str) -> Result<String> {
+        match name.is_empty() || name.contains('\0') {
+            true => Err(Error::record(format!(
+                "{} cannot be the name of a table or a column.",
+                java::quoted(name)
+            ))),
+            false => Ok(self.database.name(name)),
+        }
+    }
+
+    /// As in Confluent's connector, dots divide the name, those of the topic too.
+    fn table(&self, driver: &mut dyn Driver, topic: &str) -> Result<TableId> {
+        let (dialect, full) = (self.database.dialect, self.settings.table_format.replace("${topic}", topic));
+        let parts: Vec<&str> = full.splitn(if dialect == Dialect::Sqlite { 1 } else { 4 }, '.').collect();
+        let (schema, name) = match parts[..] {
+            [name] => (None, name),
+            [schema, name] => (Some(schema), name),
+            [database, schema, name]
+                if dialect == Dialect::Postgres
+                    && driver.texts("SELECT current_database()", &[])? == [[database]] =>
+            {
+                (Some(schema), name)
+            }
+            _ => {
+                let advice = "Name the table there, or shorten the topic with the transform RegexRouter.";
+                return Err(Error::setting(
+                    "table.name.format",
+                    format!("{full} is no table of this database. {advice}"),
+                ));
+            }
+        };
+        Ok(TableId { schema: schema.map(|schema| self.name(schema)).transpose()?, name: self.name(name)? })
+    }
+
+    /// Gives the table's columns afterwards. Another task may have been quicker with the change.
+    fn change(
+        &self,
+        driver: &mut dyn Driver,
+        table: &TableId,
+        sql: &str,
+        before: &[TableColumn],
+    ) -> Result<Vec<TableColumn>> {
+        let changed = driver
+            .run(sql)
+            .map_err(|error| error.within(format_args!("Cannot create or alter the table {table}")));
+        match (changed, driver.columns(self.database.dialect, table)?) {
+            (Err(error), after) if after.len() == before.len() => {
+                Err(if error.cause == Cause::Data { Error::record(error) } else { error.into() })
+            }
+            (_, after) => Ok(after),
+        }
+    }
+
+    fn create(&self, table: &TableId, columns: &[Column], record: &SinkRecord) -> Result<String> {
+        if !self.settings.creates {
+            return Err(refusal("auto.create", format!("The table {table} does not exist.")));
+        }
+        let dialect = self.database.dialect;
+        // A column of the key keeps the place that its field has in the value.
+        let place = |column: &&Column| Some(record.value.schema.as_ref()?.field(&column.name)?.index());
+        let mut ordered: Vec<&Column> = columns.iter().collect();
+        ordered.sort_by_key(|column| place(column).or((!column.is_key).then_some(0)));
+        let mut parts =
+            ordered.into_iter().map(|column| self.definition(column)).collect::<Result<Vec<_>>>()?;
+        let keys: Vec<_> =
+            columns.iter().filter(|column| column.is_key).map(|key| dialect.quote(&key.name)).collect();
+        if !keys.is_empty() {
+            parts.push(format!("PRIMARY KEY ({})", keys.join(", ")));
+        }
+        // An older server's default would refuse Hangul.
+        let options = if dialect == Dialect::MySql { " CHARACTER SET utf8mb4" } else { "" };
+        Ok(format!("CREATE TABLE {} ({}){options}", dialect.table(table), parts.join(", ")))
+    }
+
+    fn add(&self, table: &TableId, column: &Column) -> Result<String> {
+        let missing = format!("The table {table} has no column {}", java::quoted(&column.name));
+        if !self.settings.evolves {
+            return Err(refusal("auto.evolve", missing));
+        }
+        if column.is_key || !column.schema.is_optional() && column.schema.default_value().is_none() {
+            return Err(Error::record(format!(
+                "{missing}. Only an optional field, or one with a default, can be added."
+            )));
+        }
+        Ok(format!("ALTER TABLE {} ADD {}", self.database.dialect.table(table), self.definition(column)?))
+    }
+
+    fn definition(&self, column: &Column) -> Result<String> {
+        let dialect = self.database.dialect;
+        let kind =
+            dialect.column_type(&column.schema, column.is_key).ok_or_else(|| cells::unsupported(column))?;
+        let constraint =
+            match column.schema.default_value().and_then(|it| cells::of(it, column, &self.database)) {
+                Some(Cell::Text(text)) if text.contains('\0') => return Err(cells::unsupported(column)),
+                Some(default) => format!("DEFAULT {}", dialect.literal(&default)),
+                None if column.schema.is_optional() && !column.is_key => "NULL".to_owned(),
+                None => "NOT NULL".to_owned(),
+            };
+        Ok(format!("{} {kind} {constraint}", dialect.quote(&column.name)))
+    }
+}

@@ -1,0 +1,454 @@
+//! One table or query of a source: its statement, its records and its offset.
+
+use std::mem;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+
+use ottla_connect_api::{Config, Context, Error, Fields, Record, Result, SourceOffset, SourceRecord, json};
+use ottla_schema::{Schema, SchemaAndValue, Value, java};
+
+use super::columns::{self, Mapping};
+use super::tables::current_database;
+use crate::calendar::SECOND;
+use crate::database::POLL_BYTES_MAX;
+use crate::jdbc::dialect::{Dialect, TableId};
+use crate::jdbc::driver::{Cell, Driver, ResultColumn, SqlType, TableColumn, find_column};
+use crate::jdbc::{Database, require};
+
+const INCREMENTING: &str = "incrementing.column.name";
+const TIMESTAMP: &str = "timestamp.column.name";
+
+pub(super) struct Settings {
+    pub(super) database: Database,
+    /// As SQL spells it.
+    pub(super) isolation: Option<String>,
+    mapping: Mapping,
+    query: String,
+    suffix: String,
+    topic_prefix: String,
+    /// None unless the mode has one; empty if the table is to say which it is.
+    incrementing: Option<String>,
+    timestamps: Vec<String>,
+    initial_ms: Option<i64>,
+    delay_ms: i64,
+    refuses_nullable: bool,
+    poll_rows_max: usize,
+}
+
+impl Settings {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let (database, mode) = (Database::new(config)?, config.string("mode"));
+        let incrementing = mode.ends_with("incrementing").then(|| database.name(config.string(INCREMENTING)));
+        let timestamps = if mode.starts_with("timestamp") { config.list(TIMESTAMP) } else { &[] };
+        require(
+            !mode.starts_with("timestamp") || !timestamps.is_empty(),
+            TIMESTAMP,
+            "This mode needs a timestamp column.",
+        )?;
+        let (query, topic_prefix) =
+            (config.string("query").trim_end_matches([';', ' ', '\n']), config.string("topic.prefix"));
+        if !query.is_empty() {
+            require(!topic_prefix.is_empty(), "topic.prefix", "A query needs a topic.")?;
+            require(
+                incrementing.as_deref() != Some(""),
+                INCREMENTING,
+                "A query needs the name of its incrementing column.",
+            )?;
+        }
+        let isolation = config.string("transaction.isolation.mode");
+        Ok(Self {
+            isolation: (isolation != "DEFAULT").then(|| isolation.replace('_', " ")),
+            mapping: Mapping::new(config, database.zone.clone()),
+            query: query.to_owned(),
+            suffix: config.string("query.suffix").to_owned(),
+            topic_prefix: topic_prefix.to_owned(),
+            incrementing,
+            timestamps: timestamps.iter().map(|name| database.name(name)).collect(),
+            initial_ms: config.has("timestamp.initial").then(|| config.long("timestamp.initial")),
+            delay_ms: config.long("timestamp.delay.interval.ms"),
+            refuses_nullable: config.boolean("validate.non.null"),
+            poll_rows_max: config.int("batch.max.rows") as usize,
+            database,
+        })
+    }
+}
+
+/// The place of a row in the order of reading.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Position {
+    /// In microseconds.
+    timestamp: Option<i64>,
+    incrementing: Option<i64>,
+}
+
+impl Position {
+    fn of(offset: &Fields) -> Self {
+        let number = |key| offset.get(key).and_then(serde_json::Value::as_i64);
+        // The nanoseconds are those of the second, and so repeat the milliseconds.
+        let timestamp = number("timestamp").map(|millis| match number("timestamp_nanos") {
+            Some(nanos) => millis.div_euclid(1000).saturating_mul(SECOND).saturating_add(nanos / 1000),
+            None => millis.saturating_mul(1000),
+        });
+        Self { timestamp, incrementing: number("incrementing") }
+    }
+
+    fn offset(self) -> Fields {
+        let entries = [
+            ("timestamp", self.timestamp.map(|micros| micros.div_euclid(1000))),
+            ("timestamp_nanos", self.timestamp.map(|micros| micros.rem_euclid(SECOND) * 1000)),
+            ("incrementing", self.incrementing),
+        ];
+        entries.into_iter().filter_map(|(key, number)| Some((key.to_owned(), number?.into()))).collect()
+    }
+}
+
+/// Refuses an offset, given through REST, that no task would understand.
+pub(super) fn check_offset(given: &SourceOffset) -> Result<()> {
+    let Some(offset) = &given.offset else { return Ok(()) };
+    let is_known = |(key, value): (&String, &serde_json::Value)| {
+        ["incrementing", "timestamp", "timestamp_nanos"].contains(&key.as_str()) && value.is_i64()
+    };
+    let names_a_source = ["table", "query"].iter().any(|key| given.partition.contains_key(*key));
+    match names_a_source && offset.iter().all(is_known) {
+        true => Ok(()),
+        false => Err(Error::record(
+            "A partition has the key table or query, and an offset the integers incrementing, timestamp and timestamp_nanos.",
+        )),
+    }
+}
+
+pub(super) struct Reader {
+    /// None for a query.
+    table: Option<TableId>,
+    topic: Arc<str>,
+    partition: Fields,
+    /// All rows up to here have been handed over.
+    position: Position,
+    has_advanced: bool,
+}
+
+impl Reader {
+    pub(super) fn new(
+        table: Option<TableId>,
+        settings: &Settings,
+        driver: &mut dyn Driver,
+        context: &Context,
+    ) -> Result<Self> {
+        let partitions = match &table {
+            None => vec![json!({"query": "query"})],
+            // Newer drivers of PostgreSQL put the database first, and the oldest offsets have no protocol.
+            Some(table) => vec![
+                json!({"protocol": "1", "table": table.to_string()}),
+                json!({"protocol": "1", "table": format!("{}.{table}", current_database(settings.database.dialect, driver)?)}),
+                json!({"table": table.name}),
+            ],
+        };
+        let stored = partitions.iter().find_map(|partition| Some((partition, context.offset(partition)?)));
+        let (partition, offset) = stored.unwrap_or((&partitions[0], Fields::new()));
+        let mut position = Position::of(&offset);
+        if position.timestamp.is_none() && !settings.timestamps.is_empty() {
+            position.timestamp = match settings.initial_ms {
+                Some(-1) => Some(now(&settings.database, driver)?),
+                initial => initial.map(|millis| millis.saturating_mul(1000)),
+            };
+        }
+        let topic =
+            [settings.topic_prefix.as_str(), table.as_ref().map_or("", |table| table.name.as_str())].concat();
+        let partition = partition.as_object().cloned().unwrap_or_default();
+        Ok(Self { table, topic: topic.into(), partition, position, has_advanced: false })
+    }
+
+    /// Whether the last query found new rows, so that a `LIMIT` may have held back others.
+    pub(super) fn may_have_more(&self) -> bool {
+        self.has_advanced
+    }
+
+    pub(super) fn read(
+        &mut self,
+        settings: &Settings,
+        driver: &mut dyn Driver,
+        context: &Context,
+        polls: &SyncSender<Vec<SourceRecord>>,
+    ) -> Result<()> {
+        let described =
+            self.table.as_ref().map(|table| driver.columns(settings.database.dialect, table)).transpose()?;
+        let order = Order::new(settings, self.table.as_ref().zip(described.as_deref()))?;
+        let (sql, parameters) = self.statement(settings, &order, driver)?;
+        let (start, source) = (
+            self.position,
+            self.table.as_ref().map_or("the query".to_owned(), |it| format!("the table {it}")),
+        );
+        let described = described.unwrap_or_default();
+        let mut scan = Scan {
+            reader: self,
+            settings,
+            order,
+            described,
+            polls,
+            context,
+            shape: None,
+            records: Vec::new(),
+            bytes: 0,
+            last: start,
+        };
+        let mut failure = Ok(());
+        let queried = driver.query(&sql, &parameters, &mut |columns, cells| {
+            failure = scan.row(columns, cells);
+            if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        queried.map_err(|error| error.within(format_args!("Cannot read {source}")))?;
+        failure.map_err(|error| {
+            let mut named = Error::new(error.kind, format!("Cannot read {source}: {}", error.message));
+            named.key = error.key;
+            named
+        })?;
+        scan.hand_over(scan.last)?;
+        self.has_advanced = self.position != start && !settings.suffix.is_empty();
+        Ok(())
+    }
+
+    /// The expressions of the order follow the row's own columns.
+    fn statement(
+        &self,
+        settings: &Settings,
+        order: &Order,
+        driver: &mut dyn Driver,
+    ) -> Result<(String, Vec<Cell<'static>>)> {
+        let Database { dialect, zone, .. } = &settings.database;
+        let expressions: Vec<&str> =
+            [&order.timestamp, &order.incrementing].into_iter().flatten().map(String::as_str).collect();
+        let from = match (&self.table, expressions.is_empty()) {
+            (None, true) => return Ok((format!("{}\n{}", settings.query, settings.suffix), Vec::new())),
+            (Some(table), true) => {
+                return Ok((
+                    format!("SELECT * FROM {} {}", dialect.table(table), settings.suffix),
+                    Vec::new(),
+                ));
+            }
+            (None, false) => format!("({}\n)", settings.query),
+            (Some(table), false) => dialect.table(table),
+        };
+        let mut parameters = Vec::new();
+        let mut place = |cell| {
+            parameters.push(cell);
+            dialect.placeholder(parameters.len())
+        };
+        let mut conditions = Vec::new();
+        if let Some(timestamp) = &order.timestamp {
+            let end = now(&settings.database, driver)?.saturating_sub(settings.delay_ms.saturating_mul(1000));
+            conditions.push(format!("{timestamp} < {}", place(dialect.timestamp(end, zone))));
+        }
+        let since = order
+            .timestamp
+            .as_ref()
+            .zip(self.position.timestamp.map(|micros| dialect.timestamp(micros, zone)));
+        conditions.extend(match (since, &order.incrementing, self.position.incrementing) {
+            (Some((timestamp, since)), Some(id), Some(last)) => {
+                let [from, after, last] = [since.clone(), since, Cell::Integer(last)].map(&mut place);
+                Some(format!("{timestamp} >= {from} AND ({timestamp} > {after} OR {id} > {last})"))
+            }
+            (Some((timestamp, since)), Some(_), None) => Some(format!("{timestamp} >= {}", place(since))),
+            (Some((timestamp, since)), None, _) => Some(format!("{timestamp} > {}", place(since))),
+            (None, Some(id), Some(last)) => Some(format!("{id} > {}", place(Cell::Integer(last)))),
+            (None, ..) => None,
+        });
+        conditions.extend(order.incrementing.as_ref().map(|id| format!("{id} IS NOT NULL")));
+        let (order, conditions) = (expressions.join(", "), conditions.join(" AND "));
+        Ok((
+            format!(
+                "SELECT t.*, {order} FROM {from} t WHERE {conditions} ORDER BY {order} {}",
+                settings.suffix
+            ),
+            parameters,
+        ))
+    }
+}
+
+/// By the database's clock, in microseconds.
+fn now(database: &Database, driver: &mut dyn Driver) -> Result<i64> {
+    let text = driver.texts("SELECT CURRENT_TIMESTAMP", &[])?.pop().map(|[text]| text).unwrap_or_default();
+    columns::instant(&Cell::Text(text.into()), &database.zone)
+        .ok_or_else(|| Error::failed("The database tells no time."))
+}
+
+/// The expressions that rows are sorted by; none in the mode `bulk`.
+struct Order {
+    timestamp: Option<String>,
+    incrementing: Option<String>,
+}
+
+impl Order {
+    fn new(settings: &Settings, table: Option<(&TableId, &[TableColumn])>) -> Result<Self> {
+        let dialect: Dialect = settings.database.dialect;
+        let expression = |key, names: &[String]| {
+            let names = match table {
+                Some((table, columns)) => checked(key, names, table, columns, settings.refuses_nullable)?,
+                None => names.to_vec(),
+            };
+            let names: Vec<String> = names.iter().map(|name| format!("t.{}", dialect.quote(name))).collect();
+            Ok::<_, Error>(if names.len() == 1 {
+                names.concat()
+            } else {
+                format!("COALESCE({})", names.join(", "))
+            })
+        };
+        let timestamp =
+            (!settings.timestamps.is_empty()).then(|| expression(TIMESTAMP, &settings.timestamps));
+        let incrementing =
+            settings.incrementing.as_ref().map(|name| expression(INCREMENTING, std::slice::from_ref(name)));
+        Ok(Self {
+            timestamp: timestamp.transpose()?.map(|it| dialect.comparable(&it)),
+            incrementing: incrementing.transpose()?,
+        })
+    }
+}
+
+/// The names as the table spells them. An empty one stands for the column that counts up.
+fn checked(
+    key: &str,
+    names: &[String],
+    table: &TableId,
+    columns: &[TableColumn],
+    refuses_nullable: bool,
+) -> Result<Vec<String>> {
+    if columns.is_empty() {
+        return Err(Error::failed(format!("The table {table} does not exist.")));
+    }
+    let find = |name: &String| {
+        let (found, lack) = match name.is_empty() {
+            true => (columns.iter().find(|column| column.is_auto_increment), "that counts up by itself"),
+            false => (find_column(columns, name), name.as_str()),
+        };
+        found.ok_or_else(|| Error::setting(key, format!("The table {table} has no column {lack}.")))
+    };
+    let found = names.iter().map(find).collect::<Result<Vec<_>>>()?;
+    if refuses_nullable && found.iter().all(|column| column.is_nullable) {
+        let message = format!(
+            "{} may be null in the table {table}, and such rows would never be read.",
+            names.join(", ")
+        );
+        return Err(Error::setting("validate.non.null", message));
+    }
+    Ok(found.into_iter().map(|column| column.name.clone()).collect())
+}
+
+/// A query that runs.
+struct Scan<'a> {
+    reader: &'a mut Reader,
+    settings: &'a Settings,
+    order: Order,
+    described: Vec<TableColumn>,
+    polls: &'a SyncSender<Vec<SourceRecord>>,
+    context: &'a Context,
+    /// The schema, and the type of each field. They are known with the first row.
+    shape: Option<(Schema, Vec<SqlType>)>,
+    records: Vec<SourceRecord>,
+    bytes: usize,
+    /// That of the last row.
+    last: Position,
+}
+
+impl Scan<'_> {
+    fn row(&mut self, columns: &[ResultColumn], cells: &[Cell<'_>]) -> Result<()> {
+        let extra =
+            usize::from(self.order.timestamp.is_some()) + usize::from(self.order.incrementing.is_some());
+        let (own, order) = cells.split_at(cells.len().saturating_sub(extra));
+        let position = self.position(order)?;
+        if self.records.len() >= self.settings.poll_rows_max || self.bytes >= POLL_BYTES_MAX {
+            // A restart reads only later timestamps, so one counts once all its rows are read.
+            self.hand_over(if position == self.last { self.reader.position } else { self.last })?;
+        }
+        self.last = position;
+        if self.shape.is_none() {
+            self.shape = Some(self.shape_of(&columns[..own.len().min(columns.len())])?);
+        }
+        match self.shape.as_ref().map(|(schema, kinds)| self.value(schema, kinds, own)).transpose() {
+            Ok(value) => {
+                let record = |value| SourceRecord::new(Record::new(self.reader.topic.clone(), value), None);
+                self.records.extend(value.map(record));
+                self.bytes += own.iter().map(Cell::bytes).sum::<usize>();
+            }
+            Err(error) if self.context.tolerates_errors() => {
+                tracing::warn!("a row for {} is skipped: {error}", self.reader.topic)
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn position(&self, cells: &[Cell<'_>]) -> Result<Position> {
+        let timestamp = self.order.timestamp.as_ref().map(|_| {
+            let instant = cells.first().and_then(|cell| columns::instant(cell, &self.settings.database.zone));
+            instant.ok_or_else(|| {
+                Error::setting(TIMESTAMP, "The timestamp column holds a value that is no timestamp.")
+            })
+        });
+        let incrementing = self.order.incrementing.as_ref().map(|_| {
+            let number = cells.last().and_then(Cell::integer);
+            number.ok_or_else(|| {
+                Error::setting(INCREMENTING, "The incrementing column holds a value that is no INT64.")
+            })
+        });
+        Ok(Position { timestamp: timestamp.transpose()?, incrementing: incrementing.transpose()? })
+    }
+
+    fn shape_of(&self, columns: &[ResultColumn]) -> Result<(Schema, Vec<SqlType>)> {
+        let kinds: Vec<SqlType> =
+            columns.iter().map(|column| self.settings.mapping.mapped(column.kind)).collect();
+        let schema = Schema::structure(columns.iter().zip(&kinds).map(|(column, kind)| {
+            let is_required =
+                find_column(&self.described, &column.name).is_some_and(|column| !column.is_nullable);
+            (
+                column.name.as_str(),
+                self.settings.mapping.schema(*kind).with_optional(column.adds_nulls || !is_required),
+            )
+        }));
+        if let Some(name) = schema.repeated_field() {
+            return Err(Error::setting("query", format!("Two columns are named {name}.")));
+        }
+        Ok((
+            self.reader.table.iter().fold(schema, |schema, table| schema.with_name(table.name.as_str())),
+            kinds,
+        ))
+    }
+
+    fn value(&self, schema: &Schema, kinds: &[SqlType], cells: &[Cell<'_>]) -> Result<SchemaAndValue> {
+        let values = schema.fields().iter().zip(kinds).zip(cells).map(|((field, kind), cell)| {
+            self.settings.mapping.value(*kind, cell).ok_or_else(|| {
+                let (name, text) = (field.name(), java::quoted(&cell.text().unwrap_or_default()));
+                Error::record(format!(
+                    "The column {name} holds {text}, which is no {}.",
+                    field.schema().type_name()
+                ))
+            })
+        });
+        Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
+    }
+
+    /// Makes a poll of the records so far. All rows up to `position` are among them or before.
+    fn hand_over(&mut self, position: Position) -> Result<()> {
+        let mut records = mem::take(&mut self.records);
+        if let Some(last) = records.last_mut() {
+            let offset =
+                SourceOffset { partition: self.reader.partition.clone(), offset: Some(position.offset()) };
+            last.source_offset = (position != self.reader.position).then_some(offset);
+            self.polls.send(records).map_err(|_| Error::failed("The task has stopped."))?;
+        }
+        (self.reader.position, self.bytes) = (position, 0);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_keeps_the_microseconds_of_a_timestamp() {
+        let position = Position { timestamp: Some(-1_234_567), incrementing: Some(7) };
+        let offset = json!({"incrementing": 7, "timestamp": -1235, "timestamp_nanos": 765_433_000});
+        assert_eq!(serde_json::Value::Object(position.offset()), offset);
+        assert_eq!(Position::of(&position.offset()), position);
+    }
+}

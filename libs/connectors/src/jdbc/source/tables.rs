@@ -1,0 +1,96 @@
+//! Which tables a source reads.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::{Config, Error, Result};
+
+use crate::database::Patterns;
+use crate::jdbc::dialect::{Dialect, TableId};
+use crate::jdbc::driver::{Cell, Driver};
+use crate::jdbc::{Database, require};
+
+pub(super) struct Selection {
+    whitelist: Vec<String>,
+    blacklist: Vec<String>,
+    included: Patterns,
+    excluded: Patterns,
+    schemas: Option<String>,
+    catalogs: Option<String>,
+    kinds: Vec<String>,
+}
+
+impl Selection {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let is_set = |key: &&str| !config.list(key).is_empty();
+        let lists = ["table.whitelist", "table.blacklist", "table.include.list", "table.exclude.list"];
+        if let Some(key) = lists.into_iter().find(is_set) {
+            require(config.optional("query").is_none(), key, "A source reads either tables or a query.")?;
+        }
+        require(
+            !lists[..2].iter().all(is_set),
+            lists[1],
+            "table.whitelist and table.blacklist exclude each other.",
+        )?;
+        let patterns = |key| Patterns::new(key, &config.list(key).join(","));
+        Ok(Self {
+            whitelist: config.list(lists[0]).to_vec(),
+            blacklist: config.list(lists[1]).to_vec(),
+            included: patterns(lists[2])?,
+            excluded: patterns(lists[3])?,
+            schemas: config.optional("schema.pattern").map(str::to_owned),
+            catalogs: config.optional("catalog.pattern").map(str::to_owned),
+            kinds: config.list("table.types").to_vec(),
+        })
+    }
+
+    pub(super) fn tables(&self, database: &Database, driver: &mut dyn Driver) -> Result<Vec<TableId>> {
+        let (dialect, current) = (database.dialect, current_database(database.dialect, driver)?);
+        let pattern = if dialect == Dialect::MySql { &self.catalogs } else { &self.schemas };
+        let rows =
+            driver.texts(dialect.tables_query(), &[Cell::Text(pattern.as_deref().unwrap_or("%").into())])?;
+        let mut tables = BTreeMap::new();
+        for [schema, name, kind] in rows {
+            // MySQL lists all databases. Those that the URL does not name count only if a setting does.
+            let is_near =
+                dialect != Dialect::MySql || pattern.is_some() || current.is_empty() || current == schema;
+            let table = TableId { schema: Some(schema).filter(|schema| !schema.is_empty()), name };
+            let mut names = vec![table.to_string(), dialect.table(&table)];
+            names.extend(is_near.then(|| table.name.clone()));
+            names.extend((dialect == Dialect::Postgres).then(|| format!("{current}.{table}")));
+            if !self.kinds.iter().any(|wanted| wanted.eq_ignore_ascii_case(&kind))
+                || !self.takes(&names, is_near)
+            {
+                continue;
+            }
+            if let Some(other) = tables.insert(table.name.clone(), table.clone()) {
+                let message =
+                    format!("The tables {other} and {table} would share a topic. Choose one of them.");
+                return Err(Error::setting("table.whitelist", message));
+            }
+        }
+        if tables.is_empty() {
+            tracing::warn!(
+                "the JDBC source finds no table to read, and looks again every table.poll.interval.ms"
+            );
+        }
+        Ok(tables.into_values().collect())
+    }
+
+    fn takes(&self, names: &[String], is_near: bool) -> bool {
+        let is_in = |list: &[String], patterns: &Patterns| {
+            names.iter().any(|name| list.contains(name) || patterns.matches(name))
+        };
+        let takes_all = is_near && self.whitelist.is_empty() && self.included.is_empty();
+        (takes_all || is_in(&self.whitelist, &self.included)) && !is_in(&self.blacklist, &self.excluded)
+    }
+}
+
+/// Empty if there is none.
+pub(super) fn current_database(dialect: Dialect, driver: &mut dyn Driver) -> Result<String> {
+    let sql = match dialect {
+        Dialect::Postgres => "SELECT current_database()",
+        Dialect::MySql => "SELECT DATABASE()",
+        Dialect::Sqlite => return Ok(String::new()),
+    };
+    Ok(driver.texts(sql, &[])?.pop().map(|[name]| name).unwrap_or_default())
+}

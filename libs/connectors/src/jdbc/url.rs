@@ -1,0 +1,265 @@
+//! JDBC URLs. No error repeats a URL, since it may hold a password.
+//!
+//! As in Java's drivers, an unknown parameter is ignored. One that would change who is trusted or
+//! what is written is refused.
+
+use std::time::Duration;
+
+use ottla_connect_api::{Error, Properties, Result};
+
+use super::Dialect;
+use crate::database::{CONNECT_TIMEOUT, Server, Tls, TlsMode};
+
+pub(super) const URL: &str = "connection.url";
+pub(super) const PASSWORD: &str = "connection.password";
+
+/// Parameters that are not built, and their harmless values.
+const NOT_BUILT: &[(&str, &[&str])] = &[
+    ("authenticationPluginClassName", &[]),
+    ("channelBinding", &["disable", "prefer"]),
+    ("clientCertificateKeyStoreUrl", &[]),
+    ("createDatabaseIfNotExist", &["false"]),
+    ("credentialType", &[]),
+    ("forceConnectionTimeZoneToSession", &["false"]),
+    ("gssEncMode", &["disable", "allow", "prefer"]),
+    ("keyStore", &[]),
+    ("localSocket", &[]),
+    ("readOnly", &["false"]),
+    ("socketFactory", &[]),
+    ("sslfactory", &[NON_VALIDATING, "org.postgresql.ssl.LibPQFactory"]),
+    ("sslhostnameverifier", &[]),
+    ("sslNegotiation", &["postgres"]),
+    ("targetServerType", &["any", "primary", "master"]),
+    ("trustCertificateKeyStoreUrl", &[]),
+    ("trustStore", &[]),
+];
+const NON_VALIDATING: &str = "org.postgresql.ssl.NonValidatingFactory";
+/// A worker checks the files that `connection.url` names, so no other key may name one.
+const FILES: [&str; 4] = ["sslrootcert", "serverSslCert", "sslcert", "sslkey"];
+
+#[derive(Clone)]
+pub(super) enum Url {
+    Postgres(ServerUrl),
+    MySql(ServerUrl),
+    Sqlite(FileUrl),
+}
+
+#[derive(Clone)]
+pub(super) struct ServerUrl {
+    pub(super) server: Server,
+    pub(super) parameters: Parameters,
+}
+
+#[derive(Clone)]
+pub(super) struct FileUrl {
+    pub(super) path: String,
+    pub(super) parameters: Parameters,
+}
+
+/// Their names match in any case, and the first of a name counts.
+#[derive(Clone)]
+pub(super) struct Parameters(Vec<(String, String)>);
+
+impl Parameters {
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let found = self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+        found.map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn is(&self, name: &str, value: &str) -> bool {
+        self.get(name).is_some_and(|given| given.eq_ignore_ascii_case(value))
+    }
+}
+
+impl Url {
+    /// `properties` are the keys below `connection.`, which count as further parameters.
+    pub(super) fn parse(text: &str, properties: &Properties) -> Result<Self> {
+        let (address, query) = text.split_once('?').unwrap_or((text, ""));
+        let mut parameters =
+            Parameters(::url::form_urlencoded::parse(query.as_bytes()).into_owned().collect());
+        for (name, value) in properties {
+            if FILES.iter().any(|file| file.eq_ignore_ascii_case(name)) {
+                return Err(Error::setting(format!("connection.{name}"), "Name the file in connection.url."));
+            }
+            parameters.0.push((name.clone(), value.clone()));
+        }
+        for (name, harmless) in NOT_BUILT {
+            if parameters.get(name).is_some() && !harmless.iter().any(|value| parameters.is(name, value)) {
+                let advice = if name.contains("Store") {
+                    " It reads PEM files: sslrootcert, sslcert and sslkey."
+                } else {
+                    ""
+                };
+                return Err(invalid(format!(
+                    "Ottla's built-in connector does not support the parameter {name}.{advice}"
+                )));
+            }
+        }
+        match address.strip_prefix("jdbc:").and_then(|address| address.split_once(':')) {
+            Some(("postgresql", address)) => {
+                ServerUrl::parse(Dialect::Postgres, address, parameters).map(Self::Postgres)
+            }
+            Some(("mysql" | "mariadb", address)) => {
+                ServerUrl::parse(Dialect::MySql, address, parameters).map(Self::MySql)
+            }
+            Some(("sqlite", path)) => match path.strip_prefix("file:").unwrap_or(path) {
+                path if path.is_empty() || path.starts_with(':') || path.starts_with("file:") => {
+                    Err(invalid("The URL names no file: write jdbc:sqlite:PATH."))
+                }
+                path => Ok(Self::Sqlite(FileUrl { path: path.to_owned(), parameters })),
+            },
+            _ => Err(invalid(
+                "The URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:. For other \
+                 databases, put Confluent's connector and the driver's JAR in plugin.path.",
+            )),
+        }
+    }
+
+    pub(super) fn dialect(&self) -> Dialect {
+        match self {
+            Self::Postgres(_) => Dialect::Postgres,
+            Self::MySql(_) => Dialect::MySql,
+            Self::Sqlite(_) => Dialect::Sqlite,
+        }
+    }
+}
+
+impl ServerUrl {
+    fn parse(dialect: Dialect, address: &str, parameters: Parameters) -> Result<Self> {
+        let malformed = || invalid("The URL must go on with //HOST:PORT/DATABASE?NAME=VALUE&NAME=VALUE.");
+        let (authority, database) = match address.strip_prefix("//") {
+            Some(address) => address.split_once('/').unwrap_or((address, "")),
+            None if dialect == Dialect::Postgres => ("", address.trim_start_matches('/')),
+            None => return Err(malformed()),
+        };
+        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let given = |name, written| parameters.get(name).map_or_else(|| decoded(written), str::to_owned);
+        let (user, password) = (given("user", user), given("password", password));
+        // The server would repeat such a name, and the password in it, in its error.
+        if database.contains(['=', '@']) || user.contains('=') {
+            return Err(malformed());
+        }
+        if user.is_empty() {
+            return Err(Error::setting("connection.user", "The database needs a user."));
+        }
+        let (default_port, timeout_unit_ms) =
+            if dialect == Dialect::Postgres { (5432, 1000) } else { (3306, 1) };
+        let hosts = hosts.split(',').map(|host| host_and_port(host, default_port)).collect::<Option<_>>();
+        let connect_timeout = match parameters.get("connectTimeout").map(str::parse::<u32>) {
+            None | Some(Ok(0)) => CONNECT_TIMEOUT,
+            Some(Ok(count)) => Duration::from_millis(u64::from(count) * timeout_unit_ms),
+            Some(Err(_)) => return Err(invalid("The parameter connectTimeout is no number.")),
+        };
+        let (hosts, database, tls) = (hosts.ok_or_else(malformed)?, decoded(database), tls(&parameters)?);
+        Ok(Self { server: Server { hosts, database, user, password, tls, connect_timeout }, parameters })
+    }
+}
+
+fn host_and_port(text: &str, default_port: u16) -> Option<(String, u16)> {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => (host, port.parse().ok()?),
+        None => (text, default_port),
+    };
+    let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
+    host.chars()
+        .all(|letter| letter.is_alphanumeric() || ".-_:".contains(letter))
+        .then(|| (host.to_owned(), port))
+}
+
+fn tls(parameters: &Parameters) -> Result<Tls> {
+    let is_on = |name| parameters.is(name, "true");
+    let trusts_all = parameters.is("sslfactory", NON_VALIDATING) || is_on("trustServerCertificate");
+    let mode = match parameters.get("sslmode") {
+        Some(name) => {
+            TlsMode::named(name).ok_or_else(|| invalid("The parameter sslmode has an unknown value."))?
+        }
+        None if parameters.is("useSSL", "false") => TlsMode::Disable,
+        None if is_on("ssl") || parameters.is("ssl", "") => TlsMode::VerifyFull,
+        None if is_on("verifyServerCertificate") => TlsMode::VerifyCa,
+        None if is_on("useSSL") && parameters.get("serverSslCert").is_some() => TlsMode::VerifyFull,
+        None if is_on("requireSSL") || is_on("useSSL") && trusts_all => TlsMode::Require,
+        None => TlsMode::Prefer,
+    };
+    let text = |name| parameters.get(name).filter(|text| !text.is_empty()).map(str::to_owned);
+    Ok(Tls {
+        mode: if trusts_all { mode.min(TlsMode::Require) } else { mode },
+        root_certificate: text("sslrootcert").or_else(|| text("serverSslCert")),
+        certificate: text("sslcert"),
+        key: text("sslkey"),
+        key_password: text("sslpassword"),
+    })
+}
+
+fn decoded(text: &str) -> String {
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+fn invalid(message: impl std::fmt::Display) -> Error {
+    Error::setting(URL, message)
+}
+
+/// For the fuzzer.
+pub(crate) fn parse_any(text: &str) {
+    let _ = Url::parse(text, &Properties::new());
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::properties;
+
+    use super::*;
+
+    fn server(text: &str) -> Server {
+        match Url::parse(text, &properties([("user", "me"), ("password", "p")])).expect(text) {
+            Url::Postgres(url) | Url::MySql(url) => url.server,
+            Url::Sqlite(_) => panic!("{text} names a server"),
+        }
+    }
+
+    #[test]
+    fn a_url_gives_hosts_database_and_login() {
+        let first =
+            server("jdbc:postgresql://a,[::1]:6,[::2]/%ED%95%9C?user=you&password=a%26b&connectTimeout=2");
+        assert_eq!(first.hosts, [("a".into(), 5432), ("::1".into(), 6), ("::2".into(), 5432)]);
+        assert_eq!([first.database, first.user, first.password], ["한", "you", "a&b"]);
+        assert_eq!(first.connect_timeout, Duration::from_secs(2));
+        assert_eq!(server("jdbc:postgresql:shop").hosts, [("localhost".into(), 5432)]);
+        assert_eq!(server("jdbc:mariadb://db/shop?characterEncoding=UTF-8").hosts, [("db".into(), 3306)]);
+    }
+
+    #[test]
+    fn each_driver_has_its_words_for_tls() {
+        for (query, mode) in [
+            ("", TlsMode::Prefer),
+            ("useSSL=false&allowPublicKeyRetrieval=true", TlsMode::Disable),
+            ("useSSL=true&requireSSL=true", TlsMode::Require),
+            ("sslMode=VERIFY_IDENTITY", TlsMode::VerifyFull),
+            ("sslmode=verify-ca", TlsMode::VerifyCa),
+            ("ssl=true", TlsMode::VerifyFull),
+            ("ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory", TlsMode::Require),
+        ] {
+            assert_eq!(server(&format!("jdbc:mysql://db/shop?{query}")).tls.mode, mode, "{query}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_does_not_show_the_password() {
+        for text in [
+            "jdbc:oracle:thin:me/secret@db",
+            "jdbc:postgresql://db/shop;user=me;password=secret",
+            "jdbc:postgresql://db;password=secret/shop?user=me",
+            "jdbc:postgresql://db/shop?user=me;password=secret",
+            "jdbc:mysql://me:secret/1@db/shop",
+            "jdbc:mysql://db/shop?user=me&password=secret&trustCertificateKeyStoreUrl=file:a.jks",
+            "jdbc:mysql://db/shop?user=me&sslMode=secret",
+            "jdbc:sqlite::memory:",
+        ] {
+            let error = Url::parse(text, &Properties::new()).err().expect(text);
+            assert!(
+                error.key.as_deref() == Some(URL) && !error.message.contains("secret"),
+                "{text}: {error}"
+            );
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! A blocking client of PostgreSQL, on the messages of `postgres-protocol`.
+//!
+//! `tokio-postgres` has no replication, and gives values only in binary. Here all values are
+//! text, so a query and a replication stream give a value of any type in the same form.
+
+mod login;
+mod socket;
+pub(crate) mod text;
+
+use std::collections::HashMap;
+use std::io;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use fallible_iterator::FallibleIterator;
+use ottla_connect_api::Context;
+use postgres_protocol::IsNull;
+use postgres_protocol::message::backend::{DataRowBody, ErrorResponseBody, Message};
+use postgres_protocol::message::frontend::{self, BindError};
+
+use self::socket::Socket;
+use crate::database::{Cause, DatabaseError, Result, Server};
+
+/// The statements that stay prepared on one connection.
+const PREPARED_MAX: usize = 512;
+/// Queued statements are sent once they have this many bytes.
+const SEND_BYTES: usize = 64 << 10;
+
+/// A session. After an error that is [`Cause::Transient`] it is to be dropped.
+pub(crate) struct Connection {
+    socket: Socket,
+    /// The names of prepared statements, by their text.
+    prepared: HashMap<String, String>,
+    /// Those of the query whose rows are being read.
+    columns: Vec<Column>,
+}
+
+/// A column of a result.
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) type_oid: u32,
+    pub(crate) modifier: i32,
+}
+
+/// A row of a result.
+pub(crate) struct Row(DataRowBody);
+
+impl Row {
+    pub(crate) fn texts(&self) -> Result<Vec<Option<&str>>> {
+        let text = |range| str::from_utf8(&self.0.buffer()[range]).map_err(io::Error::other);
+        Ok(self.0.ranges().map(|range| range.map(text).transpose()).collect()?)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.buffer().len()
+    }
+}
+
+impl Connection {
+    /// `parameters` are those of the startup message, such as `search_path` or `replication`.
+    pub(crate) fn open(
+        server: &Server,
+        (host, port): (&str, u16),
+        parameters: &[(&str, &str)],
+        context: &Context,
+    ) -> Result<Self> {
+        let socket = login::log_in(server, host, port, parameters, context)?;
+        let mut connection = Self { socket, prepared: HashMap::new(), columns: Vec::new() };
+        // The forms that `text` reads. PgBouncer would refuse these keys in a startup message.
+        connection
+            .command("SET IntervalStyle = postgres; SET bytea_output = hex; SET extra_float_digits = 3")?;
+        Ok(connection)
+    }
+
+    /// Runs statements without parameters, or a command of replication. Null is given as empty.
+    pub(crate) fn command(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
+        frontend::query(sql, &mut self.socket.output)?;
+        self.socket.send()?;
+        self.all_rows()
+    }
+
+    /// The rows of a small result, which has `N` columns. Null is given as empty.
+    pub(crate) fn rows<const N: usize>(
+        &mut self,
+        sql: &str,
+        parameters: &[&str],
+    ) -> Result<Vec<[String; N]>> {
+        self.start_with_texts(sql, parameters)?;
+        self.all_rows()?.into_iter().map(|row| row.try_into().map_err(|_| unexpected())).collect()
+    }
+
+    fn all_rows(&mut self) -> Result<Vec<Vec<String>>> {
+        let mut rows = Vec::new();
+        while let Some(row) = self.next_row()? {
+            rows.push(row.texts()?.into_iter().map(|text| text.unwrap_or_default().to_owned()).collect());
+        }
+        Ok(rows)
+    }
+
+    /// Sends a statement after those that are queued. [`next_row`](Self::next_row) is then to be
+    /// called until it gives none. The server sends no faster than that reads.
+    pub(crate) fn start<T>(
+        &mut self,
+        sql: &str,
+        parameters: impl IntoIterator<Item = T>,
+        write: impl FnMut(T, &mut BytesMut) -> IsNull,
+    ) -> Result<()> {
+        let out = &mut self.socket.output;
+        frontend::parse("", sql, [], out)?;
+        bind("", parameters, write, out)?;
+        frontend::describe(b'P', "", out)?;
+        frontend::execute("", 0, out)?;
+        frontend::sync(out);
+        self.socket.send()
+    }
+
+    pub(crate) fn start_with_texts(&mut self, sql: &str, parameters: &[&str]) -> Result<()> {
+        self.start(sql, parameters, |text, out| {
+            out.extend_from_slice(text.as_bytes());
+            IsNull::No
+        })
+    }
+
+    /// Queues a statement that gives no rows. Its error is that of the next [`start`](Self::start).
+    /// With `keep` it stays prepared.
+    pub(crate) fn queue<T>(
+        &mut self,
+        sql: &str,
+        keep: bool,
+        parameters: impl IntoIterator<Item = T>,
+        write: impl FnMut(T, &mut BytesMut) -> IsNull,
+    ) -> Result<()> {
+        if !self.prepared.contains_key(sql) {
+            self.prepare(sql, keep)?;
+        }
+        let out = &mut self.socket.output;
+        bind(self.prepared.get(sql).map_or("", String::as_str), parameters, write, out)?;
+        frontend::execute("", 0, out)?;
+        if out.len() >= SEND_BYTES { self.socket.send() } else { Ok(()) }
+    }
+
+    fn prepare(&mut self, sql: &str, keep: bool) -> Result<()> {
+        if self.prepared.len() == PREPARED_MAX {
+            self.prepared.clear();
+        }
+        let name = if keep { format!("ottla_{}", self.prepared.len()) } else { String::new() };
+        // The name may have been in use before the table of names was cleared.
+        frontend::close(b'S', &name, &mut self.socket.output)?;
+        frontend::parse(&name, sql, [], &mut self.socket.output)?;
+        if keep {
+            self.prepared.insert(sql.to_owned(), name);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn next_row(&mut self) -> Result<Option<Row>> {
+        let mut failure = None;
+        loop {
+            match self.socket.receive() {
+                Ok(Message::DataRow(row)) => return Ok(Some(Row(row))),
+                Ok(Message::RowDescription(description)) => {
+                    let columns = description.fields().map(|field| {
+                        let name = field.name().to_owned();
+                        Ok(Column { name, type_oid: field.type_oid(), modifier: field.type_modifier() })
+                    });
+                    self.columns = columns.collect()?;
+                }
+                Ok(Message::ErrorResponse(error)) => {
+                    // The server has skipped what followed, and a table may have changed.
+                    self.prepared.clear();
+                    failure = Some(server_error(&error));
+                }
+                Ok(Message::ReadyForQuery(_)) => return failure.map_or(Ok(None), Err),
+                Ok(_) => {}
+                // A server says why it closes a connection.
+                Err(lost) => return Err(DatabaseError::new(Cause::Transient, failure.unwrap_or(lost))),
+            }
+        }
+    }
+
+    pub(crate) fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    /// Sends `START_REPLICATION`. Its error is that of [`next_copy`](Self::next_copy).
+    pub(crate) fn start_copy(&mut self, command: &str) -> Result<()> {
+        frontend::query(command, &mut self.socket.output)?;
+        self.socket.send()
+    }
+
+    /// The next message of a replication stream, or none if the server is silent for `wait`.
+    pub(crate) fn next_copy(&mut self, wait: Duration) -> Result<Option<Bytes>> {
+        loop {
+            match self.socket.receive_within(wait)? {
+                None => return Ok(None),
+                Some(Message::CopyData(data)) => return Ok(Some(data.into_bytes())),
+                Some(Message::ErrorResponse(error)) => return Err(server_error(&error)),
+                Some(Message::CopyDone | Message::CommandComplete(_)) => {
+                    return Err(DatabaseError::new(Cause::Transient, "the server has ended the replication"));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    pub(crate) fn send_copy(&mut self, data: &[u8]) -> Result<()> {
+        frontend::CopyData::new(data)?.write(&mut self.socket.output);
+        self.socket.send()
+    }
+}
+
+fn bind<T>(
+    statement: &str,
+    parameters: impl IntoIterator<Item = T>,
+    mut write: impl FnMut(T, &mut BytesMut) -> IsNull,
+    out: &mut BytesMut,
+) -> io::Result<()> {
+    let bound = frontend::bind("", statement, [], parameters, |value, out| Ok(write(value, out)), [], out);
+    bound.map_err(|error| match error {
+        BindError::Conversion(error) => io::Error::other(error),
+        BindError::Serialization(error) => error,
+    })
+}
+
+fn server_error(error: &ErrorResponseBody) -> DatabaseError {
+    let field = |wanted| {
+        let found = error.fields().find(|field| Ok(field.type_() == wanted)).ok().flatten();
+        found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned())
+    };
+    let sentences: Vec<String> = b"MDH".iter().copied().filter_map(field).collect();
+    let state = field(b'C').unwrap_or_default();
+    let error = DatabaseError::of_state(&state, sentences.join("; "));
+    match state.as_str() {
+        // A lock or a slot is held by another session, or the server is now a standby.
+        "55P03" | "55006" | "25006" => DatabaseError::new(Cause::Transient, error),
+        _ => error,
+    }
+}
+
+pub(crate) fn unexpected() -> DatabaseError {
+    DatabaseError::new(Cause::Other, "the server does not answer as PostgreSQL does")
+}

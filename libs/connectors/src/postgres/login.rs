@@ -1,0 +1,179 @@
+//! The start of a session: TLS by `sslmode`, then a password in plain, by MD5 or by SCRAM.
+
+use std::sync::Arc;
+use std::{fs, io};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use fallible_iterator::FallibleIterator;
+use ottla_auth::Keys;
+use ottla_connect_api::Context;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::backend::Message;
+use postgres_protocol::message::frontend;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConnection, DigitallySignedStruct, SignatureScheme};
+
+use super::socket::Socket;
+use super::{server_error, unexpected};
+use crate::database::{Cause, DatabaseError, Result, Server, Tls, TlsMode};
+
+pub(super) fn log_in(
+    server: &Server,
+    host: &str,
+    port: u16,
+    parameters: &[(&str, &str)],
+    context: &Context,
+) -> Result<Socket> {
+    let mut socket = Socket::connect(host, port, server.connect_timeout, context)?;
+    if server.tls.mode != TlsMode::Disable {
+        let tls =
+            tls_connection(&server.tls, host).map_err(|error| DatabaseError::new(Cause::Other, error))?;
+        if !socket.encrypt(tls)? && server.tls.mode != TlsMode::Prefer {
+            return Err(DatabaseError::new(Cause::Other, "sslmode asks for TLS, and the server has none"));
+        }
+    }
+    let common = [
+        ("user", server.user.as_str()),
+        ("database", &server.database),
+        ("client_encoding", "UTF8"),
+        ("DateStyle", "ISO"),
+        ("TimeZone", "UTC"),
+        ("application_name", "Ottla Connect"),
+    ];
+    frontend::startup_message(common.iter().chain(parameters).copied(), &mut socket.output)?;
+    authenticate(&mut socket, server)?;
+    socket.deadline = None;
+    Ok(socket)
+}
+
+fn authenticate(socket: &mut Socket, server: &Server) -> Result<()> {
+    let password = server.password.as_bytes();
+    let mut scram = None;
+    loop {
+        socket.send()?;
+        socket.may_wait()?;
+        match (socket.receive()?, &mut scram) {
+            (Message::ErrorResponse(error), _) => return Err(server_error(&error)),
+            (Message::AuthenticationCleartextPassword, None) => {
+                frontend::password_message(password, &mut socket.output)?;
+            }
+            (Message::AuthenticationMd5Password(body), None) => {
+                let hash = md5_hash(server.user.as_bytes(), password, body.salt());
+                frontend::password_message(hash.as_bytes(), &mut socket.output)?;
+            }
+            (Message::AuthenticationSasl(body), None)
+                if body.mechanisms().any(|it| Ok(it == SCRAM_SHA_256))? =>
+            {
+                let scram = scram.insert(ScramSha256::new(password, ChannelBinding::unsupported()));
+                frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut socket.output)?;
+            }
+            (Message::AuthenticationSaslContinue(body), Some(scram)) => {
+                scram.update(body.data())?;
+                frontend::sasl_response(scram.message(), &mut socket.output)?;
+            }
+            (Message::AuthenticationSaslFinal(body), Some(exchange)) => {
+                exchange.finish(body.data())?;
+                scram = None;
+            }
+            (
+                Message::AuthenticationSasl(_) | Message::AuthenticationGss | Message::AuthenticationSspi,
+                _,
+            ) => {
+                return Err(DatabaseError::new(
+                    Cause::Login,
+                    "Ottla logs in only by password or certificate",
+                ));
+            }
+            (Message::ReadyForQuery(_), None) => return Ok(()),
+            // A server that has begun SCRAM must prove that it knows the password.
+            (Message::AuthenticationOk | Message::ReadyForQuery(_), Some(_)) => return Err(unexpected()),
+            _ => {}
+        }
+    }
+}
+
+fn tls_connection(tls: &Tls, host: &str) -> io::Result<ClientConnection> {
+    let mut keys = Keys::default();
+    if let Some(path) = &tls.root_certificate {
+        keys.set("ssl.truststore.location", path, "sslrootcert");
+    }
+    if tls.mode != TlsMode::VerifyFull {
+        keys.set("ssl.endpoint.identification.algorithm", "", "sslmode");
+    }
+    if let Some(password) = &tls.key_password {
+        keys.set("ssl.keystore.password", password, "sslpassword");
+    }
+    match (&tls.certificate, &tls.key) {
+        (Some(certificate), Some(key)) => {
+            let label = if tls.key_password.is_some() { "ENCRYPTED PRIVATE KEY" } else { "PRIVATE KEY" };
+            keys.set("ssl.keystore.key", &pem(key, label)?, "sslkey");
+            keys.set("ssl.keystore.certificate.chain", &pem(certificate, "CERTIFICATE")?, "sslcert");
+        }
+        (None, Some(store)) => keys.set("ssl.keystore.location", store, "sslkey"),
+        (Some(_), None) => return Err(io::Error::other("sslcert needs sslkey")),
+        (None, None) => {}
+    }
+    let mut config = ottla_link::tls::Connector::new(&keys).map_err(io::Error::other)?.config();
+    // As in libpq, `require` checks the server's certificate if a root is named.
+    if tls.mode == TlsMode::Prefer || tls.mode == TlsMode::Require && tls.root_certificate.is_none() {
+        let verifier = AnyServer(config.crypto_provider().signature_verification_algorithms);
+        Arc::make_mut(&mut config).dangerous().set_certificate_verifier(Arc::new(verifier));
+    }
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    ClientConnection::new(config, name).map_err(io::Error::other)
+}
+
+/// A file as PEM. PostgreSQL's Java driver wants keys in DER, so its users have them so.
+fn pem(path: &str, label: &str) -> io::Result<String> {
+    let bytes = fs::read(path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
+    Ok(String::from_utf8(bytes).unwrap_or_else(|der| {
+        format!(
+            "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+            BASE64_STANDARD.encode(der.as_bytes())
+        )
+    }))
+}
+
+/// `prefer` and `require` encrypt without asking who the server is. Without a trusted certificate
+/// its signature proves nothing either, and the old certificates of many servers cannot be parsed.
+#[derive(Debug)]
+struct AnyServer(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}

@@ -1,0 +1,176 @@
+//! Messages over TCP or TLS, with waits that end when the task is to stop.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BytesMut};
+use ottla_connect_api::Context;
+use postgres_protocol::message::backend::{Header, Message};
+use postgres_protocol::message::frontend;
+use rustls::ClientConnection;
+
+use super::unexpected;
+use crate::database::{Cause, DatabaseError, KEEPALIVE_IDLE, Result, STOP_CHECK_INTERVAL};
+
+/// PostgreSQL's own limit.
+const MESSAGE_BYTES_MAX: usize = 1 << 30;
+const READ_BYTES: usize = 64 << 10;
+/// The start of a replication stream, which `postgres-protocol` does not know.
+const COPY_BOTH_RESPONSE: u8 = b'W';
+
+pub(super) struct Socket {
+    /// What the next [`send`](Self::send) writes.
+    pub(super) output: BytesMut,
+    /// The end of the time for a login.
+    pub(super) deadline: Option<Instant>,
+    input: BytesMut,
+    piece: Vec<u8>,
+    tcp: TcpStream,
+    tls: Option<ClientConnection>,
+    read_timeout: Duration,
+    context: Context,
+}
+
+impl Socket {
+    pub(super) fn connect(host: &str, port: u16, timeout: Duration, context: &Context) -> Result<Self> {
+        let mut tcp = Err(io::Error::other("the name has no address"));
+        for address in (host, port).to_socket_addrs()? {
+            tcp = tcp.or_else(|_| TcpStream::connect_timeout(&address, timeout));
+        }
+        let tcp = tcp?;
+        tcp.set_nodelay(true)?;
+        tcp.set_read_timeout(Some(STOP_CHECK_INTERVAL))?;
+        tcp.set_write_timeout(Some(STOP_CHECK_INTERVAL))?;
+        rustix::net::sockopt::set_socket_keepalive(&tcp, true).map_err(io::Error::from)?;
+        rustix::net::sockopt::set_tcp_keepidle(&tcp, KEEPALIVE_IDLE).map_err(io::Error::from)?;
+        Ok(Self {
+            output: BytesMut::new(),
+            deadline: Some(Instant::now() + timeout),
+            input: BytesMut::new(),
+            piece: vec![0; READ_BYTES],
+            tcp,
+            tls: None,
+            read_timeout: STOP_CHECK_INTERVAL,
+            context: context.clone(),
+        })
+    }
+
+    /// Asks for TLS: false if the server has none.
+    pub(super) fn encrypt(&mut self, mut tls: ClientConnection) -> Result<bool> {
+        frontend::ssl_request(&mut self.output);
+        self.send()?;
+        while !self.fill(STOP_CHECK_INTERVAL)? {
+            self.may_wait()?;
+        }
+        // More than one byte would be plain text that passes for encrypted.
+        match &self.input.split()[..] {
+            b"S" => {}
+            b"N" => return Ok(false),
+            _ => return Err(unexpected()),
+        }
+        while tls.is_handshaking() {
+            unless_timed_out(tls.complete_io(&mut self.tcp))?;
+            self.may_wait()?;
+        }
+        self.tls = Some(tls);
+        Ok(true)
+    }
+
+    pub(super) fn send(&mut self) -> Result<()> {
+        while !self.output.is_empty() || self.tls.as_ref().is_some_and(|tls| tls.wants_write()) {
+            let written = match &mut self.tls {
+                None => self.tcp.write(&self.output),
+                Some(tls) if tls.wants_write() => tls.write_tls(&mut self.tcp).map(|_| 0),
+                Some(tls) => tls.writer().write(&self.output),
+            };
+            match unless_timed_out(written)? {
+                Some(bytes) => self.output.advance(bytes),
+                // The server may itself wait for its answers to be read.
+                None => {
+                    self.may_wait()?;
+                    while self.input.len() < MESSAGE_BYTES_MAX && self.fill(Duration::from_millis(1))? {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn receive(&mut self) -> Result<Message> {
+        loop {
+            match self.receive_within(STOP_CHECK_INTERVAL)? {
+                Some(message) => return Ok(message),
+                None => self.may_wait()?,
+            }
+        }
+    }
+
+    /// None if the server is silent for `wait`.
+    pub(super) fn receive_within(&mut self, wait: Duration) -> Result<Option<Message>> {
+        loop {
+            let header = Header::parse(&self.input)?.map(|header| (header.tag(), header.len() as usize + 1));
+            match header {
+                Some((_, bytes)) if bytes > self.deadline.map_or(MESSAGE_BYTES_MAX, |_| READ_BYTES) => {
+                    return Err(unexpected());
+                }
+                Some((COPY_BOTH_RESPONSE, bytes)) if bytes <= self.input.len() => self.input.advance(bytes),
+                Some((_, bytes)) if bytes <= self.input.len() => return Ok(Message::parse(&mut self.input)?),
+                _ if self.fill(wait)? => {}
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    fn fill(&mut self, wait: Duration) -> Result<bool> {
+        if std::mem::replace(&mut self.read_timeout, wait) != wait {
+            self.tcp.set_read_timeout(Some(wait))?;
+        }
+        let read = match &mut self.tls {
+            None => self.tcp.read(&mut self.piece),
+            Some(tls) => read_encrypted(tls, &mut self.tcp, &mut self.piece),
+        };
+        match unless_timed_out(read)? {
+            None => Ok(false),
+            Some(0) => Err(DatabaseError::new(Cause::Transient, "the server has closed the connection")),
+            Some(bytes) => {
+                self.input.extend_from_slice(&self.piece[..bytes]);
+                Ok(true)
+            }
+        }
+    }
+
+    pub(super) fn may_wait(&self) -> Result<()> {
+        if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            return Err(DatabaseError::new(Cause::Transient, "the server has not answered in time"));
+        }
+        if self.context.is_stopping() { Err(DatabaseError::stopped()) } else { Ok(()) }
+    }
+}
+
+impl Drop for Socket {
+    /// Spares the server's log a line about a lost client.
+    fn drop(&mut self) {
+        if self.output.is_empty() && self.deadline.replace(Instant::now()).is_none() {
+            frontend::terminate(&mut self.output);
+            let _ = self.send();
+        }
+    }
+}
+
+/// rustls's own stream would first write what is pending, and so could not serve a blocked send.
+fn read_encrypted(tls: &mut ClientConnection, tcp: &mut TcpStream, piece: &mut [u8]) -> io::Result<usize> {
+    while tls.wants_read() {
+        if tls.read_tls(tcp)? == 0 {
+            return Ok(0);
+        }
+        tls.process_new_packets().map_err(io::Error::other)?;
+    }
+    tls.reader().read(piece)
+}
+
+fn unless_timed_out<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
+        other => other.map(Some),
+    }
+}

@@ -1,0 +1,124 @@
+//! PostgreSQL's built-in types, and the texts of their values.
+
+use std::borrow::Cow;
+
+use crate::calendar::Reading;
+
+/// The identifiers of types, which are the same in every database.
+pub(crate) mod oid {
+    pub(crate) const BOOL: u32 = 16;
+    pub(crate) const BYTEA: u32 = 17;
+    pub(crate) const INT8: u32 = 20;
+    pub(crate) const INT2: u32 = 21;
+    pub(crate) const INT4: u32 = 23;
+    pub(crate) const OID: u32 = 26;
+    pub(crate) const FLOAT4: u32 = 700;
+    pub(crate) const FLOAT8: u32 = 701;
+    pub(crate) const DATE: u32 = 1082;
+    pub(crate) const TIME: u32 = 1083;
+    pub(crate) const TIMESTAMP: u32 = 1114;
+    pub(crate) const TIMESTAMPTZ: u32 = 1184;
+    pub(crate) const TIMETZ: u32 = 1266;
+    pub(crate) const NUMERIC: u32 = 1700;
+}
+
+/// The precision and the scale in the modifier of a `numeric`, if it has them.
+pub(crate) fn numeric_size(modifier: i32) -> Option<(i32, i32)> {
+    let packed = modifier.checked_sub(4).filter(|packed| *packed >= 0)?;
+    // The scale is a signed number of 11 bits.
+    Some((packed >> 16, ((packed & 0x7ff) ^ 0x400) - 0x400))
+}
+
+pub(crate) fn bytea(text: &str) -> Option<Vec<u8>> {
+    hex::decode(text.strip_prefix("\\x")?).ok()
+}
+
+/// The elements of an array. Those of several dimensions are given row after row.
+pub(crate) fn array(text: &str) -> Option<Vec<Option<Cow<'_, str>>>> {
+    // Bounds that do not begin at 1 stand before the braces.
+    let mut rest = &text[text.find('{')?..];
+    let mut elements = Vec::new();
+    loop {
+        rest = rest.trim_start_matches(['{', '}', ',']);
+        if rest.is_empty() {
+            return Some(elements);
+        }
+        elements.push(element(&mut rest)?);
+    }
+}
+
+/// The pairs of an `hstore`: `"a"=>"1", "b"=>NULL`.
+pub(crate) fn hstore(mut rest: &str) -> Option<Vec<(Cow<'_, str>, Option<Cow<'_, str>>)>> {
+    let mut pairs = Vec::new();
+    while !rest.is_empty() {
+        let key = element(&mut rest)??;
+        rest = rest.strip_prefix("=>")?;
+        pairs.push((key, element(&mut rest)?));
+        rest = rest.trim_start_matches([',', ' ']);
+    }
+    Some(pairs)
+}
+
+/// Takes a word, `NULL`, or a text in double quotes.
+fn element<'a>(rest: &mut &'a str) -> Option<Option<Cow<'a, str>>> {
+    let Some(quoted) = rest.strip_prefix('"') else {
+        let word;
+        (word, *rest) = rest.split_at(rest.find([',', '}']).unwrap_or(rest.len()));
+        return Some((word != "NULL").then_some(word.into()));
+    };
+    let (mut letters, mut text) = (quoted.chars(), String::new());
+    loop {
+        match letters.next()? {
+            '"' => break,
+            '\\' => text.push(letters.next()?),
+            letter => text.push(letter),
+        }
+    }
+    *rest = letters.as_str();
+    Some(Some(text.into()))
+}
+
+/// Each part has its own sign.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Interval {
+    pub(crate) years: i32,
+    pub(crate) months: i32,
+    pub(crate) days: i32,
+    pub(crate) micros: i64,
+}
+
+/// `1 year 2 mons -3 days +04:05:06.78`
+pub(crate) fn interval(text: &str) -> Option<Interval> {
+    let (mut interval, mut words) = (Interval::default(), text.split(' '));
+    while let Some(number) = words.next() {
+        match words.next().map(|unit| unit.trim_end_matches('s')) {
+            Some("year") => interval.years = number.parse().ok()?,
+            Some("mon") => interval.months = number.parse().ok()?,
+            Some("day") => interval.days = number.parse().ok()?,
+            Some(_) => return None,
+            None => {
+                let micros = Reading::of_time(number.trim_start_matches(['+', '-']))?.local;
+                interval.micros = if number.starts_with('-') { -micros } else { micros };
+            }
+        }
+    }
+    Some(interval)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arrays_keep_quotes_nulls_and_empty_texts_apart() {
+        let elements = array(r#"[0:1][1:3]={{a,"NULL",NULL},{"","{\"\\,",한}}"#).expect("an array");
+        let elements: Vec<_> = elements.iter().map(Option::as_deref).collect();
+        assert_eq!(elements, [Some("a"), Some("NULL"), None, Some(""), Some(r#"{"\,"#), Some("한")]);
+        assert_eq!((array("{}"), array(r#"{"a"#), array("a")), (Some(Vec::new()), None, None));
+    }
+
+    #[test]
+    fn a_scale_may_be_negative() {
+        assert_eq!([786_438, 133_121, -1].map(numeric_size), [Some((12, 2)), Some((2, -3)), None]);
+    }
+}

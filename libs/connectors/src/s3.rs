@@ -1,0 +1,81 @@
+//! Confluent's `S3SinkConnector`, on `object_store`.
+//!
+//! An object is named by the first offset in it, and offsets are committed only where all objects
+//! of a partition were closed. A replay so cuts the same objects again and overwrites them, unless
+//! the clock has a say in the cuts.
+
+mod format;
+mod partitioner;
+mod store;
+mod task;
+
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Result, Task,
+};
+
+use self::task::Settings;
+
+const NOT_BUILT: &[&str] = &[
+    "s3.acl.canned",
+    "s3.credentials.provider.sts.role.arn",
+    "s3.object.tagging.key.value.pairs",
+    "s3.proxy.password",
+    "s3.proxy.user",
+    "s3.schema.partition.affix.name",
+];
+const ONLY: &[(&str, &str)] = &[
+    ("allow.optional.map.keys", "false"),
+    ("s3.enable.conditional.writes", "false"),
+    ("s3.object.tagging", "false"),
+    ("s3.schema.partition.affix.type", "NONE"),
+    ("s3.wan.mode", "false"),
+    ("schema.compatibility", "NONE"),
+    ("storage.class", "io.confluent.connect.s3.storage.S3Storage"),
+    ("store.kafka.headers", "false"),
+    ("store.kafka.keys", "false"),
+];
+
+pub(crate) struct S3Sink;
+
+impl Connector for S3Sink {
+    fn class(&self) -> &str {
+        "io.confluent.connect.s3.S3SinkConnector"
+    }
+
+    fn kind(&self) -> ConnectorKind {
+        ConnectorKind::Sink
+    }
+
+    fn definition(&self) -> ConfigDef {
+        let definition = ConfigDef::new()
+            .group("S3", store::keys())
+            .group("Objects", task::keys())
+            .group("Format", format::keys())
+            .group("Partitioner", partitioner::keys());
+        ONLY.iter()
+            .fold(definition.not_built(NOT_BUILT), |definition, (key, value)| definition.only(key, value))
+    }
+
+    fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
+        [Settings::new(config).err(), store::builder(config).err()].into_iter().flatten().collect()
+    }
+
+    fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
+        Ok(Task::sink(task::Writer::new(
+            Settings::new(config)?,
+            store::Store::new(config, context)?,
+            context,
+        )))
+    }
+}
+
+/// A key whose value is one of these classes of a package.
+fn class_key(name: &str, package: &str, classes: &[&str]) -> ConfigKey {
+    let classes: Vec<String> = classes.iter().map(|class| format!("{package}.{class}")).collect();
+    ConfigKey::class(name).one_of(&classes.iter().map(String::as_str).collect::<Vec<_>>()).high()
+}
+
+/// The value of such a key, without its package.
+fn short_class<'a>(config: &'a Config, key: &str) -> &'a str {
+    config.string(key).rsplit('.').next().unwrap_or_default()
+}

@@ -1,0 +1,256 @@
+//! The bytes of an object: lines of JSON, an Avro container, or the records' own bytes.
+
+use std::io::{self, Write};
+use std::mem;
+
+use flate2::write::{DeflateEncoder, GzEncoder};
+use flate2::{Compression, Crc};
+use md5::{Digest, Md5};
+use ottla_connect_api::{Config, ConfigKey, Error, Result};
+use ottla_schema::codec::{Codec, Options};
+use ottla_schema::json::Mapping;
+use ottla_schema::{Schema, SchemaAndValue, Value, varint};
+
+use super::{class_key, short_class};
+
+/// A block of an Avro container ends at this size, as in Java.
+const AVRO_BLOCK_BYTES: usize = 64_000;
+
+pub(super) fn keys() -> [ConfigKey; 10] {
+    let classes = ["json.JsonFormat", "avro.AvroFormat", "bytearray.ByteArrayFormat"];
+    [
+        class_key("format.class", "io.confluent.connect.s3.format", &classes)
+            .doc("Lines of JSON, Avro containers, or the values' own bytes."),
+        ConfigKey::string("s3.compression.type")
+            .default("none")
+            .one_of(&["none", "gzip"])
+            .low()
+            .doc("The compression of JSON and of bytes."),
+        ConfigKey::int("s3.compression.level")
+            .default(-1)
+            .between(-1, 9)
+            .low()
+            .doc("The level of gzip; -1 is its default."),
+        ConfigKey::string("avro.codec")
+            .default("null")
+            .one_of(&["null", "deflate", "snappy"])
+            .low()
+            .doc("The compression of Avro's blocks."),
+        ConfigKey::boolean("connect.meta.data")
+            .default(true)
+            .low()
+            .doc("Whether Avro's schema keeps what only Connect's has."),
+        ConfigKey::boolean("enhanced.avro.schema.support")
+            .default(true)
+            .low()
+            .doc("Whether Avro's enums and package names are kept."),
+        ConfigKey::string("json.decimal.format")
+            .default("BASE64")
+            .one_of(&["BASE64", "NUMERIC"])
+            .low()
+            .doc("The form of a decimal in JSON."),
+        ConfigKey::string("format.bytearray.extension")
+            .default(".bin")
+            .low()
+            .doc("The end of the names of objects of bytes."),
+        ConfigKey::string("format.bytearray.separator")
+            .optional()
+            .low()
+            .doc("What follows each value; by default a newline."),
+        ConfigKey::string("behavior.on.null.values")
+            .default("fail")
+            .one_of(&["fail", "ignore"])
+            .low()
+            .doc("What a record without a value does."),
+    ]
+}
+
+pub(super) struct Format {
+    pub(super) extension: String,
+    kind: Kind,
+    gzip: Option<Compression>,
+}
+
+enum Kind {
+    Json(Mapping),
+    Bytes {
+        separator: String,
+    },
+    /// With the codec of the last schema.
+    Avro {
+        options: Options,
+        compression: String,
+        last: Option<(Option<Schema>, Codec)>,
+    },
+}
+
+impl Format {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let level = u32::try_from(config.int("s3.compression.level"))
+            .map_or(Compression::default(), Compression::new);
+        let gzip = (config.string("s3.compression.type") == "gzip").then_some(level);
+        let (kind, extension) = match short_class(config, "format.class") {
+            "JsonFormat" => (
+                Kind::Json(
+                    Mapping::default().numeric_decimals(config.string("json.decimal.format") == "NUMERIC"),
+                ),
+                ".json",
+            ),
+            "AvroFormat" if gzip.is_some() => {
+                return Err(Error::setting("s3.compression.type", "Avro is compressed by avro.codec."));
+            }
+            "AvroFormat" => {
+                let mut options = Options::default();
+                options.connect_meta_data = config.boolean("connect.meta.data");
+                options.enhanced_avro = config.boolean("enhanced.avro.schema.support");
+                (
+                    Kind::Avro { options, compression: config.string("avro.codec").to_owned(), last: None },
+                    ".avro",
+                )
+            }
+            _ => {
+                // The parsed value is trimmed, and a separator is mostly white space.
+                let separator =
+                    config.originals().get("format.bytearray.separator").map_or("\n", String::as_str);
+                (Kind::Bytes { separator: unescaped(separator) }, config.string("format.bytearray.extension"))
+            }
+        };
+        Ok(Self { extension: [extension, gzip.map_or("", |_| ".gz")].concat(), kind, gzip })
+    }
+
+    /// One record as it stands in an object.
+    pub(super) fn encode(&mut self, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<()> {
+        match (&mut self.kind, &data.value) {
+            (Kind::Json(mapping), value) => {
+                out.extend(mapping.encode(data.schema.as_ref(), value)?);
+                out.push(b'\n');
+            }
+            (Kind::Bytes { separator }, Value::Bytes(bytes)) => {
+                out.extend([&bytes[..], separator.as_bytes()].into_iter().flatten())
+            }
+            (Kind::Bytes { .. }, value) => {
+                let message = format!(
+                    "The record's value is a {}; ByteArrayFormat needs ByteArrayConverter.",
+                    value.kind()
+                );
+                return Err(Error::record(message).with_key("value.converter"));
+            }
+            (Kind::Avro { options, last, .. }, value) => {
+                let codec = match last.take().filter(|(schema, _)| *schema == data.schema) {
+                    Some((_, codec)) => codec,
+                    None => Codec::for_schema(ottla_schema::Format::Avro, data.schema.as_ref(), *options)?,
+                };
+                last.insert((data.schema.clone(), codec)).1.encode_datum(data.schema.as_ref(), value, out)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins an object for records of the schema that was last encoded. Its bytes depend only on
+    /// its name and its records.
+    pub(super) fn begin(&self, name: &str) -> Content {
+        match (&self.kind, self.gzip) {
+            (Kind::Avro { compression, last: Some((_, codec)), .. }, _) => {
+                let (mut out, marker) = (b"Obj\x01\x04".to_vec(), Md5::digest(name).into());
+                for text in ["avro.schema", codec.parsed().canonical(), "avro.codec", compression.as_str()] {
+                    with_length(&mut out, text.as_bytes());
+                }
+                out.push(0);
+                out.extend(marker);
+                Content::Avro(Container {
+                    out,
+                    block: Vec::new(),
+                    count: 0,
+                    compression: compression.clone(),
+                    marker,
+                })
+            }
+            (_, Some(level)) => Content::Gzip(GzEncoder::new(Vec::new(), level)),
+            (_, None) => Content::Plain(Vec::new()),
+        }
+    }
+}
+
+/// Java's escapes, as a JSON file or REST has to write them.
+fn unescaped(text: &str) -> String {
+    let quoted = format!("\"{}\"", text.replace('"', "\\\""));
+    serde_json::from_str(&quoted).unwrap_or_else(|_| text.to_owned())
+}
+
+/// The bytes of an open object that are not yet uploaded.
+pub(super) enum Content {
+    Plain(Vec<u8>),
+    Gzip(GzEncoder<Vec<u8>>),
+    Avro(Container),
+}
+
+impl Content {
+    pub(super) fn append(&mut self, record: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Plain(out) => out.write_all(record),
+            Self::Gzip(encoder) => encoder.write_all(record),
+            Self::Avro(container) => {
+                container.block.extend(record);
+                container.count += 1;
+                if container.block.len() >= AVRO_BLOCK_BYTES { container.end_block() } else { Ok(()) }
+            }
+        }
+    }
+
+    /// The bytes that no later record changes.
+    pub(super) fn ready(&mut self) -> &mut Vec<u8> {
+        match self {
+            Self::Plain(out) | Self::Avro(Container { out, .. }) => out,
+            Self::Gzip(encoder) => encoder.get_mut(),
+        }
+    }
+
+    pub(super) fn finish(self) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Plain(out) => Ok(out),
+            Self::Gzip(encoder) => encoder.finish(),
+            Self::Avro(mut container) => container.end_block().map(|()| container.out),
+        }
+    }
+}
+
+/// Avro's file format: a header, and blocks that each end with its marker.
+pub(super) struct Container {
+    out: Vec<u8>,
+    block: Vec<u8>,
+    count: i64,
+    compression: String,
+    marker: [u8; 16],
+}
+
+impl Container {
+    fn end_block(&mut self) -> io::Result<()> {
+        if self.count == 0 {
+            return Ok(());
+        }
+        let block = mem::take(&mut self.block);
+        let compressed = match self.compression.as_str() {
+            "deflate" => {
+                let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
+                encoder.write_all(&block)?;
+                encoder.finish()?
+            }
+            "snappy" => {
+                let mut checksum = Crc::new();
+                checksum.update(&block);
+                [snap::raw::Encoder::new().compress_vec(&block)?, checksum.sum().to_be_bytes().into()]
+                    .concat()
+            }
+            _ => block,
+        };
+        varint::write_signed(&mut self.out, mem::take(&mut self.count));
+        with_length(&mut self.out, &compressed);
+        self.out.extend(self.marker);
+        Ok(())
+    }
+}
+
+fn with_length(out: &mut Vec<u8>, bytes: &[u8]) {
+    varint::write_signed(out, bytes.len() as i64);
+    out.extend(bytes);
+}

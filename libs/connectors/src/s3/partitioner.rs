@@ -1,0 +1,189 @@
+//! The folder of a record below its topic's, and the time that rotation goes by.
+
+use ottla_connect_api::{Config, ConfigKey, Error, Result, SinkRecord};
+use ottla_schema::time_pattern::{Dialect, TimePattern, Zone};
+use ottla_schema::{Schema, Value};
+
+use super::{class_key, short_class};
+use crate::calendar::{self, Reading};
+
+const PACKAGE: &str = "io.confluent.connect.storage.partitioner";
+const FIELDS: &str = "partition.field.name";
+const EXTRACTOR: &str = "timestamp.extractor";
+const TIME_FIELD: &str = "timestamp.field";
+const HOUR_MS: i64 = 3_600_000;
+
+pub(super) fn keys() -> [ConfigKey; 8] {
+    let classes = [
+        "DefaultPartitioner",
+        "FieldPartitioner",
+        "TimeBasedPartitioner",
+        "DailyPartitioner",
+        "HourlyPartitioner",
+    ];
+    [
+        class_key("partitioner.class", PACKAGE, &classes)
+            .default(format!("{PACKAGE}.{}", classes[0]))
+            .doc("Whether folders go by Kafka's partition, by fields of the value, or by time."),
+        ConfigKey::list(FIELDS).default("").doc("The fields of FieldPartitioner: strings, integers or booleans."),
+        ConfigKey::long("partition.duration.ms").default(-1).doc("The time that one folder of TimeBasedPartitioner covers."),
+        ConfigKey::string("path.format").default("").doc("Its name, such as 'year'=YYYY/'month'=MM/'day'=dd."),
+        ConfigKey::string("locale").default("").doc("The language of the names of months and days. Only English has names."),
+        ConfigKey::string("timezone").default("").doc("The time zone of folders and of rotate.schedule.interval.ms."),
+        ConfigKey::string(EXTRACTOR).default("Wallclock").one_of(&["Wallclock", "Record", "RecordField"]).doc(
+            "The time of a record for those folders. With Wallclock, a replay may write a record into a second object.",
+        ),
+        ConfigKey::string(TIME_FIELD).default("timestamp").doc("The field of RecordField; dots lead into structs."),
+    ]
+}
+
+pub(super) struct Partitioner {
+    folders: Folders,
+    clock: Clock,
+    pub(super) zone: Zone,
+    delimiter: String,
+}
+
+enum Folders {
+    Partition,
+    Fields(Vec<String>),
+    Time { duration_ms: i64, pattern: TimePattern },
+}
+
+enum Clock {
+    Wall,
+    Record,
+    Field(String),
+}
+
+impl Partitioner {
+    pub(super) fn new(config: &Config) -> Result<Self> {
+        let delimiter = config.string("directory.delim");
+        let units = ["'year'=YYYY", "'month'=MM", "'day'=dd", "'hour'=HH"];
+        let folders = match short_class(config, "partitioner.class") {
+            "DefaultPartitioner" => Folders::Partition,
+            "FieldPartitioner" if config.list(FIELDS).is_empty() => {
+                return Err(Error::setting(FIELDS, "FieldPartitioner needs a field."));
+            }
+            "FieldPartitioner" => Folders::Fields(config.list(FIELDS).to_vec()),
+            "DailyPartitioner" => by_time(24 * HOUR_MS, &units[..3].join(delimiter), config)?,
+            "HourlyPartitioner" => by_time(HOUR_MS, &units.join(delimiter), config)?,
+            _ => by_time(config.long("partition.duration.ms"), config.string("path.format"), config)?,
+        };
+        let is_by_time = matches!(folders, Folders::Time { .. });
+        let clock = match config.string(EXTRACTOR) {
+            "RecordField" => Clock::Field(config.string(TIME_FIELD).to_owned()),
+            "Wallclock" if is_by_time || config.originals().contains_key(EXTRACTOR) => Clock::Wall,
+            _ => Clock::Record,
+        };
+        let zone = match config.optional("timezone") {
+            Some(_) => calendar::zone(config, "timezone")?,
+            None if is_by_time => {
+                return Err(Error::setting("timezone", "Folders by time need a time zone, such as UTC."));
+            }
+            None => Zone::UTC,
+        };
+        Ok(Self { folders, clock, zone, delimiter: delimiter.to_owned() })
+    }
+
+    pub(super) fn is_by_time(&self) -> bool {
+        matches!(self.folders, Folders::Time { .. })
+    }
+
+    pub(super) fn uses_wall_clock(&self) -> bool {
+        matches!(self.clock, Clock::Wall)
+    }
+
+    /// In milliseconds since 1970.
+    pub(super) fn time(&self, record: &SinkRecord, now_ms: i64) -> Result<i64> {
+        let name = match &self.clock {
+            Clock::Wall => return Ok(now_ms),
+            Clock::Record => {
+                return record
+                    .timestamp
+                    .ok_or_else(|| Error::record("The record has no timestamp.").with_key(EXTRACTOR));
+            }
+            Clock::Field(name) => name,
+        };
+        let time = field(record, name.split('.')).and_then(|value| match value {
+            Value::Timestamp(millis) => Some(*millis),
+            Value::String(text) => Some(Reading::of_timestamp(text)?.instant(&Zone::UTC).div_euclid(1000)),
+            _ => value.as_i64(),
+        });
+        time.ok_or_else(|| {
+            Error::record(format!("The record has no time in its field {name}.")).with_key(TIME_FIELD)
+        })
+    }
+
+    pub(super) fn folder(&self, record: &SinkRecord, now_ms: i64) -> Result<String> {
+        match &self.folders {
+            Folders::Partition => Ok(format!("partition={}", record.original_partition.partition)),
+            Folders::Fields(names) => {
+                let folder = |name: &String| match field(record, [name.as_str()]) {
+                    Some(Value::Null) => Ok(format!("{name}=null")),
+                    Some(Value::String(text)) => Ok(format!("{name}={text}")),
+                    Some(Value::Boolean(flag)) => Ok(format!("{name}={flag}")),
+                    other => other
+                        .and_then(Value::as_i64)
+                        .map(|number| format!("{name}={number}"))
+                        .ok_or_else(|| {
+                            Error::record(format!(
+                                "The record has no string, integer or boolean in its field {name}."
+                            ))
+                            .with_key(FIELDS)
+                        }),
+                };
+                Ok(names.iter().map(folder).collect::<Result<Vec<_>>>()?.join(&self.delimiter))
+            }
+            Folders::Time { duration_ms, pattern } => {
+                // The period begins by the zone's clocks.
+                let time = self.time(record, now_ms)?;
+                let offset = self.zone.offset_ms(time).map_err(Error::record)?;
+                let local = (time + offset).div_euclid(*duration_ms).saturating_mul(*duration_ms);
+                let same_offset = local.saturating_sub(offset);
+                let start = match self.zone.offset_ms(same_offset).map_err(Error::record)? == offset {
+                    true => same_offset,
+                    false => {
+                        Reading { local: local.saturating_mul(1000), offset: None }.instant(&self.zone) / 1000
+                    }
+                };
+                pattern.format(start, &self.zone).map_err(Error::record)
+            }
+        }
+    }
+}
+
+fn by_time(duration_ms: i64, format: &str, config: &Config) -> Result<Folders> {
+    if duration_ms <= 0 {
+        return Err(Error::setting(
+            "partition.duration.ms",
+            "TimeBasedPartitioner needs the time that a folder covers.",
+        ));
+    }
+    if format.is_empty() {
+        return Err(Error::setting("path.format", "TimeBasedPartitioner needs the name of a folder."));
+    }
+    // The pattern is Joda's, whose Y is the calendar's year and whose x is the week's.
+    let letters = |(index, part): (usize, &str)| {
+        if index % 2 == 0 { part.replace('Y', "y").replace('x', "Y") } else { part.to_owned() }
+    };
+    let parts: Vec<String> = format.split('\'').enumerate().map(letters).collect();
+    let has_names = parts.iter().step_by(2).any(|part| part.contains("MMM") || part.contains(['E', 'a']));
+    if has_names && !config.string("locale").starts_with("en") {
+        return Err(Error::setting("locale", "Ottla has the names of months and days only in English."));
+    }
+    let pattern = TimePattern::new(&parts.join("'"), Dialect::SimpleDateFormat);
+    Ok(Folders::Time { duration_ms, pattern: pattern.map_err(|error| Error::setting("path.format", error))? })
+}
+
+/// In structs, or in maps without a schema.
+fn field<'a, 'b>(record: &'a SinkRecord, path: impl IntoIterator<Item = &'b str>) -> Option<&'a Value> {
+    let step = |(schema, value): (Option<&'a Schema>, &'a Value), name| match value {
+        Value::Struct(values) => {
+            let field = schema?.field(name)?;
+            Some((Some(field.schema()), field.schema().or_default(values.get(field.index())?)))
+        }
+        _ => Some((schema.and_then(Schema::value_schema), value.entry(name)?)),
+    };
+    Some(path.into_iter().try_fold((record.value.schema.as_ref(), &record.value.value), step)?.1)
+}

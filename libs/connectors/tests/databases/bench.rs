@@ -1,0 +1,179 @@
+//! Rows a second and peak memory of a worker: a snapshot of PostgreSQL, its changes, and the JDBC
+//! sink. Java's worker runs Debezium's connectors for both directions.
+//!
+//! Each rate counts from the first row to the last, so the start of a JVM is not in it.
+
+#[expect(dead_code, reason = "the suite uses the rest")]
+mod worker;
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use ottla_tests::databases::{PASSWORD, Postgres, USER};
+use ottla_tests::part::Part;
+use ottla_tests::peer::{Kind, Peer};
+use ottla_tests::program;
+use tempfile::TempDir;
+
+use self::worker::Runtime;
+
+const TABLE: &str = "CREATE TABLE orders (id bigint PRIMARY KEY, customer text, price numeric(9, 2), count int, paid boolean)";
+/// Both write JSON without schemas, but for the sink's topic.
+const WITHOUT_SCHEMAS: [(&str, &str); 4] = [
+    ("key.converter", "org.apache.kafka.connect.json.JsonConverter"),
+    ("key.converter.schemas.enable", "false"),
+    ("value.converter", "org.apache.kafka.connect.json.JsonConverter"),
+    ("value.converter.schemas.enable", "false"),
+];
+const STALL_MAX: Duration = Duration::from_secs(180);
+
+fn main() {
+    let rows = env::args().nth(1).and_then(|rows| rows.parse().ok()).unwrap_or(1_000_000);
+    let (broker, server) = (Peer::start(Kind::Ottla, &[]), Postgres::start());
+    let [java, ottla] =
+        [Runtime::Java, Runtime::Ottla].map(|runtime| measure(runtime, rows, &broker, &server));
+    println!(
+        "| {rows} rows | Java, rows/s | Ottla, rows/s | ratio | Java, peak MB | Ottla, peak MB |\n|---|--:|--:|--:|--:|--:|"
+    );
+    for ((name, java), ottla) in ["snapshot", "changes", "JDBC sink"].iter().zip(java).zip(ottla) {
+        println!(
+            "| {name} | {:.0} | {:.0} | {:.2} | {} | {} |",
+            java.0,
+            ottla.0,
+            ottla.0 / java.0,
+            java.1,
+            ottla.1
+        );
+    }
+}
+
+/// Rate and peak memory for each of the three.
+fn measure(runtime: Runtime, rows: i64, broker: &Peer, server: &Postgres) -> [(f64, u64); 3] {
+    let (name, port, offsets) =
+        (format!("{runtime:?}").to_lowercase(), server.port().to_string(), TempDir::new().expect("a folder"));
+    let (bootstrap, copy) = (broker.bootstrap(), format!("{name}_copy"));
+    let insert = |first: i64| {
+        let transaction = |first: i64| {
+            let last = first + 999;
+            format!(
+                "INSERT INTO orders SELECT n, 'customer ' || n, n % 9999, n % 7, true FROM generate_series({first}, {last}) n;"
+            )
+        };
+        server.sql_in(&name, &(first..first + rows).step_by(1000).map(transaction).collect::<String>());
+    };
+    server.sql(&format!("CREATE DATABASE {name}; CREATE DATABASE {copy}"));
+    for database in [&name, &copy] {
+        server.sql_in(database, TABLE);
+    }
+    let start = |jars| match runtime {
+        Runtime::Java => worker::start(java(jars), &bootstrap, offsets.path()),
+        Runtime::Ottla => worker::standalone(runtime, &bootstrap, offsets.path()),
+    };
+    let capture = |worker: &Part, prefix: &str, more: &[(&str, &str)]| {
+        let settings = [
+            ("connector.class", "io.debezium.connector.postgresql.PostgresConnector"),
+            ("database.hostname", "127.0.0.1"),
+            ("database.port", &port),
+            ("database.user", USER),
+            ("database.password", PASSWORD),
+            ("database.dbname", &name),
+            ("plugin.name", "pgoutput"),
+            ("slot.name", prefix),
+            ("topic.prefix", prefix),
+        ];
+        worker::create(worker, prefix, settings.into_iter().chain(more.iter().copied()));
+    };
+    let written =
+        |prefix: &str| worker::ends(&bootstrap, &format!("{prefix}.public.orders")).values().sum::<i64>();
+
+    insert(1);
+    let mut worker = start(worker::DEBEZIUM);
+    capture(&worker, &name, &WITHOUT_SCHEMAS);
+    let snapshot = (rate(rows, || written(&name)), peak_megabytes(&worker));
+    assert!(worker.stop());
+
+    // The changes wait in the log, so the writer is not measured.
+    insert(rows + 1001);
+    let worker = start(worker::DEBEZIUM);
+    let before = written(&name);
+    capture(&worker, &name, &WITHOUT_SCHEMAS);
+    let changes = (rate(rows, || written(&name) - before), peak_megabytes(&worker));
+    drop(worker);
+
+    // Both sinks read the same rows, which Ottla's worker writes.
+    let (worker, prefix) =
+        (worker::standalone(Runtime::Ottla, &bootstrap, offsets.path()), format!("{name}_rows"));
+    let query = format!("SELECT * FROM orders ORDER BY id LIMIT {rows}");
+    let flat = [
+        ("snapshot.mode", "initial_only"),
+        ("snapshot.select.statement.overrides", "public.orders"),
+        ("snapshot.select.statement.overrides.public.orders", &query),
+        ("transforms", "unwrap"),
+        ("transforms.unwrap.type", "io.debezium.transforms.ExtractNewRecordState"),
+    ];
+    capture(&worker, &prefix, &flat);
+    rate(rows, || written(&prefix));
+    drop(worker);
+
+    let (worker, topic, url) =
+        (start("debezium-jdbc-3.2.0"), format!("{prefix}.public.orders"), server.url(&copy));
+    let class = if runtime == Runtime::Java {
+        "io.debezium.connector.jdbc.JdbcSinkConnector"
+    } else {
+        "io.confluent.connect.jdbc.JdbcSinkConnector"
+    };
+    let settings = [
+        ("connector.class", class),
+        ("topics", &topic),
+        ("connection.url", &url),
+        (if runtime == Runtime::Java { "connection.username" } else { "connection.user" }, USER),
+        ("connection.password", PASSWORD),
+        (if runtime == Runtime::Java { "collection.name.format" } else { "table.name.format" }, "orders"),
+        (if runtime == Runtime::Java { "primary.key.mode" } else { "pk.mode" }, "record_key"),
+        ("insert.mode", "upsert"),
+    ];
+    worker::create(&worker, &copy, settings);
+    let copied =
+        || server.sql_in(&copy, "SELECT coalesce(max(id), 0) FROM orders").parse().expect("a number");
+    [snapshot, changes, (rate(rows, copied), peak_megabytes(&worker))]
+}
+
+/// With the options of Kafka's own script.
+fn java(jars: &str) -> Command {
+    let logging = format!(
+        "-Dlog4j2.configurationFile={}",
+        ottla_tests::root().join("tests/peers/log4j2.properties").display()
+    );
+    program::command(&[
+        "java",
+        "-Xms256M",
+        "-Xmx2G",
+        "-XX:+UseG1GC",
+        &logging,
+        "-cp",
+        &worker::class_path(jars),
+        worker::STANDALONE,
+    ])
+}
+
+fn rate(rows: i64, done: impl Fn() -> i64) -> f64 {
+    let (mut first, mut last) = (None, (Instant::now(), 0));
+    while last.1 < rows {
+        thread::sleep(Duration::from_millis(100));
+        match done() {
+            count if count > last.1 => {
+                first.get_or_insert(if count < rows { (Instant::now(), count) } else { last });
+                last = (Instant::now(), count);
+            }
+            count => assert!(last.0.elapsed() < STALL_MAX, "nothing has come after {count} rows"),
+        }
+    }
+    first.map_or(0.0, |first| (last.1 - first.1) as f64 / (last.0 - first.0).as_secs_f64())
+}
+
+fn peak_megabytes(worker: &Part) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", worker.process().pid())).unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    line.and_then(|line| line.trim_end_matches("kB").trim().parse::<u64>().ok()).unwrap_or(0) / 1024
+}

@@ -1,0 +1,15 @@
+<!-- Debezium's JDBC sink, which ours is measured beside. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>ottla</groupId>
+  <artifactId>debezium-jdbc-peer</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <dependencies>
+    <dependency>
+      <groupId>io.debezium</groupId>
+      <artifactId>debezium-connector-jdbc</artifactId>
+      <version>3.2.0.Final</version>
+    </dependency>
+  </dependencies>
+</project>
