@@ -128,6 +128,10 @@ impl Context {
         std::mem::take(&mut self.errors)
     }
 
+    pub(crate) fn first_error(&self) -> Option<&str> {
+        self.errors.first().map(String::as_str)
+    }
+
     pub(crate) fn report(&mut self, message: impl FnOnce() -> String) {
         self.error_count += 1;
         if self.errors.len() < MAX_ERRORS {

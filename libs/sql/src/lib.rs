@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+pub mod bounded;
 pub mod catalog;
 pub mod command;
 mod error;

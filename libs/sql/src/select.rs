@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::expression::{Column, Compiler, Context, Expression, Scope};
 use crate::functions::{self, Aggregate};
-use crate::syntax::{Expr, ExprKind, Name, SelectItem};
-use crate::{Error, Result, Type, Value};
+use crate::syntax::{Expr, ExprKind, MAX_COLUMNS, Name, SelectItem};
+use crate::{Error, ErrorKind, Result, Type, Value};
 
 const GENERATED: &str = "KSQL_COL";
+const MAX_COPIED_NODES: usize = 100_000;
 
 /// Names for the columns that a query leaves unnamed. They avoid those of the sources.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +64,7 @@ pub fn expand(
     mut star: impl FnMut(Option<&Name>) -> Result<Vec<(String, Expr)>>,
     names: &mut Names,
 ) -> Result<Vec<(String, Expr)>> {
-    let mut columns = Vec::new();
+    let (mut columns, mut copied_nodes) = (Vec::new(), 0);
     for item in items {
         match item {
             SelectItem::Single { expr, alias: Some(alias) } => {
@@ -74,14 +75,35 @@ pub fn expand(
                 columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?)
             }
             SelectItem::Fields(base) => {
-                for name in field_names(base, scope)? {
+                let names = field_names(base, scope)?;
+                copied_nodes += names.len() * base.walk().count();
+                check_copies(copied_nodes, base)?;
+                for name in names {
                     let kind = ExprKind::Field { base: Box::new(base.clone()), name: Name::new(&name) };
                     columns.push((name, Expr { kind, span: base.span }));
                 }
             }
         }
+        check_count(columns.len(), "columns")?;
     }
     Ok(columns)
+}
+
+fn check_count(count: usize, things: &str) -> Result<()> {
+    let error =
+        || Error::new(ErrorKind::Limit, format!("A query has at most {MAX_COLUMNS} {things} (MAX_COLUMNS)."));
+    if count > MAX_COLUMNS { Err(error()) } else { Ok(()) }
+}
+
+/// Each use of an alias is a copy of its expression, and so is each field of `->*`.
+pub(crate) fn check_copies(nodes: usize, place: &Expr) -> Result<()> {
+    let message =
+        || format!("Aliases and ->* stand for more than {MAX_COPIED_NODES} terms (MAX_COPIED_NODES).");
+    if nodes > MAX_COPIED_NODES {
+        Err(Error::new(ErrorKind::Limit, message()).at(place.span))
+    } else {
+        Ok(())
+    }
 }
 
 fn field_names(base: &Expr, scope: &Scope) -> Result<Vec<String>> {
@@ -110,6 +132,7 @@ fn calls<'a>(
             let call = scope.qualify(expr)?;
             if !found.contains(&call) {
                 found.push(call);
+                check_count(found.len(), "aggregate or table functions")?;
             }
         } else {
             pending.extend(expr.operands().into_iter().rev());

@@ -14,11 +14,13 @@ mod statement;
 
 pub use expr::*;
 pub use lexer::{KEYWORDS, RESERVED};
-pub use parser::{CustomTypes, MAX_DEPTH, MAX_STATEMENT_BYTES, parse, parse_expression, parse_type};
+pub use parser::{
+    CustomTypes, MAX_COLUMNS, MAX_DEPTH, MAX_STATEMENT_BYTES, parse, parse_expression, parse_type,
+};
 pub use print::{quoted, quoted_text};
 pub use query::*;
 pub use script::{Piece, split, substitute};
 pub use statement::*;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -16,7 +16,7 @@ use ottla_schema::wire::SchemaId;
 use ottla_schema::{DataError, ParsedSchema, Schema};
 
 use self::conversion::Conversion;
-pub(crate) use self::subjects::{Registration, columns, prepare, prepare_inserts};
+pub(crate) use self::subjects::{Registration, columns, prepare, prepare_inserts, with_text_keys};
 use super::reader::{Layout, ReadError};
 use super::{Encoding, Format, Nullables, WrittenSchema};
 use crate::{Error, Result, Type, Value};

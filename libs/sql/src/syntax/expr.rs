@@ -3,7 +3,7 @@
 
 use bigdecimal::BigDecimal;
 
-use crate::{Span, Type};
+use crate::{Result, Span, Type};
 
 /// An identifier. Its text is in upper case unless it was quoted.
 #[derive(Clone, Debug, PartialEq)]
@@ -241,6 +241,15 @@ impl Expr {
             pending.extend(next.operands().into_iter().rev());
             Some(next)
         })
+    }
+
+    /// Refuses a tree that was put together of others, and is deeper than the parser allows.
+    pub(crate) fn check_depth(&self) -> Result<()> {
+        let mut levels = std::iter::successors(Some(vec![self]), |level| {
+            Some(level.iter().flat_map(|expr| expr.operands()).collect())
+                .filter(|below: &Vec<_>| !below.is_empty())
+        });
+        levels.nth(super::MAX_DEPTH).map_or(Ok(()), |_| Err(super::parser::too_deep(self.span)))
     }
 
     /// The conditions that are joined by AND; of any other expression, itself.

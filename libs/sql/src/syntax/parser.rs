@@ -6,6 +6,7 @@ mod statement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::query::MAX_COLUMNS;
 use super::lexer::{self, Kind, Token, is_reserved};
 use super::{Expr, Literal, Name, Statement, TimeUnit};
 use crate::{Error, ErrorKind, Result, Span, Type};
@@ -14,7 +15,7 @@ use crate::{Error, ErrorKind, Result, Span, Type};
 /// counts, but for AND and OR. All code that walks a tree relies on this bound for its stack.
 pub const MAX_DEPTH: usize = 128;
 /// The longest statement, with its variables replaced.
-pub const MAX_STATEMENT_BYTES: usize = 4 << 20;
+pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
 
 /// The types of `CREATE TYPE`, by name.
 pub type CustomTypes = BTreeMap<String, Type>;
@@ -80,6 +81,11 @@ pub(super) fn check_length(text: &str) -> Result<()> {
     }
     let message = format!("A statement has at most {MAX_STATEMENT_BYTES} bytes (MAX_STATEMENT_BYTES).");
     Err(Error::new(ErrorKind::Limit, message))
+}
+
+pub(super) fn too_deep(span: Span) -> Error {
+    let message = format!("The statement is nested more than {MAX_DEPTH} levels deep (MAX_DEPTH).");
+    Error::new(ErrorKind::Limit, message).at(span)
 }
 
 struct Parser<'a> {
@@ -234,14 +240,9 @@ impl<'a> Parser<'a> {
         syntax(message).at(self.span())
     }
 
-    fn too_deep(&self) -> Error {
-        let message = format!("The statement is nested more than {MAX_DEPTH} levels deep (MAX_DEPTH).");
-        Error::new(ErrorKind::Limit, message).at(self.span())
-    }
-
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.recursion == MAX_DEPTH {
-            return Err(self.too_deep());
+            return Err(too_deep(self.span()));
         }
         self.recursion += 1;
         let read = read(self);

@@ -1,12 +1,21 @@
 //! The suites of SQL's language.
 
 use crate::phase::Given;
+use crate::phases::suites;
 use crate::shell::Outcome;
+use crate::tools;
 
-pub fn gate(_: &Given) -> Outcome {
-    Ok(())
+pub fn gate(given: &Given) -> Outcome {
+    duckdb(given, 1, 1_000)
 }
 
-pub fn deep(_: &Given) -> Outcome {
-    Ok(())
+pub fn deep(given: &Given) -> Outcome {
+    (0..given.by_depth([1, 10, 100])).try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
+}
+
+fn duckdb(given: &Given, seed: u64, queries: u64) -> Outcome {
+    tools::python_packages("duckdb", &["duckdb==2.0.1"])?;
+    suites(&["duckdb"], given, |test| {
+        test.env("OTTLA_TEST_SEED", seed.to_string()).env("OTTLA_TEST_QUERIES", queries.to_string());
+    })
 }

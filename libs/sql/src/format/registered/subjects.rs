@@ -78,7 +78,7 @@ pub(crate) fn columns(
 }
 
 /// The keys of every map are read as text.
-fn with_text_keys(ty: Type) -> Type {
+pub(crate) fn with_text_keys(ty: Type) -> Type {
     match ty {
         Type::Array(element) => Type::array(with_text_keys(*element)),
         Type::Map(_, value) => Type::map(Type::String, with_text_keys(*value)),

@@ -1,6 +1,6 @@
 //! Expressions, by the precedence of their operators.
 
-use super::{MAX_DEPTH, Parser, distinct};
+use super::{MAX_DEPTH, Parser, distinct, too_deep};
 use crate::syntax::lexer::Kind;
 use crate::syntax::print::Precedence;
 use crate::syntax::{Arithmetic, Comparison, Expr, ExprKind, Literal, Name};
@@ -61,7 +61,7 @@ impl Parser<'_> {
     fn node(&mut self, kind: ExprKind, start: Span) -> Result<Expr> {
         self.height += 1;
         if self.height > MAX_DEPTH {
-            Err(self.too_deep())
+            Err(too_deep(self.span()))
         } else {
             Ok(Expr { kind, span: self.since(start) })
         }

@@ -11,7 +11,7 @@ use crate::{Error, ErrorKind, Result};
 /// The most relations of one query. A row passes each join in a call of its own.
 const MAX_RELATIONS: usize = 32;
 /// The most entries of a select list, GROUP BY or ORDER BY. They are compared with each other.
-const MAX_COLUMNS: usize = 4096;
+pub const MAX_COLUMNS: usize = 4096;
 
 /// In any other name with a dot, the dot is a part of the topic's name.
 const SCHEMAS: [&str; 3] = ["INFORMATION_SCHEMA", "PG_CATALOG", "PUBLIC"];

@@ -1,0 +1,103 @@
+//! Statements and samples of any bytes.
+
+use crate::bounded::{Input, Options, Plan, infer};
+use crate::format::RawRecord;
+use crate::syntax::{self, CustomTypes, Query, Statement};
+use crate::{ErrorKind, Result};
+
+const OPTIONS: Options = Options { memory_bytes_max: 1 << 20, now_ms: 0, seed: 0 };
+const RECORDS: [&[u8]; 2] =
+    [br#"{"a": 1, "b": 2.5, "c": "x", "s": {"a": {"b": [1]}}}"#, br#"{"a": -9223372036854775808}"#];
+
+/// A statement is refused or prints as one that means the same. A query is run too.
+pub(super) fn script(bytes: &[u8]) {
+    let (script, types) = (String::from_utf8_lossy(bytes), CustomTypes::new());
+    for piece in syntax::split(&script) {
+        let Ok(text) = syntax::substitute(piece.text, &[("a".into(), "'한".into())].into()) else {
+            continue;
+        };
+        let outcome = syntax::parse(&text, &types).and_then(|statement| {
+            match syntax::parse(&statement.to_string(), &types) {
+                Err(error) if error.kind() == ErrorKind::Limit => {}
+                again => assert_eq!(again.as_ref(), Ok(&statement), "{text}"),
+            }
+            if let Statement::Query(query) = statement { run(&query, &RECORDS) } else { Ok(()) }
+        });
+        if let Err(error) = outcome {
+            assert!(!error.show(&text, piece.line).is_empty());
+        }
+    }
+}
+
+/// The columns that are inferred from lines make a statement, and read those lines.
+pub(super) fn samples(bytes: &[u8]) {
+    let Ok(Statement::Query(query)) = syntax::parse("SELECT * FROM t", &CustomTypes::new()) else { return };
+    let outcome = run(&query, &bytes.split(|byte| *byte == b'\n').collect::<Vec<_>>());
+    assert!(outcome.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Limit), "{outcome:?}");
+}
+
+fn run(query: &Query, values: &[&[u8]]) -> Result<()> {
+    let source = infer("t", &values.iter().map(|value| (None, Some(*value))).collect::<Vec<_>>(), None)?;
+    syntax::parse(&source.statement, &CustomTypes::new())?;
+    let mut plan =
+        Plan::new(query, query.relations().map(|_| Input::topic(source.clone(), None)).collect(), OPTIONS)?;
+    for _ in 0..plan.scans().len() {
+        values
+            .iter()
+            .try_for_each(|value| plan.push(&RawRecord { value: Some(value), ..RawRecord::default() }))?;
+        plan.end_scan()?;
+    }
+    while plan.next_row()?.is_some() {}
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+    use crate::syntax::tests::STATEMENTS;
+
+    const QUERIES: &str = "\
+        SELECT a , - b * 2 AS x , c || 'y' , s -> a -> b [ 1 ] FROM t WHERE a IN ( 1 , 2.5 ) OR c LIKE '_%' ORDER BY x LIMIT 1
+        SELECT t . c , SUM ( u . a ) , COUNT ( DISTINCT u . b ) FROM t FULL JOIN t u ON t . a = u . b GROUP BY 1 HAVING NOT NULL
+        SELECT EXPLODE ( TRANSFORM ( ARRAY [ a , NULL ] , x => CASE WHEN x < 0 THEN CAST ( x AS DECIMAL ( 3 , 1 ) ) END ) ) FROM t";
+
+    /// Words and bytes of the texts are repeated, dropped and exchanged.
+    fn mutate(texts: &[&str], rounds: usize, entry: fn(&[u8])) {
+        let mut random = StdRng::seed_from_u64(1);
+        let words: Vec<&str> = texts.iter().flat_map(|text| text.split(' ')).collect();
+        for _ in 0..rounds {
+            let mut chosen: Vec<&str> =
+                texts[random.random_range(0..texts.len())].trim().split(' ').collect();
+            for _ in 0..random.random_range(0..3) {
+                let start = random.random_range(0..=chosen.len());
+                let end = (start + random.random_range(0..2)).min(chosen.len());
+                chosen.splice(
+                    start..end,
+                    random.random_bool(0.7).then(|| words[random.random_range(0..words.len())]),
+                );
+            }
+            let mut bytes = chosen.join(" ").into_bytes();
+            if !bytes.is_empty() && random.random_bool(0.2) {
+                let position = random.random_range(0..bytes.len());
+                bytes[position] = random.random();
+            }
+            entry(&bytes);
+        }
+    }
+
+    #[test]
+    fn changed_statements_and_samples_do_no_harm() {
+        mutate(&STATEMENTS.lines().collect::<Vec<_>>(), 5000, script);
+        mutate(&QUERIES.lines().collect::<Vec<_>>(), 5000, script);
+        mutate(
+            &[
+                r#"{ "a" : 1e400 , "A" : [ { "rowtime" : 0.10 } , null ] , "ROWTIME" : { } , "rowtime" : -0 , "ß" : "한" }"#,
+            ],
+            3000,
+            samples,
+        );
+    }
+}
