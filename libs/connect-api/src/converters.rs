@@ -49,7 +49,9 @@ fn or_mix_up(mut error: Error, bytes: &[u8], class: &str) -> Error {
     let fitting = match bytes {
         [0, _, _, _, _, ..] if has_registry => return error.with_key("schema.registry.url"),
         [0, _, _, _, _, b'{', ..] => format!("{json_schema}, with schema.registry.url"),
-        [0, 0, _, _, _, _, ..] if class == json::CLASS => format!("{avro} or {protobuf}, with schema.registry.url"),
+        [0, 0, _, _, _, _, ..] if class == json::CLASS => {
+            format!("{avro} or {protobuf}, with schema.registry.url")
+        }
         [b'{' | b'[', ..] => json::CLASS.to_owned(),
         _ if str::from_utf8(bytes).is_ok_and(|text| !text.contains('\0')) => string::CLASS.to_owned(),
         _ => return error,

@@ -23,9 +23,23 @@ use std::time::Duration;
 
 use crate::context::Request;
 use crate::{
-    Config, Connector, Context, Environment, Error, MemoryFiles, Properties, Record, Result, SinkOffsets,
-    SinkRecord, SinkTask, SourceOffset, SourceTask, Task, TopicPartition, Written, properties,
+    Catalogue, Config, Connector, Context, Converter, Environment, Error, MemoryFiles, Properties, Record,
+    Result, Role, SinkOffsets, SinkRecord, SinkTask, SourceOffset, SourceTask, Task, TopicPartition, Written,
+    properties,
 };
+
+/// A built-in converter, by its class or its alias. The keys of `settings` have no prefix.
+pub fn converter<'s>(
+    class: &str,
+    role: Role,
+    settings: impl IntoIterator<Item = (&'s str, &'s str)>,
+) -> Result<Box<dyn Converter>> {
+    let environment =
+        Environment::new(Arc::new(AtomicI64::new(0)), Arc::new(MemoryFiles::default()), Properties::new());
+    let step =
+        Catalogue::built_in().converter(role, &properties([(role.key(), class)]), &Properties::new())?;
+    step.plugin.create(&properties(settings), role, &Context::new(environment, "test", 0, &[]))
+}
 
 /// A connector's first task, with files in memory and a clock that begins in 1970.
 pub struct Harness<'a, T> {

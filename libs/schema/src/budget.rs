@@ -27,6 +27,7 @@ impl Budget {
     }
 
     /// Pays for a copy of a name from the schema.
+    #[cfg(feature = "formats")]
     pub(crate) fn spend_text(&mut self, text: &str) -> Result<(), DataError> {
         self.spend(1 + text.len() / size_of::<Value>())
     }

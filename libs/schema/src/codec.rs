@@ -5,9 +5,12 @@
 
 mod avro;
 mod fields;
+pub(crate) mod fuzz;
 mod json_schema;
 mod options;
 mod protobuf;
+#[cfg(test)]
+mod tests;
 
 use prost_reflect::MessageDescriptor;
 
@@ -71,8 +74,12 @@ impl Codec {
                 return Err(DataError::new(format_args!("{format} needs a schema, and the value has none")));
             }
         };
-        let invalid =
-            |error: SchemaError| DataError::new(format_args!("the schema is not valid in {format}: {error}"));
+        let invalid = |error: SchemaError| {
+            let is_name =
+                format == Format::Avro && error.message.contains("name") && !options.scrub_invalid_names;
+            let advice = if is_name { "; see scrub.invalid.names" } else { "" };
+            DataError::new(format_args!("the schema is not valid in {format}: {error}{advice}"))
+        };
         let parsed = ParsedSchema::parse(format, &text, &[]).map_err(invalid)?;
         match message {
             Some(name) => Self::of_message(&parsed, name, options),

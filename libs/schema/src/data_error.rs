@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use crate::{Schema, Value};
+use crate::{Schema, Value, java};
+
+/// The longest name of a field that a path repeats in full.
+const MAX_NAME_BYTES: usize = 200;
 
 /// A value could not be read, written or converted. Trying again does not help.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +39,9 @@ impl DataError {
 
     /// The same error, as seen from the struct that has this field.
     pub fn within(mut self, field: &str) -> Self {
+        // A name can come from a record, and the message goes to terminals.
+        let is_plain = field.len() <= MAX_NAME_BYTES && !field.contains(char::is_control);
+        let field = if is_plain { field.to_owned() } else { java::quoted(field) };
         let dot = if self.0.path.is_empty() { "" } else { "." };
         self.0.path = format!("{field}{dot}{}", self.0.path);
         self

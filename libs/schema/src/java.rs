@@ -214,3 +214,46 @@ pub fn quoted(text: &str) -> String {
         None => format!("{text:?}"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn floats_have_the_texts_of_java() {
+        let doubles =
+            [1.0, -0.0, 0.001, 0.000_99, 9_999_999.5, 1e7, -1.25e21, 2e23, 5e-324, f64::MAX, f64::NAN];
+        let texts =
+            "1.0 -0.0 0.001 9.9E-4 9999999.5 1.0E7 -1.25E21 2.0E23 4.9E-324 1.7976931348623157E308 NaN";
+        assert_eq!(doubles.map(double).join(" "), texts);
+        let floats = [0.1, 0.001, 1e10, 1e-45, f32::MAX, f32::NEG_INFINITY];
+        assert_eq!(floats.map(float).join(" "), "0.1 0.001 1.0E10 1.4E-45 3.4028235E38 -Infinity");
+        assert_eq!(
+            [" 1e2d ", "inf", "-Infinity"].map(parse_double),
+            [Some(100.0), None, Some(f64::NEG_INFINITY)]
+        );
+    }
+
+    #[test]
+    fn decimals_have_the_texts_of_java() {
+        for (given, text, plain) in [
+            ("-1.50", "-1.50", "-1.50"),
+            (".000001", "0.000001", "0.000001"),
+            ("0.00000012", "1.2E-7", "0.00000012"),
+            ("12e3", "1.2E+4", "12000"),
+            ("0e-8", "0E-8", "0.00000000"),
+        ] {
+            let value = crate::decimal::parse(given).unwrap();
+            assert_eq!((decimal(&value).as_str(), plain_decimal(&value).as_str()), (text, plain));
+        }
+    }
+
+    #[test]
+    fn a_map_has_the_order_of_java_and_equals_any_other_order() {
+        let entries: Vec<(Value, Value)> =
+            ["topic", "partition", "cluster"].map(|key| (key.into(), 1.into())).into();
+        let sorted = Value::Map(hash_map(entries.clone()));
+        assert_eq!(to_string(None, &sorted), "{cluster=1, partition=1, topic=1}");
+        assert_eq!(std::collections::HashSet::from([sorted, Value::Map(entries)]).len(), 1);
+    }
+}

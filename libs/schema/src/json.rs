@@ -4,8 +4,11 @@
 //! straight into a [`Value`](crate::Value) by SQL's rules, and [`Mapping`] is Connect's mapping.
 
 mod decoder;
+pub(crate) mod fuzz;
 pub(crate) mod mapping;
 mod reader;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod writer;
 

@@ -13,6 +13,8 @@ mod serializer;
 mod settings;
 #[cfg(feature = "streams")]
 pub mod streams;
+#[cfg(test)]
+mod tests;
 mod typed;
 
 use std::collections::HashMap;

@@ -31,6 +31,7 @@ struct RegistryConverter {
 
 impl RegistryConverter {
     fn new(format: Format, config: &Config, is_key: bool) -> Result<Self> {
+        refuse_other_files(format, config)?;
         let mut keys = Keys::default();
         config.originals().iter().for_each(|(key, value)| keys.set(key, value, "the converter"));
         let registry = Arc::new(HttpRegistry::from_keys(&keys).map_err(converted)?);
@@ -43,13 +44,17 @@ impl RegistryConverter {
     fn read(&self, topic: &str, bytes: Option<&Bytes>, header: Option<&[u8]>) -> Result<SchemaAndValue> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::NULL) };
         let opened = self.deserializer.open(topic, bytes, header).map_err(|error| match error.kind {
-            ErrorKind::Data | ErrorKind::NotFound => or_mix_up(converted(error), bytes, registry_class(self.format.name())),
+            ErrorKind::Data | ErrorKind::NotFound => {
+                or_mix_up(converted(error), bytes, registry_class(self.format.name()))
+            }
             _ => converted(error),
         })?;
         let (id, format) = (opened.id, opened.codec.parsed().format());
         if format != self.format {
             let class = registry_class(format.name());
-            return Err(Error::record(format_args!("The record's schema {id} is {format}. The converter for it is {class}.")));
+            return Err(Error::record(format_args!(
+                "The record's schema {id} is {format}. The converter for it is {class}."
+            )));
         }
         opened.read().map_err(|error| Error::record(format_args!("With the schema {id}: {error}")))
     }
@@ -60,12 +65,39 @@ impl Converter for RegistryConverter {
         if data.value.is_null() {
             return Ok(None);
         }
-        Ok(Some(self.serializer.serialize(topic, data.schema.as_ref(), &data.value).map_err(converted)?.into()))
+        Ok(Some(
+            self.serializer.serialize(topic, data.schema.as_ref(), &data.value).map_err(converted)?.into(),
+        ))
     }
 
     fn decode(&mut self, topic: &str, bytes: Option<&Bytes>) -> Result<SchemaAndValue> {
         self.read(topic, bytes, None)
     }
+
+    fn decode_with_headers(
+        &mut self,
+        topic: &str,
+        bytes: Option<&Bytes>,
+        headers: &[(String, Option<Bytes>)],
+    ) -> Result<SchemaAndValue> {
+        let header = headers.iter().rfind(|(name, _)| name == wire::header_name(self.is_key));
+        self.read(topic, bytes, header.and_then(|(_, value)| value.as_deref()))
+    }
+}
+
+/// The client takes its keys with and without `schema.registry.`, but the worker checks a file
+/// against `ottla.connect.file.roots` only under a key of the definition.
+fn refuse_other_files(format: Format, config: &Config) -> Result<()> {
+    let definition = definition(format);
+    let paths = definition.keys().iter().filter(|key| key.is_path).map(|key| key.name.as_str());
+    for path in paths {
+        let ending = path.trim_start_matches("schema.registry.");
+        let is_other = |key: &&String| *key != path && key.to_ascii_lowercase().ends_with(ending);
+        if let Some(key) = config.originals().keys().find(is_other) {
+            return Err(Error::setting(key, format_args!("Write this key as {path}.")));
+        }
+    }
+    Ok(())
 }
 
 /// Only a fault of the record itself lets `errors.tolerance=all` skip it.
@@ -80,7 +112,9 @@ fn converted(error: registry::Error) -> Error {
 
 fn definition(format: Format) -> ConfigDef {
     let flags = Options::FLAGS.iter().filter(|flag| flag.formats.contains(&format));
-    let flags = flags.map(|flag| ConfigKey::boolean(flag.key).default(*(flag.field)(&mut Options::default())).doc(flag.doc));
+    let flags = flags.map(|flag| {
+        ConfigKey::boolean(flag.key).default(*(flag.field)(&mut Options::default())).doc(flag.doc)
+    });
     let decimals = ConfigKey::string("decimal.format")
         .default("BASE64")
         .one_of(&["BASE64", "NUMERIC"])
@@ -91,7 +125,13 @@ fn definition(format: Format) -> ConfigDef {
         .group("TLS", tls_keys())
         .group("Subjects", subject_keys())
         .group("Translation", flags.chain((format == Format::Json).then_some(decimals)))
-        .not_built(&["use.latest.with.metadata", "use.schema.guid", "proxy.host", "rule.executors", "rule.actions"])
+        .not_built(&[
+            "use.latest.with.metadata",
+            "use.schema.guid",
+            "proxy.host",
+            "rule.executors",
+            "rule.actions",
+        ])
         .not_built(&["bearer.auth.custom.provider.class", "schema.format"]);
     let only = [
         ("context.name.strategy", "io.confluent.kafka.serializers.context.NullContextNameStrategy"),
@@ -109,16 +149,39 @@ fn definition(format: Format) -> ConfigDef {
 
 fn registry_keys() -> [ConfigKey; 6] {
     [
-        ConfigKey::list("schema.registry.url").non_empty().high().doc("The addresses of the registry, such as http://localhost:8081."),
-        ConfigKey::int("max.retries").default(3).at_least(0).low().doc("How often a request is repeated while no registry answers."),
-        ConfigKey::int("retries.wait.ms").default(1000).at_least(0).low().doc("Twice the first pause before that; each further one doubles."),
-        ConfigKey::int("retries.max.wait.ms").default(20_000).at_least(0).low().doc("Twice the longest pause."),
-        ConfigKey::int("http.read.timeout.ms").default(60_000).at_least(1).low().doc("How long one request may take, with its connection."),
-        ConfigKey::int("max.schemas.per.subject").default(1000).at_least(1).low().doc("How many schemas the converter keeps."),
+        ConfigKey::list("schema.registry.url")
+            .non_empty()
+            .high()
+            .doc("The addresses of the registry, such as http://localhost:8081."),
+        ConfigKey::int("max.retries")
+            .default(3)
+            .at_least(0)
+            .low()
+            .doc("How often a request is repeated while no registry answers."),
+        ConfigKey::int("retries.wait.ms")
+            .default(1000)
+            .at_least(0)
+            .low()
+            .doc("Twice the first pause before that; each further one doubles."),
+        ConfigKey::int("retries.max.wait.ms")
+            .default(20_000)
+            .at_least(0)
+            .low()
+            .doc("Twice the longest pause."),
+        ConfigKey::int("http.read.timeout.ms")
+            .default(60_000)
+            .at_least(1)
+            .low()
+            .doc("How long one request may take, with its connection."),
+        ConfigKey::int("max.schemas.per.subject")
+            .default(1000)
+            .at_least(1)
+            .low()
+            .doc("How many schemas the converter keeps."),
     ]
 }
 
-fn login_keys() -> [ConfigKey; 9] {
+fn login_keys() -> [ConfigKey; 10] {
     [
         ConfigKey::string("basic.auth.credentials.source")
             .default("URL")
@@ -126,6 +189,7 @@ fn login_keys() -> [ConfigKey; 9] {
             .doc("Whether the login is in the address, in basic.auth.user.info, or in the converter's sasl.jaas.config."),
         ConfigKey::password("basic.auth.user.info").optional().doc("The login, as USER:PASSWORD."),
         ConfigKey::password("schema.registry.basic.auth.user.info").optional().low().doc("The old name of basic.auth.user.info."),
+        ConfigKey::password("sasl.jaas.config").optional().low().doc("The login of SASL_INHERIT."),
         ConfigKey::string("bearer.auth.credentials.source")
             .default("STATIC_TOKEN")
             .one_of(&["STATIC_TOKEN", "OAUTHBEARER"])
@@ -139,18 +203,29 @@ fn login_keys() -> [ConfigKey; 9] {
 }
 
 fn tls_keys() -> impl Iterator<Item = ConfigKey> {
-    let stores = [("truststore", "authorities that vouch for the registry"), ("keystore", "client's own certificate and key")];
+    let stores = [
+        ("truststore", "authorities that vouch for the registry"),
+        ("keystore", "client's own certificate and key"),
+    ];
     let stores = stores.into_iter().flat_map(|(store, contents)| {
         let name = |last| format!("schema.registry.ssl.{store}.{last}");
         [
-            ConfigKey::string(name("location")).optional().path().doc(format!("The file with the {contents}.")),
+            ConfigKey::string(name("location"))
+                .optional()
+                .path()
+                .doc(format!("The file with the {contents}.")),
             ConfigKey::password(name("password")).optional().doc("The password of that file."),
             ConfigKey::string(name("type")).optional().low().doc("JKS, PKCS12 or PEM."),
         ]
     });
     stores.chain([
-        ConfigKey::password("schema.registry.ssl.key.password").optional().doc("The password of the client's key."),
-        ConfigKey::password("schema.registry.ssl.keystore.key").optional().low().doc("The client's key in PEM, in place of a file."),
+        ConfigKey::password("schema.registry.ssl.key.password")
+            .optional()
+            .doc("The password of the client's key."),
+        ConfigKey::password("schema.registry.ssl.keystore.key")
+            .optional()
+            .low()
+            .doc("The client's key in PEM, in place of a file."),
     ])
 }
 
@@ -172,4 +247,24 @@ fn subject_keys() -> [ConfigKey; 8] {
         strategy("key"),
         strategy("value"),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Role, testing};
+
+    #[test]
+    fn a_wrong_setting_is_refused_by_its_key() {
+        for (key, value) in [
+            ("schema.registry.url", "localhost:8081"),
+            ("value.subject.name.strategy", "com.example.Strategy"),
+            ("generalized.sum.type.support", "true"),
+            ("ssl.keystore.location", "keys.p12"),
+            ("Schema.Registry.bearer.auth.issuer.endpoint.url", "file:token"),
+        ] {
+            let settings = [("schema.registry.url", "http://localhost:8081"), (key, value)];
+            let error = testing::converter("AvroConverter", Role::Value, settings).err();
+            assert_eq!(error.and_then(|error| error.key).as_deref(), Some(key));
+        }
+    }
 }

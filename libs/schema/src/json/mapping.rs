@@ -154,9 +154,9 @@ impl Mapping {
         parts: [(&str, Option<&Schema>, &Value); 2],
     ) -> Result<(), DataError> {
         if self.is_json_schema {
-            out.begin_object()
+            out.begin_object();
         } else {
-            out.begin_array()
+            out.begin_array();
         }
         for (name, schema, value) in parts {
             if self.is_json_schema {
@@ -165,9 +165,9 @@ impl Mapping {
             self.write(out, schema, value)?;
         }
         if self.is_json_schema {
-            out.end_object()
+            out.end_object();
         } else {
-            out.end_array()
+            out.end_array();
         }
         Ok(())
     }

@@ -36,20 +36,7 @@ fn changed_schemas_are_taken_or_refused() {
     let serialized =
         ParsedSchema::parse(Format::Protobuf, protobuf, &[]).unwrap().formatted("serialized").unwrap();
     let descriptor = BASE64_STANDARD.decode(serialized).unwrap();
-    let mut random = ottla_base::rng::Rng::from_seed(1);
-    let mut below = |bound: usize| random.below(bound as u64) as usize;
     for sample in [avro.as_bytes(), json.as_bytes(), protobuf.as_bytes(), &descriptor] {
-        for _ in 0..300 {
-            let (mut bytes, at) = (sample.to_vec(), below(sample.len()));
-            match below(4) {
-                0 => bytes[at] = below(256) as u8,
-                1 => bytes[at] = sample[below(sample.len())],
-                2 => drop(bytes.drain(at..sample.len().min(at + below(12)))),
-                _ => {
-                    drop(bytes.splice(at..at, sample[below(sample.len())..].iter().copied().take(below(20))))
-                }
-            }
-            schema(&bytes);
-        }
+        crate::fuzz::mutations(sample, 300).for_each(|bytes| schema(&bytes));
     }
 }

@@ -98,7 +98,8 @@ impl Deserializer {
         let subject = settings.subject(topic, codec.name());
         let mut reader = self.reader.clone();
         if reader.is_none() && settings.use_latest {
-            let latest = registry.version(&subject?, None)?;
+            let latest =
+                registry.version(&subject?, None).map_err(|error| error.blaming("use.latest.version"))?;
             let own = Codec::like(&registry.parse(&latest.definition)?, Some(&codec), settings.options)?;
             reader = Some(Arc::new(own.with_version(Some(latest.version))));
         } else if let Some(subject) = subject.ok().filter(|_| settings.fetch_versions) {

@@ -60,6 +60,11 @@ impl Error {
         Self { code: Some(code), ..self }
     }
 
+    /// A schema that `key` has chosen is missing by the fault of that key, not of a record.
+    pub(super) fn blaming(self, key: &str) -> Self {
+        if self.kind == ErrorKind::NotFound { Self::setting(key, self) } else { self }
+    }
+
     /// The same error after a sentence on what was being done.
     pub(super) fn after(self, context: impl fmt::Display) -> Self {
         Self { message: format!("{context}: {}", self.message), ..self }

@@ -1,6 +1,8 @@
 //! A registry behind Confluent's REST API.
 
 mod servers;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -102,10 +104,10 @@ impl Registry for HttpRegistry {
         let found = self.ask(Method::GET, &path, None).and_then(Answer::definition);
         match &found {
             Ok(definition) => {
-                locked(&self.schemas).insert(definition.text.len(), path, Ok(definition.clone()))
+                locked(&self.schemas).insert(definition.text.len(), path, Ok(definition.clone()));
             }
             Err(error) if error.kind == ErrorKind::NotFound => {
-                locked(&self.schemas).insert(0, path, Err((Instant::now(), error.clone())))
+                locked(&self.schemas).insert(0, path, Err((Instant::now(), error.clone())));
             }
             Err(_) => {}
         }

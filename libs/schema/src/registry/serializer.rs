@@ -135,9 +135,7 @@ impl Writer {
             Some(id) => registry.schema(SchemaId::Id(id), Some(subject)).map(|it| Registered::new(id, 0, it)),
             None => registry.version(subject, None),
         };
-        let found = found.map_err(|error| {
-            if error.kind == ErrorKind::NotFound { Error::setting(key, error) } else { error }
-        })?;
+        let found = found.map_err(|error| error.blaming(key))?;
         let (id, parsed) = (found.id, registry.parse(&found.definition)?);
         if parsed.format() != format {
             return Err(Error::setting(

@@ -69,7 +69,7 @@ impl Printing<'_> {
                 member => self.object([(avro[member].branch_name(), member)], depth)?,
             },
             Kind::Record { fields, .. } => {
-                self.object(fields.iter().map(|it| (&*it.name, it.schema)), depth + 1)?
+                self.object(fields.iter().map(|it| (&*it.name, it.schema)), depth + 1)?;
             }
             Kind::Array(element) => {
                 out.begin_array();
@@ -236,7 +236,7 @@ fn scalar(out: &mut Vec<u8>, kind: &Kind, json: &Json) -> Option<()> {
         Kind::Fixed { size, .. } => out.extend(bytes().filter(|bytes| bytes.len() == *size)?),
         Kind::String => write_bytes(out, json.as_str()?.as_bytes()),
         Kind::Enum { symbols, .. } => {
-            write_count(out, symbols.iter().position(|it| Some(&**it) == json.as_str())?)
+            write_count(out, symbols.iter().position(|it| Some(&**it) == json.as_str())?);
         }
         _ => return None,
     }

@@ -146,8 +146,11 @@ impl Translating<'_> {
 
 fn bytes(node: &Node) -> Schema {
     let Some(scale) = decimal_scale(node) else { return Schema::bytes() };
-    let precision =
-        node.properties.get("precision").and_then(Json::as_i64).filter(|it| *it != i64::from(DEFAULT_PRECISION));
+    let precision = node
+        .properties
+        .get("precision")
+        .and_then(Json::as_i64)
+        .filter(|it| *it != i64::from(DEFAULT_PRECISION));
     Schema::decimal(scale)
         .with_parameters(precision.map(|precision| (Schema::PRECISION.into(), precision.to_string())))
 }

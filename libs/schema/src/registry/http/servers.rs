@@ -106,7 +106,7 @@ impl Servers {
                 let server = &self.servers[index];
                 match self.exchange(server, method, path, body.clone()).await {
                     Err(error) if error.kind == ErrorKind::Unreachable => {
-                        failures.push(format!("{}: {error}", server.url))
+                        failures.push(format!("{}: {error}", server.url));
                     }
                     answer => {
                         self.current.store(index, Ordering::Relaxed);
