@@ -1,8 +1,72 @@
 //! SQL's server and tools: ksqlDB's REST API, PostgreSQL's protocol and the prompt.
+//!
+//! The language and its engines are in `ottla-sql`, without IO. This crate reads topics for them
+//! (`scan`, `query`), and carries out the other statements (`statement`). `ottla sql` calls both
+//! directly (`cli`); a `server` offers them by `rest` and `postgres`.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs, unreachable_pub)]
 
+mod cli;
+mod commands;
+mod context;
+mod endpoint;
+mod error;
+#[doc(hidden)]
+pub mod fuzz;
+mod postgres;
+mod query;
+mod registry;
+mod rest;
+mod rows;
+mod scan;
+mod server;
+mod session;
+mod statement;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_link::command::Command;
+use tokio::runtime::{Builder, Runtime};
+
+/// Room for the deepest statement, also in a build that is not optimised.
+const STACK_BYTES: usize = 16 << 20;
+
 /// The commands of the binary.
 #[doc(hidden)]
-pub const COMMANDS: &[ottla_link::command::Command] = &[];
+pub const COMMANDS: &[Command] = &[
+    Command { name: "sql", help: include_str!("../help/sql.txt"), run: cli::sql },
+    Command { name: "ksql", help: include_str!("../help/ksql.txt"), run: cli::ksql },
+    Command {
+        name: "ksql-server-start",
+        help: include_str!("../help/ksql-server-start.txt"),
+        run: server::start,
+    },
+    Command {
+        name: "ksql-print-statements",
+        help: include_str!("../help/ksql-print-statements.txt"),
+        run: cli::ksql_print_statements,
+    },
+];
+
+/// With a thread for each core, unless a count is given.
+fn runtime(name: &str, threads: Option<usize>) -> Result<Runtime, String> {
+    let mut builder = Builder::new_multi_thread();
+    if let Some(threads) = threads {
+        builder.worker_threads(threads);
+    }
+    let built = builder.thread_name(name).thread_stack_size(STACK_BYTES).enable_all().build();
+    built.map_err(|error| format!("no thread can be started: {error}"))
+}
+
+/// Runs a command, and does not wait for the queries that it leaves behind.
+fn run(command: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    let runtime = runtime("sql", None)?;
+    let ended = runtime.block_on(command);
+    runtime.shutdown_background();
+    ended
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,126 @@
+//! The commands `ottla sql` and `ksql`, which share one shell.
+
+pub(crate) mod entities;
+mod import;
+mod local;
+pub(crate) mod printer;
+mod prompt;
+mod remote;
+mod shell;
+
+use std::io::{self, IsTerminal as _, Read as _};
+
+use clap::{Args, Parser};
+
+pub(crate) use self::import::ksql_print_statements;
+use self::local::{Brokers, Local};
+use self::printer::Format;
+use self::remote::{Login, Remote};
+use self::shell::{Backend, Shell, Stop};
+
+/// A script from a file or from standard input.
+const SCRIPT_BYTES_MAX: u64 = 256 << 20;
+
+#[derive(Parser)]
+#[command(name = "ottla sql")]
+struct Sql {
+    #[command(flatten)]
+    brokers: Brokers,
+    #[arg(long, value_name = "URL", alias = "schema-registry-url")]
+    schema_registry: Option<String>,
+    #[arg(long, value_name = "MB", default_value_t = crate::query::MEMORY_BYTES_DEFAULT >> 20)]
+    memory: usize,
+    #[command(flatten)]
+    script: Script,
+    #[arg(conflicts_with_all = ["execute", "file"])]
+    query: Option<String>,
+}
+
+#[derive(Parser)]
+#[command(name = "ksql")]
+struct Ksql {
+    #[command(flatten)]
+    login: Login,
+    #[command(flatten)]
+    script: Script,
+    #[arg(default_value = "http://localhost:8088")]
+    url: String,
+}
+
+/// The options of both commands.
+#[derive(Args)]
+struct Script {
+    #[arg(long, short, value_name = "SQL", conflicts_with = "file", allow_hyphen_values = true)]
+    execute: Option<String>,
+    #[arg(long, short)]
+    file: Option<String>,
+    #[arg(long, short, value_name = "NAME=VALUE")]
+    define: Vec<String>,
+    #[arg(long, value_name = "FORMAT", default_value = "table", ignore_case = true)]
+    output: Format,
+    #[arg(long, value_name = "ROWS")]
+    query_row_limit: Option<u64>,
+    #[arg(long, value_name = "MS")]
+    query_timeout: Option<u64>,
+}
+
+pub(crate) fn sql(arguments: &[String]) -> Result<(), String> {
+    let Sql { brokers, schema_registry, memory, mut script, query } = options("ottla sql", arguments);
+    script.execute = script.execute.or(query);
+    let connect = Local::connect(&brokers, schema_registry.as_deref(), memory.saturating_mul(1 << 20));
+    script.run(async { connect.await.map(Backend::Local) })
+}
+
+pub(crate) fn ksql(arguments: &[String]) -> Result<(), String> {
+    let Ksql { login, script, url } = options("ksql", arguments);
+    script.run(async { Remote::connect(&url, &login).await.map(Backend::Remote) })
+}
+
+/// Wrong options end the process with the exit code 2.
+fn options<T: Parser>(name: &str, arguments: &[String]) -> T {
+    T::parse_from([name].into_iter().chain(arguments.iter().map(String::as_str)))
+}
+
+impl Script {
+    fn run(self, connect: impl Future<Output = Result<Backend, String>>) -> Result<(), String> {
+        let file = self.file.as_deref().filter(|file| *file != "-");
+        let script = match (&self.execute, file) {
+            (Some(text), _) => Some(text.clone()),
+            (None, Some(path)) => Some(read_script(path)?),
+            (None, None) if io::stdin().is_terminal() => None,
+            (None, None) => Some(read_all("standard input", Ok(io::stdin()))?),
+        };
+        crate::run(async {
+            let mut shell = Shell::new(connect.await?, &self)?;
+            let ended = match script {
+                Some(script) => shell.run_script(&script, file).await,
+                None => prompt::run(&mut shell).await,
+            };
+            match ended {
+                Ok(()) | Err(Stop::Quit) => Ok(()),
+                Err(Stop::Failed(sentence)) => Err(sentence),
+            }
+        })
+    }
+}
+
+fn read_script(path: &str) -> Result<String, String> {
+    read_all(path, std::fs::File::open(path))
+}
+
+fn read_all(name: &str, source: io::Result<impl io::Read>) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let read = source.and_then(|source| source.take(SCRIPT_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("{name}: cannot be read: {error}"))? as u64 > SCRIPT_BYTES_MAX {
+        return Err(format!("{name}: a script has at most {SCRIPT_BYTES_MAX} bytes"));
+    }
+    let text = ottla_auth::text::of_file(&bytes);
+    // A comment may be in any encoding, but a statement would carry the damage into records.
+    let pieces = ottla_sql::syntax::split(&text);
+    match pieces.iter().find(|piece| ottla_auth::text::has_stand_ins(piece.text)) {
+        Some(piece) => {
+            Err(format!("{name}: the statement at line {} is not UTF-8: save it as UTF-8", piece.line))
+        }
+        None => Ok(text),
+    }
+}

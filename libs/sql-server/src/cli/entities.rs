@@ -1,0 +1,280 @@
+//! The entities of `/ksql` as tables and lines, under the headings of ksqlDB's own tool.
+
+use serde_json::Value as Json;
+
+use super::printer::Cell;
+
+/// A piece of an entity's print.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Block {
+    Table(Vec<String>, Vec<Vec<Cell>>),
+    /// For people only: CSV and JSON leave it out.
+    Text(String),
+}
+
+/// A column's heading, and the JSON pointer of its cells.
+type Columns = &'static [(&'static str, &'static str)];
+
+/// The entities that are one list: their type, the list's field and its columns.
+const LISTS: &[(&str, &str, Columns)] = &[
+    ("streams", "streams", &[("Stream Name", "/name"), TOPIC, KEY_FORMAT, VALUE_FORMAT, WINDOWED]),
+    ("tables", "tables", &[("Table Name", "/name"), TOPIC, KEY_FORMAT, VALUE_FORMAT, WINDOWED]),
+    (
+        "function_names",
+        "functions",
+        &[("Function Name", "/name"), ("Type", "/type"), ("Category", "/category")],
+    ),
+    ("variables", "variables", &[("Variable Name", "/name"), ("Value", "/value")]),
+    (
+        "properties",
+        "properties",
+        &[("Property", "/name"), ("Scope", "/scope"), ("Effective Value", "/value")],
+    ),
+    (
+        "connector_list",
+        "connectors",
+        &[("Connector Name", "/name"), ("Type", "/type"), ("Class", "/className"), ("Status", "/state")],
+    ),
+    (
+        "connector_plugins_list",
+        "connectorsPlugins",
+        &[("Class", "/className"), ("Type", "/type"), ("Version", "/version")],
+    ),
+    (
+        "queries",
+        "queries",
+        &[
+            ("Query ID", "/id"),
+            ("Query Type", "/queryType"),
+            ("Status", "/state"),
+            ("Sink Name", "/sinks/0"),
+            ("Sink Kafka Topic", "/sinkKafkaTopics/0"),
+            ("Query String", "/queryString"),
+        ],
+    ),
+];
+const TOPIC: (&str, &str) = ("Kafka Topic", "/topic");
+const KEY_FORMAT: (&str, &str) = ("Key Format", "/keyFormat");
+const VALUE_FORMAT: (&str, &str) = ("Value Format", "/valueFormat");
+const WINDOWED: (&str, &str) = ("Windowed", "/isWindowed");
+
+pub(crate) fn blocks(entity: &Json) -> Vec<Block> {
+    let kind = text(&entity["@type"]);
+    if let Some((_, field, columns)) = LISTS.iter().find(|(name, ..)| *name == kind) {
+        return vec![list(&entity[field], columns)];
+    }
+    let exists = if entity["exists"] == true { "exists" } else { "does not exist" };
+    match kind.as_str() {
+        "currentStatus" => message(text(&entity["commandStatus"]["message"])),
+        "warning_entity" => message(text(&entity["message"])),
+        "connector_info" => message(format!("Created connector {}", text(&entity["info"]["name"]))),
+        "drop_connector" => message(format!("Dropped connector {}", entity["connectorName"])),
+        "terminate_query" => message(format!("Terminated query {}", entity["queryId"])),
+        "assert_topic" => message(format!("Topic {} {exists}.", text(&entity["topicName"]))),
+        "assert_schema" => {
+            let given = ["subject", "id"].into_iter().filter(|field| !entity[field].is_null());
+            let given: String = given.map(|field| format!(" {field} {}", text(&entity[field]))).collect();
+            message(format!("Schema with{given} {exists}."))
+        }
+        "kafka_topics" | "kafka_topics_extended" => vec![topics(entity, kind.ends_with("extended"))],
+        "type_list" => {
+            let types = entity["types"].as_object().into_iter().flatten();
+            let rows =
+                types.map(|(name, schema)| vec![Cell::Text(name.clone()), Cell::Text(type_of(schema))]);
+            vec![table(&["Type Name", "Schema"], rows)]
+        }
+        "sourceDescription" => source(&entity["sourceDescription"]),
+        "source_descriptions" => items(&entity["sourceDescriptions"]).flat_map(source).collect(),
+        "queryDescription" => query(&entity["queryDescription"]),
+        "query_descriptions" => items(&entity["queryDescriptions"]).flat_map(query).collect(),
+        "describe_function" => function(entity),
+        "connector_description" => connector(entity),
+        _ => vec![Block::Text(format!("{entity:#}"))],
+    }
+}
+
+fn topics(entity: &Json, is_extended: bool) -> Block {
+    let names = ["Kafka Topic", "Partitions", "Partition Replicas", "Consumers", "ConsumerGroups"];
+    let names = &names[..if is_extended { 5 } else { 3 }];
+    let rows = items(&entity["topics"]).map(|topic| {
+        let mut replicas: Vec<_> = items(&topic["replicaInfo"]).map(text).collect();
+        let partitions = Cell::Number(replicas.len().to_string());
+        replicas.dedup();
+        let replicas =
+            if let [one] = &*replicas { Cell::Number(one.clone()) } else { cell(&topic["replicaInfo"]) };
+        let (consumers, groups) = (cell(&topic["consumerCount"]), cell(&topic["consumerGroupCount"]));
+        [cell(&topic["name"]), partitions, replicas, consumers, groups][..names.len()].to_vec()
+    });
+    table(names, rows)
+}
+
+fn source(source: &Json) -> Vec<Block> {
+    let mut blocks = vec![facts(source, &[("Name", "/name")]), fields(source)];
+    // A topic that was never declared is described by the statement that would declare it.
+    if source["type"] == "TOPIC" {
+        blocks.push(Block::Text(text(&source["statement"])));
+    }
+    if source["extended"] != true {
+        return blocks;
+    }
+    blocks.push(facts(
+        source,
+        &[
+            ("Type", "/type"),
+            ("Timestamp field", "/timestamp"),
+            ("Window type", "/windowType"),
+            ("Key format", "/keyFormat"),
+            ("Value format", "/valueFormat"),
+            ("Kafka topic", "/topic"),
+            ("Partitions", "/partitions"),
+            ("Replication", "/replication"),
+            ("Statement", "/statement"),
+            ("Needed by", "/sourceConstraints"),
+            ("Errors", "/errorStats"),
+        ],
+    ));
+    for (heading, field) in [("read from", "readQueries"), ("write to", "writeQueries")] {
+        let line = |query: &Json| ["id", "state", "queryString"].map(|field| text(&query[field])).join(" : ");
+        let lines: Vec<_> = items(&source[field]).map(line).collect();
+        blocks.extend(section(&format!("Queries that {heading} it"), &lines.join("\n")));
+    }
+    for group in items(&source["queryOffsetSummaries"]) {
+        for topic in items(&group["topicSummaries"]) {
+            blocks.push(facts(group, &[("Consumer Group", "/groupId")]));
+            blocks.push(facts(topic, &[("Kafka topic", "/kafkaTopic")]));
+            let columns = &[
+                ("Partition", "/partition"),
+                ("Start Offset", "/logStartOffset"),
+                ("End Offset", "/logEndOffset"),
+                ("Offset", "/consumerOffset"),
+            ];
+            blocks.push(list(&topic["offsets"], columns));
+        }
+    }
+    blocks
+}
+
+fn query(query: &Json) -> Vec<Block> {
+    let columns = &[
+        ("ID", "/id"),
+        ("Query Type", "/queryType"),
+        ("SQL", "/statementText"),
+        ("Host Query Status", "/ksqlHostQueryStatus"),
+        ("Sources", "/sources"),
+        ("Sinks", "/sinks"),
+        ("Overridden", "/overriddenProperties"),
+        ("Error Details", "/queryErrors/0/errorMessage"),
+    ];
+    let mut blocks = vec![facts(query, columns), fields(query)];
+    blocks.extend(section("Execution plan", &text(&query["executionPlan"])));
+    blocks.extend(section("Processing topology", &text(&query["topology"])));
+    blocks
+}
+
+fn function(entity: &Json) -> Vec<Block> {
+    let rows = items(&entity["functions"]).map(|variation| {
+        let argument = |argument: &Json| {
+            let dots = if argument["isVariadic"] == true { "..." } else { "" };
+            format!("{} {}{dots}", text(&argument["name"]), text(&argument["type"])).trim().to_owned()
+        };
+        let arguments: Vec<_> = items(&variation["arguments"]).map(argument).collect();
+        let call = format!("{}({})", text(&entity["name"]), arguments.join(", "));
+        vec![Cell::Text(call), cell(&variation["returnType"])]
+    });
+    let head = facts(entity, &[("Name", "/name"), ("Type", "/type"), ("Overview", "/description")]);
+    vec![head, table(&["Variation", "Returns"], rows)]
+}
+
+fn connector(entity: &Json) -> Vec<Block> {
+    let columns = &[
+        ("Name", "/status/name"),
+        ("Class", "/connectorClass"),
+        ("Type", "/status/type"),
+        ("State", "/status/connector/state"),
+        ("WorkerId", "/status/connector/worker_id"),
+        ("Trace", "/status/connector/trace"),
+        ("Related Topics", "/topics"),
+    ];
+    let tasks = &[("Task ID", "/id"), ("State", "/state"), ("Error Trace", "/trace")];
+    vec![facts(entity, columns), list(&entity["status"]["tasks"], tasks)]
+}
+
+fn fields(owner: &Json) -> Block {
+    let rows = items(&owner["fields"]).map(|field| {
+        let role = match (field["type"].as_str(), field["headerKey"].as_str()) {
+            (Some("KEY"), _) if owner["type"] == "TABLE" => " (primary key)".to_owned(),
+            (Some("KEY"), _) => " (key)".to_owned(),
+            (Some("HEADER"), Some(key)) => format!(" (header('{key}'))"),
+            (Some("HEADER"), None) => " (headers)".to_owned(),
+            _ => String::new(),
+        };
+        vec![cell(&field["name"]), Cell::Text(type_of(&field["schema"]) + &role)]
+    });
+    table(&["Field", "Type"], rows)
+}
+
+/// The depth is bounded by the parser of JSON.
+fn type_of(schema: &Json) -> String {
+    match text(&schema["type"]).as_str() {
+        "STRING" => "VARCHAR(STRING)".into(),
+        "ARRAY" => format!("ARRAY<{}>", type_of(&schema["memberSchema"])),
+        "MAP" => format!("MAP<STRING, {}>", type_of(&schema["memberSchema"])),
+        "DECIMAL" => {
+            format!("DECIMAL({}, {})", schema["parameters"]["precision"], schema["parameters"]["scale"])
+        }
+        "STRUCT" => {
+            let field = |field: &Json| format!("{} {}", text(&field["name"]), type_of(&field["schema"]));
+            format!("STRUCT<{}>", items(&schema["fields"]).map(field).collect::<Vec<_>>().join(", "))
+        }
+        other => other.into(),
+    }
+}
+
+/// One line for each fact that is not empty.
+fn facts(owner: &Json, columns: Columns) -> Block {
+    let facts = columns.iter().filter_map(|(name, pointer)| Some((name, text(owner.pointer(pointer)?))));
+    let facts = facts.filter(|(_, fact)| !matches!(fact.as_str(), "" | "[]" | "{}"));
+    Block::Text(facts.map(|(name, fact)| format!("{name:<20} : {fact}")).collect::<Vec<_>>().join("\n"))
+}
+
+fn section(heading: &str, body: &str) -> Option<Block> {
+    (!body.is_empty()).then(|| Block::Text(format!("\n{heading}\n{}\n{body}", "-".repeat(heading.len()))))
+}
+
+fn message(message: String) -> Vec<Block> {
+    vec![table(&["Message"], message.lines().map(|line| vec![Cell::Text(line.to_owned())]))]
+}
+
+fn list(list: &Json, columns: Columns) -> Block {
+    let row = |item: &Json| {
+        let cell = |pointer| item.pointer(pointer).map_or_else(|| Cell::Text(String::new()), cell);
+        columns.iter().map(|(_, pointer)| cell(pointer)).collect()
+    };
+    table(&columns.iter().map(|(name, _)| *name).collect::<Vec<_>>(), items(list).map(row))
+}
+
+fn table(names: &[&str], rows: impl Iterator<Item = Vec<Cell>>) -> Block {
+    Block::Table(names.iter().map(ToString::to_string).collect(), rows.collect())
+}
+
+fn cell(value: &Json) -> Cell {
+    match value {
+        // A statement of several lines reads better on one than with its breaks escaped.
+        Json::String(text) if text.contains('\n') => {
+            Cell::Text(text.lines().map(str::trim).collect::<Vec<_>>().join(" "))
+        }
+        other => Cell::of_json(&other.to_string()),
+    }
+}
+
+pub(crate) fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+pub(crate) fn text(value: &Json) -> String {
+    match value {
+        Json::Null => String::new(),
+        Json::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,191 @@
+//! `ottla sql` without a server: statements are carried out in this process.
+
+use std::sync::Arc;
+
+use futures_util::future::select_ok;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use ottla_auth::Keys;
+use ottla_kafka::Config;
+use ottla_link::command::read_keys;
+use ottla_sql::catalog::Catalog;
+use ottla_sql::command::Effect;
+use ottla_sql::syntax::{Piece, Statement};
+use ottla_sql::{Type, Value, values};
+use ottla_state_topic::State as _;
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::printer::Cell;
+use super::shell::Answer;
+use crate::commands::{self, Commands, SERVICE_ID_DEFAULT};
+use crate::context::{Clients, Context};
+use crate::error::{Code, Result};
+use crate::rows::{Item, Row};
+use crate::scan::{self, Scan};
+use crate::session::{Parsed, Session};
+use crate::statement::changes;
+use crate::{query, registry, statement};
+
+const BOOTSTRAP: &str = "bootstrap.servers";
+const CONNECT_PATIENCE: std::time::Duration = std::time::Duration::from_secs(15);
+
+#[derive(clap::Args)]
+pub(super) struct Brokers {
+    #[arg(long, value_name = "HOST:PORT")]
+    bootstrap_server: Option<String>,
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<String>,
+    #[arg(long, value_name = "ID", default_value = SERVICE_ID_DEFAULT)]
+    pub(super) service_id: String,
+}
+
+pub(super) struct Local {
+    /// With an empty catalogue.
+    context: Context,
+    command_topic: String,
+    commands: Mutex<Commands>,
+}
+
+impl Brokers {
+    /// Fails at once if no broker listens, where a client would try for a minute.
+    pub(super) async fn connect(&self) -> Result<(Keys, Arc<Clients>), String> {
+        let mut keys = self.command_config.as_deref().map(read_keys).transpose()?.unwrap_or_default();
+        self.bootstrap_server.iter().for_each(|servers| keys.set(BOOTSTRAP, servers, "--bootstrap-server"));
+        keys.set_default(BOOTSTRAP, "localhost:9092");
+        let clients = Clients::new(scan::for_reading(Config::from_keys(&keys.without("group.id"))));
+        clients.admin().map_err(|error| error.message)?;
+        let attempts = addresses(&keys).into_iter().map(|address| Box::pin(TcpStream::connect(address)));
+        let cause = match timeout(CONNECT_PATIENCE, select_ok(attempts)).await {
+            Ok(Ok(_)) => None,
+            Ok(Err(error)) => Some(error.to_string()),
+            Err(_) => Some("no answer".to_owned()),
+        };
+        match cause {
+            None => Ok((keys, clients)),
+            Some(cause) => Err(format!(
+                "No Kafka broker can be reached at {}: {cause}\nStart one by ottla up, or name one by --bootstrap-server",
+                keys.get(BOOTSTRAP).unwrap_or_default()
+            )),
+        }
+    }
+}
+
+fn addresses(keys: &Keys) -> Vec<&str> {
+    keys.list(BOOTSTRAP)
+        .into_iter()
+        .map(|it| it.rsplit_once("://").map_or(it, |(_, address)| address))
+        .collect()
+}
+
+impl Local {
+    pub(super) async fn connect(
+        brokers: &Brokers,
+        registry: Option<&str>,
+        memory_bytes_max: usize,
+    ) -> Result<Self, String> {
+        let (mut keys, clients) = brokers.connect().await?;
+        let is_local =
+            |address: &&str| ["localhost:", "127.", "[::1]:"].iter().any(|it| address.starts_with(it));
+        registry.iter().for_each(|url| keys.set(registry::URL, url, "--schema-registry"));
+        // It is asked only for a record that has the id of a schema.
+        if keys.get(registry::URL).is_none() && addresses(&keys).iter().all(is_local) {
+            keys.set_default(registry::URL, "http://localhost:8081");
+            keys.set_default("max.retries", "0");
+        }
+        let registry = registry::open(&keys)?;
+        let context = Context { clients, registry, catalog: Arc::default(), memory_bytes_max, access: None };
+        Ok(Self {
+            context,
+            command_topic: commands::topic_of(&brokers.service_id),
+            commands: Mutex::default(),
+        })
+    }
+
+    pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<Answer> {
+        let context = Context { catalog: self.catalog().await?, ..self.context.clone() };
+        let parsed = session.parse(piece.text, piece.line, context.catalog.types())?;
+        if parsed.is_query() {
+            let rows = query::start(&context, session, &parsed).await?;
+            let (kind, (names, types)): (_, (_, Vec<_>)) = (rows.kind, rows.columns.iter().cloned().unzip());
+            return Ok(Answer::Rows {
+                names,
+                kind,
+                items: rows.map_ok(move |item| cells(item, &types)).boxed(),
+            });
+        }
+        let entities = match &parsed.statement {
+            Statement::CreateType { .. } => self.declare(&context, session, &parsed).await,
+            Statement::Create(create) if create.query.is_none() => {
+                self.declare(&context, session, &parsed).await
+            }
+            _ => statement::execute(&context, &mut session.clone(), &parsed).await,
+        };
+        entities.map(Answer::Entities)
+    }
+
+    /// With the commands of the cluster's servers, if the user may read them.
+    async fn catalog(&self) -> Result<Arc<Catalog>> {
+        let mut commands = self.commands.lock().await;
+        match self.catch_up(&mut commands).await {
+            Err(error) if error.code != Code::Forbidden => Err(error),
+            _ => Ok(Arc::clone(&commands.catalog)),
+        }
+    }
+
+    async fn catch_up(&self, commands: &mut Commands) -> Result {
+        let clients = &self.context.clients;
+        if clients.topic(&self.command_topic).await?.is_some() {
+            let mut spans = scan::spans_of(&clients.admin()?, &self.command_topic).await?;
+            spans.values_mut().for_each(|span| span.start = span.start.max(commands.end));
+            let mut scan = Scan::start(&clients.config, spans)?;
+            while let Some(records) = scan.next().await? {
+                records.into_iter().for_each(|record| commands.apply(record));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a topic columns until the process ends.
+    async fn declare(
+        &self,
+        context: &Context,
+        session: &Session,
+        parsed: &Parsed,
+    ) -> Result<Vec<serde_json::Value>> {
+        let mut decision =
+            changes::decide(context, session, parsed).await.map_err(|error| parsed.blame(error))?;
+        if let Some(Effect::CreateTopic { name, .. }) = decision.effects.first() {
+            let sentence =
+                format!("There is no topic {name}, and ottla sql creates none: a server does, by ksql.");
+            return Err(Code::BadStatement.because(sentence));
+        }
+        if let Some(command) = &decision.command {
+            Arc::make_mut(&mut self.commands.lock().await.catalog).replay(command)?;
+            decision.message = format!("{}, for this session only", decision.message.trim_end_matches('.'));
+        }
+        Ok(vec![changes::status(&decision, -1)])
+    }
+}
+
+fn cells(item: Item, types: &[Type]) -> Item<Cell> {
+    let cell = |(value, ty): (&Value, &Type)| match value {
+        Value::String(text) => Cell::Text(text.to_string()),
+        other => {
+            let mut json = String::new();
+            values::write_json(&mut json, other, ty);
+            Cell::of_json(&json)
+        }
+    };
+    let row = |row: Row| Row {
+        values: row.values.iter().zip(types).map(cell).collect(),
+        is_tombstone: row.is_tombstone,
+    };
+    match item {
+        Item::Rows(rows) => Item::Rows(rows.into_iter().map(row).collect()),
+        Item::Lines(lines) => Item::Lines(lines),
+        Item::Notice(sentence) => Item::Notice(sentence),
+        Item::Progress { done, total } => Item::Progress { done, total },
+        Item::LimitReached => Item::LimitReached,
+    }
+}

@@ -1,0 +1,277 @@
+//! Rows as a table, as CSV or as lines of JSON.
+//!
+//! The text of records is other people's: no terminal obeys it, and no spreadsheet computes it.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+use std::io::{self, Write};
+
+use unicode_width::UnicodeWidthStr as _;
+
+/// A table keeps so much text back to choose its widths; later rows can only widen a column.
+const HELD_BYTES_MAX: usize = 4 << 20;
+/// A longer cell sticks out of its column, so that it does not pad all other rows.
+const WIDTH_MAX: usize = 120;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    #[value(alias = "tabular")]
+    Table,
+    Csv,
+    Json,
+}
+
+/// The kind of thing that standard output is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Medium {
+    Terminal,
+    /// A file that is still empty, which a spreadsheet may open.
+    NewFile,
+    Other,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cell {
+    Null,
+    Text(String),
+    /// Its exact digits.
+    Number(String),
+    /// A boolean, an array, a map or a struct.
+    Json(String),
+}
+
+impl Cell {
+    /// From one well-formed value of JSON.
+    pub(crate) fn of_json(json: &str) -> Self {
+        match json.as_bytes().first() {
+            None | Some(b'n') => Self::Null,
+            Some(b'"') => Self::Text(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())),
+            Some(b'-' | b'0'..=b'9') => Self::Number(json.to_owned()),
+            Some(_) => Self::Json(json.to_owned()),
+        }
+    }
+}
+
+/// Prints one result.
+pub(crate) struct Printer<'a> {
+    out: &'a mut dyn Write,
+    format: Format,
+    medium: Medium,
+    names: Vec<String>,
+    /// Empty until a table's head is printed.
+    widths: Vec<usize>,
+    held: Vec<Vec<Cell>>,
+    held_bytes: usize,
+}
+
+impl<'a> Printer<'a> {
+    pub(crate) fn start(
+        out: &'a mut dyn Write,
+        format: Format,
+        medium: Medium,
+        names: Vec<String>,
+    ) -> io::Result<Self> {
+        let mut printer = Self { out, format, medium, names, widths: vec![], held: vec![], held_bytes: 0 };
+        match format {
+            Format::Csv => {
+                if medium == Medium::NewFile {
+                    // Without the mark Excel reads Hangul in the machine's old encoding.
+                    printer.out.write_all("\u{feff}".as_bytes())?;
+                }
+                printer.csv(&printer.names.iter().cloned().map(Cell::Text).collect::<Vec<_>>())?;
+            }
+            Format::Json => printer.names.iter_mut().for_each(|name| *name = json_string(name)),
+            Format::Table => printer.names.iter_mut().for_each(|name| *name = shown(name).into_owned()),
+        }
+        Ok(printer)
+    }
+
+    pub(crate) fn row(&mut self, mut cells: Vec<Cell>) -> io::Result<()> {
+        match self.format {
+            Format::Csv => self.csv(&cells),
+            Format::Json => self.json(&cells),
+            Format::Table => {
+                for cell in &mut cells {
+                    if let Cell::Text(text) | Cell::Json(text) = cell
+                        && let Cow::Owned(escaped) = shown(text)
+                    {
+                        *text = escaped;
+                    }
+                    self.held_bytes += size_of::<Cell>() + table_text(cell).len();
+                }
+                self.held.push(cells);
+                if self.held_bytes > HELD_BYTES_MAX { self.flush() } else { Ok(()) }
+            }
+        }
+    }
+
+    /// The deletion of a table's row, of which only the key's columns are known.
+    pub(crate) fn tombstone(&mut self, cells: Vec<Cell>) -> io::Result<()> {
+        let marked = |cell| if cell == Cell::Null { Cell::Text("<TOMBSTONE>".into()) } else { cell };
+        self.row(if self.format == Format::Table { cells.into_iter().map(marked).collect() } else { cells })
+    }
+
+    /// Prints all rows so far, and a table's head even if there are none.
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
+        if self.format == Format::Table {
+            self.table()?;
+        }
+        self.out.flush()
+    }
+
+    fn table(&mut self) -> io::Result<()> {
+        let needs_head = self.widths.is_empty();
+        if needs_head {
+            self.widths = self.names.iter().map(|name| name.width()).collect();
+        }
+        for (column, cell) in self.held.iter().flat_map(|row| row.iter().enumerate()) {
+            if let Some(width) = self.widths.get_mut(column) {
+                *width = table_text(cell).width().min(WIDTH_MAX).max(*width);
+            }
+        }
+        if needs_head {
+            self.table_line(&self.names.iter().cloned().map(Cell::Text).collect::<Vec<_>>())?;
+            let dashes: Vec<_> = self.widths.iter().map(|width| "-".repeat(width + 2)).collect();
+            writeln!(self.out, "{}", dashes.join("+"))?;
+        }
+        self.held_bytes = 0;
+        std::mem::take(&mut self.held).iter().try_for_each(|row| self.table_line(row))
+    }
+
+    fn table_line(&mut self, cells: &[Cell]) -> io::Result<()> {
+        let mut line = String::new();
+        for (index, (cell, width)) in cells.iter().zip(&self.widths).enumerate() {
+            let text = table_text(cell);
+            let padding = " ".repeat(width.saturating_sub(text.width()));
+            line.push_str(if index == 0 { " " } else { " | " });
+            match cell {
+                Cell::Number(_) => line.extend([&padding, text]),
+                _ if index + 1 == cells.len() => line.push_str(text),
+                _ => line.extend([text, &padding]),
+            }
+        }
+        writeln!(self.out, "{line}")
+    }
+
+    /// RFC 4180. Null is nothing, and the empty text is `""`.
+    fn csv(&mut self, cells: &[Cell]) -> io::Result<()> {
+        let mut line = String::new();
+        for (index, cell) in cells.iter().enumerate() {
+            line.push_str(if index == 0 { "" } else { "," });
+            let mut text = match cell {
+                Cell::Null => continue,
+                Cell::Text(text) if text.starts_with(['=', '+', '-', '@', '\t', '\r']) => {
+                    Cow::Owned(format!("'{text}"))
+                }
+                Cell::Text(text) | Cell::Number(text) | Cell::Json(text) => Cow::Borrowed(text.as_str()),
+            };
+            if self.medium == Medium::Terminal {
+                text = Cow::Owned(shown(&text).into_owned());
+            }
+            if text.is_empty() || text.contains([',', '"', '\n', '\r']) {
+                line.extend(["\"", &text.replace('"', "\"\""), "\""]);
+            } else {
+                line.push_str(&text);
+            }
+        }
+        line.push_str(if self.medium == Medium::NewFile { "\r\n" } else { "\n" });
+        self.out.write_all(line.as_bytes())
+    }
+
+    fn json(&mut self, cells: &[Cell]) -> io::Result<()> {
+        let mut line = String::from("{");
+        for (index, (name, cell)) in self.names.iter().zip(cells).enumerate() {
+            line.extend([if index == 0 { "" } else { "," }, name, ":"]);
+            match cell {
+                Cell::Null => line.push_str("null"),
+                Cell::Text(text) => line.push_str(&json_string(text)),
+                Cell::Number(json) | Cell::Json(json) => line.push_str(json),
+            }
+        }
+        writeln!(self.out, "{}}}", shown(&line))
+    }
+}
+
+fn table_text(cell: &Cell) -> &str {
+    match cell {
+        Cell::Null => "null",
+        Cell::Text(text) | Cell::Number(text) | Cell::Json(text) => text,
+    }
+}
+
+fn json_string(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// Control characters, and those that turn the direction of a line or break it.
+fn is_obeyed(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
+    let needs_escape = |letter| is_obeyed(letter) && !is_kept(letter);
+    if !text.contains(needs_escape) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            _ if !needs_escape(letter) => escaped.push(letter),
+            '\n' | '\r' | '\t' => escaped.extend(letter.escape_default()),
+            _ => _ = write!(escaped, "\\u{:04x}", u32::from(letter)),
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+/// One line that a terminal only shows. The escapes are those of JSON, which so keeps its value.
+pub(crate) fn shown(text: &str) -> Cow<'_, str> {
+    escaped(text, |_| false)
+}
+
+/// The same for a message, which keeps its lines.
+pub(crate) fn shown_lines(text: &str) -> Cow<'_, str> {
+    escaped(text, |letter| matches!(letter, '\n' | '\t'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn printed(format: Format, medium: Medium, rows: &[[&str; 2]]) -> String {
+        let mut out = Vec::new();
+        let mut printer = Printer::start(&mut out, format, medium, vec!["도시".into(), "N".into()]).unwrap();
+        rows.iter().for_each(|row| printer.row(row.map(Cell::of_json).into()).unwrap());
+        printer.flush().unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn a_table_is_aligned_with_hangul_and_shows_control_characters() {
+        let rows = [[r#""서울특별시""#, "7"], [r#""a\u001b\n""#, "100"], ["null", "null"]];
+        let expected = [
+            " 도시       | N",
+            "------------+------",
+            " 서울특별시 |    7",
+            r" a\u001b\n  |  100",
+            " null       | null",
+        ];
+        assert_eq!(printed(Format::Table, Medium::Other, &rows).lines().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn csv_keeps_text_from_being_a_formula_and_null_apart_from_empty() {
+        let rows = [[r#""=1+1""#, "-5"], [r#""""#, "null"], [r#""a,\"b\"\n""#, "[1,2]"]];
+        let expected = "도시,N\n'=1+1,-5\n\"\",\n\"a,\"\"b\"\"\n\",\"[1,2]\"\n";
+        assert_eq!(printed(Format::Csv, Medium::Other, &rows), expected);
+        assert_eq!(printed(Format::Csv, Medium::NewFile, &[]), "\u{feff}도시,N\r\n");
+        assert!(!printed(Format::Csv, Medium::Terminal, &[[r#""\u001b[2J""#, "1"]]).contains('\u{1b}'));
+    }
+
+    #[test]
+    fn json_keeps_every_digit_and_escapes_what_a_terminal_obeys() {
+        let rows = [["\"\u{9b}\u{202e}\"", "12345678901234567890.10"]];
+        let expected = "{\"도시\":\"\\u009b\\u202e\",\"N\":12345678901234567890.10}\n";
+        assert_eq!(printed(Format::Json, Medium::Other, &rows), expected);
+    }
+}

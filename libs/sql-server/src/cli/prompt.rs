@@ -1,0 +1,169 @@
+//! The prompt: statements of several lines, a history, and completion.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::ValueEnum as _;
+use ottla_sql::syntax;
+use rustyline::completion::Completer;
+use rustyline::error::ReadlineError;
+use rustyline::history::DefaultHistory;
+use rustyline::validate::{ValidationContext, ValidationResult, Validator};
+use rustyline::{CompletionType, Config, Context, Editor, highlight::Highlighter, hint::Hinter};
+
+use super::entities::{items, text};
+use super::printer::Format;
+use super::shell::{Answer, Backend, Shell, Stop, is_exit, notice};
+use crate::session::Session;
+
+const HISTORY_FILE: &str = ".ottla_sql_history";
+const HISTORY_MAX: usize = 1_000;
+/// The prompt comes after so long without the names for completion.
+const NAMES_PATIENCE: Duration = Duration::from_secs(2);
+const HELP: &str = "\
+A statement ends with a semicolon. Tab completes a name, and Ctrl-C ends a query.
+
+  SHOW TOPICS;                              also STREAMS, TABLES, QUERIES, FUNCTIONS
+  DESCRIBE `a-topic`;                       its columns; DESCRIBE FUNCTION name;
+  SELECT * FROM `a-topic` LIMIT 10;         the records that are there
+  SELECT * FROM `a-topic` EMIT CHANGES;     those that come
+  PRINT 'a-topic' FROM BEGINNING LIMIT 10;  keys and values, whatever their format
+  RUN SCRIPT 'a-file.sql';
+
+  output table|csv|json    history    clear    version    help    exit";
+
+/// The words that Tab offers.
+#[derive(Default)]
+struct Words {
+    /// Topics, streams, tables and columns, as they are written in a statement.
+    names: BTreeSet<String>,
+}
+
+pub(super) async fn run(shell: &mut Shell) -> Result<(), Stop> {
+    let failed = |error: ReadlineError| Stop::Failed(format!("the terminal: {error}"));
+    let config = Config::builder().completion_type(CompletionType::List).max_history_size(HISTORY_MAX);
+    let mut editor =
+        Editor::<Words, DefaultHistory>::with_config(config.map_err(failed)?.build()).map_err(failed)?;
+    let history = std::env::home_dir().unwrap_or_default().join(HISTORY_FILE);
+    _ = editor.load_history(&history);
+    shell.is_interactive = true;
+    let prompt = if matches!(shell.backend, Backend::Local(_)) { "sql> " } else { "ksql> " };
+    notice("A statement ends with a semicolon. Type help for examples, and exit to leave.");
+    loop {
+        editor.set_helper(Some(Words::of(shell).await));
+        let input = match editor.readline(prompt) {
+            Ok(input) => input,
+            Err(ReadlineError::Interrupted) => continue,
+            Err(ReadlineError::Eof) => return Ok(()),
+            Err(error) => return Err(failed(error)),
+        };
+        // A connector's properties hold passwords.
+        let is_secret = ["password", "secret", "jaas"].iter().any(|word| input.to_lowercase().contains(word));
+        if !is_secret && editor.add_history_entry(&input).unwrap_or(false) {
+            _ = editor.append_history(&history);
+        }
+        match command(&input).as_ref().map(|(word, rest)| (word.as_str(), *rest)) {
+            _ if is_exit(&input) => return Ok(()),
+            Some(("clear", _)) => editor.clear_screen().map_err(failed)?,
+            Some(("history", _)) => editor.history().iter().for_each(|entry| notice(entry)),
+            Some(("version", _)) => notice(concat!("Ottla ", env!("CARGO_PKG_VERSION"))),
+            Some(("output", format)) => match Format::from_str(format, true) {
+                Ok(format) => shell.format = format,
+                Err(_) => notice("The output is table, csv or json."),
+            },
+            Some(_) => notice(HELP),
+            None => match shell.run_script(&input, None).await {
+                Err(Stop::Failed(sentence)) => notice(&sentence),
+                ended => ended?,
+            },
+        }
+    }
+}
+
+/// A command of the prompt with its argument. It needs no semicolon.
+fn command(input: &str) -> Option<(String, &str)> {
+    let input = input.trim().trim_end_matches(';');
+    let (word, rest) = input.split_once(' ').unwrap_or((input, ""));
+    let word = word.to_ascii_lowercase();
+    ["clear", "history", "version", "output", "help", "?"].contains(&&*word).then_some((word, rest.trim()))
+}
+
+impl Words {
+    async fn of(shell: &Shell) -> Self {
+        let mut names = shell.columns.clone();
+        let ask = async {
+            for piece in syntax::split("SHOW TOPICS; DESCRIBE STREAMS; DESCRIBE TABLES;") {
+                let answer = shell.backend.ask(&piece, &Session::default()).await;
+                let Ok(Answer::Entities(entities)) = answer else { continue };
+                let lists = entities.iter().flat_map(|it| [&it["topics"], &it["sourceDescriptions"]]);
+                let named = lists.flat_map(items).flat_map(|it| items(&it["fields"]).chain([it]));
+                names.extend(named.map(|it| text(&it["name"])));
+            }
+        };
+        _ = tokio::time::timeout(NAMES_PATIENCE, ask).await;
+        let names = names.iter().filter(|name| !name.contains(char::is_control));
+        Self { names: names.map(|name| syntax::quoted(name).to_string()).collect() }
+    }
+
+    /// The start of the word before the cursor, and the words that begin with it.
+    fn after(&self, before: &str) -> (usize, Vec<String>) {
+        let is_part = |letter: char| letter.is_alphanumeric() || "_`".contains(letter);
+        let start = match before.matches('`').count() % 2 {
+            1 => before.rfind('`').unwrap_or(0),
+            _ => before.trim_end_matches(is_part).len(),
+        };
+        let typed = before[start..].trim_start_matches('`').to_uppercase();
+        let previous = before[..start].split_whitespace().next_back().unwrap_or_default().to_uppercase();
+        let wants_name =
+            before[start..].starts_with('`') || ["FROM", "JOIN", "PRINT", "INTO"].contains(&&*previous);
+        let functions = ottla_sql::functions::all().map(|function| function.name);
+        let built_in = syntax::KEYWORDS.iter().copied().chain(functions).filter(|_| !wants_name);
+        let words = self.names.iter().map(String::as_str).chain(built_in);
+        let fitting = words.filter(|word| word.trim_start_matches('`').to_uppercase().starts_with(&typed));
+        (start, fitting.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect())
+    }
+}
+
+impl Completer for Words {
+    type Candidate = String;
+
+    fn complete(
+        &self,
+        line: &str,
+        cursor: usize,
+        _: &Context<'_>,
+    ) -> rustyline::Result<(usize, Vec<String>)> {
+        Ok(self.after(&line[..cursor]))
+    }
+}
+
+impl Validator for Words {
+    fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
+        let input = context.input();
+        let is_whole =
+            is_exit(input) || command(input).is_some() || syntax::split(input).iter().all(|it| it.complete);
+        Ok(if is_whole { ValidationResult::Valid(None) } else { ValidationResult::Incomplete })
+    }
+}
+
+impl Hinter for Words {
+    type Hint = String;
+}
+
+impl Highlighter for Words {}
+
+impl rustyline::Helper for Words {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tab_offers_names_in_their_quotes_and_only_names_after_from() {
+        let words = Words { names: ["`exam-topic`", "`도시`"].map(String::from).into() };
+        assert_eq!(words.after("SELECT * FROM ex"), (14, vec!["`exam-topic`".into()]));
+        assert_eq!(words.after("SELECT * FROM `exam-"), (14, vec!["`exam-topic`".into()]));
+        assert_eq!(words.after("SELECT 도"), (7, vec!["`도시`".into()]));
+        assert_eq!(words.after("sele").1, ["SELECT"]);
+    }
+}

@@ -1,0 +1,185 @@
+//! The client of the REST API behind `ksql`.
+
+use std::time::Duration;
+
+use axum::http::{HeaderMap, HeaderValue, Method, Response, header};
+use futures_util::StreamExt as _;
+use ottla_sql::syntax::Piece;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
+use tokio::sync::oneshot;
+
+use super::entities::{items, text};
+use super::printer::Cell;
+use super::shell::Answer;
+use crate::endpoint::{Endpoint, Lines, basic};
+use crate::error::{Code, Error, Result};
+use crate::rest::{DELIMITED, FIRST_LINE, NOTICES};
+use crate::rows::{Item, Kind, Output, Row};
+use crate::session::Session;
+
+const CONNECT_PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than any that the server has for a statement.
+const STATEMENT_PATIENCE: Duration = Duration::from_secs(900);
+
+#[derive(clap::Args)]
+pub(super) struct Login {
+    #[arg(long, short, requires = "password")]
+    user: Option<String>,
+    #[arg(long, short, requires = "user")]
+    password: Option<String>,
+    #[arg(long, short, conflicts_with = "user")]
+    token: Option<String>,
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<String>,
+}
+
+pub(super) struct Remote {
+    server: Endpoint,
+    headers: HeaderMap,
+}
+
+/// A line of a query's response that is not a row.
+#[derive(Deserialize)]
+struct Aside<'a> {
+    notice: Option<String>,
+    progress: Option<(u64, u64)>,
+    #[serde(borrow)]
+    tombstone: Option<Vec<&'a RawValue>>,
+    limit: Option<bool>,
+    message: Option<String>,
+}
+
+impl Remote {
+    pub(super) async fn connect(url: &str, login: &Login) -> Result<Self, String> {
+        let keys = login.config_file.as_deref().map(ottla_link::command::read_keys).transpose()?;
+        let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
+        let server = Endpoint::new(&url, &keys.unwrap_or_default())?;
+        let basic =
+            login.user.as_ref().zip(login.password.as_ref()).map(|(user, password)| basic(user, password));
+        let mut headers = HeaderMap::new();
+        if let Some(login) = basic.or(login.token.as_ref().map(|token| format!("Bearer {token}"))) {
+            let login = HeaderValue::try_from(login).map_err(|_| "--token: it is not a token")?;
+            headers.insert(header::AUTHORIZATION, login);
+        }
+        let remote = Self { server, headers };
+        let info = remote.server.request(Method::GET, "/info", &remote.headers, &Json::Null);
+        match remote.server.call(info.map_err(|error| error.message)?, CONNECT_PATIENCE).await {
+            Ok((200, _)) => Ok(remote),
+            Ok((401, _)) => Err(format!("{url} needs the login of a Kafka user: see --user and --password")),
+            Ok((status, body)) => Err(super::printer::shown(&refusal(status, &body).message).into_owned()),
+            Err(error) => {
+                Err(format!("{error}\nStart a server by ksql-server-start, or ask without one: ottla sql"))
+            }
+        }
+    }
+
+    pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<Answer> {
+        let statement = if piece.complete { piece.text.to_owned() } else { format!("{}\n;", piece.text) };
+        let properties =
+            Json::from_iter(session.settings.iter().map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let mut headers = self.headers.clone();
+        headers.insert(FIRST_LINE, piece.line.into());
+        let verb = piece.text.split(|letter: char| !letter.is_ascii_alphabetic()).next().unwrap_or_default();
+        let is_print = verb.eq_ignore_ascii_case("PRINT");
+        if is_print || verb.eq_ignore_ascii_case("SELECT") {
+            let body =
+                json!({"sql": statement, "properties": properties, "sessionVariables": session.variables});
+            return self.query(headers, &body, is_print).await;
+        }
+        let body = json!({"ksql": statement, "streamsProperties": properties, "sessionVariables": session.variables});
+        let request = self.server.request(Method::POST, "/ksql", &headers, &body)?;
+        match self.server.call(request, STATEMENT_PATIENCE).await? {
+            (200, Json::Array(entities)) => Ok(Answer::Entities(entities)),
+            (status, body) => Err(refusal(status, &body)),
+        }
+    }
+
+    async fn query(&self, mut headers: HeaderMap, body: &Json, is_print: bool) -> Result<Answer> {
+        headers.insert(header::ACCEPT, HeaderValue::from_static(DELIMITED));
+        headers.insert(NOTICES, HeaderValue::from_static("true"));
+        let request = self.server.request(Method::POST, "/query-stream", &headers, body)?;
+        let (server, (tell_head, head)) = (self.server.clone(), oneshot::channel());
+        let mut results = Output::spawn(|output| async move {
+            server.stream(request, |response| read(response, is_print, tell_head, output)).await
+        });
+        let Ok(head) = head.await else {
+            let ended = || Code::Server.because("The server has ended the response before its header.");
+            return Err(results.recv().await.and_then(Result::err).unwrap_or_else(ended));
+        };
+        let kind = match head["isBounded"] == true {
+            _ if is_print => Kind::Print,
+            true => Kind::Bounded,
+            false => Kind::Push,
+        };
+        let names = items(&head["columnNames"]).map(text).collect();
+        let items = futures_util::stream::poll_fn(move |context| results.poll_recv(context)).boxed();
+        Ok(Answer::Rows { names, kind, items })
+    }
+}
+
+async fn read(
+    response: Response<Lines>,
+    is_print: bool,
+    head: oneshot::Sender<Json>,
+    output: Output<Item<Cell>>,
+) -> Result {
+    let (status, mut body) = (response.status().as_u16(), response.into_body());
+    let mut lines = body.next().await?;
+    let first = || serde_json::from_slice(lines.first().map_or(&[], |line| &line[..])).unwrap_or_default();
+    if status != 200 {
+        return Err(refusal(status, &first()));
+    }
+    _ = head.send(if is_print { Json::Null } else { first() });
+    let mut skipped = usize::from(!is_print);
+    while !lines.is_empty() {
+        let mut rows = Vec::new();
+        for line in lines.iter().skip(std::mem::take(&mut skipped)) {
+            match item(line, is_print).transpose() {
+                Some(Ok(Item::Rows(row))) => rows.extend(row),
+                None => {}
+                Some(other) => {
+                    send_rows(&output, &mut rows).await?;
+                    output.send(other?).await?;
+                }
+            }
+        }
+        send_rows(&output, &mut rows).await?;
+        lines = body.next().await?;
+    }
+    Ok(())
+}
+
+async fn send_rows(output: &Output<Item<Cell>>, rows: &mut Vec<Row<Cell>>) -> Result {
+    if rows.is_empty() { Ok(()) } else { output.send(Item::Rows(std::mem::take(rows))).await }
+}
+
+fn item(line: &[u8], is_print: bool) -> Result<Option<Item<Cell>>> {
+    let malformed =
+        |error| Code::Server.because(format!("The server has sent a line that is no row: {error}"));
+    let row = |cells: Vec<&RawValue>, is_tombstone| {
+        Item::Rows(vec![Row {
+            values: cells.iter().map(|it| Cell::of_json(it.get())).collect(),
+            is_tombstone,
+        }])
+    };
+    if is_print && !line.starts_with(b"{") {
+        return Ok(Some(Item::Lines(vec![String::from_utf8_lossy(line).into_owned()])));
+    }
+    if line.starts_with(b"[") {
+        return Ok(Some(row(serde_json::from_slice(line).map_err(malformed)?, false)));
+    }
+    Ok(match serde_json::from_slice(line).map_err(malformed)? {
+        Aside { message: Some(message), .. } => return Err(Code::Server.because(message)),
+        Aside { notice: Some(sentence), .. } => Some(Item::Notice(sentence)),
+        Aside { progress: Some((done, total)), .. } => Some(Item::Progress { done, total }),
+        Aside { tombstone: Some(cells), .. } => Some(row(cells, true)),
+        Aside { limit, .. } => limit.map(|_| Item::LimitReached),
+    })
+}
+
+fn refusal(status: u16, body: &Json) -> Error {
+    let other = || format!("The server has answered with the status {status}: {:.200}", text(body));
+    Code::BadStatement.because(body["message"].as_str().map_or_else(other, str::to_owned))
+}

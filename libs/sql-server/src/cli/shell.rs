@@ -1,0 +1,312 @@
+//! Runs the statements of a script or a prompt one by one, and prints what they give.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write as _};
+use std::os::fd::AsFd as _;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+use indicatif::{ProgressBar, ProgressStyle};
+use ottla_sql::syntax::{self, CustomTypes, Piece, Statement};
+use serde_json::Value as Json;
+
+use super::entities::{self, Block};
+use super::local::Local;
+use super::printer::{Cell, Format, Medium, Printer, shown_lines};
+use super::remote::Remote;
+use super::{Script, read_script};
+use crate::error::{Error, Result};
+use crate::rows::{Item, Kind};
+use crate::session::Session;
+
+/// Scripts that run each other.
+const SCRIPT_DEPTH_MAX: usize = 16;
+/// A shorter scan shows no bar.
+const BAR_DELAY: Duration = Duration::from_millis(700);
+
+pub(super) enum Backend {
+    Local(Local),
+    Remote(Remote),
+}
+
+pub(super) enum Answer {
+    Entities(Vec<Json>),
+    Rows { names: Vec<String>, kind: Kind, items: BoxStream<'static, Result<Item<Cell>>> },
+}
+
+/// The reason why a script does not go on.
+pub(super) enum Stop {
+    /// By `exit`, or since the reader of standard output has gone.
+    Quit,
+    Failed(String),
+}
+
+pub(super) struct Shell {
+    pub(super) backend: Backend,
+    pub(super) format: Format,
+    /// Ctrl-C ends a statement, and not the process.
+    pub(super) is_interactive: bool,
+    /// The columns that have been printed, for completion.
+    pub(super) columns: BTreeSet<String>,
+    session: Session,
+    rows_max: Option<u64>,
+    patience: Option<Duration>,
+    out: BufWriter<Stdout>,
+    script_depth: usize,
+}
+
+impl Backend {
+    pub(super) async fn ask(&self, piece: &Piece<'_>, session: &Session) -> Result<Answer> {
+        match self {
+            Self::Local(local) => local.ask(piece, session).await,
+            Self::Remote(remote) => remote.ask(piece, session).await,
+        }
+    }
+}
+
+impl Shell {
+    pub(super) fn new(backend: Backend, options: &Script) -> Result<Self, String> {
+        let mut session = Session::default();
+        for definition in &options.define {
+            let malformed = || format!("--define {definition}: it is not NAME=VALUE");
+            let (name, value) = definition.split_once('=').ok_or_else(malformed)?;
+            session.define(name.trim(), value).map_err(|error| error.message)?;
+        }
+        Ok(Self {
+            backend,
+            format: options.output,
+            is_interactive: false,
+            columns: BTreeSet::new(),
+            session,
+            rows_max: options.query_row_limit,
+            patience: options.query_timeout.map(Duration::from_millis),
+            out: BufWriter::with_capacity(64 << 10, io::stdout()),
+            script_depth: 0,
+        })
+    }
+
+    /// Stops at the first statement that fails.
+    pub(super) async fn run_script(&mut self, script: &str, file: Option<&str>) -> Result<(), Stop> {
+        for piece in syntax::split(script) {
+            self.run(&piece).await.map_err(|stop| match (stop, file) {
+                (Stop::Failed(sentence), Some(file)) if sentence.starts_with("line ") => {
+                    Stop::Failed(format!("{file}: {sentence}"))
+                }
+                (Stop::Failed(sentence), Some(file)) => {
+                    Stop::Failed(format!("{file}: line {}: {sentence}", piece.line))
+                }
+                (stop, _) => stop,
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn run(&mut self, piece: &Piece<'_>) -> Result<(), Stop> {
+        if is_exit(piece.text) {
+            return Err(Stop::Quit);
+        }
+        // Only the backend knows all types, so it is the one that refuses a statement's syntax.
+        let statement = self
+            .session
+            .parse(piece.text, piece.line, &CustomTypes::new())
+            .ok()
+            .map(|parsed| parsed.statement);
+        if let Some(Statement::RunScript(path)) = &statement {
+            return self.run_file(path).await;
+        }
+        if let Some(entities) = statement.map(|it| self.session.apply(&it)).transpose()?.flatten() {
+            return self.print_entities(&entities);
+        }
+        let is_interactive = self.is_interactive;
+        let work = async {
+            match self.backend.ask(piece, &self.session).await? {
+                Answer::Entities(entities) => self.print_entities(&entities),
+                Answer::Rows { names, kind, items } => self.print_rows(names, kind, items).await,
+            }
+        };
+        let ended = tokio::select! {
+            ended = work => ended,
+            _ = tokio::signal::ctrl_c(), if is_interactive => Err(Stop::Failed("\nQuery terminated".into())),
+        };
+        self.out.flush()?;
+        ended
+    }
+
+    async fn run_file(&mut self, path: &str) -> Result<(), Stop> {
+        if self.script_depth == SCRIPT_DEPTH_MAX {
+            return Err(Stop::Failed(format!("Scripts run each other at most {SCRIPT_DEPTH_MAX} deep.")));
+        }
+        let script = read_script(path).map_err(Stop::Failed)?;
+        self.script_depth += 1;
+        let ended = Box::pin(self.run_script(&script, Some(path))).await;
+        self.script_depth -= 1;
+        ended
+    }
+
+    fn print_entities(&mut self, entities: &[Json]) -> Result<(), Stop> {
+        if self.format == Format::Json && matches!(self.backend, Backend::Remote(_)) && !entities.is_empty() {
+            writeln!(self.out, "{}", shown_lines(&format!("{:#}", Json::from(entities))))?;
+            return Ok(self.out.flush()?);
+        }
+        for entity in entities {
+            for block in entities::blocks(entity) {
+                match block {
+                    Block::Text(text) if self.format == Format::Table => {
+                        writeln!(self.out, "{}", shown_lines(&text))?;
+                    }
+                    Block::Text(_) => {}
+                    Block::Table(names, rows) => {
+                        let mut printer = Printer::start(&mut self.out, self.format, medium(), names)?;
+                        rows.into_iter().try_for_each(|row| printer.row(row))?;
+                        printer.flush()?;
+                    }
+                }
+            }
+            self.out.flush()?;
+            entities::items(&entity["warnings"]).for_each(|it| notice(&entities::text(&it["message"])));
+        }
+        Ok(())
+    }
+
+    async fn print_rows(
+        &mut self,
+        names: Vec<String>,
+        kind: Kind,
+        items: BoxStream<'static, Result<Item<Cell>>>,
+    ) -> Result<(), Stop> {
+        let patience = self.patience.filter(|_| kind != Kind::Bounded);
+        let mut items = Box::pin(items.take_until(tokio::time::sleep(patience.unwrap_or(Duration::MAX))));
+        if kind == Kind::Print {
+            return self.print_lines(items).await;
+        }
+        self.columns.extend(names.iter().cloned());
+        let mut printer = Printer::start(&mut self.out, self.format, medium(), names)?;
+        let (mut count, rows_max, mut bar) = (0, self.rows_max.unwrap_or(u64::MAX), Bar::new());
+        let (mut failure, mut reports, mut is_limited) = (None, Vec::new(), false);
+        while count < rows_max
+            && let Some(item) = items.next().await
+        {
+            match item {
+                Ok(Item::Rows(rows)) => {
+                    bar.yield_to_rows();
+                    for row in rows.into_iter().take(usize::try_from(rows_max - count).unwrap_or(usize::MAX))
+                    {
+                        count += 1;
+                        if row.is_tombstone {
+                            printer.tombstone(row.values)
+                        } else {
+                            printer.row(row.values)
+                        }?;
+                    }
+                    if kind == Kind::Push {
+                        printer.flush()?;
+                    }
+                }
+                Ok(Item::Progress { done, total }) => bar.show(done, total),
+                // Below a result a report is seen; above a long one it is not.
+                Ok(Item::Notice(sentence)) if kind == Kind::Bounded => reports.push(sentence),
+                Ok(Item::Notice(sentence)) => notice(&sentence),
+                Ok(Item::LimitReached) => is_limited = true,
+                Ok(Item::Lines(_)) => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+        drop(bar);
+        if failure.is_none() || count > 0 {
+            printer.flush()?;
+        }
+        if failure.is_none() && self.format == Format::Table {
+            let limit = if is_limited && kind == Kind::Push { " Limit Reached" } else { "" };
+            writeln!(self.out, "({count} row{}){limit}", if count == 1 { "" } else { "s" })?;
+        }
+        self.out.flush()?;
+        reports.iter().for_each(|sentence| notice(sentence));
+        failure.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    async fn print_lines(
+        &mut self,
+        mut items: impl futures_util::Stream<Item = Result<Item<Cell>>> + Unpin,
+    ) -> Result<(), Stop> {
+        while let Some(item) = items.next().await.transpose()? {
+            match item {
+                Item::Lines(lines) => {
+                    lines.iter().try_for_each(|line| writeln!(self.out, "{}", shown_lines(line)))?
+                }
+                Item::Notice(sentence) => notice(&sentence),
+                _ => {}
+            }
+            self.out.flush()?;
+        }
+        Ok(())
+    }
+}
+
+/// The progress of a scan on standard error, if that is a terminal.
+struct Bar {
+    /// `None` once rows go to the same terminal.
+    started: Option<Instant>,
+    bar: Option<ProgressBar>,
+}
+
+impl Bar {
+    fn new() -> Self {
+        Self { started: Some(Instant::now()), bar: None }
+    }
+
+    fn show(&mut self, done: u64, total: u64) {
+        if self.started.is_some_and(|started| started.elapsed() > BAR_DELAY) {
+            let template = "{wide_bar} {percent:>3}%  {human_pos} of {human_len} records, {eta} left";
+            let style =
+                || ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+            let new = || ProgressBar::new(total).with_style(style()).with_position(done);
+            self.bar.get_or_insert_with(new).set_position(done);
+        }
+    }
+
+    fn yield_to_rows(&mut self) {
+        if io::stdout().is_terminal() {
+            *self = Self { started: None, bar: None };
+        }
+    }
+}
+
+impl Drop for Bar {
+    fn drop(&mut self) {
+        self.bar.iter().for_each(ProgressBar::finish_and_clear);
+    }
+}
+
+pub(super) fn is_exit(text: &str) -> bool {
+    ["exit", "quit", "\\q"].iter().any(|word| text.trim().trim_end_matches(';').eq_ignore_ascii_case(word))
+}
+
+pub(super) fn notice(sentence: &str) {
+    _ = writeln!(io::stderr(), "{}", shown_lines(sentence));
+}
+
+fn medium() -> Medium {
+    let facts = io::stdout().as_fd().try_clone_to_owned().and_then(|it| File::from(it).metadata());
+    match facts {
+        _ if io::stdout().is_terminal() => Medium::Terminal,
+        Ok(facts) if facts.is_file() && facts.len() == 0 => Medium::NewFile,
+        _ => Medium::Other,
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(shown_lines(&error.message).into_owned())
+    }
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Self::Quit,
+            _ => Self::Failed(format!("standard output: {error}")),
+        }
+    }
+}

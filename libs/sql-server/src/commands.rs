@@ -1,0 +1,47 @@
+//! The command topic, whose records add up to the catalogue.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ottla_kafka::ConsumerRecord;
+use ottla_sql::catalog::Catalog;
+use ottla_sql::command::Command;
+
+/// The ids that `/status` knows.
+const IDS_MAX: usize = 10_000;
+pub(crate) const SERVICE_ID_DEFAULT: &str = "default_";
+
+pub(crate) fn topic_of(service_id: &str) -> String {
+    format!("_ottla-sql-{service_id}_commands")
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Commands {
+    pub(crate) catalog: Arc<Catalog>,
+    /// Such as ``stream/`ORDERS`/create``, which is a record's key.
+    pub(crate) ids: BTreeSet<String>,
+    /// The offset after the last command.
+    pub(crate) end: i64,
+}
+
+impl ottla_state_topic::State for Commands {
+    fn apply(&mut self, record: ConsumerRecord) {
+        self.end = record.offset + 1;
+        let command = Command::from_bytes(&record.value.unwrap_or_default());
+        match command.and_then(|command| Arc::make_mut(&mut self.catalog).replay(&command)) {
+            Ok(()) => {
+                if self.ids.len() == IDS_MAX {
+                    self.ids.pop_first();
+                }
+                self.ids.extend(record.key.map(|key| String::from_utf8_lossy(&key).into_owned()));
+            }
+            Err(error) => {
+                tracing::warn!(
+                    "{}: the command at offset {} is skipped: {error}",
+                    record.topic,
+                    record.offset
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Another HTTP server: Connect, a fellow SQL server, or the one that `ksql` talks to.
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::StreamExt as _;
+use ottla_auth::Keys;
+use ottla_link::http_client;
+use ottla_link::tls::Connector;
+use serde_json::Value as Json;
+
+use crate::error::{Code, Error, Result};
+
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// One row of JSON, in either direction.
+pub(crate) const LINE_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    /// Without a slash at its end.
+    pub(crate) url: String,
+    tls: Option<Connector>,
+}
+
+impl Endpoint {
+    /// `https://` takes the `ssl.*` of `keys`. The error is a sentence.
+    pub(crate) fn new(url: &str, keys: &Keys) -> Result<Self, String> {
+        let uri = url.parse::<Uri>().ok().filter(|uri| uri.host().is_some() && !url.contains('@'));
+        let tls = match uri.as_ref().and_then(Uri::scheme_str) {
+            Some("http") => None,
+            Some("https") => Some(Connector::new(keys)?),
+            _ => return Err("the address has to be http://host:port or https://host:port".into()),
+        };
+        Ok(Self { url: url.trim_end_matches('/').to_owned(), tls })
+    }
+
+    /// A server with the same scheme and trust.
+    pub(crate) fn at(&self, authority: &str) -> Self {
+        let url = format!("http{}://{authority}", if self.tls.is_some() { "s" } else { "" });
+        Self { url, tls: self.tls.clone() }
+    }
+
+    /// The status and the JSON of a response; a body that is none becomes a string.
+    pub(crate) async fn call(&self, request: Request<Bytes>, patience: Duration) -> Result<(u16, Json)> {
+        let sent = http_client::send(request, self.tls.as_ref(), RESPONSE_BYTES_MAX);
+        let response = tokio::time::timeout(patience, sent).await.map_err(|error| self.failure(error))?;
+        let response = response.map_err(|error| self.failure(error))?;
+        let text = || String::from_utf8_lossy(response.body()).trim().into();
+        Ok((response.status().as_u16(), serde_json::from_slice(response.body()).unwrap_or_else(|_| text())))
+    }
+
+    /// Hands a response's lines to `read` as they come.
+    pub(crate) async fn stream<Read: Future<Output = Result>>(
+        &self,
+        request: Request<Bytes>,
+        read: impl FnOnce(Response<Lines>) -> Read,
+    ) -> Result {
+        let read =
+            |response: Response<_>| async { Ok(read(response.map(|it| Lines::new(Body::new(it)))).await) };
+        http_client::exchange(request, self.tls.as_ref(), read).await.map_err(|error| self.failure(error))?
+    }
+
+    /// A body of `Json::Null` is none.
+    pub(crate) fn request(
+        &self,
+        method: Method,
+        path: &str,
+        headers: &HeaderMap,
+        body: &Json,
+    ) -> Result<Request<Bytes>> {
+        let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+        let request = Request::builder().method(method).uri(format!("{}{path}", self.url)).body(body);
+        let mut request = request.map_err(|error| self.failure(error))?;
+        request.headers_mut().clone_from(headers);
+        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        Ok(request)
+    }
+
+    fn failure(&self, cause: impl std::fmt::Display) -> Error {
+        Code::Unavailable.because(format!("{} cannot be reached: {cause}", self.url))
+    }
+}
+
+/// The value of the header `Authorization`.
+pub(crate) fn basic(user: &str, password: &str) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+}
+
+/// A body, line by line.
+pub(crate) struct Lines {
+    chunks: BodyDataStream,
+    buffer: Vec<u8>,
+    has_ended: bool,
+}
+
+impl Lines {
+    pub(crate) fn new(body: Body) -> Self {
+        Self { chunks: body.into_data_stream(), buffer: Vec::new(), has_ended: false }
+    }
+
+    /// The lines that have come, without the empty ones; none at the end of the body.
+    pub(crate) async fn next(&mut self) -> Result<Vec<Bytes>> {
+        while !self.has_ended {
+            let chunk = self.chunks.next().await.transpose();
+            let chunk =
+                chunk.map_err(|error| Code::Unavailable.because(format!("The connection broke: {error}")))?;
+            self.has_ended = chunk.is_none();
+            let chunk = chunk.unwrap_or(Bytes::from_static(b"\n"));
+            let last_break = chunk.iter().rposition(|byte| *byte == b'\n');
+            let (whole, rest) = chunk.split_at(last_break.map_or(0, |at| at + 1));
+            self.buffer.extend_from_slice(whole);
+            let whole = last_break.map(|_| Bytes::from(std::mem::take(&mut self.buffer))).unwrap_or_default();
+            self.buffer.extend_from_slice(rest);
+            if self.buffer.len() > LINE_BYTES_MAX {
+                return Err(Code::BadRequest.because(format!("A line has at most {LINE_BYTES_MAX} bytes.")));
+            }
+            let lines = whole.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+            let lines: Vec<_> = lines.map(|line| whole.slice_ref(line)).collect();
+            if !lines.is_empty() {
+                return Ok(lines);
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn lines_are_whole_however_the_body_is_cut() {
+        let chunks = ["a", "b\n\n c", "", "\nd\ne"].map(Ok::<_, std::io::Error>);
+        let (mut lines, mut all) =
+            (Lines::new(Body::from_stream(futures_util::stream::iter(chunks))), vec![]);
+        while let more @ [_, ..] = &*lines.next().await.unwrap() {
+            all.extend_from_slice(more);
+        }
+        assert_eq!(all, ["ab", " c", "d", "e"]);
+    }
+}

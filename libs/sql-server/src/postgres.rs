@@ -1,0 +1,168 @@
+//! PostgreSQL's protocol, so that psql and the drivers of every language can ask topics.
+//!
+//! `pgwire` reads and writes the messages. The connection around them is our own, since that of
+//! the library bounds neither a message nor the statements that a client prepares.
+
+mod connection;
+mod outcome;
+mod parameters;
+mod setup;
+mod types;
+mod wire;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::http::HeaderValue;
+use ottla_auth::Keys;
+use ottla_link::process::{seed, warn_once};
+use ottla_link::tls::Acceptor;
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey, Startup,
+};
+use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use self::connection::Connection;
+pub(crate) use self::parameters::fuzz;
+pub(crate) use self::types::type_name;
+use self::wire::{Failure, Wire};
+use crate::context::Context;
+use crate::lock;
+use crate::server::Server;
+
+pub(crate) const KEYS: &str = "ottla.sql.postgres.";
+const LISTENER: &str = "ottla.sql.postgres.listener";
+const TLS: &str = "ottla.sql.postgres.tls";
+pub(crate) const DATABASE: &str = "ottla";
+pub(crate) const SCHEMA: &str = "public";
+/// Further clients wait in the system's queue.
+const CONNECTIONS_MAX: usize = 256;
+/// For the handshake and the login together.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    /// If there is one, no client gets in without it.
+    tls: Option<Acceptor>,
+    /// By the secret of each connection.
+    cancellations: Mutex<BTreeMap<(i32, i32), Arc<Notify>>>,
+}
+
+impl Listener {
+    /// `None` unless the file asks for one.
+    pub(crate) async fn bind(keys: &Keys) -> Result<Option<Self>, String> {
+        let Some(address) = keys.get(LISTENER) else { return Ok(None) };
+        let tls = keys
+            .flag(TLS, false)?
+            .then(|| Acceptor::new(&keys.within(KEYS.trim_end_matches('.'))))
+            .transpose()?;
+        let failed = |error| keys.blame(LISTENER, format!("{address}: {error}; it is HOST:PORT"));
+        let socket = TcpListener::bind(address).await.map_err(failed)?;
+        Ok(Some(Self {
+            address: socket.local_addr().map_err(failed)?,
+            socket,
+            tls,
+            cancellations: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("postgresql://{}", self.address)
+    }
+
+    async fn serve_connection(&self, server: &Arc<Server>, stream: TcpStream, client: IpAddr) -> Option<()> {
+        let admitted = timeout(LOGIN_PATIENCE, async {
+            let mut wire = Wire::accept(stream, self.tls.as_ref()).await.ok()?;
+            match self.admit(server, &mut wire, client).await {
+                Ok(admitted) => admitted.map(|admitted| (wire, admitted)),
+                Err(failure) => wire.say_goodbye(&failure).await,
+            }
+        });
+        let (mut wire, (context, user)) = admitted.await.ok()??;
+        let (random, cancelled) = (seed().ok()?, Arc::new(Notify::new()));
+        let secret = ((random >> 33) as i32, random as i32);
+        wire.send(Backend::Authentication(Authentication::Ok));
+        wire.send(Backend::BackendKeyData(BackendKeyData::new(secret.0, SecretKey::I32(secret.1))));
+        lock(&self.cancellations).insert(secret, Arc::clone(&cancelled));
+        Connection::new(wire, context, user, cancelled).serve().await;
+        lock(&self.cancellations).remove(&secret).map(drop)
+    }
+
+    /// The caller and its name; `None` for a connection that only cancels another's query.
+    async fn admit(
+        &self,
+        server: &Arc<Server>,
+        wire: &mut Wire,
+        client: IpAddr,
+    ) -> Result<Option<(Context, String)>, Failure> {
+        let startup = match wire.receive().await? {
+            Frontend::Startup(startup) => startup,
+            Frontend::CancelRequest(request) => {
+                let secret = (request.pid, request.secret_key.as_i32().unwrap_or_default());
+                lock(&self.cancellations).get(&secret).inspect(|cancelled| cancelled.notify_waiters());
+                return Ok(None);
+            }
+            _ => return Err(Failure::protocol("A connection begins with a startup message.")),
+        };
+        if self.tls.is_some() && !wire.is_encrypted {
+            return Err(Failure::new("28000", "This server takes only TLS: connect with sslmode=require."));
+        }
+        negotiate(wire, &startup);
+        let (user, mut password) =
+            (startup.parameters.get("user").cloned().unwrap_or_default(), String::new());
+        // The brokers have to be given the password itself, so SCRAM is of no use here.
+        if server.cluster.has_logins() {
+            wire.send(Backend::Authentication(Authentication::CleartextPassword));
+            let Frontend::PasswordMessageFamily(message) = wire.receive().await? else {
+                return Err(Failure::protocol("A password was expected."));
+            };
+            password = message.into_password().map_err(Failure::protocol)?.password;
+        }
+        let caller = server
+            .cluster
+            .log_in_by_password(client, &user, &password)
+            .await
+            .map_err(crate::error::Error::from)?;
+        let login = HeaderValue::try_from(crate::endpoint::basic(&user, &password)).ok();
+        Ok(Some((server.context(caller, login.as_ref()), user)))
+    }
+}
+
+/// Tells a client of a later version of the protocol that this is 3.0.
+fn negotiate(wire: &mut Wire, startup: &Startup) {
+    let options: Vec<_> = startup.parameters.keys().filter(|key| key.starts_with("_pq_.")).cloned().collect();
+    if startup.protocol_number_minor > 0 || !options.is_empty() {
+        wire.send(Backend::NegotiateProtocolVersion(NegotiateProtocolVersion::new(3 << 16, options)));
+    }
+}
+
+/// Serves until the future is dropped, which closes every connection.
+pub(crate) async fn serve(listener: Option<Listener>, server: &Arc<Server>) {
+    let Some(listener) = listener.map(Arc::new) else { return std::future::pending().await };
+    let (places, mut connections) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        match listener.socket.accept().await {
+            Ok((stream, client)) => {
+                let (listener, server) = (Arc::clone(&listener), Arc::clone(server));
+                connections.spawn(async move {
+                    listener.serve_connection(&server, stream, client.ip().to_canonical()).await;
+                    drop(place);
+                });
+            }
+            Err(error) => {
+                warn_once(&format!("{}: {error}", listener.url()));
+                sleep(ACCEPT_BACKOFF).await;
+            }
+        }
+        while connections.try_join_next().is_some() {}
+    }
+}

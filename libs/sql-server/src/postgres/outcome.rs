@@ -1,0 +1,149 @@
+//! The result of a statement as PostgreSQL's messages, which a client may take in portions.
+
+use std::collections::VecDeque;
+
+use bytes::{BufMut as _, BytesMut};
+use futures_util::StreamExt as _;
+use ottla_sql::{Type, Value};
+use pgwire::messages::PgWireBackendMessage as Backend;
+use pgwire::messages::data::{DataRow, FieldDescription, NoData, RowDescription};
+use pgwire::messages::extendedquery::PortalSuspended;
+use pgwire::messages::response::CommandComplete;
+use serde_json::Value as Json;
+
+use super::types::{encode, pg_type};
+use super::wire::{Failure, Wire};
+use crate::cli::entities::{self, Block};
+use crate::cli::printer::Cell;
+use crate::rows::{Item, Kind, Rows};
+
+/// As in PostgreSQL.
+const COLUMNS_MAX: usize = 1_664;
+
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    /// None for a statement that gives only its tag.
+    pub(super) columns: Vec<(String, Type)>,
+    tag: String,
+    ready: VecDeque<Vec<Value>>,
+    rows: Option<Rows>,
+}
+
+impl Outcome {
+    pub(super) fn tag(tag: impl Into<String>) -> Self {
+        Self { tag: tag.into(), ..Self::default() }
+    }
+
+    pub(super) fn of_query(rows: Rows) -> Result<Self, Failure> {
+        let columns =
+            if rows.kind == Kind::Print { vec![("line".into(), Type::String)] } else { rows.columns.clone() };
+        if columns.len() > COLUMNS_MAX {
+            return Err(Failure::new("54011", format!("A result has at most {COLUMNS_MAX} columns.")));
+        }
+        Ok(Self { columns, rows: Some(rows), ..Self::default() })
+    }
+
+    pub(super) fn of_texts(names: Vec<String>, rows: Vec<Vec<Cell>>) -> Self {
+        let value = |cell| match cell {
+            Cell::Null => Value::Null,
+            Cell::Text(text) | Cell::Number(text) | Cell::Json(text) => Value::String(text.into()),
+        };
+        let ready = rows.into_iter().map(|row| row.into_iter().map(value).collect()).collect();
+        Self {
+            columns: names.into_iter().map(|name| (name, Type::String)).collect(),
+            ready,
+            ..Self::default()
+        }
+    }
+
+    /// The first table of the entities, with the rows of all that have its columns. Their texts
+    /// become notices.
+    pub(super) fn of_entities(entities: &[Json], wire: &mut Wire) -> Self {
+        let (mut names, mut all) = (Vec::new(), Vec::new());
+        for block in entities.iter().flat_map(entities::blocks) {
+            match block {
+                Block::Text(text) => wire.notice(&text),
+                Block::Table(first, rows) if names.is_empty() => (names, all) = (first, rows),
+                Block::Table(others, rows) => all.extend(rows.into_iter().filter(|_| others == names)),
+            }
+        }
+        Self::of_texts(if names.is_empty() { vec!["Message".into()] } else { names }, all)
+    }
+
+    pub(super) fn description(&self, formats: &[i16]) -> Backend {
+        let field = |(index, (name, ty)): (usize, &(String, Type))| {
+            let modifier = match ty {
+                Type::Decimal { precision, scale } => ((precision << 16 | scale) + 4) as i32,
+                _ => -1,
+            };
+            let (name, format) = (name.replace('\0', "\u{fffd}"), is_binary(formats, index).into());
+            FieldDescription::new(name, 0, 0, pg_type(ty).oid(), -1, modifier, format)
+        };
+        match self.columns.is_empty() {
+            true => Backend::NoData(NoData::new()),
+            false => Backend::RowDescription(RowDescription::new(
+                self.columns.iter().enumerate().map(field).collect(),
+            )),
+        }
+    }
+
+    /// Sends at most so many rows, and then says whether that was all.
+    pub(super) async fn send(
+        &mut self,
+        wire: &mut Wire,
+        formats: &[i16],
+        rows_max: usize,
+    ) -> Result<(), Failure> {
+        let mut count = 0;
+        while count < rows_max {
+            if let Some(row) = self.ready.pop_front() {
+                wire.send(self.data_row(&row, formats));
+                wire.flush_if_full().await?;
+                count += 1;
+            } else if !self.fetch(wire).await? {
+                let tag = if self.columns.is_empty() { self.tag.clone() } else { format!("SELECT {count}") };
+                wire.send(Backend::CommandComplete(CommandComplete::new(tag)));
+                return Ok(());
+            }
+        }
+        wire.send(Backend::PortalSuspended(PortalSuspended::new()));
+        Ok(())
+    }
+
+    /// False at the end of the query.
+    async fn fetch(&mut self, wire: &mut Wire) -> Result<bool, Failure> {
+        let Some(rows) = &mut self.rows else { return Ok(false) };
+        if rows.kind != Kind::Bounded {
+            wire.flush().await?;
+        }
+        let item = tokio::select! {
+            item = rows.next() => item.transpose()?,
+            failure = wire.closed() => return Err(failure),
+        };
+        match item {
+            Some(Item::Rows(rows)) => self.ready.extend(rows.into_iter().map(|row| row.values)),
+            Some(Item::Lines(lines)) => {
+                self.ready.extend(lines.into_iter().map(|line| vec![Value::String(line.into())]))
+            }
+            Some(Item::Notice(sentence)) => wire.notice(&sentence),
+            Some(Item::Progress { .. } | Item::LimitReached) => {}
+            None => self.rows = None,
+        }
+        Ok(self.rows.is_some())
+    }
+
+    fn data_row(&self, row: &[Value], formats: &[i16]) -> Backend {
+        let mut data = BytesMut::new();
+        for (index, (value, (_, ty))) in row.iter().zip(&self.columns).enumerate() {
+            let bytes = encode(value, ty, is_binary(formats, index));
+            data.put_i32(bytes.as_ref().map_or(-1, |bytes| bytes.len() as i32));
+            data.put_slice(&bytes.unwrap_or_default());
+        }
+        Backend::DataRow(DataRow::new(data, self.columns.len() as i16))
+    }
+}
+
+/// No code means text, and a single one is for all.
+pub(super) fn is_binary(formats: &[i16], index: usize) -> bool {
+    formats.get(if formats.len() == 1 { 0 } else { index }) == Some(&1)
+}

@@ -1,0 +1,233 @@
+//! `$1` and so on: their types, and their values as literals of the syntax tree.
+//!
+//! A value never passes through the statement's text, so it cannot change the statement.
+
+use std::collections::BTreeMap;
+
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::TimeZone;
+use ottla_sql::Type;
+use ottla_sql::syntax::{self, Expr, ExprKind, Literal, Name, Statement};
+use pgwire::api::Type as Pg;
+
+use super::types::{binary_as_text, pg_type};
+use super::wire::Failure;
+use crate::context::Context;
+use crate::query::sources;
+
+/// The protocol counts them in 16 bits.
+const PARAMETERS_MAX: usize = i16::MAX as usize;
+/// A value counts as often as its parameter is used.
+const BOUND_BYTES_MAX: usize = 4 << 20;
+
+/// The types that the client has declared, else those of the expressions beside them, else text.
+pub(super) async fn types(
+    context: &Context,
+    statement: &Statement,
+    declared: &[u32],
+) -> Result<Vec<Pg>, Failure> {
+    let mut statement = statement.clone();
+    let all = expressions(&mut statement).into_iter().flat_map(|expr| expr.walk().filter_map(number).max());
+    let count = all.max().unwrap_or(0).max(declared.len());
+    if count > PARAMETERS_MAX {
+        return Err(Failure::new("54000", format!("A statement has at most {PARAMETERS_MAX} parameters.")));
+    }
+    let declared =
+        |index| declared.get(index).and_then(|oid| Pg::from_oid(*oid)).filter(|ty| *ty != Pg::UNKNOWN);
+    let inferred = match (0..count).all(|index| declared(index).is_some()) {
+        true => BTreeMap::new(),
+        false => infer(context, &mut statement).await,
+    };
+    Ok((0..count)
+        .map(|index| declared(index).or(inferred.get(&(index + 1)).map(pg_type)).unwrap_or(Pg::TEXT))
+        .collect())
+}
+
+async fn infer(context: &Context, statement: &mut Statement) -> BTreeMap<usize, Type> {
+    let (mut inferred, mut columns) = (BTreeMap::new(), BTreeMap::new());
+    match &*statement {
+        Statement::InsertValues(values) => {
+            let all = context.catalog.source(&values.target.text).map_or(&[][..], |target| &target.columns);
+            for (index, value) in values.values.iter().enumerate() {
+                let named =
+                    values.columns.get(index).map(|name| all.iter().find(|column| column.name == name.text));
+                inferred.extend(
+                    number(value).zip(named.unwrap_or(all.get(index)).map(|column| column.ty.clone())),
+                );
+            }
+        }
+        Statement::Query(query) => {
+            inferred.extend(
+                query.limit.iter().chain(&query.offset).filter_map(number).map(|it| (it, Type::BigInt)),
+            );
+            // A name that is not found is refused when the query runs.
+            for relation in query.relations() {
+                columns.extend(
+                    sources::find(context, &relation.name).await.iter().flat_map(|it| it.source.fields()),
+                );
+            }
+        }
+        _ => {}
+    }
+    for expr in expressions(statement).into_iter().flat_map(|expr| expr.walk().collect::<Vec<_>>()) {
+        let beside = match &expr.kind {
+            ExprKind::Cast { to, .. } => Some(to.clone()),
+            ExprKind::Compare { .. }
+            | ExprKind::Between { .. }
+            | ExprKind::In { .. }
+            | ExprKind::Arithmetic { .. } => {
+                expr.operands().into_iter().find_map(|operand| plain_type(operand, &columns))
+            }
+            _ => None,
+        };
+        inferred.extend(expr.operands().into_iter().filter_map(|it| number(it).zip(beside.clone())));
+    }
+    inferred
+}
+
+/// The type of an expression, where it is plain without planning the query.
+fn plain_type(expr: &Expr, columns: &BTreeMap<String, Type>) -> Option<Type> {
+    let named = |fields: &mut dyn Iterator<Item = (&String, &Type)>, name: &Name| {
+        fields.filter(|(known, _)| known.eq_ignore_ascii_case(&name.text)).map(|(_, ty)| ty.clone()).next()
+    };
+    match &expr.kind {
+        ExprKind::Column { name, .. } => named(&mut columns.iter(), name),
+        ExprKind::Field { base, name } => match plain_type(base, columns)? {
+            Type::Struct(fields) => named(&mut fields.iter().map(|(name, ty)| (name, ty)), name),
+            _ => None,
+        },
+        ExprKind::Cast { to, .. } => Some(to.clone()),
+        ExprKind::Literal(Literal::Integer(_)) => Some(Type::BigInt),
+        ExprKind::Literal(Literal::Decimal(_) | Literal::Double(_)) => Some(Type::Double),
+        ExprKind::Arithmetic { left, right, .. } => {
+            plain_type(left, columns).or_else(|| plain_type(right, columns))
+        }
+        ExprKind::Call { name, arguments, .. } => match &*name.text {
+            "COUNT" | "LEN" | "UNIX_TIMESTAMP" => Some(Type::BigInt),
+            "AVG" => Some(Type::Double),
+            "SUM" | "MIN" | "MAX" | "ABS" | "COALESCE" => plain_type(arguments.first()?, columns),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn number(expr: &Expr) -> Option<usize> {
+    if let ExprKind::Parameter(number) = expr.kind { Some(number) } else { None }
+}
+
+fn expressions(statement: &mut Statement) -> Vec<&mut Expr> {
+    match statement {
+        Statement::Query(query) => query.expressions_mut().collect(),
+        Statement::InsertValues(values) => values.values.iter_mut().collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Takes each value with its bytes. The error is a sentence.
+pub(super) fn bind(statement: &mut Statement, values: &[(ExprKind, usize)]) -> Result<(), String> {
+    let (mut pending, mut total) = (expressions(statement), 0);
+    while let Some(expr) = pending.pop() {
+        match number(expr).and_then(|number| values.get(number.wrapping_sub(1))) {
+            Some((value, bytes)) => (expr.kind, total) = (value.clone(), total + bytes),
+            None => pending.extend(expr.operands_mut()),
+        }
+        if total > BOUND_BYTES_MAX {
+            return Err(format!("The values in a statement have at most {BOUND_BYTES_MAX} bytes."));
+        }
+    }
+    Ok(())
+}
+
+/// `None` if the bytes are no value of the type.
+pub(super) fn value(bytes: Option<&[u8]>, ty: &Pg, is_binary: bool) -> Option<ExprKind> {
+    let cast = |literal, to| ExprKind::Cast { value: Box::new(Expr::new(ExprKind::Literal(literal))), to };
+    let Some(bytes) = bytes else { return Some(cast(Literal::Null, own_type(ty))) };
+    let text = if is_binary { binary_as_text(bytes, ty)? } else { str::from_utf8(bytes).ok()?.to_owned() };
+    let string = |text: &str| Expr::new(ExprKind::Literal(Literal::String(text.to_owned())));
+    let time = |text: String| cast(Literal::String(text), own_type(ty));
+    // A zone after a date or a time of day has no meaning.
+    let zoneless = || text.trim().split([' ', '+']).next().unwrap_or_default();
+    Some(match (own_type(ty), text.trim()) {
+        (Type::Boolean, "t" | "true" | "TRUE" | "True" | "1") => ExprKind::Literal(Literal::Boolean(true)),
+        (Type::Boolean, "f" | "false" | "FALSE" | "False" | "0") => {
+            ExprKind::Literal(Literal::Boolean(false))
+        }
+        (Type::Integer | Type::BigInt, digits) => ExprKind::Literal(Literal::Integer(digits.parse().ok()?)),
+        (Type::Double, digits) => ExprKind::Literal(Literal::Double(digits.parse().ok()?)),
+        (Type::Decimal { .. }, digits) if digits.parse().is_ok_and(f64::is_finite) => {
+            syntax::parse_expression(digits).ok()?.kind
+        }
+        (Type::Bytes, hex) => {
+            let arguments = vec![string(hex.strip_prefix("\\x")?), string("hex")];
+            ExprKind::Call { name: Name::new("TO_BYTES"), arguments, distinct: false }
+        }
+        (Type::Date, _) => time(zoneless().parse::<Date>().ok()?.to_string()),
+        (Type::Time, _) => time(format!("{:.3}", zoneless().parse::<Time>().ok()?)),
+        (Type::Timestamp, text) => {
+            let instant = text
+                .parse::<jiff::Timestamp>()
+                .ok()
+                .filter(|_| *ty == Pg::TIMESTAMPTZ || text.ends_with('Z'));
+            time(format!(
+                "{:.3}",
+                instant.map(|it| TimeZone::UTC.to_datetime(it)).or_else(|| text.parse::<DateTime>().ok())?
+            ))
+        }
+        (Type::String, _) => string(&text).kind,
+        _ => return None,
+    })
+}
+
+fn own_type(ty: &Pg) -> Type {
+    match *ty {
+        Pg::BOOL => Type::Boolean,
+        Pg::INT2 | Pg::INT4 => Type::Integer,
+        Pg::INT8 => Type::BigInt,
+        Pg::FLOAT4 | Pg::FLOAT8 => Type::Double,
+        Pg::NUMERIC => Type::Decimal { precision: 1, scale: 0 },
+        Pg::BYTEA => Type::Bytes,
+        Pg::DATE => Type::Date,
+        Pg::TIME => Type::Time,
+        Pg::TIMESTAMP | Pg::TIMESTAMPTZ => Type::Timestamp,
+        _ => Type::String,
+    }
+}
+
+/// For the fuzzer: the first byte chooses the type and the format.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    const OIDS: [u32; 12] = [16, 17, 20, 21, 23, 25, 700, 701, 1082, 1083, 1184, 1700];
+    let Some((choice, bytes)) = bytes.split_first() else { return };
+    if let Some(ty) = Pg::from_oid(OIDS[usize::from(choice / 2) % OIDS.len()]) {
+        value(Some(bytes), &ty, choice % 2 == 0);
+    }
+    super::setup::Setup::read(&String::from_utf8_lossy(bytes));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_stays_one_literal() {
+        let shown =
+            |text: &str, ty| value(Some(text.as_bytes()), &ty, false).map(|it| Expr::new(it).to_string());
+        assert_eq!(shown("' OR 1=1 --", Pg::TEXT).unwrap(), "''' OR 1=1 --'");
+        assert_eq!(shown("1.50", Pg::NUMERIC).unwrap(), "1.50");
+        assert_eq!(shown("1 OR 1=1", Pg::NUMERIC), None);
+        let in_utc = "CAST('2024-01-01T00:00:00.000' AS TIMESTAMP)";
+        assert_eq!(shown("2024-01-01 09:00:00+09", Pg::TIMESTAMPTZ).unwrap(), in_utc);
+    }
+
+    #[test]
+    fn no_bytes_make_it_panic() {
+        let mut state = 1_u64;
+        for length in (0..20_000).map(|round| round % 14) {
+            let mut byte = || {
+                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                [(state >> 56) as u8, 0, 0xff, 0x7f, b'1'][(state >> 32) as usize % 5]
+            };
+            fuzz(&Vec::from_iter((0..length).map(|_| byte())));
+        }
+    }
+}

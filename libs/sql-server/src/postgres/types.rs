@@ -1,0 +1,166 @@
+//! Values in PostgreSQL's text and binary formats. Arrays, maps and structs are `json`.
+
+use std::fmt::Write as _;
+
+use jiff::Timestamp;
+use ottla_sql::{Type, Value, values};
+use pgwire::api::Type as Pg;
+
+/// From 1970 to 2000, where PostgreSQL's times begin.
+const EPOCH_DAYS: i64 = 10_957;
+const DAY_MS: i64 = 86_400_000;
+const NUMERIC_NEGATIVE: u16 = 0x4000;
+/// Groups of four digits before or after a parameter's point.
+const NUMERIC_GROUPS_MAX: i32 = 250;
+
+pub(super) fn pg_type(ty: &Type) -> Pg {
+    named(ty).0
+}
+
+/// As `information_schema` has it.
+pub(crate) fn type_name(ty: &Type) -> &'static str {
+    named(ty).1
+}
+
+fn named(ty: &Type) -> (Pg, &'static str) {
+    match ty {
+        Type::Boolean => (Pg::BOOL, "boolean"),
+        Type::Integer => (Pg::INT4, "integer"),
+        Type::BigInt => (Pg::INT8, "bigint"),
+        Type::Double => (Pg::FLOAT8, "double precision"),
+        Type::Decimal { .. } => (Pg::NUMERIC, "numeric"),
+        Type::String => (Pg::TEXT, "text"),
+        Type::Bytes => (Pg::BYTEA, "bytea"),
+        Type::Date => (Pg::DATE, "date"),
+        Type::Time => (Pg::TIME, "time without time zone"),
+        Type::Timestamp => (Pg::TIMESTAMP, "timestamp without time zone"),
+        Type::Array(_) | Type::Map(..) | Type::Struct(_) => (Pg::JSON, "json"),
+    }
+}
+
+/// `None` is NULL.
+pub(super) fn encode(value: &Value, ty: &Type, is_binary: bool) -> Option<Vec<u8>> {
+    let micros = |ms: i64| ms.saturating_mul(1_000).to_be_bytes().to_vec();
+    Some(match value {
+        Value::Null => return None,
+        _ if !is_binary => text(value, ty).into_bytes(),
+        Value::Boolean(flag) => vec![u8::from(*flag)],
+        Value::Int32(number) => number.to_be_bytes().into(),
+        Value::Int64(number) => number.to_be_bytes().into(),
+        Value::Float64(number) => number.to_be_bytes().into(),
+        Value::Decimal(_) => numeric(&text(value, ty)),
+        Value::Bytes(bytes) => bytes.to_vec(),
+        Value::Date(days) => days.saturating_sub(EPOCH_DAYS as i32).to_be_bytes().into(),
+        Value::Time(ms) => micros((*ms).into()),
+        Value::Timestamp(ms) => micros(ms.saturating_sub(EPOCH_DAYS * DAY_MS)),
+        _ => text(value, ty).into_bytes(),
+    })
+}
+
+fn text(value: &Value, ty: &Type) -> String {
+    match value {
+        Value::Boolean(flag) => if *flag { "t" } else { "f" }.into(),
+        Value::Decimal(number) => number.to_plain_string(),
+        Value::Bytes(bytes) => hex(bytes),
+        Value::Date(days) => time(i64::from(*days) * DAY_MS, "%Y-%m-%d"),
+        Value::Time(ms) => time((*ms).into(), "%H:%M:%S%.f"),
+        Value::Timestamp(ms) => time(*ms, "%Y-%m-%d %H:%M:%S%.f"),
+        Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+            let mut json = String::new();
+            values::write_json(&mut json, value, ty);
+            json
+        }
+        _ => values::text(value, ty),
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let mut text = String::from("\\x");
+    bytes.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
+    text
+}
+
+fn time(ms: i64, pattern: &str) -> String {
+    let beyond = if ms < 0 { "-infinity" } else { "infinity" };
+    Timestamp::from_millisecond(ms).map_or_else(|_| beyond.into(), |time| time.strftime(pattern).to_string())
+}
+
+/// The count of groups, the weight of the first, the sign, the scale, and groups of four digits.
+fn numeric(plain: &str) -> Vec<u8> {
+    let (sign, digits) = plain.strip_prefix('-').map_or((0, plain), |digits| (NUMERIC_NEGATIVE, digits));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let (before, after) = (whole.len().next_multiple_of(4), fraction.len().next_multiple_of(4));
+    let padded = format!("{whole:0>before$}{fraction:0<after$}");
+    let group = |digits: &[u8]| digits.iter().fold(0, |group, digit| group * 10 + u16::from(digit % 16));
+    let groups: Vec<u16> = padded.as_bytes().chunks(4).map(group).collect();
+    let zeros = groups.iter().take_while(|group| **group == 0).count();
+    let weight = if zeros == groups.len() { 0 } else { (before / 4) as i16 - 1 - zeros as i16 };
+    let head = [(groups.len() - zeros) as u16, weight.cast_unsigned(), sign, fraction.len() as u16];
+    head.iter().chain(&groups[zeros..]).flat_map(|word| word.to_be_bytes()).collect()
+}
+
+/// A parameter in the binary format as the text that means the same.
+pub(super) fn binary_as_text(bytes: &[u8], ty: &Pg) -> Option<String> {
+    let long = || bytes.try_into().ok().map(i64::from_be_bytes);
+    let int = || bytes.try_into().ok().map(i32::from_be_bytes);
+    Some(match *ty {
+        Pg::BOOL => (*bytes.first()? != 0).to_string(),
+        Pg::INT2 => i16::from_be_bytes(bytes.try_into().ok()?).to_string(),
+        Pg::INT4 => int()?.to_string(),
+        Pg::INT8 => long()?.to_string(),
+        Pg::FLOAT4 => f32::from_be_bytes(bytes.try_into().ok()?).to_string(),
+        Pg::FLOAT8 => f64::from_be_bytes(bytes.try_into().ok()?).to_string(),
+        Pg::NUMERIC => numeric_as_text(bytes)?,
+        Pg::BYTEA => hex(bytes),
+        Pg::DATE => time((i64::from(int()?) + EPOCH_DAYS) * DAY_MS, "%Y-%m-%d"),
+        Pg::TIME => time(long()? / 1_000, "%H:%M:%S%.f"),
+        Pg::TIMESTAMP | Pg::TIMESTAMPTZ => {
+            time(long()?.div_euclid(1_000) + EPOCH_DAYS * DAY_MS, "%Y-%m-%d %H:%M:%S%.f+00")
+        }
+        Pg::TEXT | Pg::VARCHAR | Pg::BPCHAR | Pg::NAME => str::from_utf8(bytes).ok()?.to_owned(),
+        _ => return None,
+    })
+}
+
+fn numeric_as_text(bytes: &[u8]) -> Option<String> {
+    let words: Vec<_> = bytes.as_chunks().0.iter().map(|word| u16::from_be_bytes(*word)).collect();
+    let [_, weight, sign @ (0 | NUMERIC_NEGATIVE), scale, ref groups @ ..] = words[..] else { return None };
+    let (weight, scale) = (i32::from(weight.cast_signed()), usize::from(scale));
+    if weight.abs().max(scale as i32 / 4) > NUMERIC_GROUPS_MAX || groups.iter().any(|group| *group > 9_999) {
+        return None;
+    }
+    let digits = |power: i32| {
+        let group = usize::try_from(weight - power).ok().and_then(|index| groups.get(index));
+        format!("{:04}", group.unwrap_or(&0))
+    };
+    let whole: String = (0..=weight.max(0)).rev().map(digits).collect();
+    let fraction: String = (1..=scale.div_ceil(4) as i32).map(|power| digits(-power)).collect();
+    let (sign, whole) = (if sign == 0 { "" } else { "-" }, whole.trim_start_matches('0'));
+    Some(format!("{sign}{whole:0>1}{}{fraction:.scale$}", if scale > 0 { "." } else { "" }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_numeric_keeps_every_digit() {
+        assert_eq!(numeric("-12345.6"), [0, 3, 0, 1, 0x40, 0, 0, 1, 0, 1, 0x09, 0x29, 0x17, 0x70]);
+        for plain in ["0", "0.00", "-0.00001", "10000", "123456789012345678901234567890.123456789"] {
+            assert_eq!(numeric_as_text(&numeric(plain)).as_deref(), Some(plain));
+        }
+    }
+
+    #[test]
+    fn a_time_means_the_same_in_both_formats() {
+        for (value, ty, text) in [
+            (Value::Date(-1), Type::Date, "1969-12-31"),
+            (Value::Time(60_000), Type::Time, "00:01:00"),
+            (Value::Timestamp(1_700_000_000_120), Type::Timestamp, "2023-11-14 22:13:20.12"),
+        ] {
+            assert_eq!(encode(&value, &ty, false).unwrap(), text.as_bytes());
+            let read = binary_as_text(&encode(&value, &ty, true).unwrap(), &pg_type(&ty)).unwrap();
+            assert_eq!(read.trim_end_matches("+00"), text);
+        }
+    }
+}

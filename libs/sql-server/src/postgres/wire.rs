@@ -1,0 +1,179 @@
+//! The messages of one connection, within bounds, and its errors.
+
+use std::fmt::Display;
+use std::io;
+
+use bytes::BytesMut;
+use ottla_link::tls::Acceptor;
+use ottla_link::transport::Transport;
+use ottla_sql::ErrorKind;
+use pgwire::messages::response::{ErrorResponse, NoticeResponse};
+use pgwire::messages::{
+    DecodeContext, PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend, ProtocolVersion,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::cli::printer::shown_lines;
+use crate::error::{Code, Error};
+
+const MESSAGE_BYTES_MAX: usize = 2 << 20;
+/// Responses leave when there are so many bytes of them, or when the client is waited for.
+const FLUSH_BYTES: usize = 64 << 10;
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 48];
+
+pub(super) struct Wire {
+    transport: Transport,
+    pub(super) is_encrypted: bool,
+    decoding: DecodeContext,
+    input: BytesMut,
+    output: BytesMut,
+}
+
+/// An error with its SQLSTATE.
+#[derive(Debug)]
+pub(super) struct Failure {
+    state: &'static str,
+    message: String,
+}
+
+impl Wire {
+    /// Answers the requests for encryption that come before the first message.
+    pub(super) async fn accept(mut stream: TcpStream, tls: Option<&Acceptor>) -> io::Result<Self> {
+        stream.set_nodelay(true)?;
+        let mut first = [0; 8];
+        let (transport, input) = loop {
+            stream.read_exact(&mut first).await?;
+            match (first, tls) {
+                (SSL_REQUEST, Some(tls)) => {
+                    stream.write_all(b"S").await?;
+                    break (tls.accept(stream).await?.0, BytesMut::new());
+                }
+                (SSL_REQUEST | GSS_REQUEST, _) => stream.write_all(b"N").await?,
+                _ => break (Transport::plain(stream), BytesMut::from(&first[..])),
+            }
+        };
+        let mut decoding = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
+        decoding.awaiting_frontend_ssl = false;
+        Ok(Self {
+            is_encrypted: transport.writer.is_encrypted(),
+            transport,
+            decoding,
+            input,
+            output: BytesMut::new(),
+        })
+    }
+
+    /// Sends all responses before it waits.
+    pub(super) async fn receive(&mut self) -> Result<Frontend, Failure> {
+        self.flush_if_full().await?;
+        loop {
+            if let Some(message) =
+                Frontend::decode(&mut self.input, &self.decoding).map_err(Failure::protocol)?
+            {
+                self.decoding.awaiting_frontend_startup = false;
+                return Ok(message);
+            }
+            if self.input.len() >= MESSAGE_BYTES_MAX {
+                return Err(Failure::protocol(format!("A message has at most {MESSAGE_BYTES_MAX} bytes.")));
+            }
+            self.flush().await?;
+            self.read().await?;
+        }
+    }
+
+    /// Ends when the client has gone. Its messages until then are kept.
+    pub(super) async fn closed(&mut self) -> Failure {
+        while self.input.len() < MESSAGE_BYTES_MAX {
+            if let Err(failure) = self.read().await {
+                return failure;
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn read(&mut self) -> Result<(), Failure> {
+        self.input.reserve(8 << 10);
+        match self.transport.reader.read_buf(&mut self.input).await? {
+            0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn send(&mut self, message: Backend) {
+        // Only a message beyond the protocol's sizes fails, and an error is cut to fit.
+        _ = message.encode(&mut self.output);
+    }
+
+    pub(super) fn notice(&mut self, sentence: &str) {
+        self.send(Backend::NoticeResponse(NoticeResponse::new(fields("NOTICE", "00000", sentence))));
+    }
+
+    pub(super) fn error(&mut self, failure: &Failure) {
+        let severity = if failure.is_fatal() { "FATAL" } else { "ERROR" };
+        self.send(Backend::ErrorResponse(ErrorResponse::new(fields(
+            severity,
+            failure.state,
+            &failure.message,
+        ))));
+    }
+
+    pub(super) async fn say_goodbye<T>(&mut self, failure: &Failure) -> Option<T> {
+        self.error(failure);
+        _ = self.flush().await;
+        None
+    }
+
+    pub(super) async fn flush_if_full(&mut self) -> Result<(), Failure> {
+        if self.output.len() < FLUSH_BYTES { Ok(()) } else { self.flush().await }
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+        self.transport.writer.write_all_buf(&mut self.output).await?;
+        Ok(self.transport.writer.flush().await?)
+    }
+}
+
+fn fields(severity: &str, state: &str, message: &str) -> Vec<(u8, String)> {
+    let message = format!("{:.4000}", shown_lines(message));
+    vec![(b'S', severity.into()), (b'V', severity.into()), (b'C', state.into()), (b'M', message)]
+}
+
+impl Failure {
+    pub(super) fn new(state: &'static str, message: impl Display) -> Self {
+        Self { state, message: message.to_string() }
+    }
+
+    pub(super) fn protocol(message: impl Display) -> Self {
+        Self::new("08P01", message)
+    }
+
+    /// Errors of the connection and of the login end it.
+    pub(super) fn is_fatal(&self) -> bool {
+        self.state.starts_with("08") || self.state.starts_with("28")
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::new("08006", error)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let state = match (error.cause.as_ref().map(ottla_sql::Error::kind), error.code) {
+            (Some(ErrorKind::Syntax), _) => "42601",
+            (Some(ErrorKind::Unknown), _) => "42704",
+            (Some(ErrorKind::NotBuilt), _) => "0A000",
+            (Some(ErrorKind::Limit), _) => "54000",
+            (_, Code::Unauthorized) => "28P01",
+            (_, Code::Forbidden) => "42501",
+            (_, Code::TooManyPushQueries | Code::TooManyRequests) => "53400",
+            (_, Code::Server | Code::Unavailable) => "58000",
+            _ => "42000",
+        };
+        Self::new(state, error)
+    }
+}

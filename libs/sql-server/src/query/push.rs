@@ -1,0 +1,181 @@
+//! Push queries: one task that follows its topics, with no group and no internal topics.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ottla_http::Operation;
+use ottla_sql::catalog::Catalog;
+use ottla_sql::run::{Incident, PushQuery};
+use ottla_sql::syntax::Query;
+use ottla_sql::{Type, Value, values};
+use tokio::task::block_in_place;
+use tokio::time::{sleep, timeout};
+
+use super::{new_id, sources, spawn_endless};
+use crate::context::Context;
+use crate::error::Result;
+use crate::lock;
+use crate::rows::{Item, Kind, Output, Row, Rows};
+use crate::scan::{self, Merge, Spans};
+use crate::session::Session;
+
+/// After so long without a record, a query says why it may be printing nothing.
+const QUIET: Duration = Duration::from_millis(1_500);
+/// Further errors with records are only counted.
+const INCIDENTS_SHOWN: u64 = 5;
+
+struct Push {
+    query: PushQuery,
+    merge: Merge,
+    incidents: Arc<Mutex<Incidents>>,
+    /// The records before the query's start, until that has been said or a row has come.
+    passed_over: u64,
+    last_hint: Option<String>,
+}
+
+#[derive(Default)]
+struct Incidents {
+    count: u64,
+    /// The count that the caller knows.
+    reported: u64,
+    notices: Vec<String>,
+}
+
+pub(super) async fn start(context: &Context, session: &Session, query: &Query, text: &str) -> Result<Rows> {
+    let (mut catalog, mut incidents) = (Catalog::clone(&context.catalog), Incidents::default());
+    for relation in query.relations() {
+        let mut found = sources::find(context, &relation.name).await?;
+        context.need_on_topic(Operation::Read, &found.source.topic).await?;
+        incidents.notices.extend(found.notice);
+        found.source.name.clone_from(&relation.name.text);
+        catalog.declare(found.source);
+    }
+    let (id, incidents) = (new_id("transient"), Arc::new(Mutex::new(incidents)));
+    let (log, logged_as, counted) =
+        (context.server().map(|it| Arc::clone(&it.log)), id.clone(), Arc::clone(&incidents));
+    let environment = context.environment(move |incident| {
+        log.iter().for_each(|log| log.incident(&logged_as, &incident));
+        lock(&counted).add(&incident);
+    });
+    let settings = context.settings(session)?;
+    let query = block_in_place(|| PushQuery::new(&catalog, query, &settings, &environment))?;
+    let (mut spans, mut passed_over) = (Spans::new(), 0);
+    for (topic, is_from_start) in query.inputs() {
+        let mut of_topic = scan::spans_of(&context.clients.admin()?, topic).await?;
+        if !is_from_start {
+            passed_over += scan::count(&of_topic);
+            of_topic.values_mut().for_each(|span| span.start = span.end);
+        }
+        spans.extend(of_topic);
+    }
+    let (columns, merge) = (query.columns().to_vec(), Merge::start(&context.clients.config, spans)?);
+    let push = Push { query, merge, incidents, passed_over, last_hint: None };
+    spawn_endless(context, (id, text), Kind::Push, columns, |output| push.run(output))
+}
+
+impl Push {
+    async fn run(mut self, output: Output) -> Result {
+        while !self.query.is_satisfied() {
+            match timeout(QUIET, self.merge.next()).await {
+                Ok(records) => {
+                    let mut records = records?.into_iter();
+                    while records.len() > 0 && !self.query.is_satisfied() {
+                        self.feed(&mut records, &output).await?;
+                    }
+                }
+                Err(_) => self.hint(&output).await?,
+            }
+        }
+        self.report_count(&output).await?;
+        output.send(Item::LimitReached).await
+    }
+
+    /// Feeds records until one waits for the registry, and sends their rows.
+    async fn feed(
+        &mut self,
+        records: &mut impl Iterator<Item = ottla_kafka::ConsumerRecord>,
+        output: &Output,
+    ) -> Result {
+        let fed = block_in_place(|| {
+            while !self.query.is_waiting()
+                && !self.query.is_satisfied()
+                && let Some(record) = records.next()
+            {
+                self.query.feed(record)?;
+            }
+            Ok::<_, ottla_sql::Error>(())
+        });
+        self.send_news(output).await?;
+        fed?;
+        if self.query.is_waiting() {
+            output.send(Item::Notice("The query waits for the schema registry.".into())).await?;
+        }
+        while self.query.is_waiting() {
+            sleep(QUIET).await;
+            block_in_place(|| self.query.resume())?;
+            self.send_news(output).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_news(&mut self, output: &Output) -> Result {
+        let notices = std::mem::take(&mut lock(&self.incidents).notices);
+        for notice in notices {
+            output.send(Item::Notice(notice)).await?;
+        }
+        let rows = self
+            .query
+            .take_rows()
+            .into_iter()
+            .map(|it| Row { values: it.values, is_tombstone: it.is_tombstone });
+        let rows: Vec<_> = rows.collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+        self.passed_over = 0;
+        output.send(Item::Rows(rows)).await
+    }
+
+    async fn hint(&mut self, output: &Output) -> Result {
+        self.send_news(output).await?;
+        self.report_count(output).await?;
+        if let count @ 1.. = std::mem::take(&mut self.passed_over) {
+            let hint = format!(
+                "Waiting for new records. About {count} lie before this query's start: \
+                 SET 'auto.offset.reset'='earliest'; reads them too."
+            );
+            output.send(Item::Notice(hint)).await?;
+        }
+        let time = |ms| values::text(&Value::Timestamp(ms), &Type::Timestamp);
+        let hint = self.query.stream_time().zip(self.query.next_close_ms()).map(|(now, close)| {
+            format!(
+                "Stream time is {}. The newest window closes with a record of {} or later.",
+                time(now),
+                time(close)
+            )
+        });
+        match std::mem::replace(&mut self.last_hint, hint.clone()) != hint {
+            true if let Some(hint) = hint => output.send(Item::Notice(hint)).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn report_count(&mut self, output: &Output) -> Result {
+        let (count, reported) = {
+            let incidents = &mut *lock(&self.incidents);
+            (incidents.count, std::mem::replace(&mut incidents.reported, incidents.count))
+        };
+        if count > reported.max(INCIDENTS_SHOWN) {
+            output.send(Item::Notice(format!("There were {count} errors with records so far."))).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Incidents {
+    fn add(&mut self, incident: &Incident) {
+        self.count += 1;
+        let verb = if matches!(incident, Incident::Unreadable { .. }) { "Skipped" } else { "Error:" };
+        self.notices.extend((self.count <= INCIDENTS_SHOWN).then(|| format!("{verb} {incident}")));
+    }
+}

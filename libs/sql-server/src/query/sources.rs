@@ -1,0 +1,126 @@
+//! The meaning of a name: a stream or table, else a topic whose columns are inferred.
+
+use std::collections::BTreeMap;
+
+use ottla_http::Operation;
+use ottla_kafka::ConsumerRecord;
+use ottla_schema::wire::{self, SchemaId};
+use ottla_sql::catalog::Source;
+use ottla_sql::syntax::Name;
+use ottla_sql::{Error, bounded};
+use tokio::task::block_in_place;
+
+use crate::context::{Context, is_internal};
+use crate::error::Result;
+use crate::scan::{self, Scan, Spans};
+
+/// The records that are looked at, at each end of a topic.
+const SAMPLE_RECORDS: i64 = 1_000;
+const SAMPLE_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) source: Source,
+    /// It is in the catalogue.
+    pub(crate) is_declared: bool,
+    pub(crate) notice: Option<String>,
+}
+
+/// The key and the value of a record, without the fetch that they came in.
+type Sample = (Option<Vec<u8>>, Option<Vec<u8>>);
+
+pub(crate) async fn find(context: &Context, name: &Name) -> Result<Found> {
+    let mut catalog = std::sync::Arc::clone(&context.catalog);
+    // Another server may have created it a moment ago.
+    if let Some(server) = context.server().filter(|_| catalog.source(&name.text).is_none()) {
+        let mut context = context.clone();
+        server.refresh(&mut context).await;
+        catalog = context.catalog;
+    }
+    if let Some(source) = catalog.source(&name.text) {
+        return Ok(Found { source: source.clone(), is_declared: true, notice: None });
+    }
+    let topic = topic(context, name, "stream, table or topic").await?;
+    context.need_on_topic(Operation::Read, &topic).await?;
+    let samples = sample(context, &topic).await?;
+    let (source, notice) = block_in_place(|| infer(context, &topic, &samples))?;
+    Ok(Found { source, is_declared: false, notice })
+}
+
+/// Bytes can look like the id of a schema by chance, so a topic can be read without the registry.
+fn infer(context: &Context, topic: &str, samples: &[Sample]) -> Result<(Source, Option<String>)> {
+    let samples: Vec<_> = samples.iter().map(|(key, value)| (key.as_deref(), value.as_deref())).collect();
+    let has_id =
+        |part: Option<&[u8]>| matches!(part.map(wire::split), Some(Ok((SchemaId::Id(1..), [_, ..]))));
+    let needs_registry = samples.iter().any(|(key, value)| has_id(*key) || has_id(*value));
+    let cause = match context.registry.as_ref().filter(|_| needs_registry) {
+        None => {
+            needs_registry.then(|| "None is set (--schema-registry, ksql.schema.registry.url).".to_owned())
+        }
+        Some(registry) => match bounded::infer(topic, &samples, Some(registry)) {
+            Ok(source) => return Ok((source, None)),
+            Err(error) => Some(error.to_string()),
+        },
+    };
+    let notice = |cause| format!("{topic} seems to have a schema, but is read without a registry. {cause}");
+    Ok((bounded::infer(topic, &samples, None)?, cause.map(notice)))
+}
+
+/// The topic of exactly this name, else the only one that differs from it in case.
+pub(super) async fn topic(context: &Context, name: &Name, noun: &str) -> Result<String> {
+    let topics = context.clients.admin()?.list_topics().await?;
+    let names = || topics.iter().map(|topic| topic.name.as_str());
+    let similar: Vec<_> = names().filter(|topic| topic.eq_ignore_ascii_case(&name.text)).collect();
+    match similar[..] {
+        _ if similar.contains(&name.text.as_str()) => Ok(name.text.clone()),
+        [only] => Ok(only.to_owned()),
+        [] => {
+            // A topic that the caller may not describe is not listed.
+            context.need_on_topic(Operation::Describe, &name.text).await?;
+            let sees_all = context.need_on_cluster(Operation::Describe).await.is_ok();
+            let declared = context.catalog.sources().filter(|_| sees_all).map(|source| source.name.as_str());
+            let known = declared.chain(names().filter(|topic| !is_internal(topic)));
+            Err(Error::unknown(noun, &name.text, known).at(name.span).into())
+        }
+        _ => {
+            let sentence =
+                format!("The topics `{}` differ only in case: name one in backticks.", similar.join("`, `"));
+            Err(Error::invalid(sentence).at(name.span).into())
+        }
+    }
+}
+
+/// The oldest records, then the newest. A small topic is read whole.
+async fn sample(context: &Context, topic: &str) -> Result<Vec<Sample>> {
+    let mut spans = scan::spans_of(&context.clients.admin()?, topic).await?;
+    spans.retain(|_, span| !span.is_empty());
+    let each = (SAMPLE_RECORDS / spans.len().max(1) as i64).max(10);
+    let tails =
+        spans.iter().map(|(it, span)| (it.clone(), (span.end - each).max(span.start + each)..span.end));
+    let tails: Spans = tails.collect();
+    // The first offsets may be those of aborted transactions, or have been compacted away.
+    let (mut samples, newest) = tokio::try_join!(first(context, spans, each), first(context, tails, each))?;
+    samples.extend(newest);
+    Ok(samples)
+}
+
+/// The first records of each span.
+async fn first(context: &Context, spans: Spans, each: i64) -> Result<Vec<Sample>> {
+    let config = context.clients.config.clone().set("max.partition.fetch.bytes", "262144");
+    let (mut scan, mut by_partition, mut bytes) =
+        (Scan::start(&config, spans)?, BTreeMap::<_, Vec<_>>::new(), 0);
+    while bytes < SAMPLE_BYTES_MAX
+        && let Some(records) = scan.next().await?
+    {
+        for ConsumerRecord { topic, partition, key, value, .. } in records {
+            let taken = by_partition.entry(partition).or_default();
+            if taken.len() as i64 >= each || bytes >= SAMPLE_BYTES_MAX {
+                scan.advance(ottla_kafka::TopicPartition { topic, partition }, i64::MAX)?;
+                continue;
+            }
+            bytes += key.iter().chain(&value).map(|part| part.len()).sum::<usize>();
+            taken.push((key.map(|key| key.to_vec()), value.map(|value| value.to_vec())));
+        }
+    }
+    Ok(by_partition.into_values().flatten().collect())
+}

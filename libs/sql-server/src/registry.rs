@@ -1,0 +1,47 @@
+//! The schema registry, whose client blocks.
+
+use std::sync::Arc;
+
+use ottla_auth::Keys;
+use ottla_schema::registry::{Error, ErrorKind, HttpRegistry, Registry};
+use ottla_schema::wire::SchemaId;
+use tokio::task::block_in_place;
+
+use crate::error::{Code, Result};
+
+pub(crate) const URL: &str = "schema.registry.url";
+
+/// By `schema.registry.*`; none without a URL. No connection is made yet.
+pub(crate) fn open(keys: &Keys) -> Result<Option<Arc<dyn Registry>>, String> {
+    let open = |_| HttpRegistry::from_keys(&keys.within("schema.registry")).map(|it| Arc::new(it) as _);
+    keys.get(URL).map(open).transpose().map_err(|error| error.to_string())
+}
+
+/// Whether the subject exists, the id, or the id within the subject.
+pub(crate) fn has_schema(
+    registry: Option<&dyn Registry>,
+    subject: Option<&str>,
+    id: Option<i32>,
+) -> Result<bool> {
+    let registry = registry.ok_or_else(|| Code::BadStatement.because("No schema registry is set."))?;
+    let found = block_in_place(|| match (subject, id) {
+        (Some(subject), _) => registry.versions(subject)?.into_iter().try_fold(false, |is_found, version| {
+            Ok(is_found || id.is_none() || Some(registry.version(subject, Some(version))?.id) == id)
+        }),
+        (None, id) => registry.schema(SchemaId::Id(id.unwrap_or(-1)), None).map(|_| true),
+    });
+    Ok(unless_missing(found)? == Some(true))
+}
+
+pub(crate) fn delete_subject(registry: Option<&dyn Registry>, subject: &str) -> Result {
+    let Some(registry) = registry else { return Ok(()) };
+    unless_missing(block_in_place(|| registry.delete(subject, None, false))).map(drop)
+}
+
+fn unless_missing<T>(outcome: Result<T, Error>) -> Result<Option<T>> {
+    match outcome {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Code::Unavailable.because(error)),
+    }
+}

@@ -1,0 +1,177 @@
+//! ksqlDB's REST API: its routes, its requests and its errors.
+
+mod inserts;
+mod queries;
+mod statements;
+mod status;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use ottla_http::Caller;
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+use crate::cli::entities::text;
+use crate::context::Context;
+use crate::error::{Code, Error, Result};
+use crate::server::{Server, shares};
+use crate::session::Session;
+
+pub(crate) const INSERTS: &str = "/inserts-stream";
+pub(crate) const DELIMITED: &str = "application/vnd.ksqlapi.delimited.v1";
+const KSQL_JSON: &str = "application/vnd.ksql.v1+json";
+const JSON: &str = "application/json";
+/// Asks for hints, progress and tombstones as objects between the rows, as `ksql` does.
+pub(crate) const NOTICES: HeaderName = HeaderName::from_static("ottla-notices");
+/// The line of its script at which a request's text begins, for the places of errors.
+pub(crate) const FIRST_LINE: HeaderName = HeaderName::from_static("ottla-first-line");
+/// For the command that a request names by its `commandSequenceNumber`.
+const SEQUENCE_PATIENCE: Duration = Duration::from_secs(5);
+
+pub(crate) fn routes(server: &Arc<Server>) -> Router {
+    Router::new()
+        .route("/", get(async || Redirect::temporary("/info")))
+        .route("/ksql", post(statements::ksql))
+        .route("/query", post(queries::query))
+        .route("/query-stream", post(queries::query_stream))
+        .route("/close-query", post(queries::close))
+        .route(INSERTS, post(inserts::inserts))
+        .route(shares::PATH, post(queries::share))
+        .route("/info", get(status::info))
+        .route("/healthcheck", get(status::health))
+        .route("/clusterStatus", get(status::cluster))
+        .route("/status", get(status::commands))
+        .route("/status/{*id}", get(status::command))
+        .route("/v1/metadata", get(status::metadata))
+        .route("/v1/metadata/id", get(status::cluster_id))
+        .route("/is_valid_property/{key}", get(status::property))
+        .route("/ksql/terminate", post(async || Error::from(ottla_sql::Error::not_built("/ksql/terminate"))))
+        .route("/ws/query", get(async || Error::from(ottla_sql::Error::not_built("/ws/query"))))
+        .fallback(async || refusal(StatusCode::NOT_FOUND, "There is no such path."))
+        .method_not_allowed_fallback(async || {
+            refusal(StatusCode::METHOD_NOT_ALLOWED, "The path has no such method.")
+        })
+        .with_state(Arc::clone(server))
+}
+
+/// The body of `/ksql`, `/query` and `/query-stream`, each of which has its own names for these.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Request {
+    #[serde(alias = "sql")]
+    ksql: String,
+    properties: Option<BTreeMap<String, Json>>,
+    streams_properties: Option<BTreeMap<String, Json>>,
+    session_variables: Option<BTreeMap<String, Json>>,
+    command_sequence_number: Option<i64>,
+}
+
+impl Request {
+    /// Ends when the context has the command that the request wants to follow.
+    async fn read(body: &Bytes, context: &mut Context) -> Result<(String, Session)> {
+        let (request, mut session) = (parse::<Self>(body)?, Session::default());
+        let properties = request.properties.iter().chain(&request.streams_properties).flatten();
+        for (key, value) in properties.filter(|(_, value)| !value.is_null()) {
+            session.settings.set(key, &text(value)).map_err(|error| Code::BadRequest.because(error))?;
+        }
+        for (name, value) in request.session_variables.iter().flatten() {
+            session.define(name, &text(value))?;
+        }
+        if let Some(number) = request.command_sequence_number {
+            let commands = &Arc::clone(&context.access()?.server).commands;
+            let mut versions = commands.versions();
+            let replayed = versions.wait_for(|end| *end > number);
+            let late = |_| {
+                Code::CatchUpTimeout.because(format!("The command {number} has not come to this server."))
+            };
+            tokio::time::timeout(SEQUENCE_PATIENCE, replayed).await.map(drop).map_err(late)?;
+            context.catalog = Arc::clone(&commands.read().catalog);
+        }
+        Ok((request.ksql, session))
+    }
+}
+
+impl FromRequestParts<Arc<Server>> for Context {
+    type Rejection = Error;
+
+    async fn from_request_parts(head: &mut Parts, server: &Arc<Server>) -> Result<Self> {
+        let caller = head.extensions.remove::<Caller>().ok_or(ottla_http::Refusal::NoLogin)?;
+        Ok(server.context(caller, head.headers.get(header::AUTHORIZATION)))
+    }
+}
+
+fn parse<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    serde_json::from_slice(body)
+        .map_err(|error| Code::BadRequest.because(format!("Invalid JSON in request: {error}")))
+}
+
+/// The lines of a script that lie before a request's text.
+fn lines_before(headers: &HeaderMap) -> usize {
+    let line = headers.get(FIRST_LINE).and_then(|line| line.to_str().ok()?.parse::<u32>().ok());
+    line.map_or(0, |line| line.saturating_sub(1) as usize)
+}
+
+/// The first of the offered types that `Accept` names, or the very first if it takes any.
+fn accepted(headers: &HeaderMap, offered: &[&'static str]) -> Result<&'static str> {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or("*/*");
+    let found = accept.split(',').find_map(|wish| match wish.split(';').next()?.trim() {
+        "*/*" | "application/*" | "" => offered.first(),
+        wish => offered.iter().find(|offered| offered.eq_ignore_ascii_case(wish)),
+    });
+    found
+        .copied()
+        .ok_or_else(|| Code::NotAcceptable.because(format!("Accept one of {}.", offered.join(", "))))
+}
+
+fn respond(status: StatusCode, media_type: &'static str, body: impl Into<Body>) -> Response {
+    (status, [(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body.into()).into_response()
+}
+
+fn ok(body: &Json) -> Response {
+    respond(StatusCode::OK, JSON, body.to_string())
+}
+
+/// The errors of the HTTP server itself.
+pub(crate) fn refusal(status: StatusCode, sentence: &str) -> Response {
+    let code = u32::from(status.as_u16()) * 100;
+    respond(
+        status,
+        JSON,
+        json!({"@type": "generic_error", "error_code": code, "message": sentence}).to_string(),
+    )
+}
+
+impl Error {
+    fn entity(&self) -> Json {
+        json!({"@type": "generic_error", "error_code": self.code as u32, "message": self.message})
+    }
+
+    fn response(&self, entity: &Json) -> Response {
+        let status = StatusCode::from_u16((self.code as u32 / 100) as u16).unwrap_or(StatusCode::BAD_REQUEST);
+        respond(status, JSON, entity.to_string())
+    }
+
+    /// With the statement that failed, and the entities of those before it.
+    fn of_statement(&self, text: &str, entities: Vec<Json>) -> Response {
+        let mut entity = self.entity();
+        (entity["@type"], entity["statementText"]) = ("statement_error".into(), text.into());
+        entity["entities"] = entities.into();
+        self.response(&entity)
+    }
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        self.response(&self.entity())
+    }
+}

@@ -1,0 +1,105 @@
+//! `/inserts-stream`: a line that names the target, then rows, each of which is acknowledged.
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use futures_util::{StreamExt as _, stream};
+use ottla_http::Operation;
+use ottla_kafka::Producer;
+use ottla_sql::run::Inserter;
+use ottla_sql::syntax::{self, ExprKind, SourceKind};
+use serde_json::{Value as Json, json};
+use tokio::task::block_in_place;
+
+use super::{DELIMITED, JSON, accepted, parse, respond};
+use crate::context::{Context, check_writable};
+use crate::endpoint::Lines;
+use crate::error::{Code, Error, Result};
+use crate::rows::Output;
+
+struct Inserts {
+    inserter: Inserter,
+    producer: Producer,
+    /// The number of the next row that is acknowledged.
+    sequence: u64,
+    is_array: bool,
+}
+
+pub(super) async fn inserts(mut context: Context, headers: HeaderMap, body: Body) -> Result<Response> {
+    let (media_type, mut body) = (accepted(&headers, &[DELIMITED, JSON])?, Lines::new(body));
+    let mut lines = body.next().await?;
+    let arguments: Json = parse(lines.first().map_or(&[], |line| &line[..]))?;
+    lines.remove(0);
+    let target = arguments["target"]
+        .as_str()
+        .ok_or_else(|| Code::BadRequest.because("The first line has no target."))?;
+    std::sync::Arc::clone(&context.access()?.server).refresh(&mut context).await;
+    let (inserter, producer) = (inserter(&context, target).await?, context.clients.producer()?);
+    let mut inserts = Inserts { inserter, producer, sequence: 0, is_array: media_type == JSON };
+    let mut chunks = Output::spawn(|output| async move {
+        let mut text = String::from(if inserts.is_array { "[" } else { "" });
+        let failure = loop {
+            if let Err(error) = inserts.write(&lines, &mut text).await {
+                break Some(error);
+            }
+            output.send(std::mem::take(&mut text)).await?;
+            match body.next().await {
+                Ok(more) if more.is_empty() => break None,
+                Ok(more) => lines = more,
+                Err(error) => break Some(error),
+            }
+        };
+        if let Some(Error { code, message, .. }) = failure {
+            inserts
+                .answer(json!({"status": "error", "error_code": code as u32, "message": message}), &mut text);
+        }
+        output.send(text + if inserts.is_array { "]" } else { "" }).await
+    });
+    let chunks =
+        stream::poll_fn(move |task| chunks.poll_recv(task)).map(|chunk| chunk.map_err(|error| error.message));
+    Ok(respond(StatusCode::OK, media_type, Body::from_stream(chunks)))
+}
+
+async fn inserter(context: &Context, target: &str) -> Result<Inserter> {
+    let name = match syntax::parse_expression(target).map(|expr| expr.kind) {
+        Ok(ExprKind::Column { source: None, name }) => name.text,
+        _ => target.to_uppercase(),
+    };
+    let unknown =
+        || Code::BadStatement.because(format!("Cannot insert values into an unknown stream: {name}"));
+    let source = context.catalog.source(&name).ok_or_else(unknown)?;
+    if source.kind == SourceKind::Table {
+        return Err(Code::BadStatement.because("Cannot insert into a table"));
+    }
+    check_writable(&source.topic)?;
+    context.need_on_topic(Operation::Write, &source.topic).await?;
+    Ok(block_in_place(|| Inserter::new(source, &context.environment(|_| {})))?)
+}
+
+impl Inserts {
+    /// The rows before one that is refused are written and acknowledged; none after it is sent.
+    async fn write(&mut self, lines: &[Bytes], text: &mut String) -> Result {
+        let (mut deliveries, mut refused) = (Vec::new(), Ok(()));
+        for line in lines {
+            match self.inserter.json(line) {
+                Ok(record) => deliveries.push(self.producer.send(record)),
+                Err(error) => {
+                    refused = Err(Code::BadRequest.because(error));
+                    break;
+                }
+            }
+        }
+        for delivery in deliveries {
+            delivery.await?;
+            self.answer(json!({"status": "ok"}), text);
+        }
+        refused
+    }
+
+    fn answer(&mut self, mut answer: Json, text: &mut String) {
+        answer["seq"] = self.sequence.into();
+        let comma = if self.is_array && self.sequence > 0 { "," } else { "" };
+        text.extend([comma, &answer.to_string(), "\n"]);
+        self.sequence += 1;
+    }
+}

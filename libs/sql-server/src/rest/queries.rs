@@ -1,0 +1,250 @@
+//! `/query` and `/query-stream`: rows as they come, in one of ksqlDB's three framings.
+
+use std::convert::Infallible;
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use futures_util::{StreamExt as _, stream};
+use ottla_http::Operation;
+use ottla_sql::syntax::{self, CustomTypes, Statement};
+use ottla_sql::{Type, values};
+use serde_json::{Value as Json, json};
+
+use super::{DELIMITED, JSON, KSQL_JSON, NOTICES, Request, accepted, lines_before, ok, parse, respond};
+use crate::context::Context;
+use crate::error::{Code, Result};
+use crate::query;
+use crate::rows::{Item, Kind, Row, Rows};
+use crate::server::shares::{self, Asked};
+use crate::session::Session;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Framing {
+    /// A header, then an array for each row, one on each line.
+    Delimited,
+    /// The same as the elements of one array.
+    Array,
+    /// An array of objects with `header`, `row`, `errorMessage` or `finalMessage`.
+    Objects,
+}
+
+/// Turns the items of a query into the chunks of its response.
+#[derive(Debug)]
+struct Writer {
+    framing: Framing,
+    kind: Kind,
+    types: Vec<Type>,
+    has_notices: bool,
+    /// The element that closes a push query's [`Framing::Objects`].
+    last: Json,
+}
+
+pub(super) async fn query(context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
+    let media_type = accepted(&headers, &[KSQL_JSON, JSON, DELIMITED])?;
+    let framing = if media_type == DELIMITED { Framing::Delimited } else { Framing::Objects };
+    answer(context, &headers, &body, media_type, framing).await
+}
+
+pub(super) async fn query_stream(context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
+    let media_type = accepted(&headers, &[DELIMITED, JSON, KSQL_JSON])?;
+    let framing = match media_type {
+        DELIMITED => Framing::Delimited,
+        JSON => Framing::Array,
+        _ => Framing::Objects,
+    };
+    answer(context, &headers, &body, media_type, framing).await
+}
+
+async fn answer(
+    mut context: Context,
+    headers: &HeaderMap,
+    body: &Bytes,
+    media_type: &'static str,
+    framing: Framing,
+) -> Result<Response> {
+    let (text, session) = Request::read(body, &mut context).await?;
+    let rows = match start(&context, session, &text, lines_before(headers)).await {
+        Ok(rows) => rows,
+        Err(error) => return Ok(error.of_statement(&text, Vec::new())),
+    };
+    let mut writer = Writer {
+        framing: if rows.kind == Kind::Print { Framing::Delimited } else { framing },
+        kind: rows.kind,
+        types: rows.columns.iter().map(|(_, ty)| ty.clone()).collect(),
+        has_notices: headers.contains_key(NOTICES),
+        last: json!({"finalMessage": "Query Completed"}),
+    };
+    let (head, is_push) = (writer.head(&rows.id, &rows.columns), rows.kind != Kind::Bounded);
+    let rest = rows.map(Some).chain(stream::iter([None])).map(move |item| writer.chunk(item));
+    // Some clients take each chunk of a push query for one row, as ksqlDB sends them.
+    let is_end = move |byte: &u8| *byte == b'\n' && is_push;
+    let chunks = stream::iter([head]).chain(rest).map(Bytes::from).flat_map(move |chunk| {
+        stream::iter(Vec::from_iter(chunk.split_inclusive(is_end).map(|line| chunk.slice_ref(line))))
+    });
+    Ok(respond(StatusCode::OK, media_type, Body::from_stream(chunks.map(Ok::<_, Infallible>))))
+}
+
+/// `SET` and `DEFINE` may come before the query.
+async fn start(context: &Context, mut session: Session, text: &str, lines_before: usize) -> Result<Rows> {
+    let pieces = syntax::split(text);
+    for (index, piece) in pieces.iter().enumerate() {
+        let parsed = session.parse(piece.text, piece.line + lines_before, context.catalog.types())?;
+        if index + 1 == pieces.len() {
+            return query::start(context, &session, &parsed).await;
+        }
+        if session.apply(&parsed.statement)?.is_none() {
+            break;
+        }
+    }
+    Err(Code::BadStatement.because("A request has exactly one query."))
+}
+
+impl Writer {
+    fn head(&self, id: &str, columns: &[(String, Type)]) -> String {
+        let (names, types): (Vec<_>, Vec<_>) =
+            columns.iter().map(|(name, ty)| (name, ty.to_string())).unzip();
+        let mut head = json!({"queryId": id, "columnNames": names, "columnTypes": types});
+        if self.has_notices {
+            head["isBounded"] = (self.kind == Kind::Bounded).into();
+        }
+        match self.framing {
+            _ if self.kind == Kind::Print => String::new(),
+            Framing::Delimited => format!("{head}\n"),
+            Framing::Array => format!("[{head}"),
+            Framing::Objects => {
+                let schema: Vec<_> = columns.iter().map(|(name, ty)| format!("`{name}` {ty}")).collect();
+                let head = json!({"header": {"queryId": id, "schema": schema.join(", ")}});
+                format!("[{head}{}", if self.kind == Kind::Push { ",\n" } else { "" })
+            }
+        }
+    }
+
+    /// `None` is the end.
+    fn chunk(&mut self, item: Option<Result<Item>>) -> String {
+        let (mut chunk, is_objects) = (String::new(), self.framing == Framing::Objects);
+        let aside = match item {
+            None if is_objects && self.kind == Kind::Push => return format!("{}]\n", self.last),
+            None => return if self.framing == Framing::Delimited { chunk } else { "]\n".into() },
+            Some(Ok(Item::Rows(rows))) => {
+                rows.iter().for_each(|row| self.row(&mut chunk, row));
+                return chunk;
+            }
+            Some(Ok(Item::Lines(lines))) => return lines.into_iter().map(|line| line + "\n").collect(),
+            Some(Ok(Item::LimitReached)) => {
+                self.last = json!({"finalMessage": "Limit Reached"});
+                self.has_notices.then(|| json!({"limit": true}))
+            }
+            Some(Ok(Item::Notice(sentence))) => self.has_notices.then(|| json!({"notice": sentence})),
+            Some(Ok(Item::Progress { done, total })) => {
+                self.has_notices.then(|| json!({"progress": [done, total]}))
+            }
+            Some(Err(error)) if is_objects => {
+                self.last = json!({"errorMessage": error.entity()});
+                (self.kind != Kind::Push).then(|| self.last.clone())
+            }
+            Some(Err(error)) => Some(error.entity()),
+        };
+        aside.iter().for_each(|aside| self.element(&mut chunk, |chunk| chunk.push_str(&aside.to_string())));
+        chunk
+    }
+
+    fn row(&self, chunk: &mut String, row: &Row) {
+        let (before, after) = match (self.framing, row.is_tombstone) {
+            (Framing::Objects, false) => (r#"{"row":{"columns":["#, "]}}"),
+            (Framing::Objects, true) => (r#"{"row":{"columns":["#, r#"],"tombstone":true}}"#),
+            (_, false) => ("[", "]"),
+            (_, true) if self.has_notices => (r#"{"tombstone":["#, "]}"),
+            // ksqlDB has no way to write one in these framings.
+            (_, true) => return,
+        };
+        self.element(chunk, |chunk| {
+            chunk.push_str(before);
+            for (index, (value, ty)) in row.values.iter().zip(&self.types).enumerate() {
+                chunk.push_str(if index == 0 { "" } else { "," });
+                values::write_json(chunk, value, ty);
+            }
+            chunk.push_str(after);
+        });
+    }
+
+    /// A push query's element ends its line at once, since its clients read by lines.
+    fn element(&self, chunk: &mut String, write: impl FnOnce(&mut String)) {
+        let (before, after) = match (self.framing, self.kind) {
+            (Framing::Delimited, _) => ("", "\n"),
+            (Framing::Objects, Kind::Push) => ("", ",\n"),
+            _ => (",\n", ""),
+        };
+        chunk.push_str(before);
+        write(chunk);
+        chunk.push_str(after);
+    }
+}
+
+pub(super) async fn close(context: Context, body: Bytes) -> Result<Response> {
+    let (request, access) = (parse::<Json>(&body)?, context.access()?);
+    let id =
+        request["queryId"].as_str().ok_or_else(|| Code::BadRequest.because("The request has no queryId."))?;
+    let may_close_any = context.need_on_cluster(Operation::Alter).await.is_ok();
+    match access.server.transient.close(id, (!may_close_any).then_some(&access.headers)) {
+        true => Ok(ok(&json!({}))),
+        false => Err(Code::BadRequest.because(format!("No query with id {id}"))),
+    }
+}
+
+/// This server's share of a table, for the server at which the caller has asked.
+pub(super) async fn share(context: Context, body: Bytes) -> Result<Response> {
+    let Asked { id, revision, select } = parse(&body)?;
+    let keeper = context.catalog.query(&id).filter(|keeper| keeper.revision == revision);
+    let (Some(keeper), Statement::Query(query)) = (keeper, syntax::parse(&select, &CustomTypes::new())?)
+    else {
+        return Err(Code::NotFound.because("This server has no such query."));
+    };
+    context.need_on_topic(Operation::Read, &keeper.sink.topic).await?;
+    let mut parts = shares::local(&context.access()?.server, keeper, &query);
+    let lines =
+        stream::poll_fn(move |task| parts.poll_recv(task)).map(|part| part.map(shares::Part::into_lines));
+    Ok(respond(
+        StatusCode::OK,
+        DELIMITED,
+        Body::from_stream(lines.map(|lines| lines.map_err(|error| error.message))),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_sql::Value;
+
+    use super::*;
+
+    fn written(framing: Framing, kind: Kind, end: Result<Item>) -> String {
+        let last = json!({"finalMessage": "Query Completed"});
+        let mut writer = Writer { framing, kind, types: vec![Type::BigInt], has_notices: false, last };
+        let rows =
+            [false, true].map(|is_tombstone| Row { values: vec![Value::Int64(i64::MAX)], is_tombstone });
+        let items =
+            [Some(Ok(Item::Rows(rows.into()))), Some(Ok(Item::Notice("hint".into()))), Some(end), None];
+        writer.head("id", &[("N".into(), Type::BigInt)]) + &items.map(|item| writer.chunk(item)).concat()
+    }
+
+    #[test]
+    fn every_framing_is_well_formed_however_its_query_ends() {
+        for kind in [Kind::Bounded, Kind::Push] {
+            let whole =
+                |framing, end| serde_json::from_str::<Vec<Json>>(&written(framing, kind, end)).unwrap();
+            let failed = || Err(Code::Server.because("no"));
+            assert_eq!(whole(Framing::Array, Ok(Item::LimitReached))[1..], [json!([i64::MAX])]);
+            assert_eq!(whole(Framing::Array, failed())[2]["message"], "no");
+            let objects = whole(Framing::Objects, failed());
+            assert_eq!(objects[0]["header"]["schema"], "`N` BIGINT");
+            assert_eq!(objects[2]["row"]["tombstone"], true);
+            assert_eq!((objects.len(), &objects[3]["errorMessage"]["error_code"]), (4, &json!(50000)));
+            assert_eq!(
+                written(Framing::Delimited, kind, failed()).lines().nth(1),
+                Some("[9223372036854775807]")
+            );
+        }
+        let limited = written(Framing::Objects, Kind::Push, Ok(Item::LimitReached));
+        assert!(limited.ends_with(",\n{\"finalMessage\":\"Limit Reached\"}]\n"), "{limited}");
+    }
+}

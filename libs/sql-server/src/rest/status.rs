@@ -1,0 +1,109 @@
+//! The paths by which scripts and consoles ask how a server is.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::Response;
+use futures_util::future::join_all;
+use ottla_http::Operation;
+use ottla_link::process::now_ms;
+use ottla_sql::catalog::Settings;
+use serde_json::{Value as Json, json};
+
+use super::{JSON, ok, respond};
+use crate::context::Context;
+use crate::error::{Code, Result};
+use crate::server::Server;
+
+/// The release of ksqlDB whose API this is. Clients choose features by it.
+const VERSION: &str = "8.1.0";
+/// For the brokers, and for another server.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) async fn info(State(server): State<Arc<Server>>) -> Response {
+    ok(&json!({"KsqlServerInfo": {
+        "version": VERSION,
+        "kafkaClusterId": server.commands.cluster_id(),
+        "ksqlServiceId": server.config.service_id,
+        "serverStatus": "RUNNING",
+    }}))
+}
+
+pub(super) async fn health(State(server): State<Arc<Server>>) -> Response {
+    let is_healthy = matches!(tokio::time::timeout(PATIENCE, server.commands.catch_up()).await, Ok(Ok(())));
+    let (always, by_brokers) = (json!({"isHealthy": true}), json!({"isHealthy": is_healthy}));
+    let details = json!({"metastore": always, "kafka": by_brokers, "commandRunner": always});
+    let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    respond(
+        status,
+        JSON,
+        json!({"isHealthy": is_healthy, "details": details, "serverState": "READY"}).to_string(),
+    )
+}
+
+pub(super) async fn metadata(State(server): State<Arc<Server>>) -> Response {
+    ok(&json!({"version": VERSION, "clusterId": scope(&server)}))
+}
+
+pub(super) async fn cluster_id(State(server): State<Arc<Server>>) -> Response {
+    ok(&scope(&server))
+}
+
+fn scope(server: &Server) -> Json {
+    let clusters =
+        json!({"kafka-cluster": server.commands.cluster_id(), "ksql-cluster": server.config.service_id});
+    json!({"scope": {"path": [], "clusters": clusters}, "id": ""})
+}
+
+/// A command has succeeded once it is in the command topic.
+pub(super) async fn commands(State(server): State<Arc<Server>>, context: Context) -> Result<Response> {
+    context.need_on_cluster(Operation::Describe).await?;
+    let statuses = Json::from_iter(server.commands.read().ids.iter().map(|id| (id.clone(), "SUCCESS")));
+    Ok(ok(&json!({"commandStatuses": statuses})))
+}
+
+pub(super) async fn command(
+    State(server): State<Arc<Server>>,
+    context: Context,
+    Path(id): Path<String>,
+) -> Result<Response> {
+    context.need_on_cluster(Operation::Describe).await?;
+    let name = id.split('/').nth(1).unwrap_or_default().trim_matches('`');
+    let query = context.catalog.writers_of(name).next().map(|query| &query.id);
+    match server.commands.read().ids.iter().any(|known| known.replace('`', "") == id.replace('`', "")) {
+        true => Ok(ok(
+            &json!({"status": "SUCCESS", "message": "The command is in the catalogue.", "queryId": query}),
+        )),
+        false => Err(Code::NotFound.because("Command not found")),
+    }
+}
+
+pub(super) async fn property(Path(key): Path<String>) -> Result<Response> {
+    let refusal = || Code::BadRequest.because(format!("'{key}' is no property that can be set."));
+    Settings::is_known(&key).then(|| ok(&true.into())).ok_or_else(refusal)
+}
+
+/// The servers know each other through the groups of their persistent queries.
+pub(super) async fn cluster(State(server): State<Arc<Server>>, context: Context) -> Result<Response> {
+    context.need_on_cluster(Operation::Describe).await?;
+    let mut hosts = BTreeSet::from([server.authority.clone()]);
+    hosts.extend(context.catalog.queries().flat_map(|query| server.persistent.hosts_of(&query.id)));
+    let status = async |host: String| {
+        let peer = server.advertised.at(&host);
+        let is_alive = match peer.request(Method::GET, "/health", &HeaderMap::new(), &Json::Null) {
+            Ok(request) => {
+                host == server.authority || matches!(peer.call(request, PATIENCE).await, Ok((200, _)))
+            }
+            Err(_) => false,
+        };
+        let lags = json!({"stateStoreLags": {}, "updateTimeMs": 0});
+        (
+            host,
+            json!({"hostAlive": is_alive, "lastStatusUpdateMs": now_ms(), "activeStandbyPerQuery": {}, "hostStoreLags": lags}),
+        )
+    };
+    Ok(ok(&json!({"clusterStatus": Json::from_iter(join_all(hosts.into_iter().map(status)).await)})))
+}

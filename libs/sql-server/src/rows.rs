@@ -1,0 +1,97 @@
+//! The result of a running query, as a bounded channel: a slow reader slows the scan down.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_util::Stream;
+use ottla_sql::{Type, Value};
+use tokio::sync::mpsc;
+
+use crate::error::{Code, Result};
+
+/// Batches that a query may be ahead of its reader.
+const ITEMS_MAX: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Bounded,
+    Push,
+    /// It has lines and no columns.
+    Print,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Item<V = Value> {
+    Rows(Vec<Row<V>>),
+    Lines(Vec<String>),
+    /// A hint, or a report of records that were skipped.
+    Notice(String),
+    /// In offsets.
+    Progress {
+        done: u64,
+        total: u64,
+    },
+    LimitReached,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Row<V = Value> {
+    pub(crate) values: Vec<V>,
+    pub(crate) is_tombstone: bool,
+}
+
+/// The reading end. Dropping it ends the query; an error is its last item.
+#[derive(Debug)]
+pub(crate) struct Rows {
+    pub(crate) id: String,
+    pub(crate) kind: Kind,
+    pub(crate) columns: Vec<(String, Type)>,
+    items: mpsc::Receiver<Result<Item>>,
+}
+
+/// The writing end.
+#[derive(Debug)]
+pub(crate) struct Output<T = Item>(mpsc::Sender<Result<T>>);
+
+impl Rows {
+    pub(crate) fn spawn<Work: Future<Output = Result> + Send + 'static>(
+        id: String,
+        kind: Kind,
+        columns: Vec<(String, Type)>,
+        work: impl FnOnce(Output) -> Work,
+    ) -> Self {
+        Self { id, kind, columns, items: Output::spawn(work) }
+    }
+}
+
+impl Stream for Rows {
+    type Item = Result<Item>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.items.poll_recv(context)
+    }
+}
+
+impl<T: Send + 'static> Output<T> {
+    /// Runs `work` until it ends, or its reader has gone.
+    pub(crate) fn spawn<Work: Future<Output = Result> + Send + 'static>(
+        work: impl FnOnce(Self) -> Work,
+    ) -> mpsc::Receiver<Result<T>> {
+        let (sender, items) = mpsc::channel(ITEMS_MAX);
+        let work = work(Self(sender.clone()));
+        tokio::spawn(async move {
+            let outcome = tokio::select! {
+                outcome = work => outcome,
+                () = sender.closed() => return,
+            };
+            if let Err(error) = outcome {
+                _ = sender.send(Err(error)).await;
+            }
+        });
+        items
+    }
+
+    pub(crate) async fn send(&self, item: T) -> Result {
+        self.0.send(Ok(item)).await.map_err(|_| Code::Server.because("The query's reader has gone."))
+    }
+}

@@ -1,0 +1,170 @@
+//! Reads committed records between offsets, without a group.
+
+mod merge;
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::time::{Duration, Instant};
+
+use ottla_kafka::admin::OffsetSpec;
+use ottla_kafka::{Admin, Config, Consumer, ConsumerRecord, Offset, TopicPartition};
+use tokio::time::timeout;
+
+pub(crate) use self::merge::Merge;
+use crate::error::{Code, Result};
+
+/// A scan that gets no further for so long fails, since a consumer would wait for ever.
+const STALL_MAX: Duration = Duration::from_secs(60);
+/// Markers and aborted records move a position without ending a poll.
+const POSITION_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The offsets of one partition that are to be read.
+pub(crate) type Spans = BTreeMap<TopicPartition, Range<i64>>;
+
+/// The settings of every client that reads for SQL. Those that the user has set stay.
+pub(crate) fn for_reading(config: Config) -> Config {
+    let defaults = [
+        ("client.id", "ottla-sql"),
+        ("isolation.level", "read_committed"),
+        // These bound the memory of a scan.
+        ("fetch.max.bytes", "8388608"),
+        ("max.partition.fetch.bytes", "2097152"),
+    ];
+    let config = defaults.into_iter().fold(config, |config, (key, value)| match config.get(key) {
+        Some(_) => config,
+        None => config.set(key, value),
+    });
+    // Retention may overtake a scan, which then goes on with the oldest record.
+    config
+        .set("auto.offset.reset", "earliest")
+        .set("allow.auto.create.topics", "false")
+        .set("enable.auto.commit", "false")
+}
+
+/// All offsets of a topic as of now.
+pub(crate) async fn spans_of(admin: &Admin, topic: &str) -> Result<Spans> {
+    let partitions = admin.describe_topic(topic).await?.partitions;
+    let each = |spec| -> Vec<_> {
+        partitions.iter().map(|it| (TopicPartition::new(topic, it.partition), spec)).collect()
+    };
+    let (starts, ends) = (each(OffsetSpec::Earliest), each(OffsetSpec::Latest));
+    let (starts, ends) = tokio::try_join!(admin.list_offsets(&starts), admin.list_offsets(&ends))?;
+    let span = |(partition, start): (TopicPartition, ottla_kafka::admin::ListedOffset)| {
+        let end = ends.get(&partition).map_or(start.offset, |end| end.offset);
+        (partition, start.offset..end.max(start.offset))
+    };
+    Ok(starts.into_iter().map(span).collect())
+}
+
+/// Leaves out the offsets at which no record within these bounds can be.
+pub(crate) async fn narrow(
+    admin: &Admin,
+    mut spans: Spans,
+    partitions: &RangeInclusive<i32>,
+    offsets: &RangeInclusive<i64>,
+    from_ms: Option<i64>,
+) -> Result<Spans> {
+    spans.retain(|partition, _| partitions.contains(&partition.partition));
+    for span in spans.values_mut() {
+        *span = span.start.max(*offsets.start())..span.end.min(offsets.end().saturating_add(1));
+    }
+    if let Some(ms @ 1..) = from_ms {
+        let times: Vec<_> = spans.keys().map(|it| (it.clone(), OffsetSpec::Timestamp(ms))).collect();
+        let found = admin.list_offsets(&times).await?;
+        for (partition, span) in &mut spans {
+            span.start = found.get(partition).map_or(span.end, |first| first.offset.max(span.start));
+        }
+    }
+    Ok(spans)
+}
+
+pub(crate) fn count(spans: &Spans) -> u64 {
+    spans.values().map(|span| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0)).sum()
+}
+
+#[derive(Debug)]
+pub(crate) struct Scan {
+    consumer: Consumer,
+    /// No span is empty.
+    left: Spans,
+}
+
+impl Scan {
+    pub(crate) fn start(config: &Config, mut spans: Spans) -> Result<Self> {
+        spans.retain(|_, span| !span.is_empty());
+        // A fetch that finds nothing is for a partition at its end, and holds up the others.
+        let mut consumer = Consumer::new(&config.clone().set("fetch.max.wait.ms", "10"))?;
+        assign(&mut consumer, &spans)?;
+        Ok(Self { consumer, left: spans })
+    }
+
+    /// The offsets that are still to be read.
+    pub(crate) fn left(&self) -> u64 {
+        count(&self.left)
+    }
+
+    /// Some records, in the order of each partition; `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>> {
+        let mut moved = Instant::now();
+        while let Some((stalled, _)) = self.left.first_key_value() {
+            if moved.elapsed() > STALL_MAX {
+                let sentence =
+                    format!("{stalled} has given no record for {STALL_MAX:?}: is its broker running?");
+                return Err(Code::Unavailable.because(sentence));
+            }
+            let Ok(records) = timeout(POSITION_INTERVAL, self.consumer.poll()).await else {
+                if self.pass_markers()? {
+                    moved = Instant::now();
+                }
+                continue;
+            };
+            let records = self.within_spans(records?)?;
+            if !records.is_empty() {
+                return Ok(Some(records));
+            }
+        }
+        Ok(None)
+    }
+
+    fn within_spans(&mut self, mut records: Vec<ConsumerRecord>) -> Result<Vec<ConsumerRecord>> {
+        let lasts = records.chunk_by(|one, next| one.partition == next.partition).filter_map(<[_]>::last);
+        let lasts: Vec<_> = lasts
+            .map(|it| (TopicPartition { topic: it.topic.clone(), partition: it.partition }, it.offset))
+            .collect();
+        for (partition, last) in &lasts {
+            let end = self.left.get(partition).map_or(0, |span| span.end);
+            if *last >= end {
+                records.retain(|record| record.partition != partition.partition || record.offset < end);
+            }
+        }
+        lasts.into_iter().try_for_each(|(partition, last)| self.advance(partition, last + 1))?;
+        Ok(records)
+    }
+
+    fn pass_markers(&mut self) -> Result<bool> {
+        use futures_util::FutureExt as _;
+        let before = self.left();
+        for partition in self.left.keys().cloned().collect::<Vec<_>>() {
+            if let Some(position) = self.consumer.position(&partition).now_or_never() {
+                self.advance(partition, position?)?;
+            }
+        }
+        Ok(self.left() < before)
+    }
+
+    /// Reads nothing of a partition before this position.
+    pub(crate) fn advance(&mut self, partition: TopicPartition, position: i64) -> Result {
+        let Some(span) = self.left.get_mut(&partition) else { return Ok(()) };
+        span.start = span.start.max(position);
+        if span.is_empty() {
+            self.left.remove(&partition);
+            self.consumer.pause(&[partition])?;
+        }
+        Ok(())
+    }
+}
+
+fn assign(consumer: &mut Consumer, spans: &Spans) -> Result {
+    let starts: Vec<_> = spans.iter().map(|(it, span)| (it.clone(), Offset::At(span.start))).collect();
+    Ok(consumer.assign(&starts)?)
+}

@@ -1,0 +1,286 @@
+//! Keeps the catalogue's queries running on this server's pool of threads.
+//!
+//! Every server runs every query, and the query's group shares its tasks out among them. One task
+//! of tokio watches over each query: it starts it, restarts it after a failure, and cleans up.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+
+use ottla_kafka::ErrorCode;
+use ottla_link::process::{now_ms, warn_once};
+use ottla_sql::catalog::PersistentQuery;
+use ottla_sql::run::Materialization;
+use ottla_streams::{Event, KafkaStreams, State, StreamsConfig};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::{JoinSet, block_in_place};
+use tokio::time::sleep;
+
+use super::Server;
+use super::config::ServerConfig;
+use crate::context::environment;
+use crate::error::Result;
+use crate::lock;
+
+/// The pause before a failed query starts again doubles from the first to the second.
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// The last errors of a query, which `EXPLAIN` shows.
+const ERRORS_MAX: usize = 10;
+/// A statement waits so long for its query to start or to stop here.
+const SETTLE_PATIENCE: Duration = Duration::from_secs(35);
+/// The group of a terminated query has to be empty within this time, or its topics stay.
+const CLEAN_UP_PATIENCE: Duration = Duration::from_secs(300);
+
+pub(crate) struct Persistent {
+    slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    pool: Handle,
+    base: StreamsConfig,
+    /// It has a directory for each query, and nothing else.
+    directory: PathBuf,
+    is_stopping: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct Slot {
+    instance: RwLock<Option<Instance>>,
+    errors: Mutex<VecDeque<(i64, String)>>,
+    /// From a failure until the query runs again.
+    has_failed: AtomicBool,
+    /// The end of the commands that the instance is in line with.
+    settled: AtomicI64,
+}
+
+pub(crate) struct Instance {
+    pub(crate) streams: KafkaStreams,
+    pub(crate) table: Option<Materialization>,
+}
+
+impl Persistent {
+    pub(super) fn new(
+        config: &ServerConfig,
+        pool: Handle,
+        cluster_id: &str,
+        authority: &str,
+    ) -> Result<Self, String> {
+        // Two servers on one machine cannot share their stores.
+        let default = || std::env::temp_dir().join(format!("ottla-sql-{}", authority.replace(':', "-")));
+        let root = config.kafka.get("state.dir").map_or_else(default, PathBuf::from);
+        let cluster_id = cluster_id.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        let directory = root.join(format!("sql-{}-{cluster_id}", config.service_id));
+        let failed = |error| format!("ksql.streams.state.dir: {}: {error}", directory.display());
+        std::fs::create_dir_all(&directory).map_err(failed)?;
+        let base = config
+            .replicas
+            .iter()
+            .fold(StreamsConfig::default(), |base, it| base.set("replication.factor", it));
+        let base = config.kafka.iter().fold(base, |base, (key, value)| base.set(key, value));
+        let base = base.set("state.dir", directory.display()).set("application.server", authority);
+        Ok(Self { slots: Mutex::default(), pool, base, directory, is_stopping: watch::Sender::new(false) })
+    }
+
+    /// Ends after [`Self::stop`], when all queries have committed and left their groups.
+    pub(super) async fn run(server: Arc<Server>) {
+        let (this, mut versions, mut watchers) =
+            (&server.persistent, server.commands.versions(), JoinSet::new());
+        this.clean_up_leftovers(&server);
+        while !*this.is_stopping.borrow() {
+            let catalog = Arc::clone(&server.commands.read().catalog);
+            for query in catalog.queries() {
+                lock(&this.slots).entry(query.id.clone()).or_insert_with(|| {
+                    let slot = Arc::<Slot>::default();
+                    watchers.spawn(watch_over(Arc::clone(&server), query.clone(), Arc::clone(&slot)));
+                    slot
+                });
+            }
+            while watchers.try_join_next().is_some() {}
+            this.until_news(&mut versions, Duration::MAX).await;
+        }
+        watchers.join_all().await;
+    }
+
+    pub(super) fn stop(&self) {
+        self.is_stopping.send_replace(true);
+    }
+
+    /// Waits until the queries here are those of the catalogue.
+    pub(crate) async fn settle(&self, server: &Server) {
+        let (started, end) = (Instant::now(), server.commands.read().end);
+        let is_settled = || {
+            let (catalog, slots) = (Arc::clone(&server.commands.read().catalog), lock(&self.slots));
+            catalog.queries().all(|query| slots.contains_key(&query.id))
+                && slots.values().all(|slot| slot.settled.load(Ordering::Acquire) >= end)
+        };
+        while !is_settled() && started.elapsed() < SETTLE_PATIENCE {
+            sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    pub(crate) fn has_failed(&self, id: &str) -> bool {
+        self.slot(id).is_some_and(|slot| slot.has_failed.load(Ordering::Relaxed))
+    }
+
+    /// With their times, the newest first.
+    pub(crate) fn errors_of(&self, id: &str) -> Vec<(i64, String)> {
+        self.slot(id).map(|slot| lock(&slot.errors).iter().cloned().collect()).unwrap_or_default()
+    }
+
+    /// `None` unless the query runs here. It may wait for a tick of the query.
+    pub(crate) fn with_instance<T>(&self, id: &str, read: impl FnOnce(&Instance) -> T) -> Option<T> {
+        let slot = self.slot(id)?;
+        block_in_place(|| slot.instance.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(read))
+    }
+
+    /// The `host:port` of the servers that run a query.
+    pub(crate) fn hosts_of(&self, id: &str) -> BTreeSet<String> {
+        let hosts = self.with_instance(id, |instance| instance.streams.hosts()).unwrap_or_default();
+        let bracketed = |host: &str| if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        hosts.iter().map(|target| format!("{}:{}", bracketed(&target.host), target.port)).collect()
+    }
+
+    fn slot(&self, id: &str) -> Option<Arc<Slot>> {
+        lock(&self.slots).get(id).cloned()
+    }
+
+    async fn until_news(&self, versions: &mut watch::Receiver<i64>, patience: Duration) {
+        let mut is_stopping = self.is_stopping.subscribe();
+        tokio::select! {
+            _ = versions.changed() => {}
+            _ = is_stopping.wait_for(|is_stopping| *is_stopping) => {}
+            () = sleep(patience) => {}
+        }
+    }
+
+    fn start(&self, server: &Server, query: &PersistentQuery, slot: &Arc<Slot>) -> Result<Instance, String> {
+        let (log, id) = (Arc::clone(&server.log), query.id.clone());
+        let environment =
+            environment(server.config.registry.clone(), move |incident| log.incident(&id, &incident));
+        let job = query.build(&environment).map_err(|error| error.to_string())?;
+        let (log, id, slot) = (Arc::clone(&server.log), query.id.clone(), Arc::downgrade(slot));
+        let listener = move |event| match (event, slot.upgrade()) {
+            (Event::Skipped(error), _) => log.production_error(&id, &error.to_string()),
+            (Event::StateChanged(State::Running), Some(slot)) => {
+                slot.has_failed.store(false, Ordering::Relaxed)
+            }
+            (event @ (Event::Waiting(_) | Event::RolledBack(_)), _) => tracing::info!("{id}: {event}"),
+            _ => {}
+        };
+        let config = query.streams_config(&server.config.service_id, self.base.clone());
+        let streams = KafkaStreams::start_on(&self.pool, job.topology, &config, listener);
+        Ok(Instance { streams: streams.map_err(|error| error.to_string())?, table: job.table })
+    }
+
+    /// A query may have been terminated while this server was down.
+    fn clean_up_leftovers(&self, server: &Arc<Server>) {
+        let catalog = Arc::clone(&server.commands.read().catalog);
+        let needed: BTreeSet<_> =
+            catalog.queries().map(|it| it.application_id(&server.config.service_id)).collect();
+        let names = std::fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        for name in names.filter_map(|entry| entry.file_name().into_string().ok()) {
+            if name.starts_with('_') && !needed.contains(&name) {
+                tokio::spawn(clean_up(Arc::clone(server), name));
+            }
+        }
+    }
+}
+
+async fn watch_over(server: Arc<Server>, query: PersistentQuery, slot: Arc<Slot>) {
+    let (this, mut versions, id) = (&server.persistent, server.commands.versions(), &query.id);
+    let (mut revision, mut backoff, mut not_before) = (None, BACKOFF.0, Instant::now());
+    server.log.track(id);
+    loop {
+        let (wanted, end) = {
+            let commands = server.commands.read();
+            (commands.catalog.query(id).cloned(), commands.end)
+        };
+        let is_stopping = *this.is_stopping.borrow();
+        let to_run = wanted.as_ref().filter(|query| !query.is_paused && !is_stopping);
+        let has_ended =
+            this.with_instance(id, |instance| instance.streams.state() == State::Closed) == Some(true);
+        let mut failure = None;
+        if revision.is_some() && (has_ended || revision != to_run.map(|query| query.revision)) {
+            revision = None;
+            failure =
+                block_in_place(|| slot.replace(None)?.streams.close().err()).map(|error| error.to_string());
+        }
+        if let Some(query) =
+            to_run.filter(|_| revision.is_none() && failure.is_none() && not_before <= Instant::now())
+        {
+            match block_in_place(|| this.start(&server, query, &slot)) {
+                Ok(instance) => (_, revision) = (slot.replace(Some(instance)), Some(query.revision)),
+                Err(sentence) => failure = Some(sentence),
+            }
+        }
+        if let Some(sentence) = failure {
+            // A query that has run for a while starts again soon.
+            backoff = if not_before.elapsed() > BACKOFF.1 { BACKOFF.0 } else { (backoff * 2).min(BACKOFF.1) };
+            not_before = Instant::now() + backoff;
+            tracing::error!("{id} has failed: {sentence}");
+            slot.fail(sentence);
+        }
+        slot.settled.store(end, Ordering::Release);
+        if is_stopping {
+            return;
+        }
+        if wanted.is_none() {
+            break;
+        }
+        this.until_news(&mut versions, WATCH_INTERVAL).await;
+    }
+    lock(&this.slots).remove(id);
+    server.log.forget(id);
+    tokio::spawn(clean_up(Arc::clone(&server), query.application_id(&server.config.service_id)));
+}
+
+impl Slot {
+    fn replace(&self, instance: Option<Instance>) -> Option<Instance> {
+        std::mem::replace(&mut self.instance.write().unwrap_or_else(PoisonError::into_inner), instance)
+    }
+
+    fn fail(&self, sentence: String) {
+        self.has_failed.store(true, Ordering::Relaxed);
+        let mut errors = lock(&self.errors);
+        errors.truncate(ERRORS_MAX - 1);
+        errors.push_front((now_ms(), sentence));
+    }
+}
+
+/// Deletes the group, the internal topics and the stores of a query that is gone. The directory
+/// goes last, since it makes the next start try again.
+async fn clean_up(server: Arc<Server>, application_id: String) {
+    match delete_from_cluster(&server, &application_id).await {
+        Ok(()) => {
+            _ = block_in_place(|| std::fs::remove_dir_all(server.persistent.directory.join(&application_id)))
+        }
+        Err(error) => {
+            warn_once(&format!("the group and topics of {application_id} were not deleted: {error}"))
+        }
+    }
+}
+
+async fn delete_from_cluster(server: &Server, application_id: &str) -> Result {
+    let (mut admin, started) = (server.clients.admin()?, Instant::now());
+    // While the group has a member, the brokers would create its topics again.
+    while let Err(error) = admin.delete_group(application_id).await {
+        match error.code() {
+            Some(ErrorCode::GroupIdNotFound) => break,
+            Some(ErrorCode::NonEmptyGroup) if started.elapsed() < CLEAN_UP_PATIENCE => {
+                sleep(WATCH_INTERVAL).await
+            }
+            _ => return Err(error.into()),
+        }
+    }
+    let prefix = format!("{application_id}-");
+    for topic in admin.list_topics().await?.iter().filter(|topic| topic.name.starts_with(&prefix)) {
+        match admin.delete_topic(&topic.name).await {
+            Err(error) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(error.into());
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

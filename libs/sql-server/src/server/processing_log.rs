@@ -1,0 +1,160 @@
+//! The errors with single records: counted, and written to a topic in the shape of ksqlDB's.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use ottla_kafka::ProducerRecord;
+use ottla_kafka::admin::NewTopic;
+use ottla_link::process::{now_ms, warn_once};
+use ottla_sql::run::Incident;
+use ottla_sql::syntax::quoted_text;
+use serde_json::{Value as Json, json};
+use tokio::sync::mpsc;
+
+use super::Server;
+use super::config::LogConfig;
+use crate::error::Result;
+use crate::lock;
+use crate::session::Session;
+use crate::statement::changes;
+
+/// Entries that wait for the producer; further ones are only counted.
+const WAITING_MAX: usize = 10_000;
+/// Of a record or a message in an entry.
+const QUOTED_BYTES_MAX: usize = 4 << 10;
+const COLUMNS: &str = "LOGGER STRING, LEVEL STRING, `TIME` BIGINT, MESSAGE STRUCT<`TYPE` INTEGER, \
+    deserializationError STRUCT<target STRING, errorMessage STRING, recordB64 STRING, cause ARRAY<STRING>, \
+    `topic` STRING>, recordProcessingError STRUCT<errorMessage STRING, record STRING, cause ARRAY<STRING>>, \
+    productionError STRUCT<errorMessage STRING>>";
+
+pub(crate) struct ProcessingLog {
+    entries: mpsc::Sender<String>,
+    includes_rows: bool,
+    /// Of the persistent queries that run here.
+    by_query: Mutex<BTreeMap<String, u64>>,
+    count: AtomicU64,
+    dropped: AtomicU64,
+}
+
+impl ProcessingLog {
+    pub(super) fn new(config: &LogConfig) -> (Arc<Self>, mpsc::Receiver<String>) {
+        let (entries, receiver) = mpsc::channel(WAITING_MAX);
+        let (by_query, count, dropped) = Default::default();
+        (Arc::new(Self { entries, includes_rows: config.includes_rows, by_query, count, dropped }), receiver)
+    }
+
+    pub(crate) fn incident(&self, query: &str, incident: &Incident) {
+        let sentence = format!("{:.QUOTED_BYTES_MAX$}", incident.to_string());
+        let message = match incident {
+            Incident::Unreadable { topic, is_key, bytes, .. } => {
+                let bytes =
+                    bytes.as_ref().filter(|bytes| self.includes_rows && bytes.len() <= QUOTED_BYTES_MAX);
+                json!({"type": 0, "deserializationError": {
+                    "target": if *is_key { "key" } else { "value" }, "errorMessage": sentence,
+                    "recordB64": bytes.map(|bytes| BASE64_STANDARD.encode(bytes)), "cause": [], "topic": topic,
+                }})
+            }
+            Incident::Failed { .. } => {
+                json!({"type": 1, "recordProcessingError": {"errorMessage": sentence, "record": null, "cause": []}})
+            }
+        };
+        self.write(query, &message);
+    }
+
+    /// A row that its sink has not taken.
+    pub(super) fn production_error(&self, query: &str, sentence: &str) {
+        self.write(query, &json!({"type": 2, "productionError": {"errorMessage": sentence}}));
+    }
+
+    fn write(&self, query: &str, message: &Json) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        if let Some(count) = lock(&self.by_query).get_mut(query) {
+            *count += 1;
+            if *count == 1 {
+                tracing::warn!(
+                    "{query} goes on after an error with a record; the processing log has each one"
+                );
+            }
+        }
+        let entry = json!({"level": "ERROR", "logger": format!("processing.{query}"), "time": now_ms(), "message": message});
+        if self.entries.try_send(entry.to_string()).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn track(&self, query: &str) {
+        lock(&self.by_query).entry(query.to_owned()).or_default();
+    }
+
+    pub(super) fn forget(&self, query: &str) {
+        lock(&self.by_query).remove(query);
+    }
+
+    pub(crate) fn count_of(&self, query: &str) -> u64 {
+        lock(&self.by_query).get(query).copied().unwrap_or(0)
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+}
+
+/// Creates the topic and the stream if the file says so, and starts the writer.
+pub(super) async fn start(server: &Arc<Server>, mut entries: mpsc::Receiver<String>) -> Result {
+    let config = &server.config.log;
+    if config.creates_topic == Some(true) || config.stream.is_some() {
+        ensure_topic(server).await?;
+    }
+    if let Some(stream) = &config.stream {
+        let (topic, session) = (quoted_text(&config.topic), Session::default());
+        let text = format!(
+            "CREATE STREAM IF NOT EXISTS {stream} ({COLUMNS}) WITH (KAFKA_TOPIC={topic}, VALUE_FORMAT='JSON');"
+        );
+        let parsed = session.parse(&text, 1, &BTreeMap::new())?;
+        changes::write(server, &session, &parsed).await?;
+    }
+    let server = Arc::clone(server);
+    tokio::spawn(async move {
+        let mut batch = Vec::new();
+        while entries.recv_many(&mut batch, WAITING_MAX).await > 0 {
+            if let Err(error) = produce(&server, &batch).await {
+                server.log.dropped.fetch_add(batch.len() as u64, Ordering::Relaxed);
+                warn_once(&format!("the processing log cannot be written: {error}"));
+            }
+            batch.clear();
+        }
+    });
+    Ok(())
+}
+
+async fn produce(server: &Server, entries: &[String]) -> Result {
+    ensure_topic(server).await?;
+    let (producer, topic) = (server.clients.producer()?, server.config.log.topic.as_str());
+    let deliveries = entries.iter().map(|entry| producer.send(ProducerRecord::new(topic, entry.clone())));
+    futures_util::future::try_join_all(deliveries).await?;
+    Ok(())
+}
+
+async fn ensure_topic(server: &Server) -> Result {
+    let LogConfig { topic, partitions, replicas, creates_topic, .. } = &server.config.log;
+    match server.clients.topic(topic).await? {
+        Some(_) => Ok(()),
+        None if *creates_topic == Some(false) => {
+            Err(crate::error::Code::Server.because(format!("the topic {topic} does not exist")))
+        }
+        None => {
+            server
+                .create_topic(
+                    topic,
+                    &NewTopic::new(topic).partitions(*partitions).replication_factor(*replicas),
+                )
+                .await
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! The rows of a table, from the stores of all servers that run its query.
+//!
+//! Each server names the partitions that it has, then sends their rows. The shares count only if
+//! they cover every partition once, and if no partition moves while it is read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::Method;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::future::join_all;
+use ottla_kafka::ConsumerRecord;
+use ottla_sql::catalog::PersistentQuery;
+use ottla_sql::run::Lookup;
+use ottla_sql::syntax::Query;
+use ottla_streams::runtime::Share;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::sync::mpsc::Receiver;
+use tokio::time::timeout;
+
+use super::Server;
+use crate::context::Access;
+use crate::error::{Code, Error, Result};
+use crate::rows::Output;
+
+pub(crate) const PATH: &str = "/ottla/v1/share";
+/// For another server's first answer, and for each later one.
+const PATIENCE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
+
+#[derive(Debug)]
+pub(crate) enum Part {
+    Share(Share),
+    Records(Vec<ConsumerRecord>),
+    End,
+}
+
+/// The body of a request.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Asked {
+    pub(crate) id: String,
+    pub(crate) revision: u64,
+    /// The `SELECT`, whose conditions narrow the lookup.
+    pub(crate) select: String,
+}
+
+/// A line of the response.
+#[derive(Debug, Deserialize, Serialize)]
+enum Line {
+    Share(Share),
+    /// Key and value in base64, and the timestamp.
+    Record(Option<String>, Option<String>, i64),
+    End,
+}
+
+/// The shares that are left to be read.
+#[derive(Debug)]
+pub(crate) struct Shares(Vec<Receiver<Result<Part>>>);
+
+impl Shares {
+    /// `None` while a partition is at no server that answers.
+    pub(crate) async fn open(access: &Access, keeper: &PersistentQuery, query: &Query) -> Option<Self> {
+        let server = &access.server;
+        let mut all = Vec::from_iter(begin(local(server, keeper, query)).await);
+        if !is_whole(&all) {
+            let others =
+                server.persistent.hosts_of(&keeper.id).into_iter().filter(|host| *host != server.authority);
+            let others = join_all(others.map(|host| begin(remote(access, &host, keeper, query)))).await;
+            all.extend(others.into_iter().flatten());
+        }
+        is_whole(&all).then(|| Self(all.into_iter().map(|(_, parts)| parts).collect()))
+    }
+
+    /// `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>> {
+        while let Some(parts) = self.0.last_mut() {
+            match timeout(PATIENCE.1, parts.recv()).await.ok().flatten() {
+                Some(Ok(Part::Records(records))) => return Ok(Some(records)),
+                Some(Ok(Part::End)) => self.0.pop(),
+                _ => return Err(moved()),
+            };
+        }
+        Ok(None)
+    }
+}
+
+async fn begin(mut parts: Receiver<Result<Part>>) -> Option<(Share, Receiver<Result<Part>>)> {
+    let Ok(Some(Ok(Part::Share(share)))) = timeout(PATIENCE.0, parts.recv()).await else { return None };
+    Some((share, parts))
+}
+
+fn is_whole<T>(all: &[(Share, T)]) -> bool {
+    let mut partitions: Vec<_> = all.iter().flat_map(|(share, _)| share.partitions.iter().copied()).collect();
+    partitions.sort_unstable();
+    all.first().is_some_and(|(share, _)| partitions.into_iter().eq(0..share.count as i32))
+}
+
+fn moved() -> Error {
+    Code::Unavailable.because("A part of the table has moved to another server while it was read: ask again.")
+}
+
+pub(crate) fn local(server: &Arc<Server>, keeper: &PersistentQuery, query: &Query) -> Receiver<Result<Part>> {
+    let (server, id, mut lookup) = (Arc::clone(server), keeper.id.clone(), Lookup::of(&keeper.sink, query));
+    Output::spawn(|output| async move {
+        let share = || {
+            server.persistent.with_instance(&id, |it| it.streams.share_of(it.table.as_ref()?.store()).ok())
+        };
+        let first = share().flatten().ok_or_else(moved)?;
+        output.send(Part::Share(first.clone())).await?;
+        while !lookup.is_done() {
+            let page = server.persistent.with_instance(&id, |instance| {
+                instance.table.as_ref()?.records(instance.streams.stores(), &mut lookup).ok()
+            });
+            let page = page.flatten().filter(|_| share().flatten().as_ref() == Some(&first));
+            output.send(Part::Records(page.ok_or_else(moved)?)).await?;
+        }
+        output.send(Part::End).await
+    })
+}
+
+fn remote(access: &Access, host: &str, keeper: &PersistentQuery, query: &Query) -> Receiver<Result<Part>> {
+    let (peer, topic) = (access.server.advertised.at(host), keeper.sink.topic.clone());
+    let body = json!({"id": keeper.id, "revision": keeper.revision, "select": query.to_string()});
+    let request = peer.request(Method::POST, PATH, &access.headers, &body);
+    Output::spawn(|output| async move {
+        let read = async |response: axum::http::Response<crate::endpoint::Lines>| {
+            let mut body = response.into_body();
+            while let lines @ [_, ..] = &*body.next().await? {
+                for part in parts_of(lines, &topic).ok_or_else(moved)? {
+                    output.send(part).await?;
+                }
+            }
+            Ok(())
+        };
+        peer.stream(request?, read).await
+    })
+}
+
+fn parts_of(lines: &[impl AsRef<[u8]>], topic: &str) -> Option<Vec<Part>> {
+    let decoded =
+        |text: Option<String>| text.map(|it| BASE64_STANDARD.decode(it).map(Into::into)).transpose().ok();
+    let (mut parts, topic) = (Vec::new(), ottla_kafka::Str::from(topic));
+    for line in lines {
+        match serde_json::from_slice(line.as_ref()).ok()? {
+            Line::Share(share) => parts.push(Part::Share(share)),
+            Line::End => parts.push(Part::End),
+            Line::Record(key, value, timestamp) => {
+                let (key, value, topic) = (decoded(key)?, decoded(value)?, topic.clone());
+                let record = ConsumerRecord {
+                    topic,
+                    partition: 0,
+                    offset: -1,
+                    timestamp,
+                    log_append_time: false,
+                    key,
+                    value,
+                    headers: Vec::new(),
+                    leader_epoch: -1,
+                };
+                match parts.last_mut() {
+                    Some(Part::Records(records)) => records.push(record),
+                    _ => parts.push(Part::Records(vec![record])),
+                }
+            }
+        }
+    }
+    Some(parts)
+}
+
+impl Part {
+    pub(crate) fn into_lines(self) -> String {
+        let encoded = |bytes: Option<ottla_kafka::Bytes>| bytes.map(|bytes| BASE64_STANDARD.encode(bytes));
+        let lines = match self {
+            Self::Share(share) => vec![Line::Share(share)],
+            Self::End => vec![Line::End],
+            Self::Records(records) => records
+                .into_iter()
+                .map(|it| Line::Record(encoded(it.key), encoded(it.value), it.timestamp))
+                .collect(),
+        };
+        lines.iter().map(|line| format!("{}\n", json!(line))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_count_only_if_they_have_each_partition_once() {
+        let is = |all: &[&[i32]]| {
+            is_whole(&Vec::from_iter(all.iter().map(|it| (Share { partitions: it.to_vec(), count: 3 }, ()))))
+        };
+        assert!(is(&[&[2, 0], &[], &[1]]));
+        assert!(!is(&[]) && !is(&[&[0, 1]]) && !is(&[&[0, 1], &[1, 2]]));
+    }
+}

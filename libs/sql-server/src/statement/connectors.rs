@@ -1,0 +1,127 @@
+//! The statements for connectors, which are calls of Connect's REST API with the caller's login.
+
+use std::time::Duration;
+
+use axum::http::Method;
+use ottla_http::Operation;
+use ottla_sql::syntax::{Literal, Property};
+use serde_json::{Value as Json, json};
+
+use super::warning;
+use crate::cli::entities::{items, text};
+use crate::context::Context;
+use crate::error::{Code, Result};
+
+/// Connect itself gives up after 90 s.
+const PATIENCE: Duration = Duration::from_secs(100);
+
+pub(super) async fn create(
+    context: &Context,
+    name: &str,
+    is_source: bool,
+    if_not_exists: bool,
+    properties: &[Property],
+) -> Result<Json> {
+    context.need_on_cluster(Operation::Alter).await?;
+    let config = Json::from_iter(properties.iter().map(|it| (it.key.text.clone(), literal(&it.value))));
+    if call(context, Method::GET, &path(name), &Json::Null).await?.is_some() {
+        let sentence = format!("Connector {name} already exists");
+        return if if_not_exists { Ok(warning(sentence)) } else { Err(Code::BadStatement.because(sentence)) };
+    }
+    let plugins = get(context, "/connector-plugins").await?;
+    let other_kind = if is_source { "sink" } else { "source" };
+    if items(&plugins)
+        .any(|plugin| plugin["class"] == config["connector.class"] && plugin["type"] == other_kind)
+    {
+        let sentence = format!("{} is a {other_kind} connector.", text(&config["connector.class"]));
+        return Err(Code::BadStatement.because(sentence));
+    }
+    let info = call(context, Method::POST, "/connectors", &json!({"name": name, "config": config})).await?;
+    Ok(json!({"@type": "connector_info", "info": info.ok_or_else(|| missing(name))?}))
+}
+
+pub(super) async fn drop(context: &Context, name: &str, if_exists: bool) -> Result<Json> {
+    context.need_on_cluster(Operation::Alter).await?;
+    match call(context, Method::DELETE, &path(name), &Json::Null).await? {
+        Some(_) => Ok(json!({"@type": "drop_connector", "connectorName": name})),
+        None if if_exists => Ok(warning(missing(name).message)),
+        None => Err(missing(name)),
+    }
+}
+
+pub(super) async fn list(context: &Context, sources: bool, sinks: bool) -> Result<Json> {
+    let all = get(context, "/connectors?expand=status&expand=info").await?;
+    let listed = all.as_object().into_iter().flatten().filter_map(|(name, connector)| {
+        let (status, kind) = (&connector["status"], &connector["info"]["type"]);
+        let running = items(&status["tasks"]).filter(|task| task["state"] == "RUNNING").count();
+        let tasks = items(&status["tasks"]).count();
+        let state = match text(&status["connector"]["state"]) {
+            state if state == "RUNNING" && running == 0 && tasks > 0 => "WARNING".to_owned(),
+            state => state,
+        };
+        let state = format!("{state} ({running}/{tasks} tasks RUNNING)");
+        let class = &connector["info"]["config"]["connector.class"];
+        ((sources || kind == "sink") && (sinks || kind == "source"))
+            .then(|| json!({"name": name, "type": kind, "className": class, "state": state}))
+    });
+    Ok(json!({"@type": "connector_list", "connectors": Json::from_iter(listed)}))
+}
+
+pub(super) async fn plugins(context: &Context) -> Result<Json> {
+    let plugins = get(context, "/connector-plugins").await?;
+    let plugins = items(&plugins)
+        .map(|it| json!({"className": it["class"], "type": it["type"], "version": it["version"]}));
+    Ok(json!({"@type": "connector_plugins_list", "connectorsPlugins": Json::from_iter(plugins)}))
+}
+
+pub(super) async fn describe(context: &Context, name: &str) -> Result<Json> {
+    let part = async |part| call(context, Method::GET, &format!("{}{part}", path(name)), &Json::Null).await;
+    let (info, status) = part("").await?.zip(part("/status").await?).ok_or_else(|| missing(name))?;
+    // A worker may have been told not to track topics.
+    let topics = part("/topics").await.ok().flatten().unwrap_or_default();
+    Ok(json!({
+        "@type": "connector_description",
+        "connectorClass": info["config"]["connector.class"],
+        "status": status,
+        "sources": [],
+        "topics": Json::from_iter(items(&topics[name]["topics"]).cloned()),
+    }))
+}
+
+async fn get(context: &Context, path: &str) -> Result<Json> {
+    let found = call(context, Method::GET, path, &Json::Null).await?;
+    found.ok_or_else(|| Code::Server.because("ksql.connect.url is not the address of Kafka Connect."))
+}
+
+/// `None` is the status 404.
+async fn call(context: &Context, method: Method, path: &str, body: &Json) -> Result<Option<Json>> {
+    let access = context.access()?;
+    let connect = &access.server.config.connect;
+    let answer = connect.call(connect.request(method, path, &access.headers, body)?, PATIENCE).await;
+    let advised = |error| Code::Unavailable.because(format!("Kafka Connect (ksql.connect.url): {error}"));
+    let (code, body) = match answer.map_err(advised)? {
+        (200..300, body) => return Ok(Some(body)),
+        (404, _) => return Ok(None),
+        (401 | 403, body) => (Code::Forbidden, body),
+        (400..500, body) => (Code::BadStatement, body),
+        (_, body) => (Code::Server, body),
+    };
+    Err(code.because(format!("Kafka Connect says: {}", text(body.get("message").unwrap_or(&body)))))
+}
+
+fn path(name: &str) -> String {
+    format!("/connectors/{}", percent_encoding::utf8_percent_encode(name, percent_encoding::NON_ALPHANUMERIC))
+}
+
+fn missing(name: &str) -> crate::error::Error {
+    Code::BadStatement.because(format!("Connector {name} does not exist."))
+}
+
+fn literal(value: &Literal) -> Json {
+    match value {
+        Literal::Null => Json::Null,
+        Literal::String(text) => text.as_str().into(),
+        Literal::Boolean(flag) => flag.to_string().into(),
+        other => other.to_string().into(),
+    }
+}

@@ -1,0 +1,12 @@
+//! SQL's server and tools through the binary, against the brokers of `OTTLA_TEST_PEERS`.
+//!
+//! The tests of `deep` need Java, or take as long as `OTTLA_JEPSEN_SECONDS` says.
+
+mod deep;
+mod formats;
+mod postgres;
+mod rest;
+mod rights;
+mod servers;
+mod site;
+mod tools;

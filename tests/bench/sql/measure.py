@@ -1,0 +1,293 @@
+"""SQL beside its peers on one broker: a grouped count beside DuckDB, and Nexmark beside Flink."""
+
+import argparse
+import collections
+import contextlib
+import decimal
+import json
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
+DUCKDB = f"""import duckdb
+source = "read_json('/dev/stdin', format='newline_delimited', columns={{city: 'VARCHAR'}})"
+for city, n in duckdb.sql("{COUNT}".format(source)).fetchall():
+    print(f"{{city}},{{n}}")"""
+COLUMNS = {
+    "person": "id BIGINT, name STRING, city STRING, region STRING, dt BIGINT, extra STRING",
+    "auction": "id BIGINT, seller BIGINT, category BIGINT, dt BIGINT, extra STRING",
+    "bid": "auction BIGINT, bidder BIGINT, price BIGINT, dt BIGINT, extra STRING",
+}
+Q3 = "ON a.seller = p.id WHERE a.category = 10 AND p.region IN ('OR', 'ID', 'CA')"
+Q14 = """SELECT auction, bidder, 0.908 * price AS price,
+    CASE WHEN dt / 3600000 % 24 BETWEEN 8 AND 18 THEN 'dayTime' ELSE 'nightTime' END AS daytime, dt, extra,
+    {0}(extra) - {0}(REPLACE(extra, 'c', '')) AS cs
+    FROM bid WHERE 0.908 * price > 1000000 AND 0.908 * price < 50000000"""
+TUMBLE = "FROM TABLE(TUMBLE(TABLE {}, DESCRIPTOR(ts), INTERVAL '10' SECONDS))"
+
+
+@dataclass
+class Query:
+    """The same question in both dialects. Ours makes a stream unless it has groups."""
+
+    inputs: list[str]
+    result: str
+    ours: str
+    flink: str = ""
+
+
+QUERIES = {
+    "q0": Query(["bid"], COLUMNS["bid"], "SELECT auction, bidder, price, dt, extra FROM bid"),
+    "q1": Query(
+        ["bid"],
+        COLUMNS["bid"].replace("price BIGINT", "price DECIMAL(23, 3)"),
+        "SELECT auction, bidder, 0.908 * price AS price, dt, extra FROM bid",
+    ),
+    "q2": Query(
+        ["bid"], "auction BIGINT, price BIGINT", "SELECT auction, price FROM bid WHERE auction % 123 = 0"
+    ),
+    "q3": Query(
+        ["person", "auction"],
+        "name STRING, city STRING, region STRING, id BIGINT",
+        f"SELECT a.seller, name, city, region, a.id AS id FROM auction a JOIN people p {Q3}",
+        f"SELECT name, city, region, a.id FROM auction a JOIN person p {Q3}",
+    ),
+    "q8": Query(
+        ["person", "auction"],
+        "person BIGINT, name STRING, starttime BIGINT",
+        """SELECT p.id, AS_VALUE(p.id) AS person, MAX(name) AS name, MAX(p.dt / 10000 * 10000) AS starttime
+        FROM person p JOIN auction a WITHIN 10 SECONDS GRACE PERIOD 1 DAY ON p.id = a.seller
+        WHERE p.dt / 10000 = a.dt / 10000 GROUP BY p.id""",
+        f"""SELECT id, name, dt / 10000 * 10000 FROM (SELECT id, name, dt, window_start, window_end
+        {TUMBLE.format("person")}) p JOIN (SELECT seller, window_start, window_end {TUMBLE.format("auction")}
+        GROUP BY seller, window_start, window_end) a
+        ON id = seller AND p.window_start = a.window_start AND p.window_end = a.window_end""",
+    ),
+    "q11": Query(
+        ["bid"],
+        "person BIGINT, bids BIGINT, starttime BIGINT",
+        """SELECT bidder, AS_VALUE(bidder) AS person, COUNT(*) AS bids, MIN(dt) AS starttime
+        FROM bid WINDOW SESSION (10 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY bidder EMIT FINAL""",
+        """SELECT bidder, COUNT(*), MIN(dt) FROM bid WHERE bidder >= 0
+        GROUP BY bidder, SESSION(ts, INTERVAL '10' SECOND)""",
+    ),
+    "q14": Query(
+        ["bid"],
+        "auction BIGINT, bidder BIGINT, price DECIMAL(23, 3), daytime STRING, dt BIGINT, extra STRING, "
+        "cs INT",
+        Q14.format("LEN"),
+        Q14.format("CHAR_LENGTH"),
+    ),
+}
+
+
+@dataclass
+class Cost:
+    seconds: float
+    cpu_seconds: float
+    megabytes: float
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def measure(command: list[str]) -> tuple[Cost, str]:
+    """GNU time measures, since a child of this process would count its memory too."""
+    with tempfile.NamedTemporaryFile("r") as report:
+        timed = ["time", "--format=%e %U %S %M", f"--output={report.name}", *command]
+        output = subprocess.run(timed, stdout=subprocess.PIPE, text=True, check=True).stdout
+        seconds, user, system, kilobytes = map(float, report.read().split())
+    return Cost(seconds, user + system, kilobytes / 1024), output
+
+
+@contextlib.contextmanager
+def serving(command: list[str], port: int) -> Iterator[int]:
+    """Gives the id of a process once it listens."""
+    process = subprocess.Popen(command, env={**os.environ, "RUST_LOG": "error"}, stdout=subprocess.DEVNULL)
+    try:
+        while True:
+            with socket.socket() as probe:
+                if probe.connect_ex(("127.0.0.1", port)) == 0:
+                    break
+            assert process.poll() is None, f"{command} has ended"
+            time.sleep(0.05)
+        yield process.pid
+    finally:
+        process.terminate()
+        process.wait()
+
+
+def cpu_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def events(count: int) -> Iterator[tuple[str, str]]:
+    """Nexmark's mix of 1 person, 3 auctions and 46 bids, 7 ms apart, so that no gap is exactly 10 s."""
+    rng, start = random.Random(0), int(time.time() * 1000) - count * 7 - 100_000
+    for n in range(count):
+        people, row = n // 50 + 1, {"dt": start + n * 7, "extra": rng.randbytes(30).hex()}
+        somebody = rng.randrange(max(0, people - 100), people)
+        if n % 50 == 0:
+            place = {"city": f"c{rng.randrange(10)}", "region": rng.choice(["OR", "ID", "CA", "WA", "AZ"])}
+            yield "person", f"{people - 1}|" + json.dumps({"id": people - 1, "name": f"p{n}", **place, **row})
+        elif n % 50 < 4:
+            yield "auction", json.dumps({"id": n, "seller": somebody, "category": rng.randint(10, 14), **row})
+        else:
+            bid = {"auction": rng.randrange(people * 3), "price": int(10 ** rng.uniform(2, 8))}
+            yield "bid", json.dumps({"bidder": somebody, **bid, **row})
+    # A late bid closes the last sessions.
+    yield "bid", json.dumps({"auction": 1, "bidder": -1, "price": 1, "dt": start + count * 7 + 60_000})
+
+
+@dataclass
+class Site:
+    binary: str
+    folder: str
+    bootstrap: str
+
+    def create(self, topic: str, partitions: int = 1) -> None:
+        options = ["--bootstrap-server", self.bootstrap, "--topic", topic, "--partitions", str(partitions)]
+        measure([self.binary, "kafka-topics", "--create", *options])
+
+    def fill(self, topic: str, blocks: Iterable[str], *options: str) -> None:
+        command = ["kcat", "-P", "-b", self.bootstrap, "-t", topic, *options]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, text=True) as kcat:
+            assert kcat.stdin
+            kcat.stdin.writelines(blocks)
+        assert kcat.returncode == 0
+
+    def rows(self, topic: str) -> collections.Counter[int]:
+        """The hashes of a topic's values, whatever the case of names and the spelling of numbers."""
+        rows: collections.Counter[int] = collections.Counter()
+        command = ["kcat", "-Ceq", "-b", self.bootstrap, "-t", topic]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as kcat:
+            for line in filter(bytes.strip, kcat.stdout or []):
+                row = json.loads(line, parse_float=decimal.Decimal)
+                rows[hash(frozenset((name.lower(), value) for name, value in row.items()))] += 1
+        return rows
+
+    def grouped_count(self, megabytes: int) -> None:
+        rng = random.Random(0)
+        order = '{{"id":{},"city":"도시 {}","price":{:.2f},"tags":["a","b"],"note":"{}"}}\n'.format
+        block = "".join(
+            order(n, rng.randrange(100), rng.random() * 99, rng.randbytes(60).hex()) for n in range(5_000)
+        )
+        print("grouped count      ours, s      MB | kcat into DuckDB, s      MB | time, ours to theirs")
+        for size in (max(1, megabytes // 10), megabytes):
+            topic = f"orders_{size}"
+            self.create(topic, 4)
+            self.fill(topic, (block for _ in range(max(1, size * 10**6 // len(block.encode())))))
+            options = ["--bootstrap-server", self.bootstrap, "--output", "csv"]
+            ours, rows = measure([self.binary, "sql", *options, COUNT.format(topic)])
+            pipe = 'kcat -Ceq -b "$0" -t "$1" -X fetch.wait.max.ms=10 | "$2" -c "$3"'
+            theirs, expected = measure(["sh", "-c", pipe, self.bootstrap, topic, sys.executable, DUCKDB])
+            assert rows.splitlines()[1:] == expected.splitlines(), "the counts differ"
+            print(
+                f"{size:>10} MB {ours.seconds:12.2f} {ours.megabytes:7.0f} | {theirs.seconds:19.2f}"
+                f" {theirs.megabytes:7.0f} | {ours.seconds / theirs.seconds:.2f}"
+            )
+
+    def by_flink(self, sink: str, query: Query, prefix: str = "") -> Cost:
+        kafka = f"'connector'='kafka', 'properties.bootstrap.servers'='{self.bootstrap}', 'format'='json'"
+        source = f"{kafka}, 'scan.startup.mode'='earliest-offset', 'scan.bounded.mode'='latest-offset'"
+        times = "ts AS TO_TIMESTAMP_LTZ(dt, 3), WATERMARK FOR ts AS ts - INTERVAL '4' SECOND"
+        statements = [
+            f"CREATE TABLE {name} ({COLUMNS[name]}, {times}) WITH ({source}, 'topic'='{prefix}{name}')"
+            for name in query.inputs
+        ]
+        statements.append(f"CREATE TABLE sink ({query.result}) WITH ({kafka}, 'topic'='{sink}')")
+        statements.append(f"INSERT INTO sink {query.flink or query.ours}")
+        self.create(sink)
+        class_path = f"{self.folder}:.tools/flink-2.2.0/*"
+        java = ["java", "-Xmx1g", "-Dslf4j.internal.verbosity=ERROR", "-cp", class_path]
+        return measure([*java, "FlinkSql", *statements])[0]
+
+    def by_ours(self, sink: str, query: Query) -> Cost:
+        script = "SET 'auto.offset.reset'='earliest';"
+        for name in query.inputs:
+            source = f"WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON', TIMESTAMP='dt');"
+            script += f"CREATE STREAM {name} ({COLUMNS[name]}) {source}"
+        keyed = COLUMNS["person"].replace("id BIGINT", "id BIGINT PRIMARY KEY")
+        script += f"CREATE TABLE people ({keyed}) WITH (KAFKA_TOPIC='person', FORMAT='JSON', TIMESTAMP='dt');"
+        kind = "TABLE" if "GROUP BY" in query.ours else "STREAM"
+        script += f"CREATE {kind} result WITH (KAFKA_TOPIC='{sink}') AS {query.ours};"
+        url = f"http://127.0.0.1:{(port := free_port())}"
+        keys = [f"listeners={url}", f"bootstrap.servers={self.bootstrap}", f"ksql.service.id={sink}"]
+        keys.append(f"ksql.streams.state.dir={self.folder}/state")
+        with serving([self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)], port) as pid:
+            measure([self.binary, "ksql", url, "--execute", script])
+            # The query is done when it has been idle for longer than a commit's interval.
+            used = -1.0
+            while cpu_seconds(pid) - used > 0.15:
+                used = cpu_seconds(pid)
+                time.sleep(3)
+            peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
+            return Cost(0, cpu_seconds(pid), int(peak) / 1024)
+
+    def nexmark(self, count: int, names: list[str]) -> None:
+        lines: dict[str, list[str]] = collections.defaultdict(list)
+        for topic, line in events(count):
+            lines[topic].append(line + "\n")
+        for topic in COLUMNS:
+            self.create(topic)
+            self.fill(topic, lines[topic], *(["-K|"] if topic == "person" else []))
+        measure(["javac", "-d", self.folder, "tests/bench/sql/FlinkSql.java"])
+        self.create("one-bid")
+        self.fill("one-bid", lines["bid"][:1])
+        start = self.by_flink("flink-start", QUERIES["q0"], "one-").cpu_seconds
+        print(f"Nexmark, {count} events. Flink's start, {start:.1f} CPU-seconds, is not counted.")
+        print("query  records/CPU-s: ours     Flink  ratio | MB: ours  Flink  ratio | rows")
+        for name in names:
+            query = QUERIES[name]
+            theirs, ours = self.by_flink(f"flink-{name}", query), self.by_ours(f"ours-{name}", query)
+            expected, rows = self.rows(f"flink-{name}"), self.rows(f"ours-{name}")
+            # The topic of a table has a row again for each of its updates.
+            is_equal = rows.keys() == expected.keys() if "GROUP BY" in query.ours else rows == expected
+            assert is_equal and rows, f"{name}: {len(rows)} rows differ from Flink's {len(expected)}"
+            records = sum(len(lines[topic]) for topic in query.inputs)
+            fast, slow = records / ours.cpu_seconds, records / max(theirs.cpu_seconds - start, 0.01)
+            print(
+                f"{name:<5} {fast:20.0f} {slow:9.0f} {fast / slow:6.1f} | {ours.megabytes:8.0f}"
+                f" {theirs.megabytes:6.0f} {ours.megabytes / theirs.megabytes:6.2f} | {len(rows)}, equal",
+                flush=True,
+            )
+
+
+def main() -> None:
+    options = argparse.ArgumentParser(prog="cargo xtask bench --sql", description=__doc__)
+    options.add_argument("binary")
+    options.add_argument("--megabytes", type=int, default=1_000, help="for the grouped count; 0 skips it")
+    options.add_argument("--events", type=int, default=2_000_000, help="for Nexmark; 0 skips it")
+    options.add_argument("--queries", nargs="+", choices=QUERIES, default=list(QUERIES))
+    given, port, controller = options.parse_args(), free_port(), free_port()
+    with tempfile.TemporaryDirectory() as folder:
+        file = Path(folder, "server.properties")
+        file.write_text(
+            f"""node.id=1\nprocess.roles=broker,controller\nlog.dirs={folder}/data\nottla.http.listeners=
+            listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
+            controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:{controller}
+            offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1
+            transaction.state.log.min.isr=1\ngroup.streams.initial.rebalance.delay.ms=0"""
+        )
+        measure([given.binary, "kafka-storage", "format", "-t", "Vt6ZAsSRQzKTlHsmVVl1bw", "-c", str(file)])
+        with serving([given.binary, "server", str(file)], port):
+            site = Site(given.binary, folder, f"127.0.0.1:{port}")
+            if given.megabytes:
+                site.grouped_count(given.megabytes)
+            if given.events:
+                site.nexmark(given.events, given.queries)
+
+
+main()
