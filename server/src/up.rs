@@ -17,6 +17,9 @@ use crate::serve::serve_with;
 
 /// The name of the node in `--override PART.KEY=VALUE`.
 const BROKER: &str = "broker.";
+/// The groups of one machine need not wait for further members, as in Kafka's sample file.
+const NODE_DEFAULTS: [&str; 2] =
+    ["--override=group.initial.rebalance.delay.ms=0", "--override=group.streams.initial.rebalance.delay.ms=0"];
 /// Names another binary for the parts, which need not exist yet.
 const PARTS_BINARY: &str = "OTTLA_PARTS";
 
@@ -38,6 +41,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
         Ok(options) => options,
         Err(sentence) => return refuse(&sentence),
     };
+    let of_node = [NODE_DEFAULTS.map(str::to_owned).to_vec(), of_node].concat();
     let other_binary = std::env::var_os(PARTS_BINARY).map(PathBuf::from);
     parts.retain(|(part, _)| other_binary.is_some() || parts::command(part.command).is_some());
     match other_binary.map_or_else(std::env::current_exe, Ok) {

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use libfuzzer_sys::fuzz_target;
 use ottla_tests::fuzz::Entry;
 
-const ENTRIES: [&[Entry]; 7] = [
+const ENTRIES: [&[Entry]; 8] = [
     ottla_tests::fuzz::ENTRIES,
     ottla_connect::fuzz::ENTRIES,
     ottla_connect_api::fuzz::ENTRIES,
@@ -14,6 +14,7 @@ const ENTRIES: [&[Entry]; 7] = [
     ottla_registry::fuzz::ENTRIES,
     ottla_schema::fuzz::ENTRIES,
     ottla_sql::fuzz::ENTRIES,
+    ottla_sql_server::fuzz::ENTRIES,
 ];
 
 fuzz_target!(|input: &[u8]| {
