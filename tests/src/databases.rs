@@ -131,7 +131,7 @@ impl Postgres {
         psql.args(["-h", "127.0.0.1", "-p", &self.port().to_string(), "-U", USER, "-d", database]);
         psql.args(["-XqAt", "-v", "ON_ERROR_STOP=1"]);
         psql.envs([("PGPASSWORD", PASSWORD), ("PGCLIENTENCODING", "UTF8"), ("PGTZ", "UTC")]);
-        run_with(psql, statements).ok().trim_end().to_owned()
+        run_with(psql, statements).ok().trim_end_matches('\n').to_owned()
     }
 
     /// PostgreSQL refuses to run as root.
@@ -223,7 +223,7 @@ impl MariaDb {
     /// Runs statements in [`DATABASE`]. Rows come one on a line, with `|` between the columns.
     #[track_caller]
     pub fn sql(&self, statements: &str) -> String {
-        run_with(mariadb_client(self.port()), statements).ok().trim_end().replace('\t', "|")
+        run_with(mariadb_client(self.port()), statements).ok().trim_end_matches('\n').replace('\t', "|")
     }
 
     fn program(&self, name: &str) -> Command {

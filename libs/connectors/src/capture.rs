@@ -3,6 +3,7 @@
 mod catalogue;
 mod definition;
 mod events;
+mod geometry;
 mod offset;
 mod pgoutput;
 mod settings;

@@ -50,7 +50,7 @@ fn definition() -> ConfigDef {
             "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
         )
         .only("date.timezone", "DB_TIMEZONE")
-        .only("date.calendar.system", "PROLEPTIC_GREGORIAN")
+        .only("trim.sensitive.log", "false")
 }
 
 /// What the shared keys say.

@@ -25,7 +25,6 @@ const NOT_BUILT: &[&str] = &[
 ];
 const ONLY: &[(&str, &str)] = &[
     ("allow.optional.map.keys", "false"),
-    ("s3.enable.conditional.writes", "false"),
     ("s3.object.tagging", "false"),
     ("s3.schema.partition.affix.type", "NONE"),
     ("s3.wan.mode", "false"),

@@ -1,16 +1,15 @@
 //! Debezium's records: changes in their envelopes, logical messages, transactions and heartbeats.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_connect_api::{Context, Header, Record, Result};
-use ottla_schema::{Schema, SchemaAndValue, Value};
+use ottla_schema::{Schema, SchemaAndValue, Value, java};
 
 use super::pgoutput::Datum;
 use super::settings::Settings;
 use super::table::Table;
-use super::values::name_uuid;
+use super::values::{Binary, name_uuid};
 use super::{DEBEZIUM_VERSION, types};
 
 /// Where in the log, or in a snapshot, an event comes from.
@@ -30,7 +29,7 @@ pub(super) struct Events {
     pub(super) records: Vec<Record>,
     pub(super) source: Source,
     /// The events of the current transaction by table, with `provide.transaction.metadata`.
-    counts: Option<BTreeMap<String, i64>>,
+    counts: Option<Vec<(String, i64)>>,
     /// The fields of `source` that never change: version, connector, name and database.
     constants: [Value; 4],
     headers: Vec<Header>,
@@ -39,6 +38,8 @@ pub(super) struct Events {
     skips_unchanged: bool,
     writes_tombstones: bool,
     messages: Topic,
+    /// The form of their content.
+    binary: Binary,
     transactions: Topic,
     heartbeats: Topic,
 }
@@ -74,12 +75,13 @@ impl Events {
             key: format!("__debezium.context.{name}"),
             data: SchemaAndValue::new(Schema::string(), value),
         };
+        let (content, binary) = types::binary(config);
         let heartbeats =
             config.optional("heartbeat.topics.prefix").unwrap_or(config.string("topic.heartbeat.prefix"));
         Self {
             records: Vec::new(),
             source: Source::default(),
-            counts: config.boolean("provide.transaction.metadata").then(BTreeMap::new),
+            counts: config.boolean("provide.transaction.metadata").then(Vec::new),
             constants: [DEBEZIUM_VERSION, "postgresql", prefix, &settings.server.database].map(Value::from),
             headers: headers
                 .into_iter()
@@ -89,7 +91,8 @@ impl Events {
             skipped: config.list("skipped.operations").concat().replace("none", ""),
             skips_unchanged: config.boolean("skip.messages.without.change"),
             writes_tombstones: config.boolean("tombstones.on.delete"),
-            messages: message_topic(settings.topic(&["message"])),
+            messages: message_topic(settings.topic(&["message"]), content),
+            binary,
             transactions: transaction_topic(settings.topic(&[config.string("topic.transaction")])),
             heartbeats: heartbeat_topic([heartbeats, prefix].join(config.string("topic.delimiter"))),
         }
@@ -197,7 +200,7 @@ impl Events {
 
     pub(super) fn message(&mut self, prefix: &str, content: &[u8]) {
         let transaction = if self.source.xid.is_some() { self.count(String::new) } else { Value::Null };
-        let message = Value::Struct(vec![prefix.into(), content.to_vec().into()]);
+        let message = Value::Struct(vec![prefix.into(), self.binary.value(content.to_vec())]);
         let source = self.source_block(&["".into(), "".into()], Value::Null);
         let value = vec!["m".into(), (now_nanos() / 1_000_000).into(), source, transaction, message];
         self.records.push(self.messages.record(prefix.into(), value));
@@ -211,13 +214,12 @@ impl Events {
     }
 
     pub(super) fn commit(&mut self) {
-        if let Some(counts) = &self.counts {
-            let tables = counts
-                .iter()
-                .map(|(table, count)| Value::Struct(vec![table.as_str().into(), (*count).into()]));
-            let tables = if counts.is_empty() { Value::Null } else { Value::Array(tables.collect()) };
-            self.transaction("END", counts.values().sum::<i64>().into(), tables);
-        }
+        let Some(counts) = &mut self.counts else { return };
+        java::sort_as_hash_map(counts, 16, |(table, _)| java::string_hash(table));
+        let total: i64 = counts.iter().map(|(_, count)| count).sum();
+        let tables =
+            counts.drain(..).map(|(table, count)| Value::Struct(vec![table.into(), count.into()])).collect();
+        self.transaction("END", total.into(), Value::Array(tables));
     }
 
     fn transaction(&mut self, status: &str, count: Value, tables: Value) {
@@ -236,8 +238,13 @@ impl Events {
     /// The field `transaction` of the next event of a table.
     fn count(&mut self, table: impl FnOnce() -> String) -> Value {
         let Some(counts) = &mut self.counts else { return Value::Null };
-        let of_table = *counts.entry(table()).and_modify(|count| *count += 1).or_insert(1);
-        let total: i64 = counts.values().sum();
+        let table = table();
+        let index = counts.iter().position(|(known, _)| *known == table).unwrap_or_else(|| {
+            counts.push((table, 0));
+            counts.len() - 1
+        });
+        counts[index].1 += 1;
+        let (of_table, total) = (counts[index].1, counts.iter().map(|(_, count)| count).sum::<i64>());
         Value::Struct(vec![self.transaction_id(), total.into(), of_table.into()])
     }
 
@@ -328,7 +335,7 @@ fn transaction_schema() -> Schema {
     named("event.block", fields).optional()
 }
 
-fn message_topic(name: String) -> Topic {
+fn message_topic(name: String, content: Schema) -> Topic {
     let prefix = || ("prefix", Schema::string().optional());
     let fields = [
         ("op", Schema::string()),
@@ -337,10 +344,7 @@ fn message_topic(name: String) -> Topic {
         ("transaction", transaction_schema()),
         (
             "message",
-            named(
-                "io.debezium.connector.postgresql.Message",
-                [prefix(), ("content", Schema::bytes().optional())],
-            ),
+            named("io.debezium.connector.postgresql.Message", [prefix(), ("content", content.optional())]),
         ),
     ];
     Topic {

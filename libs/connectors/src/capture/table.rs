@@ -62,7 +62,9 @@ impl Table {
             let current = current.iter().find(|current| current.column.name == column.name);
             let new = || Column::new(index, &kind, current, &settings.config);
             let Some(column) = new() else {
-                leave_out(&name, &kind)?;
+                tracing::warn!(
+                    "{name} is left out, since its type has no schema; see include.unknown.datatypes"
+                );
                 continue;
             };
             let disguise = settings.disguises.iter().find(|(columns, _)| columns.matches(&name));
@@ -189,21 +191,6 @@ fn key_indexes(
         declared.iter().map(|name| columns().position(|(_, it)| it.name == *name)).collect();
     let identity = || columns().filter(|(_, column)| column.identifies).map(|(index, _)| index).collect();
     declared.filter(|indexes| !indexes.is_empty()).unwrap_or_else(identity)
-}
-
-fn leave_out(column: &str, kind: &ColumnType) -> Result<()> {
-    if types::NOT_BUILT.contains(&kind.name.as_str()) {
-        let advice = "Exclude the column, or take its text with include.unknown.datatypes=true.";
-        let message = format!(
-            "Ottla's built-in connector does not support the type {} of {column}. {advice}",
-            kind.name
-        );
-        return Err(Error::setting("column.exclude.list", message));
-    }
-    tracing::warn!(
-        "{column} is left out of the events, since its type has no schema; see include.unknown.datatypes"
-    );
-    Ok(())
 }
 
 impl Column {

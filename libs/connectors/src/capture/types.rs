@@ -5,12 +5,10 @@ use ottla_schema::Schema;
 
 use super::VARIABLE_SCALE_DECIMAL;
 use super::catalogue::ColumnType;
+use super::geometry::Shape;
 use super::values::{Binary, Form, Number, Unit};
 use crate::postgres::text::numeric_size;
 
-/// Debezium has structs for these types, which are not built.
-pub(super) const NOT_BUILT: [&str; 9] =
-    ["box", "circle", "geography", "geometry", "line", "lseg", "path", "polygon", "sparsevec"];
 /// Debezium leaves out arrays of these.
 const NO_ARRAYS: [&str; 7] = ["bit", "interval", "money", "name", "point", "varbit", "xml"];
 const TEXTS: [&str; 17] = [
@@ -58,7 +56,7 @@ pub(super) fn enumeration(labels: &str) -> Schema {
     named(Schema::string(), "data.Enum").with_parameter("allowed", labels)
 }
 
-fn named(schema: Schema, name: &str) -> Schema {
+pub(super) fn named(schema: Schema, name: &str) -> Schema {
     schema.with_name(format!("io.debezium.{name}")).with_version(1)
 }
 
@@ -106,22 +104,28 @@ fn scalar(column: &ColumnType, config: &Config) -> Option<(Schema, Form)> {
             (Schema::map(Schema::string(), Schema::string().optional()), Form::HstoreMap)
         }
         "hstore" => (named(Schema::string(), "data.Json"), Form::HstoreJson),
-        "point" => {
-            let (number, wkb, srid) =
-                (Schema::float64(), Schema::bytes().optional(), Schema::int32().optional());
-            let point =
-                Schema::structure([("x", number.clone()), ("y", number), ("wkb", wkb), ("srid", srid)]);
-            (named(point, "data.geometry.Point").with_doc("Geometry (POINT)"), Form::Point)
-        }
         "vector" => vector(Schema::float64(), "data.DoubleVector", Form::Float64),
         "halfvec" => vector(Schema::float32(), "data.FloatVector", Form::Float32),
+        "sparsevec" => {
+            let fields = [
+                ("dimensions", Schema::int16()),
+                ("vector", Schema::map(Schema::int16(), Schema::float64())),
+            ];
+            (
+                named(Schema::structure(fields), "data.SparseDoubleVector").with_doc("Sparse double vector"),
+                Form::SparseVector,
+            )
+        }
         "json" | "jsonb" => text("data.Json"),
         "ltree" => text("data.Ltree"),
         "tsvector" => text("data.Tsvector"),
         "uuid" => text("data.Uuid"),
         "xml" => text("data.Xml"),
         name if TEXTS.contains(&name) => (Schema::string(), Form::Text),
-        _ => return None,
+        name => {
+            let (_, shape) = Shape::ALL.into_iter().find(|(known, _)| *known == name)?;
+            (shape.schema(), Form::Shape(shape))
+        }
     })
 }
 
@@ -144,7 +148,7 @@ fn decimal(precision: Option<i32>, scale: Option<i32>, config: &Config) -> (Sche
     }
 }
 
-fn binary(config: &Config) -> (Schema, Binary) {
+pub(super) fn binary(config: &Config) -> (Schema, Binary) {
     match config.string("binary.handling.mode") {
         "base64" => (Schema::string(), Binary::Base64),
         "base64-url-safe" => (Schema::string(), Binary::Base64Url),

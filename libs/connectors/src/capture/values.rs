@@ -8,6 +8,7 @@ use ottla_schema::json::Json;
 use ottla_schema::time_pattern::Zone;
 use ottla_schema::{Value, decimal, java};
 
+use super::geometry::Shape;
 use crate::calendar::{self, DAY, Reading, SECOND};
 use crate::postgres::text;
 
@@ -43,7 +44,8 @@ pub(super) enum Form {
     IntervalText,
     HstoreJson,
     HstoreMap,
-    Point,
+    Shape(Shape),
+    SparseVector,
     Vector(Box<Form>),
     Array {
         element: Box<Form>,
@@ -128,12 +130,8 @@ impl Form {
                     .map(|(key, value)| ((*key).into(), value.as_deref().into()));
                 self.hstore(pairs.collect())
             }
-            Self::Point => {
-                let (x, y) = text.strip_prefix('(')?.strip_suffix(')')?.split_once(',')?;
-                let (x, y): (f64, f64) = (x.parse().ok()?, y.parse().ok()?);
-                let wkb = [&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat();
-                Value::Struct(vec![x.into(), y.into(), wkb.into(), Value::Null])
-            }
+            Self::Shape(shape) => shape.value(text)?,
+            Self::SparseVector => sparse_vector(text)?,
             Self::Vector(form) => Value::Array(
                 text.trim_matches(['[', ']'])
                     .split_terminator(',')
@@ -167,7 +165,8 @@ impl Form {
             Self::Text | Self::Unknown(_) | Self::HstoreJson | Self::HstoreMap | Self::Vector(_) => "",
             Self::Bytea(_) => "\\x",
             Self::Date(_) | Self::Timestamp(_) | Self::ZonedTimestamp(_) => "1970-01-01",
-            Self::Point => "(0,0)",
+            Self::Shape(shape) => shape.zero(),
+            Self::SparseVector => "{}/0",
             Self::Array { .. } => "{}",
             _ => "0",
         }
@@ -195,7 +194,7 @@ impl Form {
 }
 
 impl Binary {
-    fn value(self, bytes: Vec<u8>) -> Value {
+    pub(super) fn value(self, bytes: Vec<u8>) -> Value {
         match self {
             Self::Bytes => bytes.into(),
             Self::Base64 => BASE64_STANDARD.encode(bytes).into(),
@@ -231,6 +230,17 @@ fn numeric(text: &str, number: Number, scale: Option<i32>) -> Option<Value> {
     })
 }
 
+/// `{1:0.5,3:2}/5`
+fn sparse_vector(text: &str) -> Option<Value> {
+    let (elements, dimensions) = text.strip_prefix('{')?.split_once("}/")?;
+    let element = |text: &str| {
+        let (index, number) = text.split_once(':')?;
+        Some((Value::Int16(index.parse().ok()?), Value::Float64(number.parse().ok()?)))
+    };
+    let elements = elements.split_terminator(',').map(element).collect::<Option<_>>()?;
+    Some(Value::Struct(vec![Value::Int16(dimensions.parse().ok()?), Value::Map(elements)]))
+}
+
 fn date(text: &str, unit: Unit) -> Option<Value> {
     let days = match text {
         "infinity" | "-infinity" if matches!(unit, Unit::Iso) => return Some(text.into()),
@@ -251,7 +261,7 @@ fn time(micros: i64, unit: Unit) -> Option<Value> {
         Unit::Millis => Value::Int32((micros / 1000).try_into().ok()?),
         Unit::Micros => micros.into(),
         Unit::Nanos => micros.checked_mul(1000)?.into(),
-        Unit::Iso => (calendar::iso_time(micros, 0) + "Z").into(),
+        Unit::Iso => (calendar::iso_time(micros % DAY, 0) + "Z").into(),
     })
 }
 
@@ -291,8 +301,11 @@ pub(crate) fn parse_any(text: &str) {
         Form::IntervalMicros,
         Form::IntervalText,
         Form::HstoreJson,
-        Form::Point,
+        Form::SparseVector,
         Form::Array { element: Box::new(Form::Vector(Box::new(Form::Float32))), is_optional: false },
     ];
-    temporal.chain(others).for_each(|form| drop(form.value(text)));
+    temporal
+        .chain(others)
+        .chain(Shape::ALL.map(|(_, shape)| Form::Shape(shape)))
+        .for_each(|form| drop(form.value(text)));
 }

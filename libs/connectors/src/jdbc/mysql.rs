@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::Queryable;
-use mysql_async::{ClientIdentity, Column, Conn, DriverError, IoError, OptsBuilder, Params, SslOpts, Value};
+use mysql_async::{ClientIdentity, Column, Conn, DriverError, OptsBuilder, Params, SslOpts, Value};
 use ottla_connect_api::Context;
 use tokio::runtime::Runtime;
 
@@ -82,8 +82,7 @@ async fn log_in(options: OptsBuilder, tls: &Tls) -> mysql_async::Result<Conn> {
         .with_danger_skip_domain_validation(tls.mode < TlsMode::VerifyFull);
     match Conn::new(options.clone().ssl_opts((tls.mode != TlsMode::Disable).then_some(encrypted))).await {
         Err(
-            mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
-            | mysql_async::Error::Io(IoError::Tls(_)),
+            mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer) | mysql_async::Error::Io(_),
         ) if tls.mode == TlsMode::Prefer => Conn::new(options).await,
         other => other,
     }

@@ -52,6 +52,10 @@ impl Driver for Sqlite {
 
     fn query(&mut self, sql: &str, parameters: &[Cell<'_>], each: &mut RowHandler<'_>) -> Result<()> {
         let mut statement = self.0.prepare(sql)?;
+        // `ATTACH` and `VACUUM INTO` would reach files that the worker has not checked.
+        if statement.column_count() == 0 || !statement.readonly() {
+            return Err(DatabaseError::new(Cause::Other, "the statement is no query"));
+        }
         let mut rows = statement.query(params_from_iter(parameters))?;
         let mut columns = Vec::new();
         while let Some(row) = rows.next()? {

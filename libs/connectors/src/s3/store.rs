@@ -5,7 +5,9 @@ use std::{env, path};
 
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::path::Path;
-use object_store::{BackoffConfig, ClientConfigKey, MultipartUpload, ObjectStoreExt, RetryConfig};
+use object_store::{
+    BackoffConfig, ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
+};
 use ottla_connect_api::{Config, ConfigKey, Context, Error, Result};
 use tokio::runtime::Runtime;
 
@@ -223,7 +225,16 @@ impl Store {
         #[allow(deprecated, reason = "ring is the only provider here")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let bucket = builder(config)?.build().map_err(|error| Error::setting(BUCKET, error))?;
-        Ok(Self { bucket, runtime: runtime()?, context: context.clone() })
+        let store = Self { bucket, runtime: runtime()?, context: context.clone() };
+        // A wrong bucket or key shows now, not at the first upload. A writer may lack the right to list.
+        let probe = Path::from_iter(config.string("topics.dir").split('/').chain(["-"]));
+        store.call(&probe, async {
+            match store.bucket.list_with_delimiter(Some(&probe)).await {
+                Err(error) if !error.to_string().contains("AccessDenied") => Err(error),
+                _ => Ok(()),
+            }
+        })?;
+        Ok(store)
     }
 
     pub(super) fn add_part(&self, upload: &mut Upload, part: Vec<u8>) -> Result<()> {
@@ -259,13 +270,17 @@ impl Store {
     fn call(&self, path: &Path, call: impl Future<Output = object_store::Result<()>>) -> Result<()> {
         let ended = unless_stopped(&self.runtime, &self.context, call);
         ended.ok_or_else(|| Error::failed("The task was stopped during an upload."))?.map_err(|error| {
-            let key = match error {
-                object_store::Error::NotFound { .. } => BUCKET,
-                object_store::Error::PermissionDenied { .. }
-                | object_store::Error::Unauthenticated { .. } => KEY_ID,
-                _ => URL,
+            let message = format!("Cannot write {path}: {error}");
+            let key = match message.split_once("<Code>").map(|(_, code)| code) {
+                Some(code) if code.starts_with("NoSuchBucket") => BUCKET,
+                Some(code) if code.starts_with("SignatureDoesNotMatch") => SECRET,
+                Some(code) if code.starts_with("InvalidAccessKeyId") || code.starts_with("AccessDenied") => {
+                    KEY_ID
+                }
+                Some(_) => return Error::failed(message),
+                None => URL,
             };
-            Error::failed(format!("Cannot write {path}: {error}")).with_key(key)
+            Error::failed(message).with_key(key)
         })
     }
 }

@@ -167,7 +167,6 @@ fn a_filtered_publication_has_only_the_captured_tables() {
 #[test]
 fn wrong_settings_are_refused_by_their_keys() {
     let database = items();
-    database.sql("CREATE TABLE shapes (area box)");
     for (key, value) in [
         ("database.password", "wrong-secret"),
         ("plugin.name", "decoderbufs"),
@@ -180,7 +179,16 @@ fn wrong_settings_are_refused_by_their_keys() {
         let error = database.capture().with(&[(key, value)]).source().expect_err(key);
         assert!(error.key.as_deref() == Some(key) && !error.message.contains("secret"), "{key}: {error}");
     }
-    let mut source = database.capture().source().expect("it starts");
-    let error = eventually("the type is refused", || source.poll().err());
-    assert!(error.message.contains("public.shapes.area"), "{error}");
+}
+
+#[test]
+fn a_value_that_its_field_cannot_hold_may_fail_the_task() {
+    let database = Database::postgres();
+    database.sql(
+        "CREATE TABLE prices (id int PRIMARY KEY, price numeric(5, 2)); INSERT INTO prices VALUES (1, 'NaN')",
+    );
+    let settings = database.capture().with(&[("event.converting.failure.handling.mode", "fail")]);
+    let mut source = settings.source().expect("it starts");
+    let error = eventually("the value is refused", || source.poll().err());
+    assert!(error.is_permanent() && error.message.contains("public.prices.price"), "{error}");
 }

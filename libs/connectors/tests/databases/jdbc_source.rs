@@ -39,6 +39,17 @@ fn sqlite_is_read() {
     reads(&Database::sqlite());
 }
 
+#[test]
+fn a_query_of_sqlite_reaches_no_other_file() {
+    let (database, folder) = (Database::sqlite(), tempfile::TempDir::new().expect("a folder"));
+    database.sql("CREATE TABLE items (id int)");
+    let query = format!("VACUUM INTO '{}/copy.db'", folder.path().display());
+    let settings = database.jdbc_source().with(&[("mode", "bulk"), ("topic.prefix", "t"), ("query", &query)]);
+    let mut source = settings.source().expect("it starts");
+    eventually("it is refused", || source.poll().err());
+    assert!(!folder.path().join("copy.db").exists());
+}
+
 fn maps_each_type(database: &Database) {
     let (raw, bytes, moment) = (
         database.pick("bytea", "blob", "blob"),

@@ -9,6 +9,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use ottla_connect_api::{Record, TopicPartition};
 use ottla_schema::{Schema, SchemaAndValue, Value};
 use ottla_tests::databases::S3;
+use ottla_tests::part::call;
 use ottla_tests::program::{command, run};
 
 use crate::Settings;
@@ -219,11 +220,15 @@ fn names_the_key_of_a_failure(server: &S3) {
             Some(key)
         );
     }
-    let mut sink = settings(server, "none").with(&[("s3.bucket.name", "missing")]).sink().expect("it starts");
-    let error = sink.put((0..3).map(|n| order(n, "a"))).expect_err("there is no such bucket");
-    assert!(
-        error.key.as_deref() == Some("s3.bucket.name") && !error.message.contains("secret-of-tests"),
-        "{error}"
-    );
+    let settings = settings(server, "none").with(&[("s3.bucket.name", "passing")]);
+    let bucket =
+        |method| call(method, &format!("{}/passing", server.url()), &[], "").expect("the server answers");
+    assert_eq!(settings.sink().expect_err("there is no such bucket").key.as_deref(), Some("s3.bucket.name"));
+    bucket("PUT");
+    let mut sink = settings.sink().expect("it starts");
+    sink.put([order(0, "a")]).expect("it is taken");
+    bucket("DELETE");
+    let error = sink.put((1..3).map(|n| order(n, "a"))).expect_err("the bucket has gone");
+    assert!(!error.is_permanent() && !error.message.contains("secret-of-tests"), "{error}");
     assert_eq!(sink.commit().expect("a commit")[&TopicPartition::new("orders", 0)], 0);
 }

@@ -44,6 +44,10 @@ CREATE FUNCTION add_kinds(first int) RETURNS void LANGUAGE sql AS $$
 $$;
 SELECT add_kinds(1);
 
+CREATE TABLE shapes (id int PRIMARY KEY, area box, segment lseg, open path, closed path, outline polygon, round circle, straight line);
+INSERT INTO shapes VALUES (1, '(0,0),(1.5,2)', '(0,1),(2,3)', '[(0,0),(1,1),(2,0)]', '((0,0),(1,1),(2,0))', '((0,0),(1,1),(2,0))',
+                           '<(1,2),3>', '{1,-1,0}');
+
 CREATE TABLE defaults (
     id bigserial PRIMARY KEY, n int NOT NULL DEFAULT -7, yes bool DEFAULT true, word varchar(9) DEFAULT 'it''s',
     exact numeric(6, 2) NOT NULL DEFAULT 1.5, twice float8 DEFAULT 2.5, day date DEFAULT '2020-01-02',

@@ -22,6 +22,7 @@ UPDATE indexed SET word = 'uno';
 DELETE FROM indexed;
 UPDATE "Other"."주문 it's" SET "a ""b""" = NULL;
 INSERT INTO parted VALUES (2);
+UPDATE shapes SET area = NULL;
 TRUNCATE indexed, keyless;
 SELECT pg_logical_emit_message(true, 'audit', 'in a transaction');
 -- block

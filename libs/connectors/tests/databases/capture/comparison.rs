@@ -121,7 +121,11 @@ fn event(key: Option<Json>, value: Option<Json>, headers: impl Iterator<Item = (
 
 /// Keeps only the kind of a value that varies. A transaction's `id` is its number and an LSN.
 fn mask(json: &mut Json) {
-    let Json::Object(fields) = json else { return };
+    let fields = match json {
+        Json::Object(fields) => fields,
+        Json::Array(elements) => return elements.iter_mut().for_each(mask),
+        _ => return,
+    };
     for (name, value) in fields {
         match value {
             Json::Number(_) if VARYING.contains(&name.as_str()) => {
@@ -130,6 +134,8 @@ fn mask(json: &mut Json) {
             Json::String(text) if VARYING.contains(&name.as_str()) || name == "id" => {
                 *text = if text.starts_with("[null") { "a first one" } else { "a text" }.to_owned();
             }
+            // Debezium counts logical messages under the address of an object.
+            Json::String(text) if name == "data_collection" && text.contains('@') => text.clear(),
             _ => mask(value),
         }
     }
@@ -250,7 +256,7 @@ fn debezium_gives_the_same_events_with_doubles_and_filters() {
         ("unavailable.value.placeholder", "unchanged"),
         ("message.prefix.exclude.list", "aud.*"),
         // Debezium writes an infinite timestamp as a year that means nothing.
-        ("column.exclude.list", "public.keyless.n,public.kinds.moment3?,public.required.a"),
+        ("column.exclude.list", "public.keyless.n,public.kinds.moment3?"),
         ("snapshot.include.collection.list", "public.(customers|kinds|defaults|watermarks)"),
     ];
     assert_same(play("doubles", BEFORE, &settings, all_changes));
