@@ -144,6 +144,14 @@ impl From<DatabaseError> for Error {
     }
 }
 
+/// The same error, for which the task is started anew instead of being called again.
+pub(crate) fn without_retry(mut error: Error) -> Error {
+    if error.kind == ErrorKind::Retriable {
+        error.kind = ErrorKind::Failed;
+    }
+    error
+}
+
 /// Regular expressions for whole names, in any case.
 #[derive(Debug, Default)]
 pub(crate) struct Patterns(Vec<JavaPattern>);

@@ -13,6 +13,7 @@ const NOT_BUILT: &[&str] = &[
     "database.connection.factory.class",
     "database.sslfactory",
     "datatype.propagate.source.type",
+    "driver.",
     "notification.enabled.channels",
     "post.processors",
     "signal.data.collection",
@@ -27,6 +28,7 @@ const NOT_BUILT: &[&str] = &[
     "table.whitelist",
 ];
 const ONLY: &[(&str, &str)] = &[
+    ("database.ssl", "false"),
     ("include.schema.comments", "false"),
     ("money.fraction.digits", "2"),
     ("offset.mismatch.strategy", "no_validation"),

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::{Context, Result};
+use ottla_connect_api::{Context, Error, Result};
 use postgres_protocol::escape::escape_identifier;
 
 use super::events::{Events, Source, now_nanos};
@@ -99,10 +99,12 @@ impl Stream {
 
     /// Reads one frame, and gives its size; `None` if the server is silent for `wait`.
     pub(super) fn step(&mut self, wait: Duration, reading: &mut Reading<'_>) -> Result<Option<usize>> {
-        let next = self
-            .connection
-            .next_copy(wait)
-            .map_err(|error| error.within("Cannot read the replication slot"))?;
+        let next = self.connection.next_copy(wait).map_err(|error| {
+            // A lost connection is no fault of the slot's.
+            let is_refused = self.received == 0;
+            let error = Error::from(error.within("Cannot read the replication slot"));
+            if is_refused { error.with_key("slot.name") } else { error }
+        })?;
         let Some(bytes) = next else { return Ok(None) };
         match pgoutput::parse(&bytes).ok_or_else(unexpected)? {
             Frame::Data(lsn, message) => self.handle(lsn, message, reading)?,

@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::{Duration, Instant};
 
-use ottla_connect_api::{Context, Error, ErrorKind, Result, SourceOffset, SourceRecord, SourceTask, json};
+use ottla_connect_api::{Context, Error, Result, SourceOffset, SourceRecord, SourceTask, json};
 
 use super::events::{Events, now_nanos};
 use super::offset::{Position, Stage};
@@ -12,7 +12,7 @@ use super::settings::Settings;
 use super::slot;
 use super::snapshot::Snapshot;
 use super::stream::{Reading, Stream};
-use crate::database::POLL_BYTES_MAX;
+use crate::database::{self, POLL_BYTES_MAX};
 use crate::postgres::Connection;
 
 /// The longest that a poll takes while the server is silent, or sends nothing that is captured.
@@ -200,11 +200,7 @@ impl SourceTask for CaptureTask {
         });
         self.session = Some(read.map_err(|error| {
             self.reconnects += 1;
-            if error.kind == ErrorKind::Retriable && self.reconnects > RECONNECTS_MAX {
-                Error::failed(error)
-            } else {
-                error
-            }
+            if self.reconnects > RECONNECTS_MAX { database::without_retry(error) } else { error }
         })?);
         let mut records: Vec<_> =
             mem::take(&mut self.events.records).into_iter().map(|it| SourceRecord::new(it, None)).collect();

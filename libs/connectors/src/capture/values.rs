@@ -12,8 +12,6 @@ use super::geometry::Shape;
 use crate::calendar::{self, DAY, Reading, SECOND};
 use crate::postgres::text;
 
-/// The milliseconds that PostgreSQL's Java driver has for `infinity` and `-infinity`.
-const INFINITY_MS: [i64; 2] = [9_223_372_036_825_200_000, -9_223_372_036_832_400_000];
 /// Debezium's month of an interval: 30.4375 days.
 const MONTH: i64 = DAY / 16 * 487;
 
@@ -244,9 +242,7 @@ fn sparse_vector(text: &str) -> Option<Value> {
 fn date(text: &str, unit: Unit) -> Option<Value> {
     let days = match text {
         "infinity" | "-infinity" if matches!(unit, Unit::Iso) => return Some(text.into()),
-        "infinity" => i32::MAX.into(),
-        "-infinity" => i32::MIN.into(),
-        _ => calendar::parse_date(text)?,
+        _ => text::infinite_days(text).map(i64::from).or_else(|| calendar::parse_date(text))?,
     };
     Some(match unit {
         Unit::Iso => (calendar::iso_date(days) + "Z").into(),
@@ -266,7 +262,7 @@ fn time(micros: i64, unit: Unit) -> Option<Value> {
 }
 
 fn timestamp(text: &str, unit: Unit) -> Option<Value> {
-    let infinity = ["infinity", "-infinity"].iter().position(|it| *it == text).map(|sign| INFINITY_MS[sign]);
+    let infinity = text::infinite_millis(text);
     let micros = || Some(Reading::of_timestamp(text)?.local);
     let millis = || infinity.or_else(|| Some(micros()?.div_euclid(1000)));
     Some(match (unit, infinity) {

@@ -114,12 +114,13 @@ impl Dialect {
         }
     }
 
-    /// An instant in microseconds, as the clocks of `zone` show it.
+    /// An instant in microseconds, as the clocks of `zone` show it. The greatest is infinite.
     pub(super) fn timestamp(self, instant: i64, zone: &Zone) -> Cell<'static> {
         let offset = calendar::offset_at(zone, instant);
         let local = instant.saturating_add(offset);
         let time = [" ", &calendar::iso_time(local.rem_euclid(DAY), 0)].concat();
         match self {
+            Self::Postgres if instant == i64::MAX || instant == i64::MIN => infinity(instant > 0),
             // A column without a time zone ignores the offset.
             Self::Postgres => {
                 let offset =
@@ -132,10 +133,10 @@ impl Dialect {
     }
 
     pub(super) fn date(self, days: i32) -> Cell<'static> {
-        if self == Self::Sqlite {
-            Cell::Integer(i64::from(days) * (DAY / 1000))
-        } else {
-            day_and(days.into(), "")
+        match self {
+            Self::Postgres if days == i32::MAX || days == i32::MIN => infinity(days > 0),
+            Self::Postgres | Self::MySql => day_and(days.into(), ""),
+            Self::Sqlite => Cell::Integer(i64::from(days) * (DAY / 1000)),
         }
     }
 
@@ -206,6 +207,10 @@ impl Dialect {
             (_, Cell::Text(text)) => format!("'{}'", text.replace('\'', "''")),
         }
     }
+}
+
+fn infinity(is_future: bool) -> Cell<'static> {
+    Cell::Text(if is_future { "infinity" } else { "-infinity" }.into())
 }
 
 fn day_and(days: i64, rest: &str) -> Cell<'static> {

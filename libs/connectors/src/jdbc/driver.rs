@@ -97,7 +97,7 @@ pub(super) struct TableColumn {
     pub(super) name: String,
     pub(super) is_nullable: bool,
     pub(super) is_auto_increment: bool,
-    /// It holds dates, times or timestamps.
+    /// It holds dates, times, timestamps or intervals.
     pub(super) is_temporal: bool,
 }
 
@@ -125,7 +125,9 @@ impl dyn Driver + '_ {
             name,
             is_nullable: nullable == "1",
             is_auto_increment: increments == "1",
-            is_temporal: ["date", "time"].iter().any(|start| kind.to_ascii_lowercase().starts_with(start)),
+            is_temporal: ["date", "time", "interval"]
+                .iter()
+                .any(|start| kind.to_ascii_lowercase().starts_with(start)),
         };
         Ok(self.texts(sql, &parameters)?.into_iter().map(column).collect())
     }

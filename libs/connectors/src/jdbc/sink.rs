@@ -136,9 +136,7 @@ impl SinkTask for Writer {
                     .into_iter()
                     .try_for_each(|(record, error)| self.context.report(record, error))
             }
-            Err(error) if error.kind == ErrorKind::Retriable && self.retries >= self.retries_max => {
-                Err(Error::failed(error))
-            }
+            Err(error) if self.retries >= self.retries_max => Err(database::without_retry(error)),
             Err(error) => {
                 self.retries += 1;
                 self.tables.forget();

@@ -29,12 +29,12 @@ pub(super) fn log_in(
     context: &Context,
 ) -> Result<Socket> {
     let mut socket = Socket::connect(host, port, server.connect_timeout, context)?;
-    if server.tls.mode != TlsMode::Disable {
-        let tls =
-            tls_connection(&server.tls, host).map_err(|error| DatabaseError::new(Cause::Other, error))?;
-        if !socket.encrypt(tls)? && server.tls.mode != TlsMode::Prefer {
-            return Err(DatabaseError::new(Cause::Other, "sslmode asks for TLS, and the server has none"));
-        }
+    if server.tls.mode != TlsMode::Disable && socket.offers_tls()? {
+        socket.encrypt(
+            tls_connection(&server.tls, host).map_err(|error| DatabaseError::new(Cause::Other, error))?,
+        )?;
+    } else if server.tls.mode >= TlsMode::Require {
+        return Err(DatabaseError::new(Cause::Other, "sslmode asks for TLS, and the server has none"));
     }
     let common = [
         ("user", server.user.as_str()),
@@ -55,7 +55,7 @@ fn authenticate(socket: &mut Socket, server: &Server) -> Result<()> {
     let mut scram = None;
     loop {
         socket.send()?;
-        socket.may_wait()?;
+        socket.check_deadline()?;
         match (socket.receive()?, &mut scram) {
             (Message::ErrorResponse(error), _) => return Err(server_error(&error)),
             (Message::AuthenticationCleartextPassword, None) => {

@@ -57,7 +57,7 @@ impl Socket {
     }
 
     /// Asks for TLS: false if the server has none.
-    pub(super) fn encrypt(&mut self, mut tls: ClientConnection) -> Result<bool> {
+    pub(super) fn offers_tls(&mut self) -> Result<bool> {
         frontend::ssl_request(&mut self.output);
         self.send()?;
         while !self.fill(STOP_CHECK_INTERVAL)? {
@@ -65,16 +65,20 @@ impl Socket {
         }
         // More than one byte would be plain text that passes for encrypted.
         match &self.input.split()[..] {
-            b"S" => {}
-            b"N" => return Ok(false),
-            _ => return Err(unexpected()),
+            b"S" => Ok(true),
+            b"N" => Ok(false),
+            _ => Err(unexpected()),
         }
+    }
+
+    pub(super) fn encrypt(&mut self, mut tls: ClientConnection) -> Result<()> {
         while tls.is_handshaking() {
-            unless_timed_out(tls.complete_io(&mut self.tcp))?;
-            self.may_wait()?;
+            if unless_timed_out(tls.complete_io(&mut self.tcp))?.is_none() {
+                self.may_wait()?;
+            }
         }
         self.tls = Some(tls);
-        Ok(true)
+        Ok(())
     }
 
     pub(super) fn send(&mut self) -> Result<()> {
@@ -139,10 +143,16 @@ impl Socket {
         }
     }
 
-    pub(super) fn may_wait(&self) -> Result<()> {
+    pub(super) fn check_deadline(&self) -> Result<()> {
         if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
             return Err(DatabaseError::new(Cause::Transient, "the server has not answered in time"));
         }
+        Ok(())
+    }
+
+    /// Asked after each silence. A task that is to stop still ends the calls that are answered.
+    fn may_wait(&self) -> Result<()> {
+        self.check_deadline()?;
         if self.context.is_stopping() { Err(DatabaseError::stopped()) } else { Ok(()) }
     }
 }

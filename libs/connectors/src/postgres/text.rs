@@ -29,6 +29,19 @@ pub(crate) fn numeric_size(modifier: i32) -> Option<(i32, i32)> {
     Some((packed >> 16, ((packed & 0x7ff) ^ 0x400) - 0x400))
 }
 
+/// The milliseconds that PostgreSQL's Java driver has for an infinite timestamp.
+pub(crate) fn infinite_millis(text: &str) -> Option<i64> {
+    match text {
+        "infinity" => Some(9_223_372_036_825_200_000),
+        "-infinity" => Some(-9_223_372_036_832_400_000),
+        _ => None,
+    }
+}
+
+pub(crate) fn infinite_days(text: &str) -> Option<i32> {
+    infinite_millis(text).map(|millis| if millis > 0 { i32::MAX } else { i32::MIN })
+}
+
 pub(crate) fn bytea(text: &str) -> Option<Vec<u8>> {
     hex::decode(text.strip_prefix("\\x")?).ok()
 }

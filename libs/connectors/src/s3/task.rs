@@ -100,6 +100,8 @@ pub(super) struct Writer {
     settings: Settings,
     store: Store,
     batches: BTreeMap<TopicPartition, Batch>,
+    /// The offsets that follow the closed objects.
+    closed: SinkOffsets,
     encoded: Vec<u8>,
     context: Context,
 }
@@ -107,6 +109,7 @@ pub(super) struct Writer {
 /// The open objects of a partition. They are closed together.
 struct Batch {
     first_offset: i64,
+    last_offset: i64,
     /// Of the first record, if rotation goes by it.
     first_time: Option<i64>,
     scheduled: Option<i64>,
@@ -125,7 +128,14 @@ struct Object {
 
 impl Writer {
     pub(super) fn new(settings: Settings, store: Store, context: &Context) -> Self {
-        Self { settings, store, batches: BTreeMap::new(), encoded: Vec::new(), context: context.clone() }
+        Self {
+            settings,
+            store,
+            batches: BTreeMap::new(),
+            closed: SinkOffsets::new(),
+            encoded: Vec::new(),
+            context: context.clone(),
+        }
     }
 
     /// Encodes the record, and gives its topic and folder, and its time if rotation goes by that.
@@ -159,6 +169,7 @@ impl Writer {
         }
         let batch = self.batches.entry(partition.clone()).or_insert_with(|| Batch {
             first_offset: record.original_offset,
+            last_offset: record.original_offset,
             first_time: time,
             scheduled: self.settings.next_scheduled(now_ms),
             schema: record.value.schema.clone(),
@@ -180,7 +191,7 @@ impl Writer {
             object.parts += 1;
         }
         batch.buffered_bytes = (batch.buffered_bytes + object.content.ready().len()).saturating_sub(before);
-        batch.records += 1;
+        (batch.records, batch.last_offset) = (batch.records + 1, record.original_offset);
         let is_full = object.parts >= PARTS_MAX
             || batch.records >= self.settings.records_max
             || batch.objects.len() >= OPEN_OBJECTS_MAX
@@ -199,6 +210,7 @@ impl Writer {
         while let Some((_, object)) = batch.objects.pop_first() {
             self.store.finish(object.upload, object.content.finish()?)?;
         }
+        self.closed.insert(partition.clone(), batch.last_offset + 1);
         self.batches.remove(partition);
         self.context.request_commit();
         Ok(())
@@ -237,13 +249,21 @@ impl SinkTask for Writer {
 
     fn pre_commit(&mut self, current: &SinkOffsets) -> Result<SinkOffsets> {
         let written = |(partition, offset): (&TopicPartition, &i64)| {
-            (partition.clone(), self.batches.get(partition).map_or(*offset, |batch| batch.first_offset))
+            (
+                partition.clone(),
+                self.batches.get(partition).map_or(*offset, |batch| batch.first_offset.min(*offset)),
+            )
         };
-        Ok(current.iter().map(written).collect())
+        // After a failed put, the current offset may lie inside an object that the put has closed.
+        let is_past_closed = |(partition, offset): &(&TopicPartition, &i64)| {
+            self.closed.get(partition).is_none_or(|closed| closed <= offset)
+        };
+        Ok(current.iter().filter(is_past_closed).map(written).collect())
     }
 
     fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
+            self.closed.remove(partition);
             if let Some(batch) = self.batches.remove(partition) {
                 self.discard(batch);
             }

@@ -26,7 +26,16 @@ fn reads(database: &Database) {
 
 #[test]
 fn postgres_is_read() {
-    reads(&Database::postgres());
+    let database = Database::postgres();
+    reads(&database);
+    let query = "SELECT timestamp 'infinity' AS until, date '0044-03-15 BC' AS day, '{1,2}'::int[] AS list, inet '::1' AS host";
+    let mut source = database
+        .jdbc_source()
+        .with(&[("mode", "bulk"), ("topic.prefix", "t"), ("query", query)])
+        .source()
+        .expect("it starts");
+    let expected = r#"{"until":9223372036825200000,"day":-735160,"list":"{1,2}","host":"::1"}"#;
+    assert_eq!(crate::json(&take(&mut source, 1)[0].value), expected);
 }
 
 #[test]

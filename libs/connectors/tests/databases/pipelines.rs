@@ -13,12 +13,13 @@ use crate::s3;
 use crate::worker::{self, Runtime};
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, name text, price numeric(9, 2), free numeric, day date, \
-                      at timestamp, zoned timestamptz, doc jsonb, raw bytea, tags text[], usual int DEFAULT 5)";
+                      at timestamp, zoned timestamptz, doc jsonb, raw bytea, tags text[], usual int DEFAULT 5, span interval, until timestamp, due date)";
 
 fn orders(first: i32, last: i32) -> String {
     format!(
         "INSERT INTO orders SELECT n, '주문 ' || n, n / 7.0, n + 0.125, date '2024-01-01' + n, timestamp '2024-01-01' + n * interval '1.000001 s',
-             timestamptz '1969-01-01' + n * interval '1 h', jsonb_build_object('n', n), '\\x00ff', ARRAY['a\"b', NULL], NULL
+             timestamptz '1969-01-01' + n * interval '1 h', jsonb_build_object('n', n), '\\x00ff', ARRAY['a\"b', NULL], NULL,
+             n * interval '-1.5 s', 'infinity', '-infinity'
          FROM generate_series({first}, {last}) n;"
     )
 }
@@ -143,4 +144,13 @@ fn debezium_and_ottla_go_on_from_each_others_offsets() {
         insert();
     }
     assert_eq!(ids(), Vec::from_iter(1..=11));
+
+    let mut worker = worker::standalone(Runtime::Ottla, &broker.bootstrap(), offsets.path());
+    worker::create(&worker, "capture", database.capture().with(&[("slot.drop.on.stop", "true")]).pairs());
+    eventually("the last changes have come", || ids().contains(&13).then_some(()));
+    assert!(worker.stop());
+    assert_eq!(
+        database.sql("SELECT slot_name FROM pg_replication_slots WHERE database = current_database()"),
+        ""
+    );
 }

@@ -75,6 +75,7 @@ fn order(n: i64, city: &str) -> Record {
 fn objects_are_written() {
     let server = S3::start();
     commits_only_closed_objects_and_cuts_them_again(&server);
+    commits_nothing_inside_an_object_after_a_failed_put(&server);
     has_a_folder_for_each_value_of_a_field(&server);
     goes_by_the_times_of_records(&server);
     goes_by_the_clock(&server);
@@ -101,6 +102,16 @@ fn commits_only_closed_objects_and_cuts_them_again(server: &S3) {
         objects(server, "plain")[&format!("{name}9.json")],
         "{\"n\":9,\"city\":\"서울\"}\n".as_bytes()
     );
+}
+
+fn commits_nothing_inside_an_object_after_a_failed_put(server: &S3) {
+    let mut sink = settings(server, "failed").sink().expect("it starts");
+    sink.put([order(0, "a")]).expect("it is taken");
+    let error = sink
+        .put([order(1, "a"), order(2, "a"), Record::new("orders", SchemaAndValue::NULL)])
+        .expect_err("a tombstone");
+    assert_eq!(error.key.as_deref(), Some("behavior.on.null.values"));
+    assert!(sink.commit().expect("a commit").is_empty());
 }
 
 fn has_a_folder_for_each_value_of_a_field(server: &S3) {

@@ -5,7 +5,7 @@ use ottla_schema::time_pattern::Zone;
 use ottla_schema::{Schema, Value, decimal, java};
 
 use super::layout::{Column, refusal};
-use crate::calendar::Reading;
+use crate::calendar::{self, Reading};
 use crate::capture::VARIABLE_SCALE_DECIMAL;
 use crate::jdbc::driver::Cell;
 use crate::jdbc::{Database, Dialect};
@@ -55,7 +55,7 @@ fn scalar<'a>(value: &'a Value, schema: &Schema, database: &Database) -> Option<
         Value::Decimal(number) => Cell::Text(java::plain_decimal(number).into()),
         Value::Date(days) => dialect.date(*days),
         Value::Time(millis) => dialect.time(i64::from(*millis) * 1000),
-        Value::Timestamp(millis) => dialect.timestamp(millis.checked_mul(1000)?, &database.zone),
+        Value::Timestamp(millis) => dialect.timestamp(millis.saturating_mul(1000), &database.zone),
         Value::Struct(parts) if schema.name() == Some(VARIABLE_SCALE_DECIMAL) => {
             let number = decimal::from_bytes(parts.get(1)?.as_bytes()?, parts.first()?.as_i64()?).ok()?;
             Cell::Text(java::plain_decimal(&number).into())
@@ -74,9 +74,18 @@ fn debezium_temporal(value: &Value, schema: &Schema, database: &Database) -> Opt
         "Time" => dialect.time(value.as_i64()?.checked_mul(1000)?),
         "MicroTime" => dialect.time(value.as_i64()?),
         "NanoTime" => dialect.time(value.as_i64()? / 1000),
-        "Timestamp" => local(value.as_i64()?.checked_mul(1000)?),
+        "Timestamp" => local(value.as_i64()?.saturating_mul(1000)),
         "MicroTimestamp" => local(value.as_i64()?),
         "NanoTimestamp" => local(value.as_i64()?.div_euclid(1000)),
+        // PostgreSQL would take the bare number for seconds.
+        "MicroDuration" => {
+            let micros = value.as_i64()?;
+            Cell::Text(
+                [if micros < 0 { "-" } else { "" }, &calendar::iso_time(micros.checked_abs()?, 0)]
+                    .concat()
+                    .into(),
+            )
+        }
         "ZonedTimestamp" => {
             dialect.timestamp(Reading::of_timestamp(value.as_str()?)?.instant(&Zone::UTC), &database.zone)
         }

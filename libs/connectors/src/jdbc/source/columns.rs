@@ -7,6 +7,7 @@ use ottla_schema::{Schema, Value, decimal};
 
 use crate::calendar::{self, DAY, Reading, SECOND};
 use crate::jdbc::driver::{Cell, SqlType};
+use crate::postgres::text::{infinite_days, infinite_millis};
 
 pub(super) const GRANULARITIES: [&str; 7] = [
     "connect_logical",
@@ -126,6 +127,14 @@ impl Mapping {
             (SqlType::Text, _) => (*cell.text()?).into(),
             (SqlType::Bytes, Cell::Bytes(bytes)) => bytes.to_vec().into(),
             (SqlType::Bytes, _) => cell.text()?.as_bytes().to_vec().into(),
+            (SqlType::Date, Cell::Text(text)) if text.ends_with("infinity") => {
+                Value::Date(infinite_days(text)?)
+            }
+            (SqlType::Timestamp, Cell::Text(text))
+                if text.ends_with("infinity") && matches!(self.timestamp, Granularity::Logical) =>
+            {
+                Value::Timestamp(infinite_millis(text)?)
+            }
             (SqlType::Date, _) => Value::Date(instant(cell, &Zone::UTC)?.div_euclid(DAY).try_into().ok()?),
             (SqlType::Time, Cell::Integer(millis)) => Value::Time(millis.rem_euclid(DAY / 1000) as i32),
             (SqlType::Time, _) => {

@@ -198,11 +198,10 @@ impl Reader {
             if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         queried.map_err(|error| error.within(format_args!("Cannot read {source}")))?;
-        failure.map_err(|error| {
-            let mut named = Error::new(error.kind, format!("Cannot read {source}: {}", error.message));
-            named.key = error.key;
-            named
-        })?;
+        if let Err(mut error) = failure {
+            error.message.insert_str(0, &format!("Cannot read {source}: "));
+            return Err(error);
+        }
         scan.hand_over(scan.last)?;
         self.has_advanced = self.position != start && !settings.suffix.is_empty();
         Ok(())
@@ -418,9 +417,7 @@ impl Scan<'_> {
             self.settings.mapping.value(*kind, cell).ok_or_else(|| {
                 let (name, text) = (field.name(), java::quoted(&cell.text().unwrap_or_default()));
                 Error::record(format!(
-                    "The column {name} holds {text}, which is no {}.",
-                    field.schema().type_name()
-                ))
+                    "The column {name} holds {text}, which is no {}. With errors.tolerance=all such rows are skipped.", field.schema().type_name()))
             })
         });
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))
