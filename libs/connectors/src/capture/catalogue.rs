@@ -110,7 +110,7 @@ pub(super) fn column_type(connection: &mut Connection, column: &RelationColumn) 
         };
         match (kind.as_str(), category.as_str()) {
             ("d", _) => {
-                (oid, found.is_domain, found.modifier) = (base, true, found.modifier.max(number(&modifier)?))
+                (oid, found.is_domain, found.modifier) = (base, true, found.modifier.max(number(&modifier)?));
             }
             ("b", "A") if name.starts_with('_') && !found.is_array => (oid, found.is_array) = (element, true),
             ("c", _) => break,

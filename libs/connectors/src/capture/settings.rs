@@ -74,7 +74,7 @@ impl Settings {
             columns: Filter::new(config, "column")?,
             messages: Filter::new(config, "message.prefix")?,
             snapshot_tables: patterns(config, "snapshot.include.collection.list")?,
-            keys: by_table(config, "message.key.columns", ';', |key, columns| Patterns::new(key, columns))?,
+            keys: by_table(config, "message.key.columns", ';', Patterns::new)?,
             identities: by_table(config, "replica.identity.autoset.values", ',', identity)?,
             disguises: disguises(config)?,
         })

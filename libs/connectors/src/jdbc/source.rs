@@ -188,7 +188,7 @@ fn connect(settings: &Settings, context: &Context) -> Result<Box<dyn Driver>> {
             driver.run(&format!("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}"))?;
         }
         (Dialect::MySql, Some(level)) => {
-            driver.run(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"))?
+            driver.run(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"))?;
         }
         _ => {}
     }

@@ -126,7 +126,8 @@ impl Format {
                 out.push(b'\n');
             }
             (Kind::Bytes { separator }, Value::Bytes(bytes)) => {
-                out.extend([&bytes[..], separator.as_bytes()].into_iter().flatten())
+                out.extend_from_slice(bytes);
+                out.extend_from_slice(separator.as_bytes());
             }
             (Kind::Bytes { .. }, value) => {
                 let message = format!(

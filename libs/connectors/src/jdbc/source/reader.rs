@@ -369,7 +369,7 @@ impl Scan<'_> {
                 self.bytes += own.iter().map(Cell::bytes).sum::<usize>();
             }
             Err(error) if self.context.tolerates_errors() => {
-                tracing::warn!("a row for {} is skipped: {error}", self.reader.topic)
+                tracing::warn!("a row for {} is skipped: {error}", self.reader.topic);
             }
             Err(error) => return Err(error),
         }
