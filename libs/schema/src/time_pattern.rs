@@ -1,6 +1,7 @@
 //! Java's patterns for dates and times, such as `yyyy-MM-dd'T'HH:mm:ssXXX`, in the locale `en_US`.
 //!
-//! Years range from -9999 to 9999, in the Gregorian calendar also before 1582.
+//! Years range from -9999 to 9999, in the Gregorian calendar also before 1582. Twenty common
+//! zones have names; any other prints as the abbreviation of the tz database, or as `GMT-03:00`.
 
 mod format;
 mod parse;
@@ -184,7 +185,7 @@ mod tests {
     fn a_region_has_its_summer_time() {
         let pattern = TimePattern::new("yyyy-MM-dd HH z", DateTimeFormatter).unwrap();
         let zone = Zone::new("America/Los_Angeles").unwrap();
-        let summer = pattern.parse("2021-07-01 05 PDT").unwrap().epoch_ms(&Zone::UTC).unwrap();
+        let summer = pattern.parse("2021-07-01 05 PST").unwrap().epoch_ms(&Zone::UTC).unwrap();
         assert_eq!(pattern.format(summer, &Zone::UTC).unwrap(), "2021-07-01 12 UTC");
         assert_eq!(pattern.format(INSTANT_MS, &zone).unwrap(), "2021-03-07 07 PST");
     }

@@ -24,7 +24,7 @@ pub enum Type {
     BigInt,
     /// `Value::Float64`
     Double,
-    /// Its values have exactly `scale` digits behind the point.
+    /// Its values have `scale` digits behind the point. Those of GREATEST and LEAST may have fewer.
     Decimal {
         precision: u32,
         scale: u32,

@@ -149,7 +149,10 @@ impl Reading<'_, '_> {
         while let Some(key) = self.json.next_key()? {
             entries.push((key.as_ref().into(), self.value(values).map_err(|error| error.within(&key))?));
         }
-        Ok(Value::Map(java::hash_map(entries)))
+        // ksqlDB makes its HashMap just large enough, and REDUCE sees the order.
+        let mut entries = java::linked_hash_map(entries);
+        java::sort_as_hash_map(&mut entries, 0, |(key, _)| java::hash(key));
+        Ok(Value::Map(entries))
     }
 
     fn structure(&mut self, node: &Node) -> Result<Value, DataError> {

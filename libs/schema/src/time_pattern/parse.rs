@@ -168,7 +168,7 @@ impl Parsed {
                 self.is_afternoon = index == 1;
                 rest
             }),
-            _ => zone(text, self.is_lenient || matches!(letter, 'z' | 'V')).map(|(zone, rest)| {
+            _ => zone(text, letter, self.is_lenient).map(|(zone, rest)| {
                 self.zone = Some(zone);
                 rest
             }),
@@ -197,21 +197,23 @@ fn name<'a>(names: &[&str], text: &'a str) -> Option<(usize, &'a str)> {
     names.iter().enumerate().find_map(|(index, name)| Some((index, rest(name)?)))
 }
 
-fn zone(text: &str, has_names: bool) -> Option<(Zone, &str)> {
+fn zone(text: &str, letter: char, is_lenient: bool) -> Option<(Zone, &str)> {
     let fixed = |seconds: i32, rest| Some((Zone::fixed(String::new(), seconds)?, rest));
     let unprefixed = strip(text, "GMT").or_else(|| strip(text, "UTC"));
     if let Some((seconds, rest)) = offset_seconds(unprefixed.unwrap_or(text)) {
         return fixed(seconds, rest);
     }
-    if has_names {
+    if is_lenient || matches!(letter, 'z' | 'V') {
         let end =
             text.find(|c: char| !c.is_ascii_alphanumeric() && !"/_-+".contains(c)).unwrap_or(text.len());
         if text[..end].contains('/') {
             return Some((Zone::new(&text[..end]).ok()?, &text[end..]));
         }
-        for (short, full, minutes) in NAMES {
+        for (short, full, minutes, region) in NAMES {
             if let Some(rest) = strip(text, full).or_else(|| strip(text, short)) {
-                return fixed(minutes * 60, rest);
+                // DateTimeFormatter takes PST for its region, so that it is PDT in summer.
+                let region = Zone::new(region).ok().filter(|_| !is_lenient);
+                return region.map(|zone| (zone, rest)).or_else(|| fixed(minutes * 60, rest));
             }
         }
     }

@@ -7,28 +7,28 @@ use jiff::tz::{Offset, TimeZone};
 
 use super::TimeError;
 
-/// Abbreviation, full name and minutes east of Greenwich of the zones whose names can be read.
-pub(super) const NAMES: &[(&str, &str, i32)] = &[
-    ("UTC", "Coordinated Universal Time", 0),
-    ("GMT", "Greenwich Mean Time", 0),
-    ("BST", "British Summer Time", 60),
-    ("CEST", "Central European Summer Time", 120),
-    ("CET", "Central European Standard Time", 60),
-    ("EEST", "Eastern European Summer Time", 180),
-    ("EET", "Eastern European Standard Time", 120),
-    ("IST", "India Standard Time", 330),
-    ("KST", "Korean Standard Time", 540),
-    ("JST", "Japan Standard Time", 540),
-    ("AEST", "Australian Eastern Standard Time", 600),
-    ("AEDT", "Australian Eastern Daylight Time", 660),
-    ("EST", "Eastern Standard Time", -300),
-    ("EDT", "Eastern Daylight Time", -240),
-    ("CST", "Central Standard Time", -360),
-    ("CDT", "Central Daylight Time", -300),
-    ("MST", "Mountain Standard Time", -420),
-    ("MDT", "Mountain Daylight Time", -360),
-    ("PST", "Pacific Standard Time", -480),
-    ("PDT", "Pacific Daylight Time", -420),
+/// The names that can be read: abbreviation, full name, minutes east of Greenwich, and region.
+pub(super) const NAMES: &[(&str, &str, i32, &str)] = &[
+    ("UTC", "Coordinated Universal Time", 0, "UTC"),
+    ("GMT", "Greenwich Mean Time", 0, "GMT"),
+    ("BST", "British Summer Time", 60, "Europe/London"),
+    ("CEST", "Central European Summer Time", 120, "Europe/Paris"),
+    ("CET", "Central European Standard Time", 60, "Europe/Paris"),
+    ("EEST", "Eastern European Summer Time", 180, "Europe/Bucharest"),
+    ("EET", "Eastern European Standard Time", 120, "Europe/Bucharest"),
+    ("IST", "India Standard Time", 330, "Asia/Kolkata"),
+    ("KST", "Korean Standard Time", 540, "Asia/Seoul"),
+    ("JST", "Japan Standard Time", 540, "Asia/Tokyo"),
+    ("AEST", "Australian Eastern Standard Time", 600, "Australia/Sydney"),
+    ("AEDT", "Australian Eastern Daylight Time", 660, "Australia/Sydney"),
+    ("EST", "Eastern Standard Time", -300, "America/New_York"),
+    ("EDT", "Eastern Daylight Time", -240, "America/New_York"),
+    ("CST", "Central Standard Time", -360, "America/Chicago"),
+    ("CDT", "Central Daylight Time", -300, "America/Chicago"),
+    ("MST", "Mountain Standard Time", -420, "America/Denver"),
+    ("MDT", "Mountain Daylight Time", -360, "America/Denver"),
+    ("PST", "Pacific Standard Time", -480, "America/Los_Angeles"),
+    ("PDT", "Pacific Daylight Time", -420, "America/Los_Angeles"),
 ];
 
 const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
@@ -74,8 +74,8 @@ impl Zone {
         let short =
             if self.rules.iana_name().is_some() && seconds != 0 { info.abbreviation() } else { &self.id };
         let short = if short.contains('/') { info.abbreviation() } else { short };
-        match NAMES.iter().find(|(name, _, minutes)| *name == short && minutes * 60 == seconds) {
-            Some((_, full, _)) if is_full => (*full).to_owned(),
+        match NAMES.iter().find(|(name, _, minutes, _)| *name == short && minutes * 60 == seconds) {
+            Some((_, full, ..)) if is_full => (*full).to_owned(),
             _ if short != self.id && (is_full || short.starts_with(['+', '-'])) => {
                 format!("GMT{}", offset_text(seconds, ":", true))
             }

@@ -132,6 +132,15 @@ fn cast_number(value: &Value, to: &Type) -> Option<Value> {
     })
 }
 
+/// A number without its fraction, if a BIGINT holds that.
+pub(super) fn whole(number: &Value) -> Option<i64> {
+    match number {
+        Value::Float64(number) => number.to_i64(),
+        Value::Decimal(number) => number.with_scale(0).to_i64(),
+        _ => number.as_i64(),
+    }
+}
+
 pub(crate) fn round_decimal(number: &BigDecimal, scale: i64) -> BigDecimal {
     number.with_scale_round(scale, RoundingMode::HalfUp)
 }

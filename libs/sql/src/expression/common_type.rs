@@ -4,7 +4,7 @@ use bigdecimal::BigDecimal;
 
 use super::{Node, Operation, cast};
 use crate::syntax::quoted_text;
-use crate::{Error, Result, Type, values};
+use crate::{Error, Result, Type, Value, values};
 
 /// The narrowest type of a decimal literal. There is a digit before the point.
 pub(super) fn decimal_type(number: &BigDecimal) -> Result<Type> {
@@ -84,7 +84,9 @@ fn mismatch(ty: &Type, node: &Node) -> Error {
 
 /// The common type so far, widened to hold one more value.
 fn admit(common: &Type, node: &Node) -> Option<Type> {
-    let Some(ty) = &node.ty else { return Some(common.clone()) };
+    let Some(ty) = node.ty.as_ref().filter(|_| !node.as_constant().is_some_and(Value::is_null)) else {
+        return Some(common.clone());
+    };
     let all =
         |start: &Type, nodes: &[Node]| nodes.iter().try_fold(start.clone(), |ty, node| admit(&ty, node));
     match (common, &node.operation, ty) {

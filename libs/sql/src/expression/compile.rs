@@ -211,7 +211,7 @@ impl<'a> Compiler<'a> {
     fn cast(&mut self, value: &Expr, to: &Type) -> Result<Node> {
         let node = self.node(value)?;
         cast::check(node.ty.as_ref(), to)?;
-        Ok(Node::new(Operation::Cast(Box::new(node)), to.clone()))
+        Ok(Node::new(Operation::Cast(Box::new(node), self.is_standard()), to.clone()))
     }
 
     /// Values with their common type.

@@ -6,9 +6,9 @@ use ottla_schema::java;
 
 use super::arithmetic::{self, Calculation};
 use super::predicate::{Predicate, Test};
-use super::{Context, Failure, Outcome, cast};
+use super::{Context, Failure, Outcome, cast, fail};
 use crate::functions::BoundCall;
-use crate::{Result, Type, Value};
+use crate::{Result, Type, Value, values};
 
 static NULL: Value = Value::Null;
 
@@ -39,7 +39,7 @@ pub(crate) enum Operation {
         results: Vec<Node>,
     },
     /// An explicit cast: an error within it gives NULL.
-    Cast(Box<Node>),
+    Cast(Box<Node>, bool),
     /// An implicit cast.
     Convert(Box<Node>),
     Array(Vec<Node>),
@@ -113,12 +113,14 @@ impl Node {
             Operation::Predicate(predicate, is_standard) => {
                 predicate.evaluate(*is_standard, frame, context).map(Value::from)
             }
-            Operation::Cast(value) => Ok(or_null(self.cast(value, frame, context), context)),
-            Operation::Convert(value) => self.cast(value, frame, context),
+            Operation::Cast(value, is_standard) => {
+                Ok(or_null(self.cast(value, *is_standard, frame, context), context))
+            }
+            Operation::Convert(value) => self.cast(value, false, frame, context),
             Operation::Array(elements) => each(elements, frame, context).map(Value::Array),
             Operation::Struct(fields) => each(fields, frame, context).map(Value::Struct),
             Operation::Map(keys, values) => map(keys, values, frame, context),
-            Operation::Call(call) => call.evaluate(self.ty.as_ref(), frame, context),
+            Operation::Call(call) => call.evaluate(frame, context),
         };
         made.map(Cow::Owned)
     }
@@ -128,10 +130,17 @@ impl Node {
         or_null(self.evaluate(frame, context), context)
     }
 
-    fn cast(&self, value: &Node, frame: &Frame<'_>, context: &mut Context) -> Outcome {
+    fn cast(&self, value: &Node, is_standard: bool, frame: &Frame<'_>, context: &mut Context) -> Outcome {
         let evaluated = value.evaluate(frame, context)?;
         let Some((from, to)) = value.ty.as_ref().zip(self.ty.as_ref()) else { return Ok(Value::Null) };
-        context.keep(Cow::Owned(cast::cast(&evaluated, from, to)?))
+        let cast = cast::cast(&evaluated, from, to)?;
+        if is_standard
+            && from.is_number()
+            && cast.as_i64().is_some_and(|it| cast::whole(&evaluated) != Some(it))
+        {
+            return fail(format!("{} is too large for the type {to}", values::text(&evaluated, from)));
+        }
+        context.keep(Cow::Owned(cast))
     }
 
     /// In ksqlDB, as in Java, `+` joins NULL as the text "null".

@@ -79,9 +79,10 @@ fn null_is_false_or_an_error_in_ksqldb_and_unknown_by_the_standard() {
 #[test]
 fn casts_follow_java() {
     check(
-        "CAST(4294967297 AS INT) → 1: INTEGER
+        "CAST(4294967297 AS INT) → 1: INTEGER → null: INTEGER!
+        CAST(9223372036854775808.5 AS BIGINT) → -9223372036854775808: BIGINT → null: BIGINT!
         CAST(-1.9 AS BIGINT) → -1: BIGINT
-        CAST(1E30 AS INT) → 2147483647: INTEGER
+        CAST(1E30 AS INT) → 2147483647: INTEGER → null: INTEGER!
         CAST(' 1.255 ' AS DECIMAL(3, 2)) → 1.26: DECIMAL(3, 2)
         CAST(10 AS DECIMAL(2, 1)) → null: DECIMAL(2, 1)!
         CAST('1e999999999' AS DECIMAL(2, 1)) → null: DECIMAL(2, 1)!
@@ -102,7 +103,7 @@ fn values_of_one_list_get_one_type() {
         ARRAY[1, 'a'] → 'a' is no INTEGER.
         ARRAY[1, s] → INTEGER and STRING have no common type…
         ARRAY[NULL] → The type of the elements is unknown…
-        ARRAY[1] IN (ARRAY['1'], ARRAY[2E0]) → true: BOOLEAN
+        ARRAY[1] IN (ARRAY['1'], ARRAY['3', NULL], ARRAY[2E0]) → true: BOOLEAN
         CASE WHEN n > 0 THEN 1 ELSE 2.5 END → The results of CASE have the types… → 2.5: DECIMAL(11, 1)
         CASE 2 WHEN 1 THEN 'a' WHEN 2 THEN 'b' END → b: STRING
         rowtime = '5' AND 5 = '5' → INTEGER and STRING cannot be compared by =. → true: BOOLEAN

@@ -63,7 +63,7 @@ fn bind(compiler: &mut Compiler<'_>, function: &Function, arguments: &[Expr]) ->
 }
 
 impl BoundCall {
-    pub(crate) fn evaluate(&self, ty: Option<&Type>, frame: &Frame<'_>, context: &mut Context) -> Outcome {
+    pub(crate) fn evaluate(&self, frame: &Frame<'_>, context: &mut Context) -> Outcome {
         let mut values = Vec::with_capacity(self.arguments.len());
         for argument in &self.arguments[..self.arguments.len() - self.lambdas] {
             // ksqlDB passes NULL for a call that fails, but fails with an operator that does.
@@ -78,12 +78,8 @@ impl BoundCall {
             return Ok(Value::Null);
         }
         let outcome = (self.code)(&mut Call { bound: self, values: &values, frame, context });
-        match (outcome.map_err(|failure| Failure(format!("{}: {}", self.name, failure.0)))?, ty) {
-            (Value::Decimal(number), Some(Type::Decimal { scale, .. })) => {
-                Ok(number.with_scale((*scale).into()).into())
-            }
-            (value, _) => context.keep(Cow::Owned(value)),
-        }
+        let value = outcome.map_err(|failure| Failure(format!("{}: {}", self.name, failure.0)))?;
+        context.keep(Cow::Owned(value))
     }
 }
 

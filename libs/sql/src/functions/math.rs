@@ -109,7 +109,9 @@ fn abs(call: &mut Call<'_>) -> Outcome {
 fn whole(call: &Call<'_>, of_double: fn(f64) -> f64, mode: RoundingMode) -> Outcome {
     Ok(match call.value(0) {
         Value::Float64(number) => of_double(*number).into(),
-        Value::Decimal(number) => number.with_scale_round(0, mode).into(),
+        Value::Decimal(number) => {
+            number.with_scale_round(0, mode).with_scale(number.fractional_digit_count()).into()
+        }
         integer => integer.clone(),
     })
 }
@@ -126,8 +128,9 @@ fn trunc(call: &mut Call<'_>) -> Outcome {
 fn to_places(call: &Call<'_>, mode: fn(&BigDecimal) -> RoundingMode) -> Outcome {
     let Some(number) = values::to_decimal(call.value(0)) else { return Ok(call.value(0).clone()) };
     let places = call.integer(1).clamp(-i64::from(MAX_PRECISION) - 1, MAX_PRECISION.into());
-    let rounded =
-        Value::from(number.with_scale_round(places.min(number.fractional_digit_count()), mode(&number)));
+    let scale = number.fractional_digit_count();
+    let rounded = number.with_scale_round(places.min(scale), mode(&number));
+    let rounded = Value::from(rounded.with_scale(if call.count() > 1 { scale } else { 0 }));
     Ok(if call.value(0).as_f64().is_some() { values::to_double(&rounded).into() } else { rounded })
 }
 

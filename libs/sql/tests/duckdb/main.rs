@@ -147,6 +147,18 @@ fn comparable(rows: &[Json], is_ordered: bool) -> Vec<String> {
     rows
 }
 
+/// The first row that differs, or an error of either side.
+fn difference(topics: &Topics, query: &str, answer: &Json) -> Option<String> {
+    let Some(expected) = answer.as_array() else { return Some(format!("DuckDB refuses it: {answer}")) };
+    let rows = match topics.ask(query) {
+        Ok(rows) => rows,
+        Err(error) => return Some(error.show(query, 1)),
+    };
+    let [ours, theirs] = [&rows, expected].map(|rows| comparable(rows, query.contains("ORDER BY")));
+    let row = (0..ours.len().max(theirs.len())).find(|row| ours.get(*row) != theirs.get(*row))?;
+    Some(format!("row {row} is {:?}, but in DuckDB {:?}", ours.get(row), theirs.get(row)))
+}
+
 #[test]
 fn random_queries_give_the_rows_of_duckdb() {
     let setting =
@@ -163,16 +175,13 @@ fn random_queries_give_the_rows_of_duckdb() {
     let queries: Vec<String> = (0..count).map(|_| generator.query()).collect();
     let answers = ask_duckdb(&[statements.clone(), queries.clone()].concat());
 
-    let mut with_rows = 0;
-    for (query, answer) in queries.iter().zip(&answers[statements.len()..]) {
-        let expected =
-            answer.as_array().unwrap_or_else(|| panic!("seed {seed}: DuckDB refuses {query}: {answer}"));
-        let rows = topics
-            .ask(query)
-            .unwrap_or_else(|error| panic!("seed {seed}: {query}\n{}", error.show(query, 1)));
-        let is_ordered = query.contains("ORDER BY");
-        assert_eq!(comparable(&rows, is_ordered), comparable(expected, is_ordered), "seed {seed}: {query}");
-        with_rows += u64::from(!rows.is_empty());
-    }
+    let answers = &answers[statements.len()..];
+    let wrong = queries
+        .iter()
+        .zip(answers)
+        .filter_map(|(query, answer)| Some(format!("{query}\n    {}", difference(&topics, query, answer)?)));
+    let wrong: Vec<String> = wrong.collect();
+    assert!(wrong.is_empty(), "seed {seed}: {} queries differ:\n{}", wrong.len(), wrong.join("\n"));
+    let with_rows = answers.iter().filter(|answer| **answer != json!([])).count() as u64;
     assert!(with_rows * 2 > count, "only {with_rows} of {count} queries had rows");
 }

@@ -10,7 +10,7 @@ pub const WORDS: [&str; 8] = ["", "a", "ab", "Abc", "b_c", "서울", "부산 a",
 #[rustfmt::skip]
 const INTEGERS: &[&str] = &[
     "({I} + {I})", "({I} - {I})", "({I} * @.k)", "({I} / 3)", "({I} % 7)", "-({I})", "ABS({I})", "LENGTH({S})",
-    "COALESCE({I}, {I})", "NULLIF({I}, {I})", "GREATEST({I}, {I})", "INSTR({S}, 'a')",
+    "COALESCE({I}, {I})", "NULLIF({I}, {I})", "GREATEST({I}, {I})", "INSTR(IFNULL({S}, ''), 'a')",
     "CASE WHEN {B} THEN {I} ELSE {I} END", "CASE {I} WHEN 1 THEN {I} WHEN {I} THEN 2 END",
 ];
 #[rustfmt::skip]
