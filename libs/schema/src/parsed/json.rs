@@ -46,8 +46,8 @@ impl JsonSchema {
         self.documents.root()
     }
 
-    /// The target of the `$ref` in `node`, which is a part of [`Self::tree`] or of an earlier target,
-    /// and not a copy of one. A chain of targets has an end.
+    /// The target of the `$ref` in `node`, which is a part of [`Self::tree`] or of an earlier
+    /// target, and not a copy of one. A chain of targets has an end.
     pub fn resolve(&self, node: &Json) -> Option<&Json> {
         Some(self.documents.target(node)?.ok()?.1)
     }

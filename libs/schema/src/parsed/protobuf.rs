@@ -4,9 +4,11 @@
 //! what is printed. prost-reflect links it with its imports: that is what is compared.
 
 mod built_in;
+mod checks;
 mod compare;
 mod descriptor;
 mod link;
+mod maps;
 mod normalize;
 mod options;
 mod print;
@@ -42,6 +44,7 @@ pub(super) fn parse(
             .map_err(|error| SchemaError { place: "the descriptor".to_owned(), ..error })?,
         Err(_) => parse_text(text)?,
     };
+    maps::fold_entries(&mut written.message_type);
     // Printing checks the depth of options, which linking would follow without a limit.
     let canonical = print::print(&written, Form::Canonical)?;
     let linked = link::link(&written, references, origin)?;
@@ -68,6 +71,16 @@ fn parse_text(text: &str) -> Result<FileDescriptorProto, SchemaError> {
             message => SchemaError::new(place, message),
         }
     })
+}
+
+/// `paid_at` as `paidAt`.
+fn camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut joined = words.next().unwrap_or_default().to_owned();
+    for mut letters in words.map(str::chars) {
+        joined.extend(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters));
+    }
+    joined
 }
 
 impl ProtobufSchema {

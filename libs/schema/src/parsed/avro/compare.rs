@@ -254,7 +254,8 @@ impl<'a> Diff<'a> {
     fn missing_field(&mut self, field: &Field, steps: &[Step]) -> Result<Found, TooComplex> {
         let (reading, writing) = self.comparison.direction.roles();
         let description = format!(
-            "The field '{}' at path '{}' in the {reading} schema has no default value and is missing in the {writing} schema",
+            "The field '{}' at path '{}' in the {reading} schema has no default value \
+             and is missing in the {writing} schema",
             field.name,
             self.path(steps),
         );

@@ -78,6 +78,7 @@ impl<'a> Diff<'a> {
             None => self.pairs.insert(pair, None),
         };
         self.comparison.enter()?;
+        self.comparison.spend(weight(&self.reader[reader]) + weight(&self.writer[writer]))?;
         let mut found = Found::new();
         if !self.fits_a_part(reader, writer)? {
             self.shapes(&self.reader[reader], &self.writer[writer], &mut found)?;
@@ -153,7 +154,7 @@ impl<'a> Diff<'a> {
                 let fits = self.fits(*written, *read)?;
                 self.swap();
                 if !fits {
-                    self.keyword(found, "NOT_TYPE_EXTENDED", "not", reader, writer);
+                    self.add(found, "NOT_TYPE_EXTENDED", "/not", Change::Lacks("all values".to_owned()));
                 }
             }
             _ => self.scalars(reader, writer, found)?,
@@ -293,6 +294,21 @@ impl<'a> Diff<'a> {
         }
         Ok(())
     }
+}
+
+/// The steps that the texts and numbers of a schema take, without the schemas inside it.
+fn weight(node: &Node<'_>) -> usize {
+    let bytes = |(keyword, value): (&String, &Json)| match value {
+        _ if ["const", "enum", "pattern"].contains(&keyword.as_str()) => value.to_string().len(),
+        Json::Object(fields) if keyword != "$defs" && keyword != "definitions" => {
+            fields.keys().map(String::len).sum()
+        }
+        Json::Number(number) => {
+            number.to_decimal().map_or(0, |it| it.fractional_digit_count().unsigned_abs() as usize)
+        }
+        _ => 0,
+    };
+    node.json.as_object().into_iter().flatten().map(|field| 1 + bytes(field) / 4).sum()
 }
 
 fn followed(nodes: &[Node<'_>], mut id: Id) -> Id {

@@ -14,8 +14,18 @@ pub(super) struct Limit {
 macro_rules! limits {
     ($($most:literal $most_rule:literal, $least:literal $least_rule:literal);+) => {
         &[$(
-            Limit { keyword: $most, is_maximum: true, added: concat!($most_rule, "_ADDED"), tightened: concat!($most_rule, "_DECREASED") },
-            Limit { keyword: $least, is_maximum: false, added: concat!($least_rule, "_ADDED"), tightened: concat!($least_rule, "_INCREASED") },
+            Limit {
+                keyword: $most,
+                is_maximum: true,
+                added: concat!($most_rule, "_ADDED"),
+                tightened: concat!($most_rule, "_DECREASED"),
+            },
+            Limit {
+                keyword: $least,
+                is_maximum: false,
+                added: concat!($least_rule, "_ADDED"),
+                tightened: concat!($least_rule, "_INCREASED"),
+            },
         )+]
     };
 }
@@ -84,39 +94,41 @@ impl Finding {
         } else {
             ", or set compatibilityPolicy to LENIENT"
         };
+        let fix = |backward: &str, forward: &str| direction.pick(backward, forward).to_owned();
+        let at = format!("{subject} (path '{path}')");
         let (description, fix) = match &self.change {
             Change::Value { reader, writer } => {
                 let (new, old) = direction.pick((reader, writer), (writer, reader));
                 let [is, was] = [new, old].map(|value| value.as_deref().unwrap_or("missing"));
-                let fix = match old {
-                    Some(old) => format!("Keep {old}, or allow {}", direction.pick("more", "less")),
-                    None => "Leave it out".to_owned(),
-                };
-                (format!("The schema at path '{path}' is {is} in the new schema and {was} in the old schema"), fix + lenient)
+                let keep = |old| format!("Keep {old}, or allow {}", direction.pick("more", "less"));
+                let fix = old.as_ref().map_or_else(|| "Leave it out".to_owned(), keep);
+                (
+                    format!("The schema at path '{path}' is {is} in the new schema and {was} in the old one"),
+                    fix,
+                )
             }
             Change::Required => (
-                format!("{subject} (path '{path}') is required in the {reading} schema and not in the {writing} schema"),
-                direction.pick("Take it out of 'required', or give it a 'default'", "Keep it, and keep it required").to_owned(),
+                format!("{at} is required in the {reading} schema and not in the {writing} schema"),
+                fix("Take it out of 'required', or give it a 'default'", "Keep it, and keep it required"),
             ),
             Change::AddedToOpen => (
                 format!(
-                    "{subject} (path '{path}') is only in the {reading} schema, and the {writing} schema has an open \
-                     content model, which allows any value there"
+                    "{at} is only in the {reading} schema, and the {writing} schema is open to any value there"
                 ),
-                direction
-                    .pick("Give it the schema {}, or begin a subject whose objects have 'additionalProperties': false", "Keep it")
-                    .to_owned()
-                    + lenient,
+                fix(
+                    "Give it the schema {}, or begin a subject with 'additionalProperties': false",
+                    "Keep it",
+                ),
             ),
             Change::Removed => (
-                format!("{subject} (path '{path}') of the {writing} schema is missing in the {reading} schema, which does not take it as an additional one"),
-                direction.pick("Keep it", "Leave it out").to_owned() + lenient,
+                format!("{at} is only in the {writing} schema, and the {reading} schema does not allow it"),
+                fix("Keep it", "Leave it out"),
             ),
             Change::Lacks(what) => (
                 format!("The {reading} schema does not take {what} of the {writing} schema at path '{path}'"),
-                direction.pick("Keep all that was allowed, and only add to it", "Allow nothing that was not allowed before").to_owned(),
+                fix("Keep all that was allowed, and only add to it", "Allow nothing that was not allowed"),
             ),
         };
-        Incompatibility::new(Format::Json, self.rule, path, description, fix)
+        Incompatibility::new(Format::Json, self.rule, path, description, fix + lenient)
     }
 }

@@ -12,7 +12,7 @@ fn rules(old: &str, new: &str, policy: JsonPolicy) -> String {
     found.iter().map(|it| format!("{} {}", it.rule, it.path)).collect::<Vec<_>>().join(", ")
 }
 
-/// `d0` is the root, each definition is `body` with `NEXT` for the next one, and the last is `leaf`.
+/// Definitions that are `body`, with `NEXT` for the one that follows, down to `leaf`.
 fn chain(length: usize, body: &str, leaf: &str) -> String {
     let one = |index| {
         format!("'d{index}':{},", body.replace("NEXT", &format!("{{'$ref':'#/$defs/d{}'}}", index + 1)))

@@ -79,11 +79,7 @@ fn write_option(
 /// protoc gives every field a JSON name, though its author wrote none.
 fn drop_usual_json_names(fields: &mut [FieldDescriptorProto], messages: &mut [DescriptorProto]) {
     for field in fields {
-        let mut words = field.name().split('_');
-        let mut usual = words.next().unwrap_or_default().to_owned();
-        for mut letters in words.map(str::chars) {
-            usual.extend(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters));
-        }
+        let usual = super::camel_case(field.name());
         field.json_name.take_if(|name| *name == usual);
     }
     for message in messages {

@@ -3,12 +3,11 @@
 use std::collections::HashSet;
 use std::mem;
 
-use prost_reflect::prost_types::field_descriptor_proto::Label;
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
-use prost_reflect::{DescriptorPool, FileDescriptor, Kind, ReflectMessage};
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, FileDescriptor, ReflectMessage};
 
-use super::{built_in, options};
-use crate::parsed::{Body, MAX_NAME_BYTES, Origin, ParsedSchema, SchemaError};
+use super::{built_in, checks, options};
+use crate::parsed::{Body, Origin, ParsedSchema, SchemaError};
 
 /// The longest chain of files that import one another.
 const MAX_IMPORT_DEPTH: usize = 100;
@@ -21,10 +20,10 @@ pub(super) fn link(
     references: &[(String, ParsedSchema)],
     origin: Origin,
 ) -> Result<FileDescriptor, SchemaError> {
-    check_messages(&written.message_type, written.package().len())?;
+    checks::before_linking(written)?;
     let name = OWN_NAMES[usize::from(references.iter().any(|(name, _)| name == OWN_NAMES[0]))];
     let file = Linker::new(references).add(name, written, origin)?;
-    check_maps(&file)?;
+    checks::map_keys(&file)?;
     Ok(file)
 }
 
@@ -134,46 +133,4 @@ fn place(file: &FileDescriptorProto, path: &[i32]) -> String {
         Some([line, column, ..]) => format!("line {}, column {}", line + 1, column + 1),
         _ => String::new(),
     }
-}
-
-/// Checks what the linker lets pass, or would take too much memory for.
-fn check_messages(messages: &[DescriptorProto], scope_bytes: usize) -> Result<(), SchemaError> {
-    let too_long =
-        |name: &str| SchemaError::new(name, format!("the full name is longer than {MAX_NAME_BYTES} bytes"));
-    if scope_bytes > MAX_NAME_BYTES {
-        return Err(too_long("the package"));
-    }
-    for message in messages {
-        let name_bytes = scope_bytes + 1 + message.name().len();
-        if name_bytes > MAX_NAME_BYTES {
-            return Err(too_long(message.name()));
-        }
-        let options = message.options.iter().flat_map(|options| &options.uninterpreted_option);
-        let is_entry = options.flat_map(|option| &option.name).any(|part| part.name_part == "map_entry");
-        let mut numbers: Vec<_> =
-            message.field.iter().map(|field| (field.number(), field.label() == Label::Repeated)).collect();
-        numbers.sort_unstable();
-        if is_entry && numbers != [(1, false), (2, false)] {
-            return Err(SchemaError::new(
-                message.name(),
-                "a map's entry must have the fields key = 1 and value = 2",
-            ));
-        }
-        check_messages(&message.nested_type, name_bytes)?;
-    }
-    Ok(())
-}
-
-/// An entry that is written by hand may have a key of any type, and codecs rely on a scalar.
-fn check_maps(file: &FileDescriptor) -> Result<(), SchemaError> {
-    for entry in file.parent_pool().all_messages().filter(|message| message.is_map_entry()) {
-        let key = entry.map_entry_key_field().kind();
-        if matches!(key, Kind::Message(_) | Kind::Enum(_) | Kind::Bytes | Kind::Float | Kind::Double) {
-            return Err(SchemaError::new(
-                entry.full_name(),
-                "a map's key must be an integer, a bool or a string",
-            ));
-        }
-    }
-    Ok(())
 }

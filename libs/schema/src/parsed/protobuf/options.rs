@@ -242,7 +242,8 @@ fn unquoted(token: &str) -> Vec<u8> {
         bytes.push(match if byte == b'\\' { rest.next() } else { None } {
             None => byte,
             Some(b'x') => {
-                let digits = (0..2).map_while(|_| char::from(rest.next_if(u8::is_ascii_hexdigit)?).to_digit(16));
+                let digits =
+                    (0..2).map_while(|_| char::from(rest.next_if(u8::is_ascii_hexdigit)?).to_digit(16));
                 digits.fold(0, |number, digit| number * 16 + digit as u8)
             }
             Some(first @ b'0'..=b'7') => {

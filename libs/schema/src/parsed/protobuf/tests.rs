@@ -107,7 +107,7 @@ fn a_map_may_be_written_as_its_entry() {
         proto(&entry("string key = 1; A value = 2;")),
         proto("syntax = 'proto3'; message A { map<string, A> m = 1; }"),
     );
-    assert_eq!(long.normalized(), short.normalized());
+    assert_eq!(long.canonical(), short.canonical());
     assert_eq!(long.incompatibilities(&short, JsonPolicy::Strict), []);
     assert!(refusal(&entry("string key = 1;")).contains("key = 1 and value = 2"));
     assert!(refusal(&entry("A key = 1; A value = 2;")).contains("a map's key"));
@@ -140,6 +140,7 @@ fn a_refusal_names_its_place() {
             "option (a): its value is too deep",
         ),
         (format!("option (a){} = 1;", ".b".repeat(50_000)), "option (a).b.b"),
+        ("message A { reserved 1 to 9, 9; }".to_owned(), "A: the number 9 is reserved twice"),
         ("AAAA".to_owned(), "the schema is neither"),
     ];
     for (text, start) in cases {

@@ -14,7 +14,7 @@ use crate::parsed::shortened;
 const PATTERN_STEPS: usize = 200_000;
 const MATCH_STEPS: usize = 2_000;
 
-/// What a schema says of a property or an item that it does not name.
+/// A schema's content model: its rule for a property or an item that it does not name.
 enum Content {
     Open,
     Partly(Id),

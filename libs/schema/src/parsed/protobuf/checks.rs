@@ -1,0 +1,108 @@
+//! The faults that the linker lets pass, and the sizes at which it would take too long.
+
+use prost_reflect::prost_types::field_descriptor_proto::Label;
+use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
+use prost_reflect::{FileDescriptor, Kind};
+
+use crate::parsed::{MAX_NAME_BYTES, SchemaError};
+
+/// The most messages, fields, enum values and methods of a file. The linker looks through lists.
+const MAX_DECLARATIONS: usize = 50_000;
+/// The most ranges that one type reserves or leaves to extensions. Each field is held against each.
+const MAX_RANGES: usize = 1000;
+/// The most parts of a package's name. Each name of a type is looked for in each.
+const MAX_PACKAGE_PARTS: usize = 32;
+
+type Checked = Result<(), SchemaError>;
+
+pub(super) fn before_linking(file: &FileDescriptorProto) -> Checked {
+    if file.package().split('.').count() > MAX_PACKAGE_PARTS {
+        return Err(SchemaError::new(
+            "the package",
+            format!("its name has more than {MAX_PACKAGE_PARTS} parts"),
+        ));
+    }
+    let (scope_bytes, mut count) = (name(0, file.package())?, file.extension.len());
+    for service in &file.service {
+        name(scope_bytes, service.name())?;
+        count += service.method.len();
+    }
+    types(&file.message_type, &file.enum_type, scope_bytes, &mut count)?;
+    if count > MAX_DECLARATIONS {
+        let message =
+            format!("the schema is too large: more than {MAX_DECLARATIONS} messages, fields and values");
+        return Err(SchemaError::new("", message));
+    }
+    Ok(())
+}
+
+fn types(
+    messages: &[DescriptorProto],
+    enums: &[EnumDescriptorProto],
+    scope_bytes: usize,
+    count: &mut usize,
+) -> Checked {
+    for one in enums {
+        name(scope_bytes, one.name())?;
+        ranges(one.name(), one.reserved_range.iter().map(|range| (range.start(), range.end())))?;
+        *count += one.value.len();
+    }
+    for message in messages {
+        let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end()));
+        let all = reserved.chain(message.extension_range.iter().map(|range| (range.start(), range.end())));
+        ranges(message.name(), all.map(|(start, end)| (start, end.saturating_sub(1))))?;
+        map_entry(message)?;
+        *count += 1 + message.field.len() + message.extension.len();
+        types(&message.nested_type, &message.enum_type, name(scope_bytes, message.name())?, count)?;
+    }
+    Ok(())
+}
+
+/// The length of a full name.
+fn name(scope_bytes: usize, name: &str) -> Result<usize, SchemaError> {
+    let bytes = Some(scope_bytes + 1 + name.len()).filter(|bytes| *bytes <= MAX_NAME_BYTES);
+    bytes
+        .ok_or_else(|| SchemaError::new(name, format!("the full name is longer than {MAX_NAME_BYTES} bytes")))
+}
+
+/// The linker would keep an error for each pair of a field and a range that holds it.
+fn ranges(name: &str, inclusive: impl Iterator<Item = (i32, i32)>) -> Checked {
+    let mut ranges: Vec<_> = inclusive.collect();
+    ranges.sort_unstable();
+    match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
+        Some(pair) => Err(SchemaError::new(name, format!("the number {} is reserved twice", pair[1].0))),
+        None if ranges.len() > MAX_RANGES => {
+            Err(SchemaError::new(name, format!("it reserves more than {MAX_RANGES} ranges")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn map_entry(message: &DescriptorProto) -> Checked {
+    let options = message.options.iter().flat_map(|options| &options.uninterpreted_option);
+    let is_entry = options.flat_map(|option| &option.name).any(|part| part.name_part == "map_entry");
+    let has = |number| {
+        message.field.iter().any(|field| field.number() == number && field.label() != Label::Repeated)
+    };
+    if is_entry && !(message.field.len() == 2 && has(1) && has(2)) {
+        return Err(SchemaError::new(
+            message.name(),
+            "a map's entry must have the fields key = 1 and value = 2",
+        ));
+    }
+    Ok(())
+}
+
+/// An entry that is written by hand may have a key of any type, and codecs rely on a scalar.
+pub(super) fn map_keys(file: &FileDescriptor) -> Checked {
+    for entry in file.parent_pool().all_messages().filter(|message| message.is_map_entry()) {
+        let key = entry.map_entry_key_field().kind();
+        if matches!(key, Kind::Message(_) | Kind::Enum(_) | Kind::Bytes | Kind::Float | Kind::Double) {
+            return Err(SchemaError::new(
+                entry.full_name(),
+                "a map's key must be an integer, a bool or a string",
+            ));
+        }
+    }
+    Ok(())
+}
