@@ -43,7 +43,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             say(&format!("ottla {}\n", crate::VERSION))
         }
         Some((option, [])) if ["--help", "-h", "help"].contains(&option.as_str()) => {
-            let names = tools::names().chain(parts::commands().map(|command| command.name));
+            let names = tools::all_names().chain(parts::commands().map(|command| command.name));
             say(&format!("{HELP}\nTools: {}\n", names.collect::<Vec<_>>().join(", ")))
         }
         Some((command, rest)) => {

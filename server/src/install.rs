@@ -53,8 +53,11 @@ fn link_scripts(binary: &Path, bin: &Path) -> io::Result<usize> {
     std::fs::create_dir_all(bin)?;
     // `sql` is too general a name for a program on the path.
     let of_parts = parts::commands().map(|command| command.name).filter(|name| *name != "sql");
-    let scripts: BTreeSet<&str> =
-        tools::names().chain(scripts::SCRIPTS).chain([scripts::SECURITY_MIGRATION]).chain(of_parts).collect();
+    let scripts: BTreeSet<&str> = tools::all_names()
+        .chain(scripts::SCRIPTS)
+        .chain([scripts::SECURITY_MIGRATION])
+        .chain(of_parts)
+        .collect();
     let names = scripts.iter().flat_map(|name| [format!("{name}.sh"), (*name).to_owned()]);
     for name in names.chain([scripts::JPS.to_owned()]) {
         let link = bin.join(name);

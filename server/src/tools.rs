@@ -2,6 +2,8 @@
 //!
 //! One thread drives the tool; others serve its links, read standard input, and wait for Ctrl-C.
 
+#[cfg(feature = "registry")]
+mod schemas;
 mod security;
 mod zookeeper;
 
@@ -65,15 +67,28 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     TOOLS.iter().copied().chain([DUMP_LOG, STORAGE])
 }
 
+/// The same with Confluent's tools for schemas.
+pub(crate) fn all_names() -> impl Iterator<Item = &'static str> {
+    let all = names();
+    #[cfg(feature = "registry")]
+    let all = all.chain(schemas::names());
+    all
+}
+
 /// Whether Kafka has a tool of this name that Ottla has too; `.sh` may follow it.
 pub fn is_tool(name: &str) -> bool {
     let name = name.strip_suffix(".sh").unwrap_or(name);
-    names().any(|tool| tool == name)
+    all_names().any(|tool| tool == name)
 }
 
 /// Runs a tool to its end.
 pub fn run(name: &str, arguments: &[String]) -> ExitCode {
-    match name.strip_suffix(".sh").unwrap_or(name) {
+    let name = name.strip_suffix(".sh").unwrap_or(name);
+    #[cfg(feature = "registry")]
+    if let Some(ended) = schemas::run(name, arguments) {
+        return ended;
+    }
+    match name {
         DUMP_LOG => return dump_log(arguments),
         STORAGE => return crate::format::run_storage(arguments),
         _ => {}
@@ -83,21 +98,27 @@ pub fn run(name: &str, arguments: &[String]) -> ExitCode {
 
 /// Runs a tool that talks to a cluster: by this dialer, or as its arguments say.
 pub(crate) fn run_by(name: &str, arguments: &[String], dialer: Option<Dialer>) -> ExitCode {
-    try_run(name, arguments, dialer).unwrap_or_else(|sentence| crate::output::refuse(&sentence))
+    try_run(name, arguments, dialer, |_| Ok(())).unwrap_or_else(|sentence| crate::output::refuse(&sentence))
 }
 
-fn try_run(name: &str, arguments: &[String], dialer: Option<Dialer>) -> Result<ExitCode, String> {
+fn try_run(
+    name: &str,
+    arguments: &[String],
+    dialer: Option<Dialer>,
+    prepare: impl FnOnce(&mut Tool) -> Result<(), String>,
+) -> Result<ExitCode, String> {
     let (arguments, tls_file) = zookeeper::take_tls_file(arguments)?;
     let mut environment = environment(&arguments)?;
     let dialer = dialer.map_or_else(|| security::dialer(&arguments, &environment), Ok)?;
     if !dialer.is_plain() {
         environment.secure_links();
     }
-    let tool = match ottla_tools::start(name, &arguments, &environment, &mut ottla_link::process::rng()) {
+    let mut tool = match ottla_tools::start(name, &arguments, &environment, &mut ottla_link::process::rng()) {
         Some(Ok(tool)) => tool,
         Some(Err(exit)) => return Ok(end(exit)),
         None => return Ok(end(Exit::not_found(name))),
     };
+    prepare(&mut tool)?;
     let dialer = match (tool.zookeeper(), tls_file.as_deref()) {
         (Some(connect), file) => zookeeper::choose(connect, zookeeper::dialer(file)?, dialer),
         (None, file) if name == ZOOKEEPER_SHELL => zookeeper::dialer(file)?,

@@ -22,6 +22,9 @@ mod server;
 mod settings;
 mod store;
 mod subject;
+#[cfg(feature = "native")]
+#[doc(hidden)]
+pub mod tools;
 
 #[doc(hidden)]
 pub use self::{

@@ -1,17 +1,54 @@
-//! The suites of the schema registry.
+//! The suites of the schema registry, and of the rules that it judges schemas by.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
 
 use crate::phase::Given;
-use crate::shell::Outcome;
+use crate::phases::{WHOLE, live, suites};
+use crate::repository::target;
+use crate::shell::{Outcome, command, run};
+use crate::tools;
 
-pub fn gate(_: &Given) -> Outcome {
-    Ok(())
+const SUITES: [&str; 3] = ["registry", "registry_clients", "schema_rules"];
+const SIMULATED_SEEDS: u64 = 40;
+const BENCH_MAX: Duration = Duration::from_secs(30 * 60);
+
+const PYTHON: [&str; 4] = [
+    "confluent-kafka[avro,json,protobuf]==2.16.1",
+    "fastavro==1.14.0",
+    "jsonschema==4.26.0",
+    "protobuf==7.37.1",
+];
+const GO: [&str; 5] = [
+    "github.com/twmb/franz-go v1.22.3",
+    "github.com/twmb/franz-go/pkg/sr v1.9.0",
+    "github.com/hamba/avro/v2 v2.31.0",
+    "github.com/bufbuild/protocompile v0.14.1",
+    "google.golang.org/protobuf v1.36.12",
+];
+
+pub fn gate(given: &Given) -> Outcome {
+    tools::python_packages("registry-python", &PYTHON)?;
+    suites(&SUITES, given, |_| {})
 }
 
-pub fn deep(_: &Given) -> Outcome {
-    Ok(())
+pub fn deep(given: &Given) -> Outcome {
+    tools::kafka()?;
+    tools::jars("avro-1.12.1", "tests/peers/avro.xml")?;
+    tools::python_packages("registry-python", &PYTHON)?;
+    tools::npm_packages("registry-node", &["@confluentinc/schemaregistry@1.10.1", "kafkajs@2.2.4"])?;
+    tools::in_go("libs/registry/tests/clients/orders.go", &GO)?;
+    live(&SUITES, given)?;
+    suites(&["registry_simulated"], given, |test| {
+        test.env("OTTLA_REGISTRY_SEEDS", format!("{}..{}", given.seed, given.seed + SIMULATED_SEEDS));
+    })
 }
 
 /// Measures the optimised binary.
-pub fn bench(_binary: &std::path::Path, _arguments: &[&str]) -> Outcome {
-    Ok(())
+pub fn bench(binary: &Path, _arguments: &[&str]) -> Outcome {
+    run(command(format!("cargo build {WHOLE} --example registry_bench").split(' ')), BENCH_MAX)?;
+    let mut bench = Command::new(target().join("debug/examples/registry_bench"));
+    bench.env("OTTLA_BIN", binary);
+    run(bench, BENCH_MAX)
 }

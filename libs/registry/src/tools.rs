@@ -1,0 +1,413 @@
+//! The records of `kafka-avro-console-producer` and its five siblings: lines of JSON on the one
+//! side, and records with the id of their schema on the other.
+//!
+//! Everything else, from the options to the splitting of lines, is that of Kafka's console tools.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use ottla_auth::Keys;
+use ottla_kafka::{ConsumerRecord, ProducerRecord};
+use ottla_schema::Format;
+use ottla_schema::codec::Codec;
+use ottla_schema::registry::{Definition, Deserializer, HttpRegistry, Registry, Settings, Writer};
+use ottla_schema::wire::{SchemaId, header_name};
+
+/// The tools, and the format that each writes. A consumer reads all three.
+pub const TOOLS: [(&str, Format); 6] = [
+    ("kafka-avro-console-producer", Format::Avro),
+    ("kafka-avro-console-consumer", Format::Avro),
+    ("kafka-protobuf-console-producer", Format::Protobuf),
+    ("kafka-protobuf-console-consumer", Format::Protobuf),
+    ("kafka-json-schema-console-producer", Format::Json),
+    ("kafka-json-schema-console-consumer", Format::Json),
+];
+
+/// `TOOL` stands for the tool's name.
+pub const PRODUCER_HELP: &str = "\
+TOOL --bootstrap-server HOST:PORT --topic TOPIC --property value.schema=SCHEMA
+
+Writes each line of JSON as a record with a schema. It has the options and the properties of
+kafka-console-producer, and these properties (--property KEY=VALUE, or --reader-config FILE):
+
+  schema.registry.url     http://localhost:8081 unless it is set. A login: basic.auth.user.info,
+                          bearer.auth.token. TLS: schema.registry.ssl.*
+  value.schema            The schema; or value.schema.file, or value.schema.id
+  value.refs              Its references: [{\"name\": …, \"subject\": …, \"version\": …}]
+  value.schema.full.name  The message of a Protobuf file, if it is not the first
+  key.schema, key.refs …  The same for keys, with parse.key=true
+  key.serializer          Keys without a schema: Kafka's StringSerializer, ShortSerializer,
+                          IntegerSerializer or LongSerializer
+  auto.register.schemas, use.latest.version, normalize.schemas, value.subject.name.strategy,
+  value.schema.id.serializer, json.fail.invalid.schema
+                          As for Confluent's serializers
+";
+
+/// `TOOL` stands for the tool's name.
+pub const CONSUMER_HELP: &str = "\
+TOOL --bootstrap-server HOST:PORT --topic TOPIC [--from-beginning]
+
+Prints each record that has a schema as a line of JSON. It has the options and the properties of
+kafka-console-consumer, and these properties (--property KEY=VALUE, or --formatter-config FILE):
+
+  schema.registry.url  http://localhost:8081 unless it is set. A login: basic.auth.user.info,
+                       bearer.auth.token. TLS: schema.registry.ssl.*
+  key.deserializer     Keys without a schema: one of Kafka's, such as StringDeserializer
+  print.schema.ids     Prints the schema's id after a key and a value, behind schema.id.separator
+";
+
+const URL: &str = "schema.registry.url";
+
+/// Turns the JSON in a record's key and value into their format.
+#[derive(Debug)]
+pub struct Encoder {
+    key: Option<Key>,
+    value: Side,
+}
+
+#[derive(Debug)]
+enum Key {
+    Schema(Side),
+    Text,
+    /// Of so many bytes.
+    Integer(usize),
+}
+
+/// The schema of the keys, or of the values.
+#[derive(Debug)]
+struct Side {
+    registry: Arc<dyn Registry>,
+    definition: Definition,
+    codec: Codec,
+    settings: Settings,
+    writer: OnceLock<Writer>,
+}
+
+impl Encoder {
+    /// Reads the schemas that the reader's properties name. The error is a sentence.
+    pub fn new<'a>(
+        format: Format,
+        properties: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Self, String> {
+        let keys = keys(properties);
+        Self::with_registry(format, keys.clone(), Arc::new(HttpRegistry::from_keys(&keys).map_err(text)?))
+    }
+
+    fn with_registry(format: Format, mut keys: Keys, registry: Arc<dyn Registry>) -> Result<Self, String> {
+        if let Some(older) = keys.get("auto.register").map(str::to_owned) {
+            keys.set("auto.register.schemas", &older, "auto.register");
+        }
+        keys.set_default("json.fail.invalid.schema", "true");
+        let side = |is_key| Side::new(format, &keys, registry.clone(), is_key);
+        let key = match keys.get("key.serializer").and_then(|class| class.rsplit('.').next()) {
+            _ if !is_set(&keys, "parse.key") => None,
+            None => Some(Key::Schema(side(true)?)),
+            Some("StringSerializer") => Some(Key::Text),
+            Some("ShortSerializer") => Some(Key::Integer(2)),
+            Some("IntegerSerializer") => Some(Key::Integer(4)),
+            Some("LongSerializer") => Some(Key::Integer(8)),
+            Some(other) => {
+                return Err(format!(
+                    "key.serializer: {other} is none of StringSerializer, ShortSerializer, IntegerSerializer and \
+                     LongSerializer. For keys with a schema, set key.schema in its place"
+                ));
+            }
+        };
+        Ok(Self { key, value: side(false)? })
+    }
+
+    /// A key or a value that is null stays so.
+    pub fn encode(&self, record: &mut ProducerRecord) -> Result<(), String> {
+        let ProducerRecord { topic, key, value, headers, .. } = record;
+        if let Some((form, key)) = self.key.as_ref().zip(key.as_mut()) {
+            match form {
+                Key::Schema(side) => *key = side.write(topic, key, headers)?,
+                Key::Integer(bytes) => *key = integer(key, *bytes)?,
+                Key::Text => {}
+            }
+        }
+        if let Some(value) = value {
+            *value = self.value.write(topic, value, headers)?;
+        }
+        Ok(())
+    }
+}
+
+impl Side {
+    fn new(format: Format, keys: &Keys, registry: Arc<dyn Registry>, is_key: bool) -> Result<Self, String> {
+        let side = side(is_key);
+        let key = |ending: &str| format!("{side}.{ending}");
+        if let Some(unbuilt) = ["metadata", "rule.set"].map(key).iter().find(|key| keys.get(key).is_some()) {
+            return Err(format!(
+                "{unbuilt} is not supported: register the schema with it, and set {side}.schema.id"
+            ));
+        }
+        let mut settings = Settings::from_keys(keys, is_key).map_err(text)?;
+        let (source, definition) = definition(format, keys, &*registry, side)?;
+        let wrong = |error: &dyn std::fmt::Display| format!("{source}: {error}");
+        let parsed = registry.parse(&definition).map_err(|error| wrong(&error))?;
+        if parsed.format() != format {
+            return Err(wrong(&format!(
+                "the schema is of type {}, and this tool writes {format}",
+                parsed.format()
+            )));
+        }
+        let codec = match keys.get(&key("schema.full.name")) {
+            Some(name) => Codec::of_message(&parsed, name, settings.options),
+            None => Codec::new(&parsed, settings.options),
+        };
+        // A schema that is named by its id is in the registry, with whatever metadata it has.
+        if let Some(id) =
+            keys.get(&key("schema.id")).and_then(|id| id.parse().ok()).filter(|_| !settings.auto_register)
+        {
+            settings.use_id = settings.use_id.or(Some(id));
+        }
+        let codec = codec.map_err(|error| wrong(&error))?;
+        Ok(Self { registry, definition, codec, settings, writer: OnceLock::new() })
+    }
+
+    fn write(
+        &self,
+        topic: &str,
+        json: &[u8],
+        headers: &mut Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<Bytes, String> {
+        let unfit = |error| format!("the {} does not fit its schema: {error}", side(self.settings.is_key));
+        let writer = match self.writer.get() {
+            Some(writer) => writer,
+            None => {
+                // A mistake in the first line leaves no schema behind in the registry.
+                self.codec.from_json(json, &mut Vec::new()).map_err(unfit)?;
+                let writer = Writer::for_codec(
+                    &*self.registry,
+                    topic,
+                    &self.definition,
+                    self.codec.clone(),
+                    &self.settings,
+                );
+                let writer = writer.map_err(text)?;
+                self.writer.get_or_init(|| writer)
+            }
+        };
+        headers.extend(writer.header().map(|(name, id)| (name.into(), Some(id.into()))));
+        writer.write_json(json).map(Bytes::from).map_err(unfit)
+    }
+}
+
+/// The schema of a side, and the property or the file that gave it.
+fn definition(
+    format: Format,
+    keys: &Keys,
+    registry: &dyn Registry,
+    side: &str,
+) -> Result<(String, Definition), String> {
+    let given = |ending: &str| keys.get(&format!("{side}.{ending}"));
+    if let Some(id) = given("schema.id") {
+        let source = format!("{side}.schema.id={id}");
+        let id = id.parse().map_err(|_| format!("{source}: it is no number"))?;
+        let found = registry.schema(SchemaId::Id(id), None).map_err(|error| format!("{source}: {error}"))?;
+        return Ok((source, found));
+    }
+    let (source, text) = match (given("schema"), given("schema.file")) {
+        (Some(text), _) => (format!("{side}.schema"), text.to_owned()),
+        (None, Some(path)) => (
+            path.to_owned(),
+            ottla_link::text::read(path).map_err(|error| format!("{path}: cannot be read: {error}"))?,
+        ),
+        (None, None) => {
+            return Err(format!(
+                "Must provide the {side} schema in either {side}.schema, {side}.schema.id, or {side}.schema.file"
+            ));
+        }
+    };
+    let references = given("refs")
+        .map(serde_json::from_str)
+        .transpose()
+        .map_err(|error| format!("{side}.refs: {error}"))?;
+    Ok((source, Definition::new(format, text).with_references(references.unwrap_or_default())))
+}
+
+fn integer(text: &[u8], bytes: usize) -> Result<Bytes, String> {
+    let (text, unused_bits) = (String::from_utf8_lossy(text), 64 - 8 * bytes);
+    let number = text.parse::<i64>().ok().filter(|number| number << unused_bits >> unused_bits == *number);
+    let number = number.ok_or_else(|| format!("the key '{text}' is no integer of {} bits", 8 * bytes))?;
+    Ok(Bytes::copy_from_slice(&number.to_be_bytes()[8 - bytes..]))
+}
+
+/// Turns the key and the value of a record into JSON.
+#[derive(Debug)]
+pub struct Decoder {
+    /// `None` for what is not printed, or is left to one of Kafka's deserializers.
+    key: Option<Deserializer>,
+    value: Option<Deserializer>,
+    /// `None` unless ids are printed.
+    id_separator: Option<String>,
+    null: String,
+}
+
+impl Decoder {
+    /// By the formatter's properties. The error is a sentence.
+    pub fn new<'a>(properties: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Self, String> {
+        let properties = Vec::from_iter(properties);
+        let registry = HttpRegistry::from_keys(&keys(properties.iter().copied())).map_err(text)?;
+        Self::with_registry(&properties, Arc::new(registry))
+    }
+
+    fn with_registry(properties: &[(&str, &str)], registry: Arc<dyn Registry>) -> Result<Self, String> {
+        let keys = &keys(properties.iter().copied());
+        // `Keys` trims its values, and a separator may be a blank.
+        let written = |key: &str| properties.iter().find(|given| given.0 == key).map(|given| given.1);
+        let deserializer = |is_key, is_printed: bool| {
+            let is_ours = is_printed && keys.get(&format!("{}.deserializer", side(is_key))).is_none();
+            let settings = Settings::from_keys(keys, is_key).map_err(text)?;
+            Ok::<_, String>(is_ours.then(|| Deserializer::new(registry.clone(), settings)))
+        };
+        let separator = written("schema.id.separator").unwrap_or("\t");
+        Ok(Self {
+            key: deserializer(true, is_set(keys, "print.key"))?,
+            value: deserializer(false, keys.get("print.value").is_none() || is_set(keys, "print.value"))?,
+            id_separator: is_set(keys, "print.schema.ids").then(|| separator.to_owned()),
+            null: written("null.literal").unwrap_or("null").to_owned(),
+        })
+    }
+
+    /// The error names the record's place.
+    pub fn decode(&self, record: &mut ConsumerRecord) -> Result<(), String> {
+        let ConsumerRecord { topic, partition, offset, key, value, headers, .. } = record;
+        for (is_key, deserializer, bytes) in [(true, &self.key, key), (false, &self.value, value)] {
+            let Some(deserializer) = deserializer else { continue };
+            let header = headers
+                .iter()
+                .rfind(|(name, _)| name == header_name(is_key))
+                .and_then(|(_, id)| id.as_deref());
+            let shown = bytes.as_ref().map(|bytes| {
+                let opened = deserializer.open(topic, bytes, header).map_err(text)?;
+                Ok((opened.codec.to_json(opened.payload).map_err(text)?, opened.id.to_string()))
+            });
+            let shown = shown.transpose().map_err(|error: String| {
+                let advice = if is_key { " For keys without a schema, set key.deserializer." } else { "" };
+                let error = error.trim_end_matches('.');
+                format!(
+                    "the {} at offset {offset} of {topic}-{partition} cannot be read: {error}.{advice}",
+                    side(is_key)
+                )
+            })?;
+            let (json, id) = shown.unwrap_or_else(|| (self.null.clone(), self.null.clone()));
+            *bytes = Some(
+                self.id_separator
+                    .as_ref()
+                    .map(|separator| format!("{json}{separator}{id}"))
+                    .unwrap_or(json)
+                    .into(),
+            );
+        }
+        Ok(())
+    }
+}
+
+fn keys<'a>(properties: impl Iterator<Item = (&'a str, &'a str)>) -> Keys {
+    let mut keys = Keys::default();
+    properties.for_each(|(key, value)| keys.set(key, value, "--property"));
+    keys.set_default(URL, "http://localhost:8081");
+    keys
+}
+
+/// As Kafka's tools read their flags: all but `true` is false.
+fn is_set(keys: &Keys, key: &str) -> bool {
+    keys.flag(key, false) == Ok(true)
+}
+
+fn side(is_key: bool) -> &'static str {
+    if is_key { "key" } else { "value" }
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_schema::registry::MemoryRegistry;
+
+    use super::*;
+
+    const ORDER: &str =
+        r#"{"type":"record","name":"Order","fields":[{"name":"note","type":["null","string"]}]}"#;
+
+    fn written(
+        registry: &Arc<MemoryRegistry>,
+        format: Format,
+        properties: &[(&str, &str)],
+        key: &str,
+        value: &str,
+    ) -> Result<ConsumerRecord, String> {
+        let mut record = ProducerRecord::new("orders", value.to_owned()).with_key(key.to_owned());
+        Encoder::with_registry(format, keys(properties.iter().copied()), registry.clone())?
+            .encode(&mut record)?;
+        let ProducerRecord { topic, key, value, headers, .. } = record;
+        Ok(ConsumerRecord {
+            topic,
+            partition: 0,
+            offset: 7,
+            timestamp: 0,
+            log_append_time: false,
+            key,
+            value,
+            headers,
+            leader_epoch: 0,
+        })
+    }
+
+    fn shown(
+        registry: &Arc<MemoryRegistry>,
+        properties: &[(&str, &str)],
+        mut record: ConsumerRecord,
+    ) -> Result<[Bytes; 2], String> {
+        Decoder::with_registry(properties, registry.clone())?.decode(&mut record)?;
+        Ok([record.key, record.value].map(Option::unwrap_or_default))
+    }
+
+    #[test]
+    fn keys_and_values_come_back_with_their_ids() {
+        let (registry, value) = (Arc::default(), r#"{"note":{"string":"커피"}}"#);
+        let properties = [("parse.key", "true"), ("key.schema", r#""long""#), ("value.schema", ORDER)];
+        let record = written(&registry, Format::Avro, &properties, "5", value).unwrap();
+        assert_eq!(record.key.as_deref(), Some(&[0, 0, 0, 0, 1, 10][..]));
+        let printing = [("print.key", "true"), ("print.schema.ids", "true"), ("schema.id.separator", " ")];
+        assert_eq!(shown(&registry, &printing, record).unwrap(), ["5 1".to_owned(), format!("{value} 2")]);
+        assert!(written(&registry, Format::Avro, &[("value.schema.id", "2")], "", value).is_ok());
+        let refusal = written(&registry, Format::Json, &[("value.schema.id", "2")], "", value).unwrap_err();
+        assert_eq!(refusal, "value.schema.id=2: the schema is of type AVRO, and this tool writes JSON");
+    }
+
+    #[test]
+    fn a_message_is_chosen_by_its_name_and_a_key_may_have_no_schema() {
+        let registry = Arc::default();
+        let properties = [
+            ("value.schema", "syntax = 'proto3'; package p; message A {} message B { int32 n = 1; }"),
+            ("value.schema.full.name", "p.B"),
+            ("parse.key", "true"),
+            ("key.serializer", "org.apache.kafka.common.serialization.ShortSerializer"),
+        ];
+        let record = written(&registry, Format::Protobuf, &properties, "-2", r#"{"n": 3}"#).unwrap();
+        assert_eq!(shown(&registry, &[], record.clone()).unwrap(), [&b"\xff\xfe"[..], br#"{"n":3}"#]);
+        let refusal = shown(&registry, &[("print.key", "true")], record).unwrap_err();
+        assert!(
+            refusal.starts_with("the key at offset 7 of orders-0")
+                && refusal.ends_with("set key.deserializer."),
+            "{refusal}"
+        );
+        assert!(
+            written(&registry, Format::Protobuf, &properties, "32768", "{}").unwrap_err().contains("16 bits")
+        );
+    }
+
+    #[test]
+    fn a_wrong_first_line_registers_nothing() {
+        let registry = Arc::default();
+        let refusal = written(&registry, Format::Json, &[("value.schema", r#"{"type":"string"}"#)], "", "1")
+            .unwrap_err();
+        assert!(refusal.starts_with("the value does not fit its schema"), "{refusal}");
+        assert!(registry.subjects().unwrap().is_empty());
+    }
+}
