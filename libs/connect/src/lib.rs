@@ -14,6 +14,8 @@ mod group;
 mod io;
 mod job;
 #[cfg(feature = "native")]
+mod mirror_maker;
+#[cfg(feature = "native")]
 #[doc(hidden)]
 pub mod native;
 mod passwords;
@@ -31,4 +33,5 @@ pub use ottla_connect_api::*;
 /// The commands of the binary.
 #[cfg(feature = "native")]
 #[doc(hidden)]
-pub const COMMANDS: &[ottla_link::command::Command] = &[native::STANDALONE, native::DISTRIBUTED];
+pub const COMMANDS: &[ottla_link::command::Command] =
+    &[native::STANDALONE, native::DISTRIBUTED, mirror_maker::COMMAND];

@@ -5,6 +5,8 @@ pub const ENTRIES: &[(&str, fn(&[u8]))] = &[
     #[cfg(feature = "native")]
     ("jdbc_url", |bytes| crate::jdbc::url::parse_any(&String::from_utf8_lossy(bytes))),
     #[cfg(feature = "native")]
+    ("mirror_offset_sync", crate::mirror::fuzz),
+    #[cfg(feature = "native")]
     ("pgoutput", crate::capture::parse_any_frame),
     #[cfg(feature = "native")]
     ("postgres_value", |bytes| crate::capture::parse_any_value(&String::from_utf8_lossy(bytes))),

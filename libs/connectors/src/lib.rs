@@ -9,10 +9,13 @@ mod calendar;
 mod capture;
 #[cfg(feature = "native")]
 mod database;
+mod datagen;
 #[doc(hidden)]
 pub mod fuzz;
 #[cfg(feature = "native")]
 mod jdbc;
+#[cfg(feature = "native")]
+mod mirror;
 #[cfg(feature = "native")]
 mod postgres;
 #[cfg(feature = "native")]
@@ -28,6 +31,13 @@ use ottla_connect_api::Connector;
 #[doc(hidden)]
 pub fn connectors() -> Vec<Arc<dyn Connector>> {
     vec![
+        Arc::new(datagen::DatagenConnector),
+        #[cfg(feature = "native")]
+        Arc::new(mirror::MirrorSourceConnector::default()),
+        #[cfg(feature = "native")]
+        Arc::new(mirror::MirrorCheckpointConnector),
+        #[cfg(feature = "native")]
+        Arc::new(mirror::MirrorHeartbeatConnector),
         #[cfg(feature = "native")]
         Arc::new(jdbc::JdbcSink),
         #[cfg(feature = "native")]

@@ -12,14 +12,14 @@ const BENCH_MAX: Duration = Duration::from_secs(60 * 60);
 
 pub fn gate(given: &Given) -> Outcome {
     servers()?;
-    suites(&["databases"], given, |_| {})
+    suites(&["databases", "mirror"], given, |_| {})
 }
 
 /// Debezium itself answers, and the pipelines also run against Apache Kafka.
 pub fn deep(given: &Given) -> Outcome {
     servers()?;
     debezium()?;
-    live_tests(&["databases"], &["debezium", "pipelines"], given)
+    live_tests(&["databases", "mirror"], &["debezium", "pipelines", "mirror"], given)
 }
 
 /// Measures the optimised binary beside Debezium in Java's worker. An argument is the number of rows.

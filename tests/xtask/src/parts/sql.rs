@@ -10,7 +10,8 @@ pub fn gate(given: &Given) -> Outcome {
 }
 
 pub fn deep(given: &Given) -> Outcome {
-    (0..given.by_depth([1, 10, 100])).try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
+    (0..given.by_depth([1, 10, 100]))
+        .try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
 }
 
 fn duckdb(given: &Given, seed: u64, queries: u64) -> Outcome {

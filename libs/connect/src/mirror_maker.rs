@@ -1,0 +1,275 @@
+//! `connect-mirror-maker`: a worker with MirrorMaker 2's connectors for each flow of one file.
+
+use ottla_auth::Keys;
+use ottla_connect_api::Properties;
+use ottla_link::command::{Command, Settings};
+use ottla_link::text;
+
+use crate::native::{Dedicated, run_dedicated};
+
+pub(crate) const COMMAND: Command = Command {
+    name: "connect-mirror-maker",
+    help: "\
+ottla connect-mirror-maker FILE [--clusters ALIAS...] [--override KEY=VALUE]...
+
+Copies topics, their settings and the offsets of groups between clusters, until Ctrl-C or SIGTERM.
+
+  FILE        Kafka's connect-mirror-maker.properties, such as
+                clusters = old, new
+                old.bootstrap.servers = old:9092
+                new.bootstrap.servers = new:9092
+                old->new.enabled = true
+                sync.group.offsets.enabled = true
+  --clusters  Runs only the flows into these clusters.
+",
+    run,
+};
+
+const PACKAGE: &str = "org.apache.kafka.connect.mirror.";
+const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
+/// The beginnings of the keys that stand alone in the file and are for every worker.
+const OF_WORKERS: [&str; 9] = [
+    "config.providers",
+    "offset.storage",
+    "config.storage",
+    "status.storage",
+    "key.converter",
+    "value.converter",
+    "header.converter",
+    "task",
+    "worker",
+];
+/// The same for every client.
+const OF_CLIENTS: [&str; 4] = ["bootstrap.servers", "security.protocol", "ssl.", "sasl."];
+const CLIENTS: [&str; 3] = ["admin.", "consumer.", "producer."];
+
+fn run(arguments: &[String]) -> Result<(), String> {
+    let (mut others, mut targets) = (Vec::new(), Vec::new());
+    let mut rest = arguments.iter().peekable();
+    while let Some(argument) = rest.next() {
+        match argument.as_str() {
+            "--clusters" => {
+                targets.extend(std::iter::from_fn(|| rest.next_if(|next| !next.starts_with('-'))));
+            }
+            _ => others.push(argument.clone()),
+        }
+    }
+    // The file may follow the aliases.
+    let last = targets.pop_if(|last| std::path::Path::new(last).is_file());
+    others.splice(..0, last.cloned());
+    let given = Settings::read(&others, 1)?;
+    let mut workers = workers(&given.keys, &targets)?;
+    let mut written = Keys::default();
+    given.files.iter().for_each(|path| written.read(path, &text::read(path).unwrap_or_default()));
+    restore_placeholders(&mut workers, &written, &given.keys);
+    run_dedicated(workers)
+}
+
+/// The connectors are stored in a topic, which is not to hold the secrets of config providers.
+fn restore_placeholders(workers: &mut [Dedicated], written: &Keys, expanded: &Keys) {
+    let is_overridden = |key| expanded.origin(key) == Some("--override");
+    for (key, placeholder) in
+        written.iter().filter(|(key, value)| value.contains("${") && !is_overridden(key))
+    {
+        let last_word = key.rsplit('.').next().unwrap_or(key);
+        let values = workers.iter_mut().flat_map(|worker| &mut worker.connectors).flatten();
+        for (_, value) in
+            values.filter(|(copy, value)| copy.ends_with(last_word) && expanded.written(key) == Some(value))
+        {
+            placeholder.clone_into(value);
+        }
+    }
+}
+
+fn workers(keys: &Keys, targets: &[&String]) -> Result<Vec<Dedicated>, String> {
+    let clusters = keys.list("clusters");
+    if clusters.len() < 2 {
+        return Err(
+            "connect-mirror-maker needs a file whose key clusters names two or more: see --help".to_owned()
+        );
+    }
+    if let Some(unknown) = targets.iter().find(|target| !clusters.contains(&target.as_str())) {
+        return Err(format!("--clusters {unknown}: the file has only {}", clusters.join(", ")));
+    }
+    for (key, _) in keys.iter() {
+        let Some((source, rest)) = key.split_once("->") else { continue };
+        if !clusters.contains(&source)
+            || !clusters.iter().any(|target| rest.starts_with(&format!("{target}.")))
+        {
+            return Err(
+                keys.blame(key, format!("a flow is between two of the clusters {}", clusters.join(", ")))
+            );
+        }
+    }
+    let pairs =
+        clusters.iter().flat_map(|source| clusters.iter().map(move |target| Flow { keys, source, target }));
+    let flows = pairs.filter(|flow| flow.source != flow.target);
+    let flows =
+        flows.filter(|flow| targets.is_empty() || targets.iter().any(|target| *target == flow.target));
+    let workers = flows.filter_map(|flow| flow.worker().transpose()).collect::<Result<Vec<_>, _>>()?;
+    if workers.is_empty() {
+        return Err(format!("no flow is enabled: set {}->{}.enabled=true", clusters[0], clusters[1]));
+    }
+    Ok(workers)
+}
+
+struct Flow<'a> {
+    keys: &'a Keys,
+    source: &'a str,
+    target: &'a str,
+}
+
+impl Flow<'_> {
+    /// A flow that is not enabled still has a worker for its heartbeats.
+    fn worker(&self) -> Result<Option<Dedicated>, String> {
+        let Self { keys, source, target } = *self;
+        let name = format!("{source}->{target}");
+        let beats = keys
+            .flag(&format!("{name}.emit.heartbeats.enabled"), keys.flag("emit.heartbeats.enabled", true)?)?;
+        let is_enabled = keys.flag(&format!("{name}.enabled"), false)?;
+        if !is_enabled && !beats {
+            return Ok(None);
+        }
+        let mut own = self.cluster(target)?;
+        own.extend(self.beginning_with(&OF_WORKERS));
+        let mut worker = Keys::default();
+        for (key, value) in &own {
+            let origin = keys.origin(&format!("{target}.{key}")).or(keys.origin(key));
+            worker.set(key, value, origin.unwrap_or(&name));
+        }
+        worker.set_default("client.id", &name);
+        worker.set_default("group.id", &format!("{source}-mm2"));
+        for (key, topic) in [("offset", "offsets"), ("status", "status"), ("config", "configs")] {
+            worker.set_default(&format!("{key}.storage.topic"), &format!("mm2-{topic}.{source}.internal"));
+        }
+        ["key", "value", "header"]
+            .iter()
+            .for_each(|part| worker.set_default(&format!("{part}.converter"), BYTES));
+        let connector = |kind: &str| self.connector(&format!("Mirror{kind}Connector"), is_enabled);
+        let connectors =
+            ["Source", "Checkpoint", "Heartbeat"].map(connector).into_iter().collect::<Result<_, _>>()?;
+        Ok(Some(Dedicated { worker_id: name, keys: worker, connectors }))
+    }
+
+    fn connector(&self, class: &str, is_enabled: bool) -> Result<Properties, String> {
+        let mirrors = ottla_connectors::connectors().into_iter().filter(|it| it.class().starts_with(PACKAGE));
+        let definitions: Vec<_> = mirrors.map(|connector| connector.definition()).collect();
+        let is_for_all = |key: &str| {
+            key == "tasks.max"
+                || key.ends_with(".class")
+                || definitions.iter().any(|it| it.key(key).is_some())
+        };
+        let mut config = properties(self.keys);
+        config.retain(|key, _| is_for_all(key));
+        for (side, alias) in [("source", self.source), ("target", self.target)] {
+            for (key, value) in self.cluster(alias)? {
+                let scope =
+                    if CLIENTS.iter().any(|client| key.starts_with(client)) { "" } else { "cluster." };
+                config.insert(format!("{side}.{scope}{key}"), value);
+            }
+            config.insert(format!("{side}.cluster.alias"), alias.to_owned());
+        }
+        config.extend(properties(&self.keys.below(&format!("{}->{}.", self.source, self.target))));
+        let class_name = format!("{PACKAGE}{class}");
+        let fixed = [("name", class), ("connector.class", &class_name), ("enabled", &is_enabled.to_string())];
+        config.extend(ottla_connect_api::properties(fixed));
+        // Nobody sees the status of these connectors, so a wrong key ends the command.
+        match definitions.iter().find_map(|definition| definition.parse(&config).err()) {
+            Some(error) => Err(format!("{}->{}: {}", self.source, self.target, error.message)),
+            None => Ok(config),
+        }
+    }
+
+    /// The keys below a cluster's alias. Those of a connection also hold for each kind of client.
+    fn cluster(&self, alias: &str) -> Result<Properties, String> {
+        let mut all = self.beginning_with(&OF_CLIENTS);
+        all.extend(properties(&self.keys.below(&format!("{alias}."))));
+        if !all.contains_key("bootstrap.servers") {
+            return Err(format!(
+                "{alias}.bootstrap.servers is not set: name the brokers of the cluster {alias}"
+            ));
+        }
+        for (key, value) in
+            all.clone().iter().filter(|(key, _)| OF_CLIENTS.iter().any(|start| key.starts_with(start)))
+        {
+            CLIENTS
+                .iter()
+                .for_each(|client| _ = all.entry(format!("{client}{key}")).or_insert_with(|| value.clone()));
+        }
+        Ok(all)
+    }
+
+    fn beginning_with(&self, starts: &[&str]) -> Properties {
+        let mut all = properties(self.keys);
+        all.retain(|key, _| starts.iter().any(|start| key.starts_with(start)));
+        all
+    }
+}
+
+fn properties(keys: &Keys) -> Properties {
+    ottla_connect_api::properties(keys.iter())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(more: &str) -> Result<Vec<Dedicated>, String> {
+        let mut keys = Keys::default();
+        keys.read(
+            "mm2.properties",
+            &format!("clusters=a, b\na.bootstrap.servers=a:1\nb.bootstrap.servers=b:1\n{more}"),
+        );
+        workers(&keys, &[])
+    }
+
+    #[test]
+    fn a_flow_gets_the_keys_of_its_clusters_and_its_own() {
+        let file = "a->b.enabled=true\ntopics=x\na->b.topics=y\ngroups=g\n\
+                    security.protocol=SSL\na.consumer.isolation.level=read_committed";
+        let [there, back] = &read(file).unwrap()[..] else { panic!("two workers") };
+        let of_worker =
+            ["bootstrap.servers", "group.id", "offset.storage.topic", "producer.security.protocol"];
+        assert_eq!(
+            of_worker.map(|key| there.keys.get(key).unwrap()),
+            ["b:1", "a-mm2", "mm2-offsets.a.internal", "SSL"]
+        );
+        let of_connector = [
+            "enabled",
+            "topics",
+            "groups",
+            "source.cluster.bootstrap.servers",
+            "source.consumer.isolation.level",
+        ];
+        assert_eq!(
+            of_connector.map(|key| &there.connectors[0][key]),
+            ["true", "y", "g", "a:1", "read_committed"]
+        );
+        assert_eq!([&back.connectors[0]["enabled"], &back.connectors[0]["topics"]], ["false", "x"]);
+    }
+
+    #[test]
+    fn the_secret_of_a_provider_stays_out_of_the_connectors() {
+        let lines = ["${env:PASSWORD}", "secret"].map(|value| format!("a.ssl.key.password={value}"));
+        let [mut written, mut expanded] = [(); 2].map(|()| Keys::default());
+        written.read("mm2.properties", &lines[0]);
+        expanded.read("mm2.properties", &lines[1]);
+        let mut workers = read(&lines[1]).unwrap();
+        restore_placeholders(&mut workers, &written, &expanded);
+        assert_eq!(workers[0].connectors[0]["source.consumer.ssl.key.password"], "${env:PASSWORD}");
+        assert!(
+            workers
+                .iter()
+                .flat_map(|worker| &worker.connectors)
+                .flatten()
+                .all(|(_, value)| value != "secret")
+        );
+    }
+
+    #[test]
+    fn a_file_that_would_mirror_nothing_is_refused() {
+        assert!(read("emit.heartbeats.enabled=false").unwrap_err().contains("set a->b.enabled=true"));
+        assert!(read("a->c.enabled=true").unwrap_err().starts_with("mm2.properties:4: a->c.enabled"));
+        assert!(read("a->b.topics=(").unwrap_err().contains("configuration topics"));
+    }
+}

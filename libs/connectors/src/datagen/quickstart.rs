@@ -1,0 +1,54 @@
+//! The schemas that `quickstart` names. They have the names, fields and types of Confluent's, so
+//! that the queries of its tutorials run; the values are our own.
+
+use std::sync::LazyLock;
+
+use ottla_schema::json::{Json, Object};
+
+/// By name: the record's `name`, its `key`, its `fields` and perhaps `options`. A field is its
+/// type, or a pair of that and its `arg.properties`.
+static ALL: LazyLock<Object> = LazyLock::new(|| {
+    Json::parse(include_str!("quickstart.json"))
+        .ok()
+        .and_then(|all| all.as_object().cloned())
+        .unwrap_or_default()
+});
+
+pub(super) fn names() -> Vec<&'static str> {
+    ALL.keys().map(String::as_str).collect()
+}
+
+/// The text of a schema, and the field of its key.
+pub(super) fn find(name: &str) -> Result<(String, &'static str), String> {
+    let short = ALL.get(name).ok_or_else(|| {
+        format!(
+            "The quickstart '{name}' is not built in. Use schema.filename, or one of {}.",
+            names().join(", ")
+        )
+    })?;
+    Ok((schema(short).to_string(), short["key"].as_str().unwrap_or_default()))
+}
+
+fn schema(short: &Json) -> Json {
+    let (mut attributes, rule) = match short {
+        Json::Array(pair) => match schema(&pair[0]) {
+            Json::Object(attributes) => (attributes, pair.get(1).cloned()),
+            name => (Object::from([("type".to_owned(), name)]), pair.get(1).cloned()),
+        },
+        Json::Object(record) if record.contains_key("fields") => {
+            let field = |(name, short): (&String, &Json)| {
+                Json::object([("name", name.into()), ("type", schema(short))])
+            };
+            let fields = Json::array(short["fields"].as_object().into_iter().flatten().map(field));
+            let attributes = [("type", "record".into()), ("name", short["name"].clone()), ("fields", fields)];
+            let rule = record.get("options").map(|options| Json::object([("options", options.clone())]));
+            (attributes.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(), rule)
+        }
+        Json::Object(array) if array.contains_key("items") => {
+            return Json::object([("type", "array".into()), ("items", schema(&short["items"]))]);
+        }
+        _ => return short.clone(),
+    };
+    attributes.extend(rule.map(|rule| ("arg.properties".to_owned(), rule)));
+    Json::Object(attributes)
+}

@@ -1,0 +1,179 @@
+//! The `arg.properties` of a type, which say how its values are drawn.
+
+use std::ops::Range;
+
+use ottla_base::rng::Rng;
+use ottla_schema::json::Json;
+use regex_syntax::hir::Hir;
+
+const KEYS: [&str; 9] =
+    ["options", "iteration", "range", "length", "regex", "prefix", "suffix", "keys", "odds"];
+/// The longest `regex`. Its classes of characters take far more memory than its text.
+const MAX_REGEX_BYTES: usize = 1000;
+
+#[derive(Default)]
+pub(super) struct Rule {
+    pub(super) options: Vec<Json>,
+    pub(super) iteration: Option<Iteration>,
+    /// `min` and `max`, the latter exclusive.
+    pub(super) range: [Option<Json>; 2],
+    pub(super) length: Option<Range<u64>>,
+    pub(super) regex: Option<Hir>,
+    pub(super) prefix: String,
+    pub(super) suffix: String,
+    /// For the keys of a map.
+    pub(super) keys: Option<Box<Rule>>,
+    pub(super) odds: Option<f64>,
+}
+
+/// Values that count up or down, in millionths so that steps such as 0.1 stay exact.
+pub(super) struct Iteration {
+    start: i128,
+    step: i128,
+    /// The distance from `start` to the first value, and to the one at which it starts again.
+    initial: i128,
+    period: Option<i128>,
+}
+
+const MILLION: i128 = 1_000_000;
+
+impl Rule {
+    pub(super) fn new(given: &Json) -> Result<Self, String> {
+        let keys = given.as_object().ok_or("it must be an object")?.keys();
+        if let Some(unknown) = keys.into_iter().find(|key| !KEYS.contains(&key.as_str())) {
+            return Err(format!("'{unknown}' is none of {}", KEYS.join(", ")));
+        }
+        let text = |key| field(given, key, "a string", Json::as_str);
+        let options = field(given, "options", "an array of values; files are not read", |it| {
+            it.as_array().filter(|it| !it.is_empty())
+        })?;
+        let regex = text("regex")?.map(|regex| match regex.len() {
+            ..=MAX_REGEX_BYTES => regex_syntax::parse(regex).map_err(|error| error.to_string()),
+            _ => Err(format!("'regex' is longer than {MAX_REGEX_BYTES} bytes")),
+        });
+        Ok(Self {
+            options: options.unwrap_or_default().to_vec(),
+            iteration: field(
+                given,
+                "iteration",
+                "numbers: a start, and a step towards the restart",
+                Iteration::new,
+            )?,
+            range: field(given, "range", "numbers: a min below a max, or one of them", range)?
+                .unwrap_or_default(),
+            length: field(given, "length", "a number, or a min below a max", length)?,
+            regex: regex.transpose()?,
+            prefix: text("prefix")?.unwrap_or_default().to_owned(),
+            suffix: text("suffix")?.unwrap_or_default().to_owned(),
+            keys: given.get("keys").map(Self::new).transpose()?.map(Box::new),
+            odds: field(given, "odds", "a number from 0 to 1", |it| {
+                it.as_f64().filter(|odds| (0.0..=1.0).contains(odds))
+            })?,
+        })
+    }
+
+    pub(super) fn length(&self, random: &mut Rng) -> u64 {
+        let Range { start, end } = self.length.clone().unwrap_or(8..16);
+        start + random.below(end - start)
+    }
+
+    /// An integer of a type with these bounds.
+    pub(super) fn integer(&self, random: &mut Rng, iteration: i64, bounds: [i64; 2]) -> i64 {
+        if let Some(counted) = &self.iteration {
+            let size = i128::from(bounds[1]) - i128::from(bounds[0]) + 1;
+            return ((counted.at(iteration) / MILLION - i128::from(bounds[0])).rem_euclid(size)
+                + i128::from(bounds[0])) as i64;
+        }
+        let [min, max] = [0, 1].map(|side| {
+            let given = self.range[side]
+                .as_ref()
+                .map(|it| it.as_i64().unwrap_or_else(|| it.as_f64().unwrap_or_default() as i64));
+            given.unwrap_or(bounds[side]).clamp(bounds[0], bounds[1])
+        });
+        min.wrapping_add(random.below(max.abs_diff(min).max(1)) as i64)
+    }
+
+    pub(super) fn real(&self, random: &mut Rng, iteration: i64) -> f64 {
+        let [min, max] = self.range.each_ref().map(|bound| bound.as_ref().and_then(Json::as_f64));
+        let (share, largest) = (fraction(random), f64::from(f32::MAX));
+        match &self.iteration {
+            Some(counted) => counted.at(iteration) as f64 / MILLION as f64,
+            None if min.or(max).is_none() => share,
+            None => min.unwrap_or(-largest) * (1.0 - share) + max.unwrap_or(largest) * share,
+        }
+    }
+}
+
+impl Iteration {
+    fn new(given: &Json) -> Option<Self> {
+        if let Some(start) = given["start"].as_bool() {
+            return Some(Self {
+                start: 0,
+                step: MILLION,
+                initial: MILLION * i128::from(start),
+                period: Some(2 * MILLION),
+            });
+        }
+        let number = |key| match given.get(key) {
+            None => Some(None),
+            Some(number) => {
+                let real = || {
+                    number
+                        .as_f64()
+                        .filter(|it| it.abs() < 1e18)
+                        .map(|it| (it * MILLION as f64).round() as i128)
+                };
+                number.as_i64().map(|it| i128::from(it) * MILLION).or_else(real).map(Some)
+            }
+        };
+        let start = number("start")??;
+        let period = number("restart")?.map(|restart| restart - start);
+        let step = number("step")?.unwrap_or(MILLION * period.map_or(1, i128::signum));
+        let initial = number("initial")?.map_or(0, |initial| initial - start);
+        (step != 0 && period.is_none_or(|period| period.signum() == step.signum())).then_some(Self {
+            start,
+            step,
+            initial,
+            period,
+        })
+    }
+
+    fn at(&self, iteration: i64) -> i128 {
+        let distance = self.initial.wrapping_add(self.step.wrapping_mul(iteration.into()));
+        self.start.wrapping_add(self.period.map_or(distance, |period| distance % period))
+    }
+}
+
+/// From 0 up to 1.
+pub(super) fn fraction(random: &mut Rng) -> f64 {
+    (random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
+}
+
+fn field<'a, T>(
+    given: &'a Json,
+    key: &str,
+    expected: &str,
+    read: impl Fn(&'a Json) -> Option<T>,
+) -> Result<Option<T>, String> {
+    given.get(key).map(|value| read(value).ok_or_else(|| format!("'{key}' must be {expected}"))).transpose()
+}
+
+fn range(given: &Json) -> Option<[Option<Json>; 2]> {
+    let bounds = ["min", "max"].map(|key| given.get(key).cloned());
+    let is_right = match bounds.each_ref().map(|bound| bound.as_ref().map(Json::as_f64)) {
+        [Some(Some(min)), Some(Some(max))] => min <= max && bounds[0] != bounds[1],
+        [Some(Some(_)), None] | [None, Some(Some(_))] => true,
+        _ => false,
+    };
+    is_right.then_some(bounds)
+}
+
+fn length(given: &Json) -> Option<Range<u64>> {
+    let count = |json: &Json| u64::try_from(json.as_i64()?).ok();
+    if let Some(exact) = count(given) {
+        return Some(exact..exact + 1);
+    }
+    let [min, max] = range(given)?;
+    let min = min.as_ref().map_or(Some(0), count)?;
+    Some(min..max.as_ref().map_or(Some(min + 8), count)?).filter(|lengths| !lengths.is_empty())
+}

@@ -1,0 +1,53 @@
+//! Random texts: letters, or a match of a regular expression.
+
+use ottla_base::rng::Rng;
+use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
+
+/// How often `*` and `+` repeat at most, beyond their least.
+const OPEN_REPEATS: u32 = 8;
+
+pub(super) fn letters(random: &mut Rng, length: u64) -> impl Iterator<Item = u8> {
+    (0..length).map(|_| b'a' + random.below(26) as u8)
+}
+
+/// Appends a match in UTF-8. `None` if the steps run out; each byte takes one.
+pub(super) fn matching(pattern: &Hir, random: &mut Rng, steps: &mut usize, out: &mut Vec<u8>) -> Option<()> {
+    *steps = steps.checked_sub(1)?;
+    match pattern.kind() {
+        HirKind::Empty | HirKind::Look(_) => {}
+        HirKind::Literal(literal) => {
+            *steps = steps.checked_sub(literal.0.len())?;
+            out.extend(&literal.0);
+        }
+        HirKind::Class(Class::Unicode(class)) => {
+            out.extend(one_of(class, random)?.encode_utf8(&mut [0; 4]).bytes());
+        }
+        HirKind::Class(Class::Bytes(class)) => out.push(one_of(&class.to_unicode_class()?, random)? as u8),
+        HirKind::Capture(group) => matching(&group.sub, random, steps, out)?,
+        HirKind::Concat(parts) => parts.iter().try_for_each(|part| matching(part, random, steps, out))?,
+        HirKind::Alternation(parts) => {
+            matching(&parts[random.below(parts.len() as u64) as usize], random, steps, out)?;
+        }
+        HirKind::Repetition(repeated) => {
+            let more = repeated.max.map_or(OPEN_REPEATS, |max| max - repeated.min);
+            let count = u64::from(repeated.min) + random.below(u64::from(more) + 1);
+            (0..count).try_for_each(|_| matching(&repeated.sub, random, steps, out))?;
+        }
+    }
+    Some(())
+}
+
+/// Of `.`, `\d` or `\w`, which span all scripts, it takes what can be printed in ASCII.
+fn one_of(class: &ClassUnicode, random: &mut Rng) -> Option<char> {
+    let mut printable = ClassUnicode::new([ClassUnicodeRange::new(' ', '~')]);
+    let is_universal = class.ranges().last()?.end() > '\u{ffff}';
+    if is_universal {
+        printable.intersect(class);
+    }
+    let ranges =
+        if is_universal && !printable.ranges().is_empty() { printable.ranges() } else { class.ranges() };
+    let mut index = random.below(ranges.iter().map(|range| range.len() as u64).sum()) as usize;
+    let range =
+        ranges.iter().find(|range| index.checked_sub(range.len()).map(|rest| index = rest).is_none())?;
+    Some(char::from_u32(u32::from(range.start()) + index as u32).unwrap_or(range.start()))
+}

@@ -1,0 +1,116 @@
+//! MirrorMaker 2: three source connectors with the keys, topics, records and offsets of Kafka's.
+//!
+//! The source connector copies records and notes in *offset syncs* where they landed. The
+//! checkpoint connector translates the offsets of groups by those. Heartbeats show that a flow
+//! runs.
+
+mod checkpoint;
+mod cluster;
+mod heartbeat;
+mod keys;
+mod policy;
+mod records;
+mod source;
+mod syncs;
+mod topics;
+
+use std::time::Duration;
+
+use ottla_connect_api::{
+    Config, Error, Properties, Record, Result, Schema, SchemaAndValue, SourceOffset, SourceRecord, Value,
+};
+use ottla_kafka::Bytes;
+
+pub(crate) use self::checkpoint::MirrorCheckpointConnector;
+pub(crate) use self::heartbeat::MirrorHeartbeatConnector;
+pub(crate) use self::records::fuzz;
+pub(crate) use self::source::MirrorSourceConnector;
+
+/// Work that is repeated every `NAME.interval.seconds`, unless `NAME.enabled` is false.
+struct Repeated {
+    interval: Option<Duration>,
+    due_ms: i64,
+}
+
+impl Repeated {
+    fn new(config: &Config, name: &str) -> Self {
+        let seconds = u64::try_from(config.long(&format!("{name}.interval.seconds"))).ok();
+        let interval = seconds.filter(|_| config.boolean(&format!("{name}.enabled")));
+        Self { interval: interval.map(|seconds| Duration::from_secs(seconds.max(1))), due_ms: 0 }
+    }
+
+    /// Does the work if it is due. Work that fails stays due.
+    fn run<T: Default>(&mut self, now_ms: i64, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let Some(interval) = self.interval.filter(|_| now_ms >= self.due_ms) else { return Ok(T::default()) };
+        let outcome = work()?;
+        // The caller's own timer may fire a little early.
+        self.due_ms = now_ms.saturating_add((interval.as_secs_f64() * 950.0) as i64);
+        Ok(outcome)
+    }
+}
+
+/// Deals `items` out to at most `tasks_max` tasks, as a list under `key`.
+fn divided(config: &Config, key: &str, items: &[String], tasks_max: usize) -> Vec<Properties> {
+    let tasks = tasks_max.min(items.len());
+    let task = |index: usize| {
+        let own = Vec::from_iter(items[index..].iter().step_by(tasks).map(String::as_str)).join(",");
+        let mut properties = config.originals().clone();
+        properties.extend([(key.to_owned(), own), ("task.index".to_owned(), index.to_string())]);
+        properties
+    };
+    (0..tasks).map(task).collect()
+}
+
+fn assigned<'a>(config: &'a Config, key: &str) -> impl Iterator<Item = &'a str> {
+    config.originals().get(key).into_iter().flat_map(|list| list.split(',')).filter(|item| !item.is_empty())
+}
+
+/// The schemas of bytes, made once since every record has them.
+struct ByteSchemas {
+    required: Schema,
+    optional: Schema,
+}
+
+impl ByteSchemas {
+    fn new() -> Self {
+        Self { required: Schema::bytes(), optional: Schema::bytes().optional() }
+    }
+
+    fn of(&self, bytes: Option<Bytes>) -> SchemaAndValue {
+        let schema = if bytes.is_some() { &self.required } else { &self.optional };
+        SchemaAndValue::new(schema.clone(), bytes.map_or(Value::Null, Value::Bytes))
+    }
+
+    /// A checkpoint or a heartbeat. Its source offset says nothing, and is there as Java's is.
+    fn internal(
+        &self,
+        topic: &str,
+        [key, value]: [Bytes; 2],
+        partition: serde_json::Value,
+        now_ms: i64,
+    ) -> SourceRecord {
+        let mut record = Record::new(topic, self.of(Some(value))).with_key(self.of(Some(key)));
+        (record.partition, record.timestamp) = (Some(0), Some(now_ms));
+        SourceRecord::new(record, SourceOffset::new(partition, serde_json::json!({"offset": 0})))
+    }
+}
+
+/// Checks offsets that are set through REST: their partitions need these keys.
+fn check_offsets(offsets: &[SourceOffset], keys: &[&str]) -> Result<bool> {
+    for SourceOffset { partition, offset } in offsets {
+        let Some(offset) = offset else { continue };
+        let is_count = |value: &serde_json::Value| value.as_i64().is_some_and(|number| number >= 0);
+        let fits = |key: &str| {
+            partition
+                .get(key)
+                .is_some_and(|it| if key == "partition" { is_count(it) } else { it.is_string() })
+        };
+        if !keys.iter().all(|key| fits(key)) || !offset.get("offset").is_some_and(is_count) {
+            let keys = keys.join(", ");
+            return Err(Error::failed(format!(
+                "A partition needs the keys {keys}, and its offset a number 'offset'."
+            )));
+        }
+    }
+    Ok(true)
+}

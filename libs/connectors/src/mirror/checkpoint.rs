@@ -1,0 +1,249 @@
+//! `MirrorCheckpointConnector`: translates the offsets of the source's groups for the target.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Properties, Result, SourceOffset,
+    SourceRecord, SourceTask, Task, json,
+};
+use ottla_kafka::{CommittedOffset, Consumer, ErrorCode, Offset, TopicPartition};
+
+use super::cluster::{Cluster, Side, briefly, missing_servers};
+use super::keys::{self, Filter};
+use super::policy::Policy;
+use super::syncs::Runs;
+use super::{ByteSchemas, Repeated, records};
+
+const GROUPS: &str = "task.assigned.groups";
+const FACTOR: &str = "checkpoints.topic.replication.factor";
+
+pub(crate) struct MirrorCheckpointConnector;
+
+impl Connector for MirrorCheckpointConnector {
+    fn class(&self) -> &str {
+        "org.apache.kafka.connect.mirror.MirrorCheckpointConnector"
+    }
+
+    fn version(&self) -> &str {
+        ottla_connect_api::KAFKA_VERSION
+    }
+
+    fn kind(&self) -> ConnectorKind {
+        ConnectorKind::Source
+    }
+
+    fn definition(&self) -> ConfigDef {
+        let repeated = [
+            ("refresh.groups", (true, 600), "new groups are looked for"),
+            ("emit.checkpoints", (true, 60), "translated offsets are written to the topic of checkpoints"),
+            (
+                "sync.group.offsets",
+                (false, 60),
+                "translated offsets are committed for groups that are idle in the target",
+            ),
+        ];
+        repeated
+            .into_iter()
+            .fold(keys::with_topics(keys::common()), |all, (name, default, work)| {
+                keys::with_repeated(all, name, default, work)
+            })
+            .define(
+                ConfigKey::list("groups")
+                    .default(".*")
+                    .pattern()
+                    .high()
+                    .doc("Patterns of the groups to translate."),
+            )
+            .define(
+                ConfigKey::list("groups.exclude")
+                    .default("console-consumer-.*, connect-.*, __.*")
+                    .pattern()
+                    .high()
+                    .doc("Patterns of groups that are left out in any case."),
+            )
+            .define(keys::replication_factor(FACTOR, 3, "the topic of checkpoints"))
+    }
+
+    fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
+        missing_servers(config, &[Side::Source, Side::Target])
+    }
+
+    fn task_configs(&self, config: &Config, tasks_max: usize, context: &Context) -> Result<Vec<Properties>> {
+        if !["enabled", "emit.checkpoints.enabled", "emit.offset-syncs.enabled"]
+            .iter()
+            .all(|key| config.boolean(key))
+        {
+            return Ok(Vec::new());
+        }
+        Cluster::new(Side::Target, config, context)?.create_compacted(
+            &Policy::new(config).checkpoints(),
+            config,
+            FACTOR,
+        )?;
+        let (source, filter) = (Cluster::new(Side::Source, config, context)?, Filter::new(config, "groups")?);
+        let groups = source.get(source.admin.list_groups())?.into_iter();
+        let groups = groups.filter(|group| {
+            ["", "consumer"].contains(&&*group.protocol_type) && filter.takes(&group.group_id)
+        });
+        // A list has no way to quote a comma, and no group's name has a NUL.
+        let mut groups: Vec<_> = groups.map(|group| group.group_id.replace(',', "\0")).collect();
+        groups.sort();
+        Ok(super::divided(config, GROUPS, &groups, tasks_max))
+    }
+
+    fn reconfiguration_interval(&self, config: &Config) -> Option<Duration> {
+        Repeated::new(config, "refresh.groups").interval
+    }
+
+    fn alter_offsets(&self, _: &Config, offsets: &[SourceOffset], _: &Context) -> Result<bool> {
+        super::check_offsets(offsets, &["group", "topic", "partition"])
+    }
+
+    fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
+        let (policy, side) = (Policy::new(config), Side::of_offset_syncs(config));
+        let syncs = TopicPartition::new(policy.offset_syncs(side), 0);
+        let mut consumer = side.consumer(config)?;
+        consumer.assign(&[(syncs.clone(), Offset::Beginning)]).map_err(Error::failed)?;
+        let groups = Groups {
+            source: Cluster::new(Side::Source, config, context)?,
+            target: Cluster::new(Side::Target, config, context)?,
+            policy,
+            topics: Filter::new(config, "topics")?,
+            runs: HashMap::new(),
+            checkpoints: super::assigned(config, GROUPS)
+                .map(|group| (group.replace('\0', ","), BTreeMap::new()))
+                .collect(),
+        };
+        let [emit, commit] =
+            ["emit.checkpoints", "sync.group.offsets"].map(|name| Repeated::new(config, name));
+        Ok(Task::source(MirrorCheckpointTask {
+            consumer,
+            syncs,
+            has_caught_up: false,
+            groups,
+            emit,
+            commit,
+            context: context.clone(),
+        }))
+    }
+}
+
+struct MirrorCheckpointTask {
+    consumer: Consumer,
+    syncs: TopicPartition,
+    /// Before that, old syncs would give checkpoints behind those of an earlier task.
+    has_caught_up: bool,
+    groups: Groups,
+    emit: Repeated,
+    commit: Repeated,
+    context: Context,
+}
+
+impl SourceTask for MirrorCheckpointTask {
+    fn poll(&mut self) -> Result<Vec<SourceRecord>> {
+        let polled = briefly(self.consumer.poll()).transpose();
+        let polled =
+            polled.map_err(|error| Error::failed(format!("{} cannot be read: {error}", self.syncs.topic)))?;
+        for (partition, run) in polled.iter().flatten().filter_map(records::read_offset_sync) {
+            self.groups.runs.entry(partition).or_default().add(run);
+        }
+        self.has_caught_up |= !self.groups.runs.is_empty() && self.consumer.lag(&self.syncs) == Some(0);
+        if !self.has_caught_up {
+            return Ok(Vec::new());
+        }
+        let now_ms = self.context.now_ms();
+        let records = self.emit.run(now_ms, || self.groups.translate(now_ms))?;
+        // An error here would lose the records, so commits wait for a poll without any.
+        if records.is_empty() {
+            self.commit.run(now_ms, || self.groups.commit())?;
+        }
+        Ok(records)
+    }
+
+    fn idle(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+struct Groups {
+    source: Cluster,
+    target: Cluster,
+    policy: Policy,
+    topics: Filter,
+    /// By the partition in the source.
+    runs: HashMap<TopicPartition, Runs>,
+    /// By group and by the partition in the target: the offset in the source, and its translation.
+    checkpoints: BTreeMap<String, BTreeMap<TopicPartition, (i64, CommittedOffset)>>,
+}
+
+impl Groups {
+    /// The records of the checkpoints that have moved on, or whose group was set back.
+    fn translate(&mut self, now_ms: i64) -> Result<Vec<SourceRecord>> {
+        let ask = |group: &String| self.source.ask(self.source.admin.list_group_offsets(group));
+        let committed = self.checkpoints.keys().map(ask).collect::<Result<Vec<_>>>()?;
+        let (topic, schemas, mut records) = (self.policy.checkpoints(), ByteSchemas::new(), Vec::new());
+        for ((group, checkpoints), committed) in self.checkpoints.iter_mut().zip(committed) {
+            let committed = committed.inspect_err(|error| {
+                tracing::warn!(
+                    "mirror: the offsets of the group {group} cannot be read. {}",
+                    self.source.said(error)
+                );
+            });
+            for (upstream, committed) in
+                committed.into_iter().flatten().filter(|(at, _)| self.topics.takes(&at.topic))
+            {
+                let Some(offset) = self.runs.get(&upstream).and_then(|runs| runs.translate(committed.offset))
+                else {
+                    continue;
+                };
+                let at = TopicPartition::new(self.policy.counterpart(&upstream.topic), upstream.partition);
+                if checkpoints
+                    .get(&at)
+                    .is_some_and(|last| last.0 <= committed.offset && last.1.offset >= offset)
+                {
+                    continue;
+                }
+                let bytes = records::checkpoint(group, &at, [committed.offset, offset], &committed.metadata);
+                let partition = json!({"group": group, "partition": at.partition, "topic": &*at.topic});
+                records.push(schemas.internal(&topic, bytes, partition, now_ms));
+                checkpoints.insert(
+                    at,
+                    (committed.offset, CommittedOffset::new(offset).with_metadata(&committed.metadata)),
+                );
+            }
+        }
+        Ok(records)
+    }
+
+    /// Commits in the target, but never backwards. The target refuses if a group has members.
+    fn commit(&self) -> Result<()> {
+        let target = &self.target;
+        for (group, checkpoints) in self.checkpoints.iter().filter(|(_, checkpoints)| !checkpoints.is_empty())
+        {
+            let outcome = match target.ask(target.admin.list_group_offsets(group))? {
+                Ok(there) => {
+                    let ahead = checkpoints
+                        .iter()
+                        .filter(|(at, (_, new))| there.get(*at).is_none_or(|old| old.offset < new.offset));
+                    let ahead: Vec<_> = ahead.map(|(at, (_, offset))| (at.clone(), offset.clone())).collect();
+                    if ahead.is_empty() {
+                        Ok(())
+                    } else {
+                        target.ask(target.admin.alter_group_offsets(group, &ahead))?
+                    }
+                }
+                Err(error) => Err(error),
+            };
+            if let Some(error) =
+                outcome.err().filter(|error| error.code() != Some(ErrorCode::UnknownMemberId))
+            {
+                tracing::warn!(
+                    "mirror: the offsets of the group {group} cannot be committed. {}",
+                    target.said(&error)
+                );
+            }
+        }
+        Ok(())
+    }
+}

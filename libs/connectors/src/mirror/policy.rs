@@ -1,0 +1,115 @@
+//! The names of copies and of the mirror's own topics: Kafka's two replication policies.
+
+use ottla_connect_api::Config;
+
+use super::cluster::Side;
+
+pub(super) const HEARTBEATS: &str = "heartbeats";
+
+pub(super) struct Policy {
+    pub(super) source: String,
+    pub(super) target: String,
+    separator: String,
+    internal_separator: String,
+    /// Copies keep the names of their originals, but for heartbeats.
+    is_identity: bool,
+}
+
+impl Policy {
+    pub(super) fn new(config: &Config) -> Self {
+        let separator = config.string("replication.policy.separator");
+        let is_for_internal = config.boolean("replication.policy.internal.topic.separator.enabled");
+        Self {
+            source: config.string("source.cluster.alias").to_owned(),
+            target: config.string("target.cluster.alias").to_owned(),
+            separator: separator.to_owned(),
+            internal_separator: if is_for_internal { separator } else { "." }.to_owned(),
+            is_identity: config.string("replication.policy.class").ends_with("IdentityReplicationPolicy"),
+        }
+    }
+
+    /// The name of a topic's copy.
+    pub(super) fn remote(&self, topic: &str) -> String {
+        if self.has_aliases(topic) {
+            format!("{}{}{topic}", self.source, self.separator)
+        } else {
+            topic.to_owned()
+        }
+    }
+
+    /// The topic in the target that has the records of `topic`: its copy, or its original.
+    pub(super) fn counterpart(&self, topic: &str) -> String {
+        match topic.split_once(&self.separator) {
+            Some((alias, original)) if alias == self.target && self.has_aliases(topic) => original.to_owned(),
+            _ => self.remote(topic),
+        }
+    }
+
+    /// Whether a topic may be copied at all: it is not internal, and has not come from the target.
+    pub(super) fn may_copy(&self, topic: &str) -> bool {
+        let separator = &self.internal_separator;
+        let is_internal = topic.starts_with("__")
+            || topic.starts_with('.')
+            || (topic.starts_with("mm2") && topic.ends_with(&format!("{separator}internal")))
+            || topic.ends_with(&format!("{separator}checkpoints{separator}internal"));
+        let aliases = topic.rsplit_once(&self.separator).filter(|_| self.has_aliases(topic));
+        !is_internal
+            && aliases.is_none_or(|(aliases, _)| aliases.split(&self.separator).all(|it| it != self.target))
+    }
+
+    pub(super) fn is_heartbeats(&self, topic: &str) -> bool {
+        topic.rsplit(&self.separator).next() == Some(HEARTBEATS)
+    }
+
+    pub(super) fn checkpoints(&self) -> String {
+        [&self.source, "checkpoints", "internal"].join(&self.internal_separator)
+    }
+
+    /// The topic is named after the cluster that does not hold it.
+    pub(super) fn offset_syncs(&self, holder: Side) -> String {
+        let other = if holder == Side::Source { &self.target } else { &self.source };
+        ["mm2-offset-syncs", other, "internal"].join(&self.internal_separator)
+    }
+
+    fn has_aliases(&self, topic: &str) -> bool {
+        !self.is_identity || topic.ends_with(HEARTBEATS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_connect_api::properties;
+
+    use super::*;
+    use crate::mirror::keys;
+
+    fn policy(class: &str, separator: &str) -> Policy {
+        let given = [
+            ("source.cluster.alias", "a"),
+            ("target.cluster.alias", "b"),
+            ("replication.policy.class", &format!("{}.{class}ReplicationPolicy", keys::PACKAGE)),
+            ("replication.policy.separator", separator),
+        ];
+        Policy::new(&keys::common().parse(&properties(given)).unwrap())
+    }
+
+    #[test]
+    fn a_topic_is_not_copied_back_to_where_it_came_from() {
+        let policy = policy("Default", ".");
+        let topics =
+            ["orders", "c.orders", "b", "b.orders", "c.b.orders", "c.checkpoints.internal", "mm2-x.internal"];
+        assert_eq!(
+            topics.map(|topic| policy.may_copy(topic)),
+            [true, true, true, false, false, false, false]
+        );
+        assert_eq!(["orders", "b.orders"].map(|topic| policy.counterpart(topic)), ["a.orders", "orders"]);
+    }
+
+    #[test]
+    fn the_identity_policy_renames_heartbeats_alone() {
+        let policy = policy("Identity", "_");
+        assert_eq!(["b_orders", HEARTBEATS].map(|topic| policy.remote(topic)), ["b_orders", "a_heartbeats"]);
+        assert_eq!(["b_orders", "b_heartbeats"].map(|topic| policy.may_copy(topic)), [true, false]);
+        assert_eq!(policy.offset_syncs(Side::Source), "mm2-offset-syncs_b_internal");
+    }
+}

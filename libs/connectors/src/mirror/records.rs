@@ -1,0 +1,104 @@
+//! The keys and values of the mirror's own topics, in the bytes of Java's.
+
+use ottla_kafka::{Bytes, ConsumerRecord, ProducerRecord, TopicPartition};
+
+use super::syncs::Run;
+
+/// Our addition to an offset sync, which Java's reader ignores: `Run::first` in eight bytes.
+const RUN_HEADER: &[u8] = b"ottla.run.v1";
+const VERSION_0: [u8; 2] = [0, 0];
+
+/// A string of Kafka's protocol. Topics, groups and the metadata of offsets were such before.
+fn string(text: &str) -> Vec<u8> {
+    let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
+    [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
+}
+
+fn partition(partition: &TopicPartition) -> Vec<u8> {
+    [&string(&partition.topic)[..], &partition.partition.to_be_bytes()].concat()
+}
+
+pub(super) fn heartbeat(source: &str, target: &str, now_ms: i64) -> [Bytes; 2] {
+    [[string(source), string(target)].concat(), [&VERSION_0[..], &now_ms.to_be_bytes()].concat()]
+        .map(Bytes::from)
+}
+
+pub(super) fn checkpoint(
+    group: &str,
+    downstream: &TopicPartition,
+    offsets: [i64; 2],
+    metadata: &str,
+) -> [Bytes; 2] {
+    let value = [&VERSION_0[..], offsets.map(i64::to_be_bytes).as_flattened(), &string(metadata)].concat();
+    [[string(group), partition(downstream)].concat(), value].map(Bytes::from)
+}
+
+pub(super) fn offset_sync(topic: &str, upstream: &TopicPartition, run: Run) -> ProducerRecord {
+    let value = [run.last, run.last_downstream].map(i64::to_be_bytes).concat();
+    let mut record = ProducerRecord::new(topic, value).with_key(partition(upstream)).with_partition(0);
+    record.headers.push((RUN_HEADER.into(), Some(run.first.to_be_bytes().to_vec().into())));
+    record
+}
+
+pub(super) fn read_offset_sync(record: &ConsumerRecord) -> Option<(TopicPartition, Run)> {
+    let first =
+        record.headers.iter().find(|(key, _)| key == RUN_HEADER).and_then(|(_, value)| value.as_deref());
+    read(record.key.as_ref()?, record.value.as_ref()?, first)
+}
+
+fn read(key: &[u8], value: &[u8], first: Option<&[u8]>) -> Option<(TopicPartition, Run)> {
+    let (length, key) = key.split_first_chunk()?;
+    let (topic, partition) = key.split_at_checked(u16::from_be_bytes(*length).into())?;
+    let partition =
+        TopicPartition::new(str::from_utf8(topic).ok()?, i32::from_be_bytes(partition.try_into().ok()?));
+    let offset = |bytes: &[u8]| {
+        Some(i64::from_be_bytes(bytes.try_into().ok()?)).filter(|it| (0..i64::MAX).contains(it))
+    };
+    let (last, last_downstream) = value.split_at_checked(8)?;
+    let (last, last_downstream) = (offset(last)?, offset(last_downstream)?);
+    let first = first.and_then(offset).filter(|first| (0..=last_downstream).contains(&(last - first)));
+    Some((partition, Run { first: first.unwrap_or(last), last, last_downstream }))
+}
+
+/// Any bytes as the header, the value and the key of an offset sync.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    let Some(((first, value), key)) = bytes.split_at_checked(24).map(|(start, key)| (start.split_at(8), key))
+    else {
+        return;
+    };
+    if let Some((_, run)) = read(key, value, Some(first)) {
+        let mut runs = super::syncs::Runs::default();
+        runs.add(run);
+        assert!(runs.translate(run.first) >= Some(0) && runs.translate(i64::MAX) > Some(run.last_downstream));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_have_the_layout_of_java() {
+        let at = TopicPartition::new("t", 2);
+        assert_eq!(heartbeat("a", "b", 7), [&b"\0\x01a\0\x01b"[..], b"\0\0\0\0\0\0\0\0\0\x07"]);
+        let value = b"\0\0\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x04\0\x01m";
+        assert_eq!(checkpoint("g", &at, [5, 4], "m"), [&b"\0\x01g\0\x01t\0\0\0\x02"[..], value]);
+        let sync = offset_sync("syncs", &at, Run { first: 3, last: 5, last_downstream: 4 });
+        let (key, value) = (sync.key.unwrap(), sync.value.unwrap());
+        assert_eq!(
+            (&key[..], &value[..]),
+            (&b"\0\x01t\0\0\0\x02"[..], &b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0\x04"[..])
+        );
+        let first = |header| read(&key, &value, header).unwrap().1.first;
+        assert_eq!((first(sync.headers[0].1.as_deref()), first(None)), (3, 5));
+    }
+
+    #[test]
+    fn a_changed_offset_sync_is_read_or_skipped() {
+        let sample = [&[3_i64, 5, 4].map(i64::to_be_bytes).concat()[..], b"\0\x01t\0\0\0\x02"].concat();
+        for (at, byte) in (0..sample.len()).flat_map(|at| [0, 1, 0x7f, 0x80, 0xff].map(|byte| (at, byte))) {
+            fuzz(&sample[..at]);
+            fuzz(&[&sample[..at], &[byte], &sample[at + 1..]].concat());
+        }
+    }
+}

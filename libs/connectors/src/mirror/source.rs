@@ -1,0 +1,287 @@
+//! `MirrorSourceConnector`: copies the records of topics to the same partitions in the target.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ottla_connect_api::{
+    Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Header, Properties, Record,
+    Result, SourceOffset, SourceRecord, SourceTask, Task, Written, json,
+};
+use ottla_kafka::{Consumer, ConsumerRecord, Delivery, Offset, Producer, TopicPartition};
+
+use super::cluster::{Side, briefly};
+use super::policy::Policy;
+use super::syncs::{Progress, Run};
+use super::topics::Topics;
+use super::{ByteSchemas, Repeated, keys, records};
+
+pub(super) const REPEATED: [&str; 3] = ["refresh.topics", "sync.topic.configs", "sync.topic.acls"];
+const PARTITIONS: &str = "task.assigned.partitions";
+/// The longest time for which a copied record is in no offset sync.
+const SYNC_INTERVAL_MS: i64 = 1000;
+/// The most offset syncs that wait for their cluster. A later one makes up for one left out.
+const MAX_SYNCS_IN_FLIGHT: usize = 10_000;
+
+const EXCLUDED_SETTINGS: &str = "follower.replication.throttled.replicas, leader.replication.throttled.replicas, \
+    message.timestamp.difference.max.ms, message.timestamp.before.max.ms, message.timestamp.after.max.ms, \
+    message.timestamp.type, unclean.leader.election.enable, min.insync.replicas";
+
+/// The catalogue's has no topics; the one that is started has.
+#[derive(Default)]
+pub(crate) struct MirrorSourceConnector(Option<Mutex<Topics>>);
+
+impl Connector for MirrorSourceConnector {
+    fn class(&self) -> &str {
+        "org.apache.kafka.connect.mirror.MirrorSourceConnector"
+    }
+
+    fn version(&self) -> &str {
+        ottla_connect_api::KAFKA_VERSION
+    }
+
+    fn kind(&self) -> ConnectorKind {
+        ConnectorKind::Source
+    }
+
+    fn definition(&self) -> ConfigDef {
+        let work = [
+            "new topics and partitions are looked for",
+            "the settings of topics are copied",
+            "the ACLs of topics are copied",
+        ];
+        let repeated = REPEATED.into_iter().zip(work);
+        repeated
+            .fold(keys::with_topics(keys::common()), |all, (name, work)| {
+                keys::with_repeated(all, name, (true, 600), work)
+            })
+            .define(keys::replication_factor("replication.factor", 2, "new copies"))
+            .define(keys::replication_factor(
+                "offset-syncs.topic.replication.factor",
+                3,
+                "the topic of offset syncs",
+            ))
+            .define(
+                ConfigKey::list("config.properties.exclude")
+                    .default(EXCLUDED_SETTINGS)
+                    .pattern()
+                    .high()
+                    .doc("Patterns of settings that are not copied."),
+            )
+            .define(
+                ConfigKey::string("use.defaults.from")
+                    .default("target")
+                    .one_of(&["source", "target"])
+                    .low()
+                    .doc("The brokers whose defaults hold for a copy."),
+            )
+            .define(
+                ConfigKey::long("offset.lag.max")
+                    .default(100)
+                    .at_least(0)
+                    .low()
+                    .doc("The most records between two offset syncs."),
+            )
+            .define(
+                ConfigKey::boolean("heartbeats.replication.enabled")
+                    .default(true)
+                    .low()
+                    .doc("Whether heartbeats are copied, whatever `topics` says."),
+            )
+    }
+
+    fn validate(&self, config: &Config, _: &Context) -> Vec<Error> {
+        super::cluster::missing_servers(config, &[Side::Source, Side::Target])
+    }
+
+    fn start(&self, config: &Config, context: &Context) -> Result<Option<Arc<dyn Connector>>> {
+        let topics = config.boolean("enabled").then(|| Topics::new(config, context)).transpose()?;
+        Ok(Some(Arc::new(Self(topics.map(Mutex::new)))))
+    }
+
+    fn task_configs(&self, config: &Config, tasks_max: usize, context: &Context) -> Result<Vec<Properties>> {
+        let Some(topics) = &self.0 else { return Ok(Vec::new()) };
+        let partitions = topics.lock().unwrap_or_else(PoisonError::into_inner).refresh(context.now_ms())?;
+        Ok(super::divided(config, PARTITIONS, &partitions, tasks_max))
+    }
+
+    fn reconfiguration_interval(&self, config: &Config) -> Option<Duration> {
+        REPEATED.iter().filter_map(|name| Repeated::new(config, name).interval).min()
+    }
+
+    fn alter_offsets(&self, _: &Config, offsets: &[SourceOffset], _: &Context) -> Result<bool> {
+        super::check_offsets(offsets, &["cluster", "topic", "partition"])
+    }
+
+    fn supports_exactly_once(&self, config: &Config) -> bool {
+        Side::Source
+            .client(config, "consumer")
+            .is_ok_and(|client| client.get("isolation.level") == Some("read_committed"))
+    }
+
+    fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
+        MirrorSourceTask::new(config, context).map(Task::source)
+    }
+}
+
+struct MirrorSourceTask {
+    consumer: Consumer,
+    partitions: Vec<Partition>,
+    indexes: HashMap<TopicPartition, usize>,
+    /// The partition's index and the offset of each record that is on its way to the target.
+    unacknowledged: VecDeque<(usize, i64)>,
+    syncs: Option<SyncWriter>,
+    schemas: ByteSchemas,
+    context: Context,
+}
+
+struct Partition {
+    upstream: TopicPartition,
+    remote: Arc<str>,
+    /// As the source offsets name it.
+    source_partition: serde_json::Value,
+    progress: Progress,
+}
+
+impl MirrorSourceTask {
+    fn new(config: &Config, context: &Context) -> Result<Self> {
+        let policy = Policy::new(config);
+        let partition = |name: &str| {
+            let (topic, index) = name.rsplit_once('-')?;
+            let upstream = TopicPartition::new(topic, index.parse().ok()?);
+            let source_partition =
+                json!({"cluster": policy.source, "partition": upstream.partition, "topic": topic});
+            Some(Partition {
+                upstream,
+                remote: policy.remote(topic).into(),
+                source_partition,
+                progress: Progress::default(),
+            })
+        };
+        let partitions: Option<Vec<_>> = super::assigned(config, PARTITIONS).map(partition).collect();
+        let partitions =
+            partitions.ok_or_else(|| Error::setting(PARTITIONS, "It must list TOPIC-PARTITION."))?;
+        let start = |partition: &Partition| {
+            let copied =
+                context.offset(&partition.source_partition).and_then(|saved| saved.get("offset")?.as_i64());
+            let next =
+                copied.filter(|offset| *offset >= 0).map(|offset| Offset::At(offset.saturating_add(1)));
+            (partition.upstream.clone(), next.unwrap_or(Offset::Committed))
+        };
+        let mut consumer = Side::Source.consumer(config)?;
+        consumer.assign(&Vec::from_iter(partitions.iter().map(start))).map_err(Error::failed)?;
+        let syncs = config
+            .boolean("emit.offset-syncs.enabled")
+            .then(|| SyncWriter::new(config, &policy))
+            .transpose()?;
+        let indexes = partitions.iter().enumerate().map(|(index, it)| (it.upstream.clone(), index)).collect();
+        let (unacknowledged, schemas) = (VecDeque::new(), ByteSchemas::new());
+        Ok(Self { consumer, partitions, indexes, unacknowledged, syncs, schemas, context: context.clone() })
+    }
+
+    fn copy(&self, read: ConsumerRecord, topic: Arc<str>) -> SourceRecord {
+        let mut record = Record::new(topic, self.schemas.of(read.value)).with_key(self.schemas.of(read.key));
+        (record.partition, record.timestamp) =
+            (Some(read.partition), (read.timestamp >= 0).then_some(read.timestamp));
+        let header = |(key, value): (ottla_kafka::Bytes, _)| Header {
+            key: String::from_utf8_lossy(&key).into(),
+            data: self.schemas.of(value),
+        };
+        record.headers = read.headers.into_iter().map(header).collect();
+        SourceRecord::new(record, None)
+    }
+}
+
+impl SourceTask for MirrorSourceTask {
+    fn poll(&mut self) -> Result<Vec<SourceRecord>> {
+        if let Some(syncs) = &mut self.syncs {
+            syncs.catch_up(&mut self.partitions, self.context.now_ms());
+        }
+        let polled = briefly(self.consumer.poll()).transpose();
+        let polled =
+            polled.map_err(|error| Error::failed(format!("The source cluster cannot be read: {error}")))?;
+        let (mut records, mut lasts) = (Vec::new(), BTreeMap::new());
+        for read in polled.into_iter().flatten() {
+            let partition = TopicPartition { topic: read.topic.clone(), partition: read.partition };
+            let Some(&index) = self.indexes.get(&partition) else { continue };
+            self.unacknowledged.push_back((index, read.offset));
+            lasts.insert(index, (records.len(), read.offset));
+            records.push(self.copy(read, self.partitions[index].remote.clone()));
+        }
+        for (index, (last, offset)) in lasts {
+            let partition = self.partitions[index].source_partition.clone();
+            records[last].source_offset = Some(SourceOffset::new(partition, json!({"offset": offset})));
+        }
+        Ok(records)
+    }
+
+    fn idle(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn acknowledged(&mut self, written: &[Option<Written>]) -> Result<()> {
+        let mut copied =
+            self.unacknowledged.drain(..written.len().min(self.unacknowledged.len())).zip(written).peekable();
+        let Some(syncs) = &mut self.syncs else { return Ok(()) };
+        while let Some(((index, upstream), written)) = copied.next() {
+            let Partition { upstream: partition, progress, .. } = &mut self.partitions[index];
+            let ended = written.and_then(|written| progress.copied(upstream, written.offset, syncs.lag_max));
+            syncs.send(partition, ended);
+            if copied.peek().is_none_or(|((next, _), _)| *next != index) {
+                syncs.send(partition, progress.due(syncs.lag_max));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for MirrorSourceTask {
+    /// Without a last sync, a partition that gets no more records would be translated too early.
+    fn drop(&mut self) {
+        if let Some(syncs) = &mut self.syncs {
+            syncs.catch_up(&mut self.partitions, i64::MAX);
+            (0..10).find_map(|_| briefly(syncs.producer.flush()));
+        }
+    }
+}
+
+struct SyncWriter {
+    producer: Producer,
+    topic: String,
+    lag_max: i64,
+    in_flight: VecDeque<Delivery>,
+    due_ms: i64,
+}
+
+impl SyncWriter {
+    fn new(config: &Config, policy: &Policy) -> Result<Self> {
+        let side = Side::of_offset_syncs(config);
+        let (topic, lag_max) = (policy.offset_syncs(side), config.long("offset.lag.max"));
+        Ok(Self { producer: side.producer(config)?, topic, lag_max, in_flight: VecDeque::new(), due_ms: 0 })
+    }
+
+    fn send(&mut self, partition: &TopicPartition, run: Option<Run>) {
+        if let Some(run) = run.filter(|_| self.in_flight.len() < MAX_SYNCS_IN_FLIGHT) {
+            self.in_flight.push_back(self.producer.send(records::offset_sync(&self.topic, partition, run)));
+        }
+    }
+
+    fn catch_up(&mut self, partitions: &mut [Partition], now_ms: i64) {
+        if now_ms < self.due_ms {
+            return;
+        }
+        self.due_ms = now_ms.saturating_add(SYNC_INTERVAL_MS);
+        let mut failure = None;
+        while let Some(outcome) = self.in_flight.front().and_then(Delivery::outcome) {
+            failure = outcome.err().or(failure);
+            self.in_flight.pop_front();
+        }
+        if let Some(error) = failure {
+            tracing::warn!(
+                "mirror: offset syncs cannot be written to {}, so checkpoints lag: {error}",
+                self.topic
+            );
+        }
+        partitions.iter_mut().for_each(|partition| self.send(&partition.upstream, partition.progress.due(0)));
+    }
+}

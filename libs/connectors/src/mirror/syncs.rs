@@ -1,0 +1,116 @@
+//! Offset syncs: the places in the target at which a partition's records have landed.
+//!
+//! Java's sync is one pair of offsets, so a group behind the newest is translated to somewhere
+//! before its place. Ours also say how far back the records lie one to one, which makes it exact.
+
+/// The most runs that are kept of a partition.
+const MAX_RUNS: usize = 1024;
+
+/// Records that follow one another without a gap, in the source and in the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Run {
+    /// The offsets in the source.
+    pub(super) first: i64,
+    pub(super) last: i64,
+    pub(super) last_downstream: i64,
+}
+
+/// The writer's side, for one partition.
+#[derive(Default)]
+pub(super) struct Progress {
+    run: Option<Run>,
+    told: Option<Run>,
+}
+
+impl Progress {
+    /// Notes a record that was written. Gives the run that has ended with it, if a sync is due.
+    pub(super) fn copied(&mut self, upstream: i64, downstream: i64, lag_max: i64) -> Option<Run> {
+        let first = self.run.filter(|run| (run.last + 1, run.last_downstream + 1) == (upstream, downstream));
+        let ended = if first.is_none() { self.due(lag_max) } else { None };
+        self.run = Some(Run {
+            first: first.map_or(upstream, |run| run.first),
+            last: upstream,
+            last_downstream: downstream,
+        });
+        ended
+    }
+
+    /// The sync to write, if the last one lies more than `lag_max` records behind.
+    pub(super) fn due(&mut self, lag_max: i64) -> Option<Run> {
+        let run = self.run.filter(|_| self.run != self.told)?;
+        let is_near = |told: Run| {
+            told.last < run.last && (0..=lag_max).contains(&(run.last_downstream - told.last_downstream))
+        };
+        (!self.told.is_some_and(is_near)).then(|| *self.told.insert(run))
+    }
+}
+
+/// The reader's side, for one partition: its runs in the order of the source.
+#[derive(Default)]
+pub(super) struct Runs(Vec<Run>);
+
+impl Runs {
+    /// Records that were copied again count at their newest place.
+    pub(super) fn add(&mut self, run: Run) {
+        self.0.truncate(self.0.partition_point(|known| known.first < run.first));
+        if self.0.len() == MAX_RUNS {
+            // Groups far behind are translated more coarsely, and so read more again.
+            let mut index = 0..;
+            self.0.retain(|_| index.next().is_some_and(|index| index % 2 == 0 || index > MAX_RUNS / 2));
+        }
+        self.0.push(run);
+    }
+
+    /// The offset in the target for a group that reads `upstream` next. It skips no record.
+    pub(super) fn translate(&self, upstream: i64) -> Option<i64> {
+        let run = self.0[..self.0.partition_point(|run| run.first <= upstream)].last()?;
+        Some(run.last_downstream + (upstream - run.last).min(1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::rng::Rng;
+
+    use super::*;
+
+    /// The syncs of these pairs of offsets, as their reader knows them.
+    fn synced(copied: &[(i64, i64)], lag_max: i64) -> Runs {
+        let (mut progress, mut runs) = (Progress::default(), Runs::default());
+        let ended: Vec<_> =
+            copied.iter().filter_map(|&(up, down)| progress.copied(up, down, lag_max)).collect();
+        ended.into_iter().chain(progress.due(0)).for_each(|run| runs.add(run));
+        runs
+    }
+
+    #[test]
+    fn records_without_gaps_are_translated_exactly() {
+        let runs = synced(&Vec::from_iter((500..1500).zip(0..)), 100);
+        assert_eq!(
+            [499, 500, 777, 1500, 2000].map(|at| runs.translate(at)),
+            [None, Some(0), Some(277), Some(1000), Some(1000)]
+        );
+    }
+
+    #[test]
+    fn a_translation_skips_nothing_and_repeats_little() {
+        let mut random = Rng::from_seed(1);
+        for lag_max in [0, 10, 100] {
+            let mut step = || if random.chance(1, 20) { 2 + random.below(3) as i64 } else { 1 };
+            let copied = std::iter::successors(Some((0, 0)), |(up, down)| Some((up + step(), down + step())));
+            let copied: Vec<_> = copied.take(5000).collect();
+            let runs = synced(&copied, lag_max);
+            for &(upstream, downstream) in &copied {
+                let repeated = downstream - runs.translate(upstream).unwrap();
+                assert!((0..=lag_max).contains(&repeated), "{upstream}: {repeated}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_runs_of_a_partition_are_bounded() {
+        let runs = synced(&Vec::from_iter((0..50_000).map(|at| (2 * at, at))), 0);
+        assert!(runs.0.len() <= MAX_RUNS);
+        assert_eq!([0, 99_000].map(|at| runs.translate(at)), [Some(0), Some(49_500)]);
+    }
+}

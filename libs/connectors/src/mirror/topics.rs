@@ -1,0 +1,238 @@
+//! Keeps the target's copies like their originals: their partitions, settings and ACLs.
+
+use std::collections::BTreeMap;
+
+use ottla_connect_api::{Config, Context, Result};
+use ottla_kafka::admin::{
+    AclFilter, ConfigChange, ConfigResource, NewTopic, Operation, PatternType, Permission, ResourceType,
+};
+use ottla_kafka::{Error as Refusal, ErrorCode};
+use ottla_pattern::JavaPattern;
+
+use super::Repeated;
+use super::cluster::{Cluster, Side};
+use super::keys::{self, Filter};
+use super::policy::Policy;
+
+const FACTOR: &str = "replication.factor";
+
+/// By name; `None` for a setting that the copy is to take from its own brokers.
+type Settings = BTreeMap<String, Option<String>>;
+
+pub(super) struct Topics {
+    flow: Flow,
+    /// The topics whose copies are there, with the number of their partitions.
+    known: Option<BTreeMap<String, usize>>,
+    refresh: Repeated,
+    settings: Repeated,
+    acls: Repeated,
+}
+
+struct Flow {
+    source: Cluster,
+    target: Cluster,
+    policy: Policy,
+    filter: Filter,
+    excluded_settings: Vec<JavaPattern>,
+    config: Config,
+}
+
+impl Topics {
+    pub(super) fn new(config: &Config, context: &Context) -> Result<Self> {
+        let flow = Flow {
+            source: Cluster::new(Side::Source, config, context)?,
+            target: Cluster::new(Side::Target, config, context)?,
+            policy: Policy::new(config),
+            filter: Filter::new(config, "topics")?,
+            excluded_settings: keys::patterns(config, "config.properties.exclude")?,
+            config: config.clone(),
+        };
+        let [refresh, settings, acls] = super::source::REPEATED.map(|name| Repeated::new(config, name));
+        Ok(Self { flow, known: None, refresh, settings, acls })
+    }
+
+    /// Does what is due, and gives the partitions to copy: `orders-0`.
+    pub(super) fn refresh(&mut self, now_ms: i64) -> Result<Vec<String>> {
+        let flow = &self.flow;
+        let known = match self.known.as_mut() {
+            Some(known) => {
+                self.refresh.run(now_ms, || flow.copies().map(|copies| *known = copies))?;
+                known
+            }
+            None => {
+                flow.create_offset_syncs()?;
+                self.known.insert(flow.copies()?)
+            }
+        };
+        self.settings.run(now_ms, || known.keys().try_for_each(|topic| flow.copy_settings(topic)))?;
+        self.acls.run(now_ms, || flow.copy_acls())?;
+        Ok(known
+            .iter()
+            .flat_map(|(topic, count)| (0..*count).map(move |index| format!("{topic}-{index}")))
+            .collect())
+    }
+}
+
+impl Flow {
+    fn create_offset_syncs(&self) -> Result<()> {
+        if !self.config.boolean("emit.offset-syncs.enabled") {
+            return Ok(());
+        }
+        let side = Side::of_offset_syncs(&self.config);
+        let holder = if side == Side::Source { &self.source } else { &self.target };
+        holder.create_compacted(
+            &self.policy.offset_syncs(side),
+            &self.config,
+            "offset-syncs.topic.replication.factor",
+        )
+    }
+
+    fn is_copied(&self, topic: &str) -> bool {
+        let is_heartbeats =
+            self.config.boolean("heartbeats.replication.enabled") && self.policy.is_heartbeats(topic);
+        (is_heartbeats || self.filter.takes(topic)) && self.policy.may_copy(topic)
+    }
+
+    /// Creates the copies and the partitions that are missing. A topic that the target refuses
+    /// waits for the next time, and holds up no other.
+    fn copies(&self) -> Result<BTreeMap<String, usize>> {
+        let counts = |cluster: &Cluster| -> Result<BTreeMap<String, usize>> {
+            let topics = cluster.get(cluster.admin.list_topics())?;
+            Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions.len())).collect())
+        };
+        let (there, replicas) = (counts(&self.target)?, self.target.replicas(&self.config, FACTOR)?);
+        let mut copies = BTreeMap::new();
+        for (topic, count) in counts(&self.source)?.into_iter().filter(|(topic, _)| self.is_copied(topic)) {
+            let remote = self.policy.remote(&topic);
+            let had = there.get(&remote).copied();
+            let outcome = match had {
+                None => self.create(
+                    &topic,
+                    NewTopic::new(&remote).partitions(count as i32).replication_factor(replicas),
+                )?,
+                Some(had) if had < count => {
+                    self.target.ask(self.target.admin.create_partitions(&remote, count as i32))?
+                }
+                Some(_) => Ok(()),
+            };
+            let ready = if warn(&self.target, &format!("{topic} cannot be copied in full"), outcome) {
+                Some(count)
+            } else {
+                had
+            };
+            copies.extend(ready.map(|ready| (topic, ready)));
+        }
+        Ok(copies)
+    }
+
+    fn create(&self, topic: &str, bare: NewTopic) -> Result<Result<(), Refusal>> {
+        // Without its retention, a copy could lose the old records that it is about to get.
+        let settings = match self.settings_of(topic)? {
+            Ok(settings) => settings,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let values = settings.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        match self
+            .target
+            .create(&values.fold(bare.clone(), |new, (key, value)| new.set(key, value)), FACTOR)?
+        {
+            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {
+                let created = self.target.create(&bare, FACTOR)?;
+                self.set(&self.policy.remote(topic), settings.iter().filter(|(_, value)| value.is_some()))
+                    .map(|()| created)
+            }
+            created => Ok(created),
+        }
+    }
+
+    fn settings_of(&self, topic: &str) -> Result<Result<Settings, Refusal>> {
+        let copies_defaults = self.config.string("use.defaults.from") == "source";
+        let entries = self.source.ask(self.source.admin.describe_configs(ConfigResource::Topic(topic)))?;
+        Ok(entries.map(|mut entries| {
+            entries.retain(|key, entry| {
+                !entry.is_read_only && !entry.is_sensitive && !keys::matches_any(&self.excluded_settings, key)
+            });
+            entries
+                .into_iter()
+                .map(|(key, entry)| (key, entry.value.filter(|_| entry.is_own || copies_defaults)))
+                .collect()
+        }))
+    }
+
+    fn copy_settings(&self, topic: &str) -> Result<()> {
+        let remote = self.policy.remote(topic);
+        let there = self.target.ask(self.target.admin.describe_configs(ConfigResource::Topic(&remote)))?;
+        match (self.settings_of(topic)?, there) {
+            (Ok(wanted), Ok(there)) => {
+                let own = |key: &str| {
+                    there.get(key).filter(|entry| entry.is_own).and_then(|entry| entry.value.as_ref())
+                };
+                self.set(&remote, wanted.iter().filter(|(key, value)| own(key) != value.as_ref()))?;
+            }
+            (Err(error), _) => {
+                _ = warn(&self.source, &format!("the settings of {topic} cannot be read"), Err(error));
+            }
+            // A new copy has its settings, and may not be known to every broker yet.
+            (_, Err(error)) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+            (_, Err(error)) => {
+                _ = warn(&self.target, &format!("the settings of {remote} cannot be read"), Err(error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets all at once, since some depend on each other, or else each that the target takes.
+    fn set<'a>(
+        &self,
+        topic: &str,
+        settings: impl Iterator<Item = (&'a String, &'a Option<String>)>,
+    ) -> Result<()> {
+        let change =
+            |value: &'a Option<String>| value.as_deref().map_or(ConfigChange::Delete, ConfigChange::Set);
+        let changes: Vec<_> = settings.map(|(key, value)| (key.as_str(), change(value))).collect();
+        let alter =
+            |changes| self.target.ask(self.target.admin.alter_configs(ConfigResource::Topic(topic), changes));
+        if !changes.is_empty() && alter(&changes)?.is_err() {
+            for one in changes.chunks(1) {
+                warn(&self.target, &format!("{} of {topic} cannot be set", one[0].0), alter(one)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Only the mirror may write to a copy, so the right to write stays behind.
+    fn copy_acls(&self) -> Result<()> {
+        let mut acls = match self.source.ask(self.source.admin.describe_acls(&AclFilter::default()))? {
+            Ok(acls) => acls,
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+            Err(error) => {
+                warn(&self.source, "ACLs cannot be read", Err(error));
+                Vec::new()
+            }
+        };
+        acls.retain(|acl| {
+            (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Literal)
+                && (acl.permission, acl.operation) != (Permission::Allow, Operation::Write)
+                && self.is_copied(&acl.resource_name)
+        });
+        for acl in &mut acls {
+            acl.resource_name = self.policy.remote(&acl.resource_name);
+            if (acl.permission, acl.operation) == (Permission::Allow, Operation::All) {
+                acl.operation = Operation::Read;
+            }
+        }
+        if !acls.is_empty() {
+            warn(
+                &self.target,
+                "ACLs cannot be created",
+                self.target.ask(self.target.admin.create_acls(&acls))?,
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Logs a refusal, and tells whether there was none.
+fn warn(cluster: &Cluster, what: &str, outcome: Result<(), Refusal>) -> bool {
+    outcome.inspect_err(|error| tracing::warn!("mirror: {what}. {}", cluster.said(error))).is_ok()
+}
