@@ -90,7 +90,7 @@ impl Plan {
         };
         let selection = Selection::new(selected, &keys, &relations, is_persistent)?;
 
-        // The columns that an aggregation stores come first, so that a new filter leaves them in place.
+        // An aggregation's columns come first, so that a new filter leaves them in their places.
         let stored = grouped.iter().flat_map(|it| it.stored(&selection.values));
         let others = joins.expressions().chain(&filter).chain(partition_by.iter().flatten());
         let inputs = relations.inputs(stored.chain(others).chain(selection.values.iter().map(|(_, it)| it)));
@@ -135,9 +135,12 @@ impl Plan {
         }
     }
 
-    /// A table that is joined has to be whole, whatever `auto.offset.reset` says.
-    pub(crate) fn reads_whole(&self, index: usize) -> bool {
-        !self.joins.is_empty() && self.inputs[index].source.kind == SourceKind::Table
+    /// Unless it is said, a table is read from its start and a stream from its end. A table that is
+    /// joined has to be whole.
+    pub(crate) fn reads_from_start(&self, index: usize, settings: &Settings) -> bool {
+        let is_table = self.inputs[index].source.kind == SourceKind::Table;
+        let is_asked = settings.get("auto.offset.reset").map_or(is_table, |reset| reset == "earliest");
+        is_asked || (is_table && !self.joins.is_empty())
     }
 
     /// For each column of the first input's rows, its position in the key.
@@ -222,11 +225,13 @@ fn check_persistent(query: &Query, relations: &Relations) -> Result<()> {
         let name = quoted(&source.name);
         let message = if source.kind == SourceKind::Table && source.window.is_some() {
             format!(
-                "{name} is a windowed table, which a persistent query cannot read. Declare its topic as a windowed stream."
+                "{name} is a windowed table, which a persistent query cannot read. \
+                 Declare its topic as a windowed stream."
             )
         } else if has_state && source.value_format.format == Format::Kafka {
             format!(
-                "{name} has the value format KAFKA, which JOIN and GROUP BY do not take. Copy it to a stream of JSON."
+                "{name} has the value format KAFKA, which JOIN and GROUP BY do not take. \
+                 Copy it to a stream of JSON."
             )
         } else {
             continue;

@@ -1,13 +1,13 @@
 //! `ksql-test-runner`: statements, input records and expected records, without a cluster.
 //!
-//! Every topic has one partition, and every change of a table is written at once. The queries run
-//! one after the other in the order of their statements, each over all records so far.
+//! Every record goes to one partition, and every change of a table is written at once. The
+//! queries run one after the other in the order of their statements, each over all records so far.
 
 mod case;
 #[cfg(feature = "native")]
 mod command;
 mod records;
-#[cfg(feature = "formats")]
+#[cfg_attr(not(feature = "formats"), path = "runner/no_schemas.rs")]
 mod schemas;
 
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ use ottla_schema::json::Json;
 pub use self::case::Case;
 #[cfg(feature = "native")]
 pub(crate) use self::command::COMMAND;
+use self::schemas::Schemas;
 use crate::catalog::{Catalog, PersistentQuery, Purpose, Settings, Source};
 use crate::command::{Command, Effect, Request, TopicFacts};
 use crate::run::{Environment, Incident, consumed, local_task};
@@ -27,6 +28,10 @@ use crate::{Error, ErrorKind, Result};
 
 /// The incidents of a case that a failure lists.
 const INCIDENTS_MAX: usize = 5;
+/// The facts of a topic that a case reads without describing it.
+const IMPLIED_TOPIC: TopicFacts = TopicFacts { partitions: 4, replicas: 1, retention_ms: None };
+/// Turns on an experiment of ksqlDB that has other rules for keys.
+const NEW_PLANNER: &str = "ksql.new.query.planner.enabled";
 
 /// The result of one case.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +54,7 @@ struct Run<'a> {
     variables: BTreeMap<String, String>,
     topics: BTreeMap<String, TopicFacts>,
     environment: Environment,
+    schemas: Schemas<'a>,
     /// The records of all topics, in the order in which they were written.
     log: Vec<ConsumerRecord>,
     next_offsets: BTreeMap<String, i64>,
@@ -105,29 +111,22 @@ impl<'a> Run<'a> {
         for (key, value) in case.properties.iter().filter(|(key, _)| Settings::is_known(key)) {
             settings.set(key, value)?;
         }
-        let count = |topic: &Json, key| topic[key].as_i64().unwrap_or(1);
-        let facts = |topic: &Json| TopicFacts {
-            partitions: count(topic, "partitions").try_into().unwrap_or(1),
-            replicas: count(topic, "replicas").try_into().unwrap_or(1),
-            retention_ms: None,
+        if case.properties.get(NEW_PLANNER).is_some_and(|flag| flag == "true") {
+            return Err(Error::not_built(NEW_PLANNER).into());
+        }
+        let sized = |topic: &Json| {
+            let partitions = topic["partitions"].as_i64()?.try_into().ok()?;
+            Some((topic["name"].as_str()?.to_owned(), TopicFacts { partitions, ..IMPLIED_TOPIC }))
         };
+        let schemas = Schemas::new(&case.topics).map_err(Stop::Failed)?;
         Ok(Self {
             case,
             catalog: Catalog::default(),
             settings,
             variables: BTreeMap::new(),
-            topics: case
-                .topics
-                .iter()
-                .filter_map(|topic| Some((topic["name"].as_str()?.to_owned(), facts(topic))))
-                .collect(),
-            #[cfg(feature = "formats")]
-            environment: Environment {
-                registry: Some(schemas::registry(&case.topics).map_err(Stop::Failed)?),
-                ..environment
-            },
-            #[cfg(not(feature = "formats"))]
-            environment,
+            topics: case.topics.iter().filter_map(sized).collect(),
+            environment: Environment { registry: schemas.registry(), ..environment },
+            schemas,
             log: Vec::new(),
             next_offsets: BTreeMap::new(),
         })
@@ -180,13 +179,14 @@ impl<'a> Run<'a> {
             && !create.properties.iter().any(|property| property.key.text.eq_ignore_ascii_case("PARTITIONS"))
         {
             for name in self.catalog.topics_of(statement, &self.settings) {
-                self.topics.entry(name).or_insert(TopicFacts {
-                    partitions: 1,
-                    replicas: 1,
-                    retention_ms: None,
-                });
+                self.topics.entry(name).or_insert(IMPLIED_TOPIC);
             }
         }
+        let (topics, names_id) =
+            (self.catalog.topics_of(statement, &self.settings), text.to_uppercase().contains("SCHEMA_ID"));
+        self.schemas
+            .register(|topic| names_id || topics.iter().any(|it| it == topic))
+            .map_err(Error::invalid)?;
         let registry = self.environment.registry.as_deref();
         let request = Request { settings: &self.settings, owner: None, cluster: &self.topics, registry };
         let mut decision = self.catalog.decide(statement, text, &request)?;

@@ -218,17 +218,17 @@ impl Explosion {
         row: &'a [Value],
         context: &mut Context,
     ) -> impl Iterator<Item = Vec<Value>> + use<'a> {
+        self.results(row, context).map(move |results| row.iter().cloned().chain(results).collect())
+    }
+
+    /// As [`Explosion::rows`], without a copy of the input's columns in each.
+    pub fn results(&self, row: &[Value], context: &mut Context) -> impl Iterator<Item = Vec<Value>> + use<> {
         let results = self.functions.iter().map(|function| match function.evaluate(row, context) {
             Value::Array(values) => values.into_iter(),
             _ => Vec::new().into_iter(),
         });
         let mut results: Vec<_> = results.collect();
         let count = results.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
-        (0..count).map(move |_| {
-            row.iter()
-                .cloned()
-                .chain(results.iter_mut().map(|values| values.next().unwrap_or_default()))
-                .collect()
-        })
+        (0..count).map(move |_| results.iter_mut().map(|values| values.next().unwrap_or_default()).collect())
     }
 }

@@ -237,7 +237,7 @@ fn fitted_decimal(schema: &Schema, text: &str) -> Result<Value, DataError> {
 }
 
 /// The text that a `STRING` takes from JSON of any kind.
-fn text(mut json: Json) -> String {
+fn text(json: Json) -> String {
     match json {
         Json::String(text) => text,
         Json::Array(elements) => {
@@ -246,9 +246,6 @@ fn text(mut json: Json) -> String {
         Json::Number(number) => {
             number.to_decimal().map_or_else(|| number.to_string(), |it| java::decimal(&it))
         }
-        _ => {
-            json.sort_keys();
-            json.to_string()
-        }
+        _ => json.to_string(),
     }
 }

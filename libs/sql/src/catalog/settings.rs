@@ -110,12 +110,6 @@ impl Settings {
         self.get(key)?.parse().ok()
     }
 
-    /// Whether a query reads a source from its start. Unless it is said, only tables are so read
-    /// that are joined or kept for pull queries.
-    pub(crate) fn reads_from_start(&self) -> bool {
-        self.get("auto.offset.reset") == Some("earliest")
-    }
-
     pub(crate) fn default_format(&self, is_key: bool) -> Option<Format> {
         let key = format!("ksql.persistence.default.format.{}", if is_key { "key" } else { "value" });
         self.get(&key).and_then(|name| Format::named(name).ok()).or(is_key.then_some(Format::Kafka))

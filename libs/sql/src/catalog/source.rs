@@ -3,11 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::format::{Encoding, Format, RowWriter};
-use crate::syntax::{SourceKind, quoted};
+use crate::syntax::{MAX_COLUMNS, SourceKind, quoted};
 use crate::{Error, ErrorKind, Result, Type};
-
-/// Names are looked up one by one, which takes the square of this for a whole row.
-const COLUMNS_MAX: usize = 4_096;
 
 /// The columns that every row has, after those of its source.
 pub(crate) const PSEUDO_COLUMNS: [(&str, Type); 3] =
@@ -160,10 +157,10 @@ impl Source {
     pub(crate) fn add_column(&mut self, column: Column) -> Result<()> {
         if is_reserved(&column.name) {
             return Err(Error::invalid(format!("{} is a reserved column name.", column.name)));
-        } else if self.columns.len() == COLUMNS_MAX {
+        } else if self.columns.len() == MAX_COLUMNS {
             return Err(Error::new(
                 ErrorKind::Limit,
-                format!("A source has at most {COLUMNS_MAX} columns (COLUMNS_MAX)."),
+                format!("A source has at most {MAX_COLUMNS} columns (MAX_COLUMNS)."),
             ));
         } else if self.columns.iter().any(|other| other.name == column.name) {
             return Err(Error::invalid(format!("There are two columns {}.", quoted(&column.name))));

@@ -134,7 +134,8 @@ impl Decider<'_> {
             if partitions != first.1 && !matches!(step.strategy, Strategy::ForeignKey) {
                 let (left, right) = (quoted(&first.0.name), quoted(&input.source.name));
                 let message = format!(
-                    "{left} has {} partitions and {right} has {partitions}, but a join needs as many on both sides. Copy one WITH (PARTITIONS=…).",
+                    "{left} has {} partitions and {right} has {partitions}, but a join needs as many \
+                     on both sides. Copy one WITH (PARTITIONS=…).",
                     first.1
                 );
                 return Err(Error::invalid(message).at(join.span));
@@ -237,7 +238,7 @@ impl Decider<'_> {
         Ok(())
     }
 
-    /// The sink of a `CREATE … AS`. It has the formats of the first source, unless others are named.
+    /// The sink of a `CREATE … AS`. Its formats are the first source's, unless others are named.
     fn derived(&self, create: &Create, plan: &Plan) -> Result<Source> {
         let (with, parent) = (Properties(&create.properties), &plan.inputs[0].source);
         if plan.kind != create.kind {

@@ -16,7 +16,7 @@ pub(super) struct Decider<'a> {
 }
 
 impl Catalog {
-    /// Checks a statement that changes the catalogue, and changes nothing. This may ask the registry.
+    /// Checks a statement that would change the catalogue. This may ask the registry.
     pub fn decide(&self, statement: &Statement, text: &str, request: &Request<'_>) -> Result<Decision> {
         let decider = Decider { catalog: self, text, request };
         match statement {

@@ -84,7 +84,7 @@ pub(super) fn write(values: &[Value], delimiter: char, bytes: &mut Vec<u8>) {
         };
         match needs_quotes(&text, delimiter, index == 0) {
             true => {
-                bytes.extend_from_slice(format!("{QUOTE}{}{QUOTE}", text.replace(QUOTE, "\"\"")).as_bytes())
+                bytes.extend_from_slice(format!("{QUOTE}{}{QUOTE}", text.replace(QUOTE, "\"\"")).as_bytes());
             }
             false => bytes.extend_from_slice(text.as_bytes()),
         }

@@ -147,7 +147,7 @@ impl SchemaWriter {
             Some(written) => (written.id, codec(encoding, &written.parse(encoding.format)?)?),
             None => (None, own_codec(encoding, columns, "")?),
         };
-        let own = conversion::named_as(&encoding.whole(columns), codec.schema().ok()).schema();
+        let own = conversion::schema_like(&encoding.whole(columns), codec.schema().ok());
         let target = match id {
             _ if !encoding.format.is_registered() => Target::Unframed(codec),
             Some(id) => Target::Framed(Arc::new(registry::Writer::of(SchemaId::Id(id), codec))),
@@ -198,9 +198,10 @@ pub(crate) fn kind(format: Format) -> ottla_schema::Format {
 pub(crate) fn options(encoding: &Encoding) -> Options {
     let mut options = Options::default();
     options.numeric_decimals = true;
-    options.wrapper_for_raw_primitives = true;
+
     options.optional_for_nullables = encoding.nullables == Some(Nullables::Optional);
-    options.wrapper_for_nullables = encoding.nullables == Some(Nullables::Wrapper);
+    // A wrapper in a schema of others is always read as the value inside.
+    options.wrapper_for_nullables = true;
     options
 }
 
@@ -227,7 +228,9 @@ pub(crate) fn own_codec(encoding: &Encoding, columns: &[(String, Type)], record:
         }
         _ => whole.schema().with_optional(encoding.is_bare()),
     };
-    Codec::for_schema(kind(encoding.format), Some(&schema), options(encoding))
+    let mut options = options(encoding);
+    options.wrapper_for_nullables = encoding.nullables == Some(Nullables::Wrapper);
+    Codec::for_schema(kind(encoding.format), Some(&schema), options)
         .map_err(|cause| unfit(encoding.format, cause))
 }
 

@@ -75,8 +75,8 @@ impl Clauses {
                 .chain(&query.group_by)
                 .chain(&query.having)
                 .chain(clauses.calls(selected));
-            let is_bound = |expr: &&Expr| matches!(&expr.kind, ExprKind::Column { name, .. } if WINDOW_BOUNDS.contains(&&*name.text));
-            if let Some(bound) = early.flat_map(Expr::walk).find(is_bound) {
+
+            if let Some(bound) = early.flat_map(Expr::walk).find(|expr| window_bound(expr).is_some()) {
                 return refuse(
                     "The bounds of a window stand only in SELECT, outside of aggregate functions.",
                     bound.span,
@@ -189,6 +189,12 @@ impl Aggregation {
             None => Ok(()),
         }
     }
+}
+
+/// 0 for `WINDOWSTART`, and 1 for `WINDOWEND`.
+pub(super) fn window_bound(expr: &Expr) -> Option<usize> {
+    let ExprKind::Column { name, .. } = &expr.kind else { return None };
+    WINDOW_BOUNDS.iter().position(|bound| *bound == name.text)
 }
 
 fn check_window(window: Window) -> Result<()> {

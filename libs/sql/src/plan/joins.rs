@@ -281,6 +281,15 @@ fn check_windows(left: &Source, right: &Source, is_keyed: [bool; 2], is_moved: [
     let has_table = [left.kind, right.kind].contains(&SourceKind::Table);
     let message = match (left.window, right.window) {
         (None, None) => return Ok(()),
+        // Keys have only the starts of their windows, and by these they meet after a repartition.
+        (Some(a), Some(b))
+            if a.size_ms().and(b.size_ms()).is_some()
+                && is_keyed == is_moved
+                && is_moved == [true; 2]
+                && !has_table =>
+        {
+            return Ok(());
+        }
         (a, b) if a != b => format!(
             "The sides of a join need the same windows, but {} and {}.",
             describe(left),

@@ -7,7 +7,7 @@ use crate::expression::{Column, Scope};
 use crate::format::check_key_type;
 use crate::select::{self, Names};
 use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, quoted};
-use crate::{Error, Result, Type};
+use crate::{Error, Result, Type, functions};
 
 /// The most streams and tables in one query. A record passes a few processors for each of them,
 /// one within the call of the other.
@@ -132,7 +132,14 @@ impl Relations {
         for item in &mut items {
             if let SelectItem::Single { expr, alias } = item {
                 if query.window.is_some() {
-                    detach_window_bounds(expr);
+                    detach_window_bounds(
+                        expr,
+                        self.all.get(1).filter(|_| is_persistent).map(|_| &*self.all[0].0),
+                    )?;
+                }
+                // The want of a function explains more than the faults that follow from it.
+                if let Some(call) = expr.walk().find(|it| is_unknown_call(it)) {
+                    self.scope.compile(call)?;
                 }
                 self.name_column(expr, alias, is_persistent)?;
             }
@@ -140,7 +147,7 @@ impl Relations {
         let star = |source: Option<&Name>| {
             let mut columns = self.star(source, joins, partition_by)?;
             // A sink has the bounds in its keys.
-            columns.retain(|(name, _)| !(is_persistent && is_reserved(name)));
+            columns.retain(|(name, _)| !(is_persistent && WINDOW_BOUNDS.contains(&&**name)));
             Ok(columns)
         };
         let selected = select::expand(&items, &self.scope, star, &mut self.names())?;
@@ -191,7 +198,7 @@ impl Relations {
         let is_chosen = |qualifier: &str| only.is_none_or(|name| name.text == qualifier);
         if let Some(name) = only.filter(|_| !self.all.iter().any(|(qualifier, _)| is_chosen(qualifier))) {
             let known = self.all.iter().map(|(qualifier, _)| qualifier.as_str());
-            return Err(Error::unknown("stream or table in this query", &name.text, known).at(name.span));
+            return Err(Error::unknown("source", &name.text, known).at(name.span));
         }
         let mut columns = Vec::new();
         for (qualifier, source) in self.all.iter().filter(|(qualifier, _)| is_chosen(qualifier)) {
@@ -227,10 +234,23 @@ fn star_of(source: &Source, has_new_key: bool, is_joined: bool) -> Vec<&str> {
     }
 }
 
+fn is_unknown_call(expr: &Expr) -> bool {
+    matches!(&expr.kind, ExprKind::Call { name, .. } if functions::find(&name.text).is_none())
+}
+
 /// The bounds of an aggregation's windows belong to no source, though they may be written so.
-fn detach_window_bounds(expr: &mut Expr) {
+/// After a join ksqlDB demands that, and `first` is then a source to suggest.
+fn detach_window_bounds(expr: &mut Expr, first: Option<&str>) -> Result<()> {
     match &mut expr.kind {
-        ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => *source = None,
-        _ => expr.operands_mut().into_iter().for_each(detach_window_bounds),
+        ExprKind::Column { source, name } if WINDOW_BOUNDS.contains(&&*name.text) => {
+            match (source.take(), first) {
+                (None, Some(first)) => {
+                    Err(Error::invalid(format!("After a join, write {}.{}.", quoted(first), name.text))
+                        .at(name.span))
+                }
+                _ => Ok(()),
+            }
+        }
+        _ => expr.operands_mut().into_iter().try_for_each(|operand| detach_window_bounds(operand, first)),
     }
 }

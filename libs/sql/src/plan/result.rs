@@ -1,8 +1,9 @@
 //! The select list as the key and the value of a query's result.
 
+use super::aggregation::window_bound;
 use super::relations::Relations;
 use super::{Plan, Target, listed, type_of};
-use crate::catalog::{Column, Role, Source, WINDOW_BOUNDS};
+use crate::catalog::{Column, Role, Source};
 use crate::expression::Scope;
 use crate::syntax::{Expr, ExprKind, Literal, quoted};
 use crate::{Error, Result, Type};
@@ -24,11 +25,9 @@ impl Selection {
         is_persistent: bool,
     ) -> Result<Self> {
         if !is_persistent {
-            let position = |(_, expr): &(String, Expr)| match &expr.kind {
-                ExprKind::Column { name, .. } if WINDOW_BOUNDS.contains(&&*name.text) => {
-                    Some(keys.len() + usize::from(name.text == WINDOW_BOUNDS[1]))
-                }
-                _ => keys.iter().position(|key| key.contains(expr)),
+            let position = |(_, expr): &(String, Expr)| match window_bound(expr) {
+                Some(bound) => Some(keys.len() + bound),
+                None => keys.iter().position(|key| key.contains(expr)),
             };
             return Ok(Self {
                 keys: Vec::new(),

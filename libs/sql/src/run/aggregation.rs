@@ -54,14 +54,20 @@ struct Parts {
     evaluator: Evaluator,
 }
 
+type Apply = fn(&Aggregate, &mut Value, &[Value], &mut Context) -> Result<(), String>;
+
 pub(super) fn aggregate(assembly: &Assembly<'_>, finisher: Finisher, flow: Flow) -> KStream<Key, Row> {
+    results(assembly, &finisher, flow).try_map_values(move |_, row| finisher.checked(row))
+}
+
+fn results(assembly: &Assembly<'_>, finisher: &Finisher, flow: Flow) -> KStream<Key, Row> {
     let [selector, keeper, initializer, adder, subtractor] = [(); 5].map(|()| finisher.clone());
     let initial = move || initializer.initial();
-    let add = move |_: &Key, row: &Row, states| adder.change(states, row, Aggregate::add);
+    let add = move |_: &Key, row: &Row, states| adder.change(states, row, add_row);
     let Flow::Events(events) = flow else {
         let rows = assembly.select(flow, "Rows", move |row| keeper.kept(row));
         let groups = rows.named(GROUP_BY).group_by(move |_, row| (selector.key(row), row.clone()));
-        let undo = move |_: &Key, row: &Row, states| subtractor.change(states, row, Aggregate::undo);
+        let undo = move |_: &Key, row: &Row, states| subtractor.change(states, row, undo_row);
         return finisher.emit(&groups.materialized(RESULT_STORE).aggregate(initial, add, undo));
     };
     let (groups, aggregation) = (finisher.group(&assembly.filter(events)), &finisher.0.aggregation);
@@ -88,6 +94,33 @@ pub(super) fn aggregate(assembly: &Assembly<'_>, finisher: Finisher, flow: Flow)
         .emit_windows(&windows.materialized(store).aggregate(initial, add), Suppressed::until_window_closes())
 }
 
+fn add_row(
+    aggregate: &Aggregate,
+    state: &mut Value,
+    row: &[Value],
+    context: &mut Context,
+) -> Result<(), String> {
+    let input = aggregate.input(row, context);
+    aggregate
+        .add_input(state, &input, context)
+        .map_err(|failure| format!("{}: {}", aggregate.name(), failure.0))
+}
+
+fn undo_row(
+    aggregate: &Aggregate,
+    state: &mut Value,
+    row: &[Value],
+    context: &mut Context,
+) -> Result<(), String> {
+    aggregate.undo(state, row, context);
+    Ok(())
+}
+
+/// The reason that a row has behind its `width` values.
+fn failure(row: &Row, width: usize) -> Option<&str> {
+    row.0.as_ref()?.get(width)?.as_str()
+}
+
 /// Unless it is said, a window is open for a day from its start, and a final one until its end.
 pub(super) fn grace_ms(window: Window, is_final: bool) -> i64 {
     let (WindowKind::Tumbling { size_ms }
@@ -111,10 +144,12 @@ impl Finisher {
     }
 
     fn group(&self, events: &KStream<Key, Row>) -> KGroupedStream<Key, Row> {
-        let (this, events) = (self.clone(), events.filter(|_, row| !row.is_null()));
         if self.0.aggregation.is_keyed {
-            return events.group_by_key();
+            return events
+                .filter(|key, row| !row.is_null() && !key.values.contains(&Value::Null))
+                .group_by_key();
         }
+        let (this, events) = (self.clone(), events.filter(|_, row| !row.is_null()));
         let keyed = events.map(move |_, row| (this.key(&row), Row(row.0.map(|row| this.kept(row)))));
         keyed.named(GROUP_BY).group_by_key()
     }
@@ -146,21 +181,25 @@ impl Finisher {
         Row::of(self.aggregates().iter().map(Aggregate::initial).collect())
     }
 
-    fn change(
-        &self,
-        mut states: Row,
-        row: &Row,
-        apply: fn(&Aggregate, &mut Value, &[Value], &mut Context),
-    ) -> Row {
+    /// A function that fails leaves its reason behind the states, and that ends the query.
+    fn change(&self, mut states: Row, row: &Row, apply: Apply) -> Row {
         // A shorter row was not written by this query, but by another producer of its topic.
-        if let Some(row) = row.0.as_ref().filter(|row| row.len() >= self.0.aggregation.kept.len()) {
-            let all = self.aggregates().iter().zip(states.0.iter_mut().flatten());
-            self.0.evaluator.run(|cx| all.for_each(|(aggregate, state)| apply(aggregate, state, row, cx)));
+        let row = row.0.as_ref().filter(|row| row.len() >= self.0.aggregation.kept.len());
+        if let Some((row, states)) = row.zip(states.0.as_mut()) {
+            let mut all = self.aggregates().iter().zip(states.iter_mut());
+            let outcome = self
+                .0
+                .evaluator
+                .run(|cx| all.try_for_each(|(aggregate, state)| apply(aggregate, state, row, cx)));
+            states.extend(outcome.err().map(Value::from));
         }
         states
     }
 
     fn merge(&self, mut states: Row, others: Row) -> Row {
+        if failure(&others, self.aggregates().len()).is_some() {
+            return others;
+        }
         let pairs = states.0.iter_mut().flatten().zip(others.0.into_iter().flatten());
         self.aggregates()
             .iter()
@@ -169,11 +208,13 @@ impl Finisher {
         states
     }
 
-    /// The selected values of a group, unless `HAVING` drops it.
+    /// The selected values of a group, unless `HAVING` drops it. It has to be [`Self::checked`].
     pub(super) fn finish(&self, key: &Key, states: Row) -> Row {
         let Parts { aggregation, values, evaluator } = &*self.0;
         if states.is_null() {
             return states;
+        } else if let Some(reason) = failure(&states, self.aggregates().len()) {
+            return Row::of(vec![reason.into(); values.len() + 1]);
         }
         let mut row = Vec::with_capacity(aggregation.grouping.scope.columns().len());
         row.extend_from_slice(&key.values);
@@ -184,6 +225,14 @@ impl Finisher {
         let holds =
             aggregation.having.as_ref().is_none_or(|having| evaluator.run(|cx| having.holds(&row, cx)));
         Row(holds.then(|| evaluator.all(values, &row)))
+    }
+
+    /// Fails for the row of a group whose aggregate has failed: it would be wrong from now on.
+    pub(super) fn checked(&self, row: Row) -> ottla_streams::Result<Row> {
+        match failure(&row, self.0.values.len()) {
+            Some(reason) => Err(ottla_streams::Error::processing(reason)),
+            None => Ok(row),
+        }
     }
 
     fn emit_windows<G: Group>(&self, table: &KTable<G, Row>, rule: Suppressed<G>) -> KStream<Key, Row> {

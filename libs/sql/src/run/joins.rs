@@ -10,6 +10,7 @@ use super::aggregation::{DAY_MS, duration};
 use super::row::{Key, Row};
 use super::topology::{Assembly, Flow};
 use crate::Value;
+use crate::catalog::SourceWindow;
 use crate::expression::Expression;
 use crate::format::PartWriter;
 use crate::plan::{JoinStep, Side, Strategy};
@@ -29,6 +30,7 @@ pub(super) fn join(assembly: &Assembly<'_>, index: usize, step: &JoinStep, left:
     let keyer = |side: &Side| Keyer {
         key: side.key.clone(),
         router: step.router.clone(),
+        has_sessions: assembly.plan.inputs[0].source.window == Some(SourceWindow::Session),
         evaluator: assembly.evaluator.clone(),
     };
     let stream = |flow: Flow, side: &Side| keyer(side).apply(flow.into_stream(), side);
@@ -117,6 +119,7 @@ fn windows(within: Within) -> JoinWindows {
 struct Keyer {
     key: Option<Expression>,
     router: Option<PartWriter>,
+    has_sessions: bool,
     evaluator: Evaluator,
 }
 
@@ -134,6 +137,10 @@ impl Keyer {
                 value => Key::of(vec![value]),
             },
         };
+        if let Some((start, end)) = key.window.as_mut().filter(|_| !self.has_sessions) {
+            // The sides may differ in the sizes of their windows.
+            *end = *start;
+        }
         let mut bytes = Vec::new();
         let is_routed =
             self.router.as_ref().is_some_and(|router| router.write(&key.values, &mut bytes) == Ok(true));

@@ -55,9 +55,8 @@ impl PushQuery {
     ) -> Result<Self> {
         let plan = Plan::new(query, catalog.sources_of(query)?, Target::Client, settings)?;
         let topology = Job::push(&plan, settings, environment)?.topology;
-        let input = |index: usize| {
-            (plan.inputs[index].source.topic.clone(), settings.reads_from_start() || plan.reads_whole(index))
-        };
+        let input =
+            |index: usize| (plan.inputs[index].source.topic.clone(), plan.reads_from_start(index, settings));
         Ok(Self {
             task: local_task(topology, settings)?,
             columns: plan.columns.iter().map(|column| (column.name.clone(), column.ty.clone())).collect(),
@@ -122,18 +121,20 @@ impl PushQuery {
         Some(self.task.stream_time()).filter(|time| *time >= 0)
     }
 
-    /// For `EMIT FINAL`, the stream time at which the window of the latest record closes.
+    /// For `EMIT FINAL`, the stream time at which the next window, or the latest session, closes.
     pub fn next_close_ms(&self) -> Option<i64> {
         let (window, now) = self.final_window.zip(self.stream_time())?;
+        let grace_ms = grace_ms(window, true);
+        let open = now.saturating_sub(grace_ms).max(0);
         let end = match window.kind {
-            WindowKind::Tumbling { size_ms } => (now - now % size_ms).saturating_add(size_ms),
+            WindowKind::Tumbling { size_ms } => (open - open % size_ms).saturating_add(size_ms),
             WindowKind::Hopping { size_ms, advance_ms } => {
-                let first = (now - size_ms).saturating_add(advance_ms).max(0);
+                let first = (open - size_ms).saturating_add(advance_ms).max(0);
                 (first - first % advance_ms).saturating_add(size_ms)
             }
             WindowKind::Session { gap_ms } => now.saturating_add(gap_ms).saturating_add(1),
         };
-        Some(end.saturating_add(grace_ms(window, true)))
+        Some(end.saturating_add(grace_ms))
     }
 
     fn collect(&mut self, outcome: ottla_streams::Result) -> Result<()> {
@@ -154,7 +155,8 @@ impl PushQuery {
             self.state_bytes = self.task.stored_bytes();
             if self.state_bytes > self.state_bytes_max {
                 let message = format!(
-                    "The query has more than {} bytes of state (PUSH_STATE_BYTES_MAX). CREATE TABLE … AS keeps it on disk.",
+                    "The query has more than {} bytes of state (PUSH_STATE_BYTES_MAX). \
+                     CREATE TABLE … AS keeps it on disk.",
                     self.state_bytes_max
                 );
                 return Err(Error::new(ErrorKind::Limit, message));

@@ -124,7 +124,7 @@ impl Materialization {
     fn record(&self, key: &Key, row: Row, timestamp: i64) -> ottla_streams::Result<Option<ConsumerRecord>> {
         let row = match &self.rows {
             Rows::Stored { width } => Some(row.padded(*width)),
-            Rows::Aggregates(finisher) => finisher.finish(key, row).0,
+            Rows::Aggregates(finisher) => finisher.checked(finisher.finish(key, row))?.0,
         };
         let Some(values) = row else { return Ok(None) };
         let record = self.writer.record(&key.values, key.window, &values, timestamp);

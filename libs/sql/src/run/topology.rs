@@ -15,11 +15,15 @@ use crate::catalog::{PersistentQuery, Purpose, Settings};
 use crate::expression::Expression;
 use crate::format::RowWriter;
 use crate::plan::Plan;
+use crate::select::Explosion;
 use crate::syntax::SourceKind;
+use crate::values::weight;
 use crate::{Result, Value};
 
 /// The store of a table's result, or of its aggregates.
 pub(super) const RESULT_STORE: &str = "Result";
+/// The most memory that the rows take which table functions make of one row.
+const EXPLODED_BYTES_MAX: usize = 128 << 20;
 
 /// A persistent query, ready to be run by Streams.
 #[derive(Debug)]
@@ -97,7 +101,7 @@ impl<'a> Assembly<'a> {
         }
         Ok(match (flow, Finisher::new(self)) {
             (flow, Some(finisher)) => aggregate(self, finisher, flow),
-            (Flow::Events(events), None) => self.project(self.explode(self.partition(self.filter(events)))),
+            (Flow::Events(events), None) => self.project(self.partition(self.filter(events))),
             (table, None) => {
                 let (values, evaluator) = (self.plan.values.clone(), self.evaluator.clone());
                 changes(&self.select(table, RESULT_STORE, move |row| evaluator.all(&values, &row)))
@@ -110,7 +114,7 @@ impl<'a> Assembly<'a> {
         let inlet =
             Inlet::new(input, self.plan.reads_key(index), self.settings, &self.evaluator.environment)?;
         let mut from = Consumed::from(&*input.source.topic).decoder(inlet);
-        if is_kept || self.plan.reads_whole(index) {
+        if is_kept || self.plan.reads_from_start(index, self.settings) {
             from = from.earliest();
         }
         let records = self.builder.named(&format!("Source-{index}")).stream(from);
@@ -169,17 +173,13 @@ impl<'a> Assembly<'a> {
         })
     }
 
-    fn explode(&self, events: KStream<Key, Row>) -> KStream<Key, Row> {
-        let Some(explosion) = self.plan.explosion.clone() else { return events };
-        let evaluator = self.evaluator.clone();
-        events.named("FlatMap").flat_map_values(move |_, row| {
-            let rows = row.0.map(|row| evaluator.run(|cx| explosion.apply(&row, cx)));
-            rows.into_iter().flatten().map(Row::of)
-        })
-    }
-
     fn project(&self, events: KStream<Key, Row>) -> KStream<Key, Row> {
         let (values, evaluator) = (self.plan.values.clone(), self.evaluator.clone());
+        if let Some(explosion) = self.plan.explosion.clone() {
+            return events.named("FlatMap").flat_map_values(move |_, row| {
+                row.0.map(|row| evaluator.exploded(&explosion, &values, row)).unwrap_or_default()
+            });
+        }
         // A select list that names each column of the row once, in their order, has nothing to do.
         let is_prefix = values.iter().enumerate().all(|(index, value)| value.as_column() == Some(index));
         events.named("Project").map_values(move |_, row| match row.0 {
@@ -214,6 +214,23 @@ fn changes(table: &KTable<Key, Row>) -> KStream<Key, Row> {
 impl Evaluator {
     pub(super) fn all(&self, expressions: &[Expression], row: &[Value]) -> Vec<Value> {
         self.run(|cx| expressions.iter().map(|expression| expression.evaluate(row, cx)).collect())
+    }
+
+    /// The selected values for each result of the table functions; none if they are too large.
+    fn exploded(&self, explosion: &Explosion, selected: &[Expression], mut row: Vec<Value>) -> Vec<Row> {
+        let (width, mut rows, mut bytes) = (row.len(), Vec::new(), 0);
+        for results in self.run(|cx| explosion.results(&row, cx)) {
+            row.splice(width.., results);
+            let values = self.all(selected, &row);
+            bytes += values.iter().map(weight).sum::<usize>();
+            if bytes > EXPLODED_BYTES_MAX {
+                let limit = format!("{EXPLODED_BYTES_MAX} bytes (EXPLODED_BYTES_MAX)");
+                self.report(format!("A row is left out, since it gives rows of over {limit}."));
+                return Vec::new();
+            }
+            rows.push(Row::of(values));
+        }
+        rows
     }
 
     /// For a record without a value: NULL for each expression that needs more than the key.

@@ -46,12 +46,8 @@ impl Case {
         let tests = file["tests"].as_array().ok_or("it has no array \"tests\"")?;
         let test = |(index, test): (usize, &Json)| {
             let name = test["name"].as_str().map_or_else(|| format!("test {}", index + 1), str::to_owned);
-            if array(&test["statements"]).is_empty()
-                || (test["outputs"].is_null()
-                    && test["expectedException"].is_null()
-                    && test["post"].is_null())
-            {
-                return Err(format!("{name} needs \"statements\", and \"outputs\" or \"expectedException\""));
+            if array(&test["statements"]).is_empty() {
+                return Err(format!("{name} has no \"statements\""));
             }
             let formats: Vec<_> = array(&test["format"]).iter().filter_map(Json::as_str).collect();
             let formats = if formats.is_empty() { vec!["{FORMAT}"] } else { formats };

@@ -18,7 +18,7 @@ Usage: ksql-test-runner -s FILE [-i FILE] -o FILE
   -s, --sql-file FILE     the statements
   -i, --input-file FILE   the input records: {\"inputs\": [{\"topic\", \"key\", \"value\", \"timestamp\"}]}
   -o, --output-file FILE  the expected records: {\"outputs\": [...]}
-  FILE...                 many tests in each: {\"tests\": [{\"name\", \"statements\", \"inputs\", \"outputs\"}]}
+  FILE...                 many tests: {\"tests\": [{\"name\", \"statements\", \"inputs\", \"outputs\"}]}
   --name TEXT             only the tests that have this in their names
 ";
 

@@ -12,6 +12,7 @@ use ottla_schema::{decimal, java};
 use ottla_streams::{Headers, Serde};
 
 use super::case::array;
+use super::schemas;
 use crate::catalog::{Source, SourceWindow};
 use crate::format::Format;
 use crate::run::Environment;
@@ -97,23 +98,6 @@ fn read_part(
         _ => return schemas::read(content, source, is_key, environment),
     };
     number.map_err(|cause| cause.to_string())
-}
-
-#[cfg(feature = "formats")]
-use super::schemas;
-
-/// Without these formats, no source has one of them.
-#[cfg(not(feature = "formats"))]
-mod schemas {
-    use super::*;
-
-    pub(super) fn write(_: &Json, _: &Source, _: bool, _: &Environment) -> Result<Vec<u8>, String> {
-        Err("its format is not built".to_owned())
-    }
-
-    pub(super) fn read(_: &[u8], _: &Source, _: bool, _: &Environment) -> Result<Value, String> {
-        Err("its format is not built".to_owned())
-    }
 }
 
 impl Actual {
@@ -209,11 +193,13 @@ fn matches(actual: &Value, expected: &Json) -> bool {
 
 fn of_json(json: &Json, is_exact: bool) -> Value {
     match json {
-        Json::Number(number) => match (number.as_i64(), number.to_decimal().filter(|_| is_exact)) {
-            (Some(integer), _) if number.is_integer() => integer.into(),
-            (_, Some(exact)) => exact.into(),
-            _ => number.to_f64().into(),
-        },
+        Json::Number(number) => {
+            match (number.as_i64(), number.to_decimal().filter(|_| is_exact && !is_double(number.as_str()))) {
+                (Some(integer), _) if number.is_integer() => integer.into(),
+                (_, Some(exact)) => exact.into(),
+                _ => number.to_f64().into(),
+            }
+        }
         Json::String(text) => text.as_str().into(),
         Json::Array(all) => Value::Array(all.iter().map(|it| of_json(it, is_exact)).collect()),
         Json::Object(all) => {
@@ -221,6 +207,11 @@ fn of_json(json: &Json, is_exact: bool) -> Value {
         }
         other => other.as_bool().into(),
     }
+}
+
+/// Java before 19 prints some doubles with a digit more than they need.
+fn is_double(number: &str) -> bool {
+    number.split_once('E').is_some_and(|(_, exponent)| !exponent.starts_with('+'))
 }
 
 fn shown(value: &Value) -> String {

@@ -18,18 +18,44 @@ use crate::catalog::Source;
 use crate::format::{Format, registered};
 use crate::run::Environment;
 
-/// A registry with the schemas of a case's `topics`. It takes any change of a schema.
-pub(super) fn registry(topics: &[Json]) -> Result<Arc<dyn Registry>, String> {
-    let registry = MemoryRegistry::default();
-    registry.set_compatibility(Compatibility::None);
-    let mut parts: Vec<_> = topics.iter().flat_map(|topic| [(topic, "key"), (topic, "value")]).collect();
-    // The ids that the case has chosen are taken first.
-    parts.sort_by_key(|(topic, part)| topic[&*format!("{part}SchemaId")].is_null());
-    for (topic, part) in parts {
-        add(&registry, topic, part)
-            .map_err(|cause| format!("The {part} schema of the topic {}: {cause}", topic["name"]))?;
+/// A registry that takes any change of a schema, and the case's `topics`.
+///
+/// A schema without an id of its own gets the next one when a statement first needs it, so that
+/// ids count up as cases expect.
+pub(super) struct Schemas<'a> {
+    registry: Arc<MemoryRegistry>,
+    /// Topics, each with "key" or "value".
+    unregistered: Vec<(&'a Json, &'static str)>,
+}
+
+impl<'a> Schemas<'a> {
+    pub(super) fn new(topics: &'a [Json]) -> Result<Self, String> {
+        let parts = topics.iter().flat_map(|topic| [(topic, "key"), (topic, "value")]);
+        let (unregistered, numbered): (_, Vec<_>) =
+            parts.partition(|(topic, part)| topic[&*format!("{part}SchemaId")].is_null());
+        let registry = Arc::new(MemoryRegistry::default());
+        registry.set_compatibility(Compatibility::None);
+        add_all(&registry, numbered).map(|()| Self { registry, unregistered })
     }
-    Ok(Arc::new(registry))
+
+    pub(super) fn registry(&self) -> Option<Arc<dyn Registry>> {
+        Some(self.registry.clone())
+    }
+
+    /// Registers the schemas of the topics that are needed.
+    pub(super) fn register(&mut self, is_needed: impl Fn(&str) -> bool) -> Result<(), String> {
+        add_all(
+            &self.registry,
+            self.unregistered.extract_if(.., |(topic, _)| is_needed(&text(&topic["name"]))).collect(),
+        )
+    }
+}
+
+fn add_all(registry: &MemoryRegistry, parts: Vec<(&Json, &str)>) -> Result<(), String> {
+    parts.into_iter().try_for_each(|(topic, part)| {
+        add(registry, topic, part)
+            .map_err(|cause| format!("The {part} schema of the topic {}: {cause}", topic["name"]))
+    })
 }
 
 fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dyn Error>> {
@@ -50,9 +76,10 @@ fn add(registry: &MemoryRegistry, topic: &Json, part: &str) -> Result<(), Box<dy
     let mut references = Vec::new();
     for reference in array(member("SchemaReferences")) {
         let name = text(&reference["name"]);
-        let version = registry
-            .register(&name, &definition(&reference["format"], &reference["schema"])?, false)?
-            .version;
+        // Cases do not count the schemas that others refer to.
+        let id = -1 - i32::try_from(registry.subjects()?.len())?;
+        let version =
+            registry.insert(&name, id, definition(&reference["format"], &reference["schema"])?)?.version;
         references.push(Reference::new(&name, &name, version));
     }
     let (subject, definition) = (

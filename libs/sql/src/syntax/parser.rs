@@ -309,13 +309,13 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The name of a stream or a table. It becomes a part of the names of topics.
+    /// The name of a stream or a table. It becomes a part of the ids of queries.
     fn source_name(&mut self) -> Result<Name> {
         let name = self.name()?;
-        if name.text.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_' || letter == '-') {
+        if name.text.chars().all(|letter| letter.is_alphanumeric() || letter == '_' || letter == '-') {
             return Ok(name);
         }
-        Err(Error::invalid("The name of a stream or table has only ASCII letters, digits, '_' and '-'.")
+        Err(Error::invalid("The name of a stream or table has only letters, digits, '_' and '-'.")
             .at(name.span))
     }
 

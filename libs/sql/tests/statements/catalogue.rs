@@ -8,9 +8,12 @@ use crate::session::Session;
 fn shop() -> Session {
     let mut session = Session::default();
     let script = "
-        CREATE STREAM orders (id INT KEY, buyer INT, price INT) WITH (KAFKA_TOPIC='orders', FORMAT='JSON', PARTITIONS=4);
-        CREATE TABLE buyers (id INT PRIMARY KEY, city STRING) WITH (KAFKA_TOPIC='buyers', FORMAT='JSON', PARTITIONS=4);
-        CREATE SOURCE TABLE cities (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='cities', FORMAT='JSON', PARTITIONS=1);
+        CREATE STREAM orders (id INT KEY, buyer INT, price INT)
+            WITH (KAFKA_TOPIC='orders', FORMAT='JSON', PARTITIONS=4);
+        CREATE TABLE buyers (id INT PRIMARY KEY, city STRING)
+            WITH (KAFKA_TOPIC='buyers', FORMAT='JSON', PARTITIONS=4);
+        CREATE SOURCE TABLE cities (id INT PRIMARY KEY, n INT)
+            WITH (KAFKA_TOPIC='cities', FORMAT='JSON', PARTITIONS=1);
         CREATE TABLE spent AS SELECT buyer, SUM(price) AS total FROM orders GROUP BY buyer;";
     session.run(script).unwrap();
     session
@@ -37,7 +40,8 @@ fn a_sink_has_the_partitions_of_its_source_and_the_policy_of_its_kind() {
     );
     assert_eq!(
         topic(
-            "CREATE TABLE s AS SELECT id, COUNT(*) FROM orders WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 DAYS) GROUP BY id;"
+            "CREATE TABLE s AS SELECT id, COUNT(*) FROM orders
+                WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 2 DAYS) GROUP BY id;"
         ),
         created(4, &[("cleanup.policy", "compact,delete"), ("retention.ms", "172800000")])
     );
@@ -72,7 +76,8 @@ fn a_replaced_query_keeps_its_id_and_its_stores() {
         names.filter(|names| !names.contains("[]")).collect::<std::collections::BTreeSet<_>>()
     };
     let before = internal(&session);
-    let replace = "CREATE OR REPLACE TABLE spent AS SELECT buyer, SUM(price) AS total, buyer + 1 AS next FROM orders WHERE id > 0 GROUP BY buyer;";
+    let replace = "CREATE OR REPLACE TABLE spent AS SELECT buyer, SUM(price) AS total, buyer + 1 AS next
+        FROM orders WHERE id > 0 GROUP BY buyer;";
     session.run(replace).unwrap();
     assert_eq!((internal(&session), session.catalog.query("CTAS_SPENT_3").unwrap().revision), (before, 4));
 }
@@ -125,7 +130,8 @@ fn refusals_say_what_is_wrong() {
             "MAX cannot be applied to a table",
         ),
         (
-            "CREATE TABLE t AS SELECT id, COUNT(*) FROM orders WINDOW HOPPING (SIZE 1 DAY, ADVANCE BY 1 MILLISECOND) GROUP BY id;",
+            "CREATE TABLE t AS SELECT id, COUNT(*) FROM orders
+                WINDOW HOPPING (SIZE 1 DAY, ADVANCE BY 1 MILLISECOND) GROUP BY id;",
             "WINDOWS_PER_RECORD_MAX",
         ),
         (

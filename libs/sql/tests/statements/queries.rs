@@ -16,7 +16,8 @@ use crate::session::{Session, query};
 
 fn sales() -> Session {
     let mut session = Session::default();
-    session.run("CREATE STREAM sales (item INT KEY, n INT) WITH (KAFKA_TOPIC='sales', VALUE_FORMAT='JSON', PARTITIONS=1);").unwrap();
+    let with = "KAFKA_TOPIC='sales', VALUE_FORMAT='JSON', PARTITIONS=1";
+    session.run(&format!("CREATE STREAM sales (item INT KEY, n INT) WITH ({with});")).unwrap();
     session
 }
 
@@ -63,7 +64,8 @@ fn a_final_push_query_says_when_its_window_closes() {
     let session = sales();
     let mut push = push(
         &session,
-        "SELECT COUNT(*) FROM sales WINDOW TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 2 MILLISECONDS) EMIT FINAL",
+        "SELECT COUNT(*) FROM sales
+            WINDOW TUMBLING (SIZE 10 MILLISECONDS, GRACE PERIOD 2 MILLISECONDS) EMIT FINAL",
     );
     let mut feed = |time: i64| {
         push.feed(record(&session, &format!("INSERT INTO sales (ROWTIME, n) VALUES ({time}, 1)"))).unwrap();
@@ -197,4 +199,14 @@ fn a_query_starts_without_the_registry_and_its_records_wait_for_it() {
     registry.is_away.store(false, Relaxed);
     push.resume().unwrap();
     assert_eq!((push.is_waiting(), rows(&mut push)), (false, vec![(vec![2.into()], false)]));
+}
+
+#[test]
+fn a_sum_that_overflows_ends_its_query() {
+    let session = sales();
+    let mut push =
+        push(&session, "SELECT SUM(CAST(n AS DECIMAL(2, 0))) FROM sales GROUP BY item EMIT CHANGES");
+    let mut feed = || push.feed(record(&session, "INSERT INTO sales VALUES (1, 60)"));
+    feed().unwrap();
+    assert!(feed().unwrap_err().to_string().contains("SUM: the sum is too large"));
 }

@@ -10,6 +10,8 @@ pub fn gate(given: &Given) -> Outcome {
 }
 
 pub fn deep(given: &Given) -> Outcome {
+    let seeds = format!("{}..{}", given.seed, given.seed.saturating_add(given.by_depth([1, 40, 2_000])));
+    suites(&["table_faults"], given, |test| _ = test.env("OTTLA_SQL_SEEDS", seeds))?;
     (0..given.by_depth([1, 10, 100]))
         .try_for_each(|round| duckdb(given, given.seed.wrapping_add(round), 5_000))
 }

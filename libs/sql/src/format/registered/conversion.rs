@@ -117,19 +117,23 @@ fn field<'a>(schema: &'a Schema, name: &str) -> Option<&'a Field> {
     schema.field(&name).or_else(|| schema.fields().iter().find(|field| field.name().to_uppercase() == name))
 }
 
-/// The type with its fields named as those of the schema that they stand for.
-pub(super) fn named_as(ty: &Type, schema: Option<&Schema>) -> Type {
-    let inner = |ty| named_as(ty, schema.and_then(Schema::value_schema));
+/// The schema of a type, with the names and the simple defaults of the fields that it stands for.
+pub(super) fn schema_like(ty: &Type, target: Option<&Schema>) -> Schema {
+    let inner = |ty| schema_like(ty, target.and_then(Schema::value_schema));
     match ty {
-        Type::Array(element) => Type::array(inner(element)),
-        Type::Map(key, value) => Type::map((**key).clone(), inner(value)),
+        Type::Array(element) => Schema::array(inner(element)).optional(),
+        Type::Map(key, value) => Schema::map(key.schema(), inner(value)).optional(),
         Type::Struct(fields) => {
-            let named = |(name, ty): &(String, Type)| {
-                let own = schema.and_then(|schema| field(schema, name));
-                (own.map_or(&**name, Field::name).to_owned(), named_as(ty, own.map(Field::schema)))
+            let like = |(name, ty): &(String, Type)| {
+                let own = target.and_then(|schema| field(schema, name));
+                (own.map_or(&**name, Field::name).to_owned(), schema_like(ty, own.map(Field::schema)))
             };
-            Type::Struct(fields.iter().map(named).collect())
+            Schema::structure(fields.iter().map(like)).optional()
         }
-        primitive => primitive.clone(),
+        primitive => {
+            let default =
+                target.and_then(|it| Conversion::new(it, primitive).apply(it.default_value()?.clone()).ok());
+            primitive.schema().with_default(default)
+        }
     }
 }

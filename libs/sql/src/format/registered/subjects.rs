@@ -4,7 +4,7 @@ use ottla_schema::ParsedSchema;
 use ottla_schema::registry::{self, Definition, ErrorKind};
 use ottla_schema::wire::SchemaId;
 
-use super::conversion::named_as;
+use super::conversion::schema_like;
 use super::{Registry, codec, kind, no_registry, own_codec, unfit};
 use crate::catalog::Source;
 use crate::format::{Format, WrittenSchema};
@@ -45,7 +45,8 @@ pub(crate) fn columns(
     let (subject, part) = (source.subject(is_key), if is_key { "KEY" } else { "VALUE" });
     let Some(Found { parsed, .. }) = find(source, is_key, registry)? else {
         return Err(Error::invalid(format!(
-            "The registry has no subject {subject} to take the {} columns from. Declare them, or choose another {part}_FORMAT.",
+            "The registry has no subject {subject} to take the {} columns from. \
+             Declare them, or choose another {part}_FORMAT.",
             part.to_lowercase()
         )));
     };
@@ -140,15 +141,11 @@ pub(crate) fn prepare_inserts(source: &mut Source, registry: Option<&dyn Registr
             continue;
         }
         let fits = |found: &Found| {
-            let Ok(Ok(schema)) =
-                codec(encoding, &found.parsed).map(|codec| codec.schema().cloned().map_err(Clone::clone))
-            else {
-                return false;
-            };
-            match named_as(&encoding.whole(&columns), Some(&schema)) {
-                Type::Struct(fields) => fields.iter().all(|(name, _)| schema.field(name).is_some()),
-                _ => true,
-            }
+            let schema = codec(encoding, &found.parsed).ok().and_then(|codec| codec.schema().ok().cloned());
+            schema.is_some_and(|schema| {
+                let own = schema_like(&encoding.whole(&columns), Some(&schema));
+                own.fields().iter().all(|field| schema.field(field.name()).is_some())
+            })
         };
         if let Some(found) = find(source, is_key, registry)?.filter(fits) {
             source.format_mut(is_key).written = Some(WrittenSchema::of(&found.parsed, Some(found.id)));

@@ -1,0 +1,38 @@
+//! In place of a case's registry, in a build without the feature `formats`. No source has a format
+//! with schemas there.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use ottla_schema::json::Json;
+
+use crate::Value;
+use crate::catalog::Source;
+use crate::format::Registry;
+use crate::run::Environment;
+
+const ABSENT: &str = "its format is not built";
+
+pub(super) struct Schemas<'a>(PhantomData<&'a Json>);
+
+impl<'a> Schemas<'a> {
+    pub(super) fn new(_: &'a [Json]) -> Result<Self, String> {
+        Ok(Self(PhantomData))
+    }
+
+    pub(super) fn registry(&self) -> Option<Arc<dyn Registry>> {
+        None
+    }
+
+    pub(super) fn register(&mut self, _: impl Fn(&str) -> bool) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+pub(super) fn write(_: &Json, _: &Source, _: bool, _: &Environment) -> Result<Vec<u8>, String> {
+    Err(ABSENT.to_owned())
+}
+
+pub(super) fn read(_: &[u8], _: &Source, _: bool, _: &Environment) -> Result<Value, String> {
+    Err(ABSENT.to_owned())
+}
