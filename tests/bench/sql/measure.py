@@ -19,7 +19,7 @@ from pathlib import Path
 COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
 DUCKDB = f"""import duckdb
 source = "read_json('/dev/stdin', format='newline_delimited', columns={{city: 'VARCHAR'}})"
-for city, n in duckdb.sql("{COUNT}".format(source)).fetchall():
+for city, n in duckdb.execute("{COUNT}".format(source)).fetchall():
     print(f"{{city}},{{n}}")"""
 COLUMNS = {
     "person": "id BIGINT, name STRING, city STRING, region STRING, dt BIGINT, extra STRING",
