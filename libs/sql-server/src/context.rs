@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, header};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_http::{Caller, Operation};
 use ottla_kafka::admin::TopicDescription;
 use ottla_kafka::{Admin, Config, ErrorCode, Producer};
@@ -40,6 +41,15 @@ pub(crate) struct Clients {
     pub(crate) config: Config,
     admin: OnceLock<Result<Admin>>,
     producer: OnceLock<Result<Producer>>,
+}
+
+impl Access {
+    /// The caller's name, if it has logged in by a password.
+    pub(crate) fn user(&self) -> Option<String> {
+        let (_, encoded) = self.headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+        let login = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
+        login.split_once(':').map(|(name, _)| name.to_owned())
+    }
 }
 
 impl Clients {

@@ -14,8 +14,8 @@ use serde_json::Value as Json;
 use crate::error::{Code, Error, Result};
 
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-/// One row of JSON, in either direction.
-pub(crate) const LINE_BYTES_MAX: usize = 16 << 20;
+/// One row in a response.
+const LINE_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
@@ -57,8 +57,9 @@ impl Endpoint {
         request: Request<Bytes>,
         read: impl FnOnce(Response<Lines>) -> Read,
     ) -> Result {
-        let read =
-            |response: Response<_>| async { Ok(read(response.map(|it| Lines::new(Body::new(it)))).await) };
+        let read = |response: Response<_>| async {
+            Ok(read(response.map(|it| Lines::new(Body::new(it), LINE_BYTES_MAX))).await)
+        };
         http_client::exchange(request, self.tls.as_ref(), read).await.map_err(|error| self.failure(error))?
     }
 
@@ -92,12 +93,13 @@ pub(crate) fn basic(user: &str, password: &str) -> String {
 pub(crate) struct Lines {
     chunks: BodyDataStream,
     buffer: Vec<u8>,
+    bytes_max: usize,
     has_ended: bool,
 }
 
 impl Lines {
-    pub(crate) fn new(body: Body) -> Self {
-        Self { chunks: body.into_data_stream(), buffer: Vec::new(), has_ended: false }
+    pub(crate) fn new(body: Body, bytes_max: usize) -> Self {
+        Self { chunks: body.into_data_stream(), buffer: Vec::new(), bytes_max, has_ended: false }
     }
 
     /// The lines that have come, without the empty ones; none at the end of the body.
@@ -113,8 +115,8 @@ impl Lines {
             self.buffer.extend_from_slice(whole);
             let whole = last_break.map(|_| Bytes::from(std::mem::take(&mut self.buffer))).unwrap_or_default();
             self.buffer.extend_from_slice(rest);
-            if self.buffer.len() > LINE_BYTES_MAX {
-                return Err(Code::BadRequest.because(format!("A line has at most {LINE_BYTES_MAX} bytes.")));
+            if self.buffer.len() > self.bytes_max {
+                return Err(Code::BadRequest.because(format!("A line has at most {} bytes.", self.bytes_max)));
             }
             let lines = whole.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
             let lines: Vec<_> = lines.map(|line| whole.slice_ref(line)).collect();
@@ -134,7 +136,7 @@ mod tests {
     async fn lines_are_whole_however_the_body_is_cut() {
         let chunks = ["a", "b\n\n c", "", "\nd\ne"].map(Ok::<_, std::io::Error>);
         let (mut lines, mut all) =
-            (Lines::new(Body::from_stream(futures_util::stream::iter(chunks))), vec![]);
+            (Lines::new(Body::from_stream(futures_util::stream::iter(chunks)), 2), vec![]);
         while let more @ [_, ..] = &*lines.next().await.unwrap() {
             all.extend_from_slice(more);
         }

@@ -1,6 +1,6 @@
 //! `SELECT` and `PRINT`, each a task that reads as its caller.
 
-mod bounded;
+pub(crate) mod bounded;
 mod information;
 mod print;
 mod push;

@@ -71,12 +71,13 @@ async fn serve(config: ServerConfig, pool: tokio::runtime::Handle) -> Result<(),
     let host = server.authority.rsplit_once(':').map_or("", |(host, _)| host);
     let http = http.with_name(host).with_error_format(rest::refusal).with_streamed_bodies(&[rest::INSERTS]);
     let scraped = Arc::clone(&server);
+    let http = http.serve(Arc::clone(&server.cluster), rest::routes(&server), move || scraped.metrics());
     let addresses: Vec<_> =
         urls.iter().cloned().chain(postgres.as_ref().map(postgres::Listener::url)).collect();
     let queries = tokio::spawn(Persistent::run(Arc::clone(&server)));
     tracing::info!("The SQL server is ready at {}", addresses.join(" and "));
     let ended = tokio::select! {
-        () = http.serve(Arc::clone(&server.cluster), rest::routes(&server), move || scraped.metrics()) => Ok(()),
+        () = http => Ok(()),
         () = postgres::serve(postgres, &server) => Ok(()),
         error = server.commands.failure() => Err(format!("the command topic: {error}")),
         () = interrupted => Ok(()),

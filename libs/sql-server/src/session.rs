@@ -15,6 +15,8 @@ const VARIABLES_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Session {
     pub(crate) settings: Settings,
     pub(crate) variables: BTreeMap<String, String>,
+    /// A command keeps it as the owner of its query.
+    pub(crate) user: Option<String>,
 }
 
 /// A statement with the text that it was read from, after the variables were replaced.

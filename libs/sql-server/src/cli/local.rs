@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::printer::Cell;
-use super::shell::Answer;
+use super::shell::{Answer, notice};
 use crate::commands::{self, Commands, SERVICE_ID_DEFAULT};
 use crate::context::{Clients, Context};
 use crate::error::{Code, Result};
@@ -53,6 +53,8 @@ impl Brokers {
         let mut keys = self.command_config.as_deref().map(read_keys).transpose()?.unwrap_or_default();
         self.bootstrap_server.iter().for_each(|servers| keys.set(BOOTSTRAP, servers, "--bootstrap-server"));
         keys.set_default(BOOTSTRAP, "localhost:9092");
+        keys.set_default("default.api.timeout.ms", "30000");
+        warn_of_unknown(&keys);
         let clients = Clients::new(scan::for_reading(Config::from_keys(&keys.without("group.id"))));
         clients.admin().map_err(|error| error.message)?;
         let attempts = addresses(&keys).into_iter().map(|address| Box::pin(TcpStream::connect(address)));
@@ -64,10 +66,21 @@ impl Brokers {
         match cause {
             None => Ok((keys, clients)),
             Some(cause) => Err(format!(
-                "No Kafka broker can be reached at {}: {cause}\nStart one by ottla up, or name one by --bootstrap-server",
+                "No Kafka broker can be reached at {}: {cause}\n\
+                 Start one by ottla up, or name one by --bootstrap-server",
                 keys.get(BOOTSTRAP).unwrap_or_default()
             )),
         }
+    }
+}
+
+/// A misspelt `security.protocol` would otherwise show only as a broker that does not answer.
+fn warn_of_unknown(keys: &Keys) {
+    let is_registrys =
+        |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| key.starts_with(it));
+    for (key, _) in keys.iter().filter(|(key, _)| !is_registrys(key)) {
+        let origin = keys.origin(key).unwrap_or_default();
+        Config::default().set(key, "").warnings().iter().for_each(|it| notice(&format!("{origin}: {it}")));
     }
 }
 

@@ -8,6 +8,8 @@ use std::io::{self, Write};
 
 use unicode_width::UnicodeWidthStr as _;
 
+use crate::rows::Row;
+
 /// A table keeps so much text back to choose its widths; later rows can only widen a column.
 const HELD_BYTES_MAX: usize = 4 << 20;
 /// A longer cell sticks out of its column, so that it does not pad all other rows.
@@ -105,10 +107,16 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// The deletion of a table's row, of which only the key's columns are known.
-    pub(crate) fn tombstone(&mut self, cells: Vec<Cell>) -> io::Result<()> {
+    /// Of the deletion of a table's row only the key's columns are known.
+    pub(crate) fn change(&mut self, Row { values, is_tombstone }: Row<Cell>) -> io::Result<()> {
         let marked = |cell| if cell == Cell::Null { Cell::Text("<TOMBSTONE>".into()) } else { cell };
-        self.row(if self.format == Format::Table { cells.into_iter().map(marked).collect() } else { cells })
+        let is_marked = is_tombstone && self.format == Format::Table;
+        self.row(if is_marked { values.into_iter().map(marked).collect() } else { values })
+    }
+
+    /// False while a table holds all its rows back.
+    pub(crate) fn is_printing(&self) -> bool {
+        self.format != Format::Table || !self.widths.is_empty()
     }
 
     /// Prints all rows so far, and a table's head even if there are none.

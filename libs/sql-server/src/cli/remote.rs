@@ -88,7 +88,8 @@ impl Remote {
                 json!({"sql": statement, "properties": properties, "sessionVariables": session.variables});
             return self.query(headers, &body, is_print).await;
         }
-        let body = json!({"ksql": statement, "streamsProperties": properties, "sessionVariables": session.variables});
+        let variables = &session.variables;
+        let body = json!({"ksql": statement, "streamsProperties": properties, "sessionVariables": variables});
         let request = self.server.request(Method::POST, "/ksql", &headers, &body)?;
         match self.server.call(request, STATEMENT_PATIENCE).await? {
             (200, Json::Array(entities)) => Ok(Answer::Entities(entities)),

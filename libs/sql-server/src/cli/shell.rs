@@ -116,7 +116,10 @@ impl Shell {
         if let Some(Statement::RunScript(path)) = &statement {
             return self.run_file(path).await;
         }
-        if let Some(entities) = statement.map(|it| self.session.apply(&it)).transpose()?.flatten() {
+        if let Some(entities) = statement.as_ref().map(|it| self.session.apply(it)).transpose()?.flatten() {
+            if let Some(Statement::Set { key, value }) = statement.filter(|_| self.is_interactive) {
+                notice(&format!("'{key}' is now '{value}'."));
+            }
             return self.print_entities(&entities);
         }
         let is_interactive = self.is_interactive;
@@ -190,15 +193,12 @@ impl Shell {
         {
             match item {
                 Ok(Item::Rows(rows)) => {
-                    bar.yield_to_rows();
-                    for row in rows.into_iter().take(usize::try_from(rows_max - count).unwrap_or(usize::MAX))
-                    {
+                    if printer.is_printing() {
+                        bar.yield_to_rows();
+                    }
+                    for row in rows.into_iter().take((rows_max - count) as usize) {
                         count += 1;
-                        if row.is_tombstone {
-                            printer.tombstone(row.values)
-                        } else {
-                            printer.row(row.values)
-                        }?;
+                        printer.change(row)?;
                     }
                     if kind == Kind::Push {
                         printer.flush()?;

@@ -29,6 +29,7 @@ const PREPARED_BYTES_MAX: usize = 4 << 20;
 const STATEMENT_BYTES_MIN: usize = 1 << 10;
 const PORTALS_MAX: usize = 8;
 const STATEMENT: u8 = b'S';
+const CANCELED: &str = "canceling statement due to user request";
 
 pub(super) struct Connection {
     wire: Wire,
@@ -91,7 +92,7 @@ impl Connection {
             }
             let handled = tokio::select! {
                 handled = self.handle(message) => handled,
-                () = cancelled.notified() => Err(Failure::new("57014", "canceling statement due to user request")),
+                () = cancelled.notified() => Err(Failure::new("57014", CANCELED)),
             };
             is_skipping = handled.is_err() && !ends_turn;
             match handled {
@@ -159,13 +160,14 @@ impl Connection {
         self.context.catalog = self.context.access()?.server.own_context().catalog;
         let parse = |text| self.session.parse(text, piece.line, self.context.catalog.types());
         let unqualified = piece.text.replace("pg_catalog.", "");
-        let mut parsed = match (parse(piece.text), parse(&unqualified)) {
-            (Ok(parsed), _) => parsed,
-            (_, Ok(parsed)) if matches!(&parsed.statement, Statement::Query(query) if query.from.is_none()) => {
-                parsed
+        let mut parsed = match parse(piece.text) {
+            // The functions of `pg_catalog` that are answered need no table.
+            Err(_) if unqualified != piece.text => {
+                let is_call =
+                    |it: &Parsed| matches!(&it.statement, Statement::Query(it) if it.from.is_none());
+                parse(&unqualified).ok().filter(is_call).ok_or_else(query::no_pg_catalog)?
             }
-            _ if unqualified != piece.text => return Err(query::no_pg_catalog().into()),
-            (Err(error), _) => return Err(error.into()),
+            parsed => parsed?,
         };
         if let Statement::Query(query) = &mut parsed.statement {
             setup::answer_calls(query, &self.user);

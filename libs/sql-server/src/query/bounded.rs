@@ -9,7 +9,7 @@ use ottla_link::process::now_ms;
 use ottla_sql::Value;
 use ottla_sql::bounded::{Input, Options, Plan};
 use ottla_sql::catalog::Source;
-use ottla_sql::run::{Incident, Materialization};
+use ottla_sql::run::Materialization;
 use ottla_sql::syntax::{ExprKind, Query, Relation};
 use tokio::task::block_in_place;
 
@@ -40,7 +40,7 @@ struct Run {
     progress_told: Instant,
 }
 
-pub(super) async fn start(context: &Context, query: &Query) -> Result<Rows> {
+pub(crate) async fn start(context: &Context, query: &Query) -> Result<Rows> {
     let permit = match context.server() {
         Some(server) => Some(server.transient.admit_bounded().await?),
         None => None,
@@ -76,13 +76,9 @@ pub(super) async fn start(context: &Context, query: &Query) -> Result<Rows> {
         let _permit = permit;
         let mut run = Run { plan, output, done: 0, total, progress_told: Instant::now() };
         let ended = run.read_all(&context, ordered).await;
-        let warnings = run.plan.report().warnings();
-        for (server, message) in
-            context.server().iter().flat_map(|server| warnings.iter().map(move |it| (server, it)))
-        {
-            server.log.incident(&id, &Incident::Failed { message: message.clone() });
-        }
-        for sentence in notices.into_iter().chain(warnings) {
+        let report = run.plan.report();
+        context.server().inspect(|server| server.log.report(&id, &report));
+        for sentence in notices.into_iter().chain(report.warnings()) {
             run.output.send(Item::Notice(sentence)).await?;
         }
         ended
@@ -135,7 +131,10 @@ async fn stores(context: &Context, table: &Source, query: &Query) -> Option<Shar
         (context.access.as_ref()?, Arc::clone(&context.server()?.commands.read().catalog));
     let keeper =
         catalog.writers_of(&table.name).find(|query| query.is_materialized() && query.sink == *table)?;
-    let is_of_records = |kind: &ExprKind| matches!(kind, ExprKind::Column { name, .. } if ["ROWOFFSET", "ROWPARTITION"].contains(&&*name.text));
+    let is_of_records = |kind: &ExprKind| match kind {
+        ExprKind::Column { name, .. } => ["ROWOFFSET", "ROWPARTITION"].contains(&&*name.text),
+        _ => false,
+    };
     let needs_records =
         query.clone().expressions_mut().any(|expr| expr.walk().any(|it| is_of_records(&it.kind)));
     if needs_records { None } else { Shares::open(access, keeper, query).await }

@@ -17,6 +17,8 @@ use crate::endpoint::Lines;
 use crate::error::{Code, Error, Result};
 use crate::rows::Output;
 
+const ROW_BYTES_MAX: usize = 2 << 20;
+
 struct Inserts {
     inserter: Inserter,
     producer: Producer,
@@ -26,7 +28,7 @@ struct Inserts {
 }
 
 pub(super) async fn inserts(mut context: Context, headers: HeaderMap, body: Body) -> Result<Response> {
-    let (media_type, mut body) = (accepted(&headers, &[DELIMITED, JSON])?, Lines::new(body));
+    let (media_type, mut body) = (accepted(&headers, &[DELIMITED, JSON])?, Lines::new(body, ROW_BYTES_MAX));
     let mut lines = body.next().await?;
     let arguments: Json = parse(lines.first().map_or(&[], |line| &line[..]))?;
     lines.remove(0);

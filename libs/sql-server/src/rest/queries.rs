@@ -38,6 +38,8 @@ struct Writer {
     has_notices: bool,
     /// The element that closes a push query's [`Framing::Objects`].
     last: Json,
+    /// Those of a bounded query, which become its `finalMessage`.
+    reports: Vec<String>,
 }
 
 pub(super) async fn query(context: Context, headers: HeaderMap, body: Bytes) -> Result<Response> {
@@ -74,6 +76,7 @@ async fn answer(
         types: rows.columns.iter().map(|(_, ty)| ty.clone()).collect(),
         has_notices: headers.contains_key(NOTICES),
         last: json!({"finalMessage": "Query Completed"}),
+        reports: Vec::new(),
     };
     let (head, is_push) = (writer.head(&rows.id, &rows.columns), rows.kind != Kind::Bounded);
     let rest = rows.map(Some).chain(stream::iter([None])).map(move |item| writer.chunk(item));
@@ -125,6 +128,9 @@ impl Writer {
         let (mut chunk, is_objects) = (String::new(), self.framing == Framing::Objects);
         let aside = match item {
             None if is_objects && self.kind == Kind::Push => return format!("{}]\n", self.last),
+            None if is_objects && !self.reports.is_empty() => {
+                return format!(",\n{}]\n", json!({"finalMessage": self.reports.join(" ")}));
+            }
             None => return if self.framing == Framing::Delimited { chunk } else { "]\n".into() },
             Some(Ok(Item::Rows(rows))) => {
                 rows.iter().for_each(|row| self.row(&mut chunk, row));
@@ -135,11 +141,16 @@ impl Writer {
                 self.last = json!({"finalMessage": "Limit Reached"});
                 self.has_notices.then(|| json!({"limit": true}))
             }
-            Some(Ok(Item::Notice(sentence))) => self.has_notices.then(|| json!({"notice": sentence})),
+            Some(Ok(Item::Notice(sentence))) if self.has_notices => Some(json!({"notice": sentence})),
+            Some(Ok(Item::Notice(sentence))) => {
+                self.reports.extend((self.kind == Kind::Bounded).then_some(sentence));
+                None
+            }
             Some(Ok(Item::Progress { done, total })) => {
                 self.has_notices.then(|| json!({"progress": [done, total]}))
             }
             Some(Err(error)) if is_objects => {
+                self.reports.clear();
                 self.last = json!({"errorMessage": error.entity()});
                 (self.kind != Kind::Push).then(|| self.last.clone())
             }
@@ -219,7 +230,14 @@ mod tests {
 
     fn written(framing: Framing, kind: Kind, end: Result<Item>) -> String {
         let last = json!({"finalMessage": "Query Completed"});
-        let mut writer = Writer { framing, kind, types: vec![Type::BigInt], has_notices: false, last };
+        let mut writer = Writer {
+            framing,
+            kind,
+            types: vec![Type::BigInt],
+            has_notices: false,
+            reports: Vec::new(),
+            last,
+        };
         let rows =
             [false, true].map(|is_tombstone| Row { values: vec![Value::Int64(i64::MAX)], is_tombstone });
         let items =
@@ -244,6 +262,8 @@ mod tests {
                 Some("[9223372036854775807]")
             );
         }
+        let reported = written(Framing::Objects, Kind::Bounded, Ok(Item::Rows(Vec::new())));
+        assert!(reported.ends_with("}},\n{\"finalMessage\":\"hint\"}]\n"), "{reported}");
         let limited = written(Framing::Objects, Kind::Push, Ok(Item::LimitReached));
         assert!(limited.ends_with(",\n{\"finalMessage\":\"Limit Reached\"}]\n"), "{limited}");
     }

@@ -99,11 +99,13 @@ pub(super) async fn cluster(State(server): State<Arc<Server>>, context: Context)
             }
             Err(_) => false,
         };
-        let lags = json!({"stateStoreLags": {}, "updateTimeMs": 0});
-        (
-            host,
-            json!({"hostAlive": is_alive, "lastStatusUpdateMs": now_ms(), "activeStandbyPerQuery": {}, "hostStoreLags": lags}),
-        )
+        let status = json!({
+            "hostAlive": is_alive,
+            "lastStatusUpdateMs": now_ms(),
+            "activeStandbyPerQuery": {},
+            "hostStoreLags": {"stateStoreLags": {}, "updateTimeMs": 0},
+        });
+        (host, status)
     };
     Ok(ok(&json!({"clusterStatus": Json::from_iter(join_all(hosts.into_iter().map(status)).await)})))
 }

@@ -110,6 +110,7 @@ impl Merge {
 impl Queue {
     fn is_awaited(&mut self, consumer: &Consumer) -> bool {
         let is_behind = consumer.lag(&self.partition).map_or(self.had_backlog, |lag| lag > 0);
+        self.awaited_since.take_if(|_| !is_behind);
         is_behind && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < WAIT_MAX
     }
 }

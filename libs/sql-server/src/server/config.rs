@@ -21,6 +21,7 @@ const MEMORY: &str = "ottla.sql.query.memory.bytes";
 const PERSISTENT_MAX: &str = "ksql.query.persistent.active.limit";
 pub(crate) const PUSH_MAX: &str = "ksql.max.push.queries";
 pub(crate) const BOUNDED_MAX: &str = "ksql.query.pull.max.concurrent.requests";
+const STANDBYS: &str = "ksql.streams.num.standby.replicas";
 const LOG: &str = "ksql.logging.processing.";
 
 /// Beside those of the HTTP server, of clients and of sessions. A dot at the end is a prefix.
@@ -111,7 +112,11 @@ impl ServerConfig {
         for (key, value) in keys.iter().filter(|(key, _)| catalog::Settings::is_known(key)) {
             defaults.set(key, value).map_err(|error| keys.blame(key, error))?;
         }
-        let mut kafka = keys.within("ksql.streams");
+        if keys.get(STANDBYS).is_some_and(|count| count != "0") {
+            let advice = "it has no effect: set group.streams.num.standby.replicas at the brokers";
+            tracing::warn!("{}", keys.blame(STANDBYS, advice));
+        }
+        let mut kafka = keys.without(STANDBYS).within("ksql.streams");
         kafka.set_default("bootstrap.servers", "localhost:9092");
         let service_id = keys.get(SERVICE_ID).unwrap_or(SERVICE_ID_DEFAULT).to_owned();
         if service_id.len() > 64

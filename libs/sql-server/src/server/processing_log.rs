@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ottla_kafka::ProducerRecord;
 use ottla_kafka::admin::NewTopic;
 use ottla_link::process::{now_ms, warn_once};
+use ottla_sql::bounded::Report;
 use ottla_sql::run::Incident;
 use ottla_sql::syntax::quoted_text;
 use serde_json::{Value as Json, json};
@@ -57,10 +58,18 @@ impl ProcessingLog {
                 }})
             }
             Incident::Failed { .. } => {
-                json!({"type": 1, "recordProcessingError": {"errorMessage": sentence, "record": null, "cause": []}})
+                let error = json!({"errorMessage": sentence, "record": null, "cause": []});
+                json!({"type": 1, "recordProcessingError": error})
             }
         };
         self.write(query, &message);
+    }
+
+    /// The faults of a bounded query: each is counted, and each kind has one entry.
+    pub(crate) fn report(&self, query: &str, report: &Report) {
+        let (faults, warnings) = (report.unreadable + report.unfit + report.errors, report.warnings());
+        self.count.fetch_add(faults.saturating_sub(warnings.len() as u64), Ordering::Relaxed);
+        warnings.into_iter().for_each(|message| self.incident(query, &Incident::Failed { message }));
     }
 
     /// A row that its sink has not taken.
@@ -78,7 +87,8 @@ impl ProcessingLog {
                 );
             }
         }
-        let entry = json!({"level": "ERROR", "logger": format!("processing.{query}"), "time": now_ms(), "message": message});
+        let logger = format!("processing.{query}");
+        let entry = json!({"level": "ERROR", "logger": logger, "time": now_ms(), "message": message});
         if self.entries.try_send(entry.to_string()).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }

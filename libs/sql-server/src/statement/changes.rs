@@ -28,7 +28,7 @@ pub(super) async fn on_server(context: &Context, session: &Session, parsed: &Par
     {
         return Ok(json!({"@type": "terminate_query", "queryId": id.text, "wasTerminated": true}));
     }
-    write(server, session, parsed).await
+    write(server, &Session { user: context.access()?.user(), ..session.clone() }, parsed).await
 }
 
 /// Topics and subjects are those of the server's own user, as its queries are.
@@ -48,7 +48,10 @@ pub(crate) async fn write(server: &Arc<Server>, session: &Session, parsed: &Pars
     server.commands.catch_up().await?;
     // A query that still wrote to a deleted topic would create it again.
     server.persistent.settle(server).await;
-    let mut warnings = Vec::new();
+    let errors = decision.query_id.iter().filter(|id| server.persistent.has_failed(id));
+    let errors = errors.filter_map(|id| server.persistent.errors_of(id).into_iter().next());
+    let mut warnings: Vec<_> =
+        errors.map(|(_, cause)| json!({"message": format!("The query has failed: {cause}")})).collect();
     for effect in &decision.effects {
         warnings.extend(delete(server, effect).await.err().map(|error| json!({"message": error.message})));
     }
@@ -93,8 +96,8 @@ pub(super) async fn with_request<T>(
         };
         topics.insert(name, facts);
     }
-    let registry = context.registry.as_deref();
-    Ok(block_in_place(|| plan(&Request { settings: &settings, owner: None, cluster: &topics, registry }))?)
+    let (registry, owner) = (context.registry.as_deref(), session.user.as_deref());
+    Ok(block_in_place(|| plan(&Request { settings: &settings, owner, cluster: &topics, registry }))?)
 }
 
 /// Everything that has to be there before any server replays the command.

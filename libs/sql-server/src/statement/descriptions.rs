@@ -3,13 +3,14 @@
 use ottla_http::Operation;
 use ottla_sql::catalog::{Column, Explanation, PersistentQuery, Role, Source};
 use ottla_sql::functions::{self, Function, Kind};
-use ottla_sql::syntax::{Name, SourceKind, Statement};
+use ottla_sql::syntax::{Name, Query, SourceKind, Statement};
 use ottla_sql::{Error, Type};
 use serde_json::{Value as Json, json};
 
 use super::{changes, listings};
 use crate::context::Context;
 use crate::error::Result;
+use crate::query::bounded;
 use crate::query::sources::{self, Found};
 use crate::scan::spans_of;
 use crate::session::Session;
@@ -120,12 +121,28 @@ pub(super) fn persistent(context: &Context, query: &PersistentQuery) -> Json {
 pub(super) async fn explain(context: &Context, session: &Session, statement: &Statement) -> Result<Json> {
     context.need_on_cluster(Operation::Describe).await?;
     let text = statement.to_string();
+    if let Statement::Query(query) = statement
+        && query.emit.is_none()
+    {
+        return explain_bounded(context, query, &text).await;
+    }
     let explanation = changes::with_request(context, session, statement, |request| {
         context.catalog.explain(statement, &text, request)
     });
     let mut description = explained("", &text, Some(&explanation.await?));
     description["queryType"] =
         if matches!(statement, Statement::Query(_)) { "PUSH" } else { "PERSISTENT" }.into();
+    Ok(json!({"@type": "queryDescription", "queryDescription": description}))
+}
+
+/// A bounded query has no topology. Its columns are known once it has started.
+async fn explain_bounded(context: &Context, query: &Query, text: &str) -> Result<Json> {
+    let columns = bounded::start(context, query).await?.columns.into_iter();
+    let mut description = explained("", text, None);
+    description["fields"] =
+        fields(&Vec::from_iter(columns.map(|(name, ty)| Column::new(name, ty, Role::Value))));
+    description["sources"] = query.relations().map(|relation| relation.name.text.as_str()).collect();
+    description["queryType"] = "PULL".into();
     Ok(json!({"@type": "queryDescription", "queryDescription": description}))
 }
 

@@ -20,7 +20,8 @@ pub(super) async fn show(context: &Context, session: &Session, show: Show) -> Re
         Show::Sources { kind, extended: true } => descriptions::sources(context, kind, true).await?,
         Show::Sources { kind, .. } => {
             let field = if kind == SourceKind::Stream { "streams" } else { "tables" };
-            json!({"@type": field, field: Json::from_iter(sources(context, kind).await?.into_iter().map(source))})
+            let listed = sources(context, kind).await?.into_iter().map(source);
+            json!({"@type": field, field: Json::from_iter(listed)})
         }
         Show::Queries { extended } => {
             context.need_on_cluster(Operation::Describe).await?;

@@ -35,6 +35,7 @@ fn a_topic_is_asked_with_nothing_set_up() {
         );
         assert_has(&site.sql(&[names]).ok(), &[r" \u001b[2J |"]);
         assert_has(&site.sql(&["DESCRIBE `exam-topic`"]).ok(), &["CITY", "CREATE STREAM EXAM_TOPIC"]);
+        assert_eq!(site.csv("EXPLAIN SELECT id FROM `exam-topic`"), "Field,Type\nID,BIGINT\n");
         assert_has(&site.csv("SHOW TOPICS"), &["exam-topic,1,1\n"]);
         assert_has(
             &site.csv("PRINT 'exam-topic' FROM BEGINNING LIMIT 3"),
@@ -93,7 +94,8 @@ fn a_scan_reads_committed_records_up_to_the_end() {
         assert_eq!(site.csv("SELECT COUNT(*) AS n FROM ledger WHERE ROWTIME > 9000000000000"), "N\n0\n");
 
         // More rows than a pipe holds, of which one byte is read.
-        let mut head = site.sql_command(&["--output", "json", "SELECT *, RPAD('x', 99, 'x') AS x FROM ledger"]);
+        let mut head =
+            site.sql_command(&["--output", "json", "SELECT *, RPAD('x', 99, 'x') AS x FROM ledger"]);
         let mut head = head.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         head.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         let ended = head.wait_with_output().unwrap();
