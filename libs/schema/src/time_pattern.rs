@@ -135,6 +135,19 @@ fn is_number(letter: char, count: usize) -> bool {
     "yuYDdFWwHhKkmsSAnN".contains(letter) || ("MLecQq".contains(letter) && count < 3)
 }
 
+/// Three lines: a pattern, a text and a zone.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    let input = String::from_utf8_lossy(bytes);
+    let mut lines = input.lines();
+    let [pattern, text, zone] = std::array::from_fn(|_| lines.next().unwrap_or_default());
+    let zone = Zone::new(zone).unwrap_or(Zone::UTC);
+    for dialect in [Dialect::DateTimeFormatter, Dialect::SimpleDateFormat] {
+        let Ok(pattern) = TimePattern::new(pattern, dialect) else { continue };
+        let epoch_ms = pattern.parse(text).and_then(|parsed| parsed.epoch_ms(&zone));
+        assert!(pattern.format(epoch_ms.unwrap_or(-1), &zone).is_ok());
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Dialect::{DateTimeFormatter, SimpleDateFormat};
@@ -188,6 +201,16 @@ mod tests {
         let summer = pattern.parse("2021-07-01 05 PST").unwrap().epoch_ms(&Zone::UTC).unwrap();
         assert_eq!(pattern.format(summer, &Zone::UTC).unwrap(), "2021-07-01 12 UTC");
         assert_eq!(pattern.format(INSTANT_MS, &zone).unwrap(), "2021-03-07 07 PST");
+    }
+
+    #[test]
+    fn changed_patterns_texts_and_zones_do_no_harm() {
+        for sample in [
+            "G yyyy-MM-dd'T'hh:mm:ss.SSS a XXX\nAD 2021-03-07T03:04:05.678 PM +09:00\nGMT-3:30",
+            "EEE MMM yyD[ kk'시'] z YYYY w W F u\nSun Mar 2166 15시 KST 2021 11 2 1 7\nAsia/Seoul",
+        ] {
+            crate::fuzz::mutations(sample.as_bytes(), 3000).for_each(|bytes| fuzz(&bytes));
+        }
     }
 
     #[test]

@@ -68,11 +68,11 @@ pub fn expand(
     for item in items {
         match item {
             SelectItem::Single { expr, alias: Some(alias) } => {
-                columns.push((alias.text.clone(), expr.clone()))
+                columns.push((alias.text.clone(), expr.clone()));
             }
             SelectItem::Single { expr, alias: None } => columns.push((names.for_expr(expr), expr.clone())),
             SelectItem::All { source, span } => {
-                columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?)
+                columns.extend(star(source.as_ref()).map_err(|error| error.at(*span))?);
             }
             SelectItem::Fields(base) => {
                 let names = field_names(base, scope)?;

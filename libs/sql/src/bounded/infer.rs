@@ -195,7 +195,7 @@ impl Shape {
             (_, Json::Null) | (Shape::Boolean, Json::Bool(_)) | (Shape::Map, Json::Object(_)) => {}
             (Shape::Number(digits), Json::Number(number)) => digits.add(number),
             (Shape::Array(shape), Json::Array(elements)) => {
-                elements.iter().for_each(|it| shape.add(it, level + 1))
+                elements.iter().for_each(|it| shape.add(it, level + 1));
             }
             (Shape::Object(fields), Json::Object(members)) => {
                 for (name, value) in members.iter().filter(|(name, _)| !name.is_empty()) {

@@ -16,9 +16,14 @@ fn inferred(values: &[&str]) -> crate::catalog::Source {
     infer("exam-topic", &samples, None).unwrap()
 }
 
+fn query(text: &str) -> Query {
+    let Ok(Statement::Query(query)) = parse(text, &Default::default()) else { panic!("{text}") };
+    *query
+}
+
 /// Every relation is a topic with the columns of [`ORDERS`].
 fn plan(text: &str) -> Result<Plan> {
-    let Statement::Query(query) = parse(text, &Default::default())? else { panic!("{text}") };
+    let query = query(text);
     Plan::new(&query, query.relations().map(|_| Input::topic(inferred(&ORDERS), None)).collect(), OPTIONS)
 }
 
@@ -175,4 +180,39 @@ fn columns_are_inferred_without_losing_digits() {
     ] {
         assert_eq!(columns(values), expected);
     }
+}
+
+#[cfg(feature = "formats")]
+#[test]
+fn columns_come_from_the_schema_of_the_latest_record() {
+    use ottla_schema::registry::{MemoryRegistry, Registry, Serializer, Settings};
+    use ottla_schema::{Format, Schema};
+
+    for format in [Format::Avro, Format::Protobuf, Format::Json] {
+        let registry: std::sync::Arc<dyn Registry> = std::sync::Arc::new(MemoryRegistry::default());
+        let serializer = Serializer::new(registry.clone(), format, Settings::default());
+        let schema =
+            Schema::structure([("id", Schema::int32()), ("city", Schema::string())]).with_name("Order");
+        let value =
+            serializer.serialize("t", Some(&schema), &Value::Struct(vec![7.into(), "서울".into()])).unwrap();
+        let source = infer("t", &[(None, Some(&value))], Some(&registry)).unwrap();
+        let mut plan =
+            Plan::new(&query("SELECT * FROM t"), vec![Input::topic(source, Some(registry))], OPTIONS)
+                .unwrap();
+        feed(&mut plan, [value]).unwrap();
+        assert_eq!(result(&mut plan), "ID CITY | 7 서울", "{format}");
+    }
+}
+
+#[test]
+fn the_rows_of_the_caller_are_joined_with_a_topic() {
+    let cities = Input::rows(vec![("city".into(), Type::String), ("code".into(), Type::Integer)]);
+    let query = query("SELECT id, code FROM t JOIN cities c ON t.city = c.city WHERE code > 2");
+    let mut plan = Plan::new(&query, vec![Input::topic(inferred(&ORDERS), None), cities], OPTIONS).unwrap();
+    for (city, code) in [("서울", 2), ("부산", 51)] {
+        plan.push_row(vec![city.into(), code.into()]).unwrap();
+    }
+    plan.end_scan().unwrap();
+    feed(&mut plan, ORDERS).unwrap();
+    assert_eq!(result(&mut plan), "ID CODE | 2 51");
 }

@@ -304,7 +304,7 @@ impl Display for Join {
             match within.before_ms == within.after_ms {
                 true => write!(f, " WITHIN {}", duration(within.before_ms))?,
                 false => {
-                    write!(f, " WITHIN ({}, {})", duration(within.before_ms), duration(within.after_ms))?
+                    write!(f, " WITHIN ({}, {})", duration(within.before_ms), duration(within.after_ms))?;
                 }
             }
             optional(" GRACE PERIOD ", within.grace_ms.map(duration)).fmt(f)?;

@@ -50,7 +50,7 @@ impl Sum {
         match &mut binding.ty {
             Type::Integer if is_standard => binding.ty = Type::BigInt,
             Type::Decimal { precision, .. } if is_standard => {
-                *precision = (*precision + 19).min(MAX_PRECISION)
+                *precision = (*precision + 19).min(MAX_PRECISION);
             }
             _ => {}
         }
