@@ -1,0 +1,62 @@
+//! Random records through random transforms give Java's bytes, and fail where Java's fail.
+
+use std::collections::BTreeSet;
+
+use ottla_base::rng::Rng;
+use ottla_connect_api::Catalogue;
+use ottla_tests::program::{class_path, java_with, run_with};
+use ottla_tests::recorded::{self, Source};
+use serde_json::Value;
+
+use crate::cases::Cases;
+use crate::tap::answers;
+use crate::worker::{debezium, file};
+
+/// The same cases for the recording. Java itself is asked new ones, and more of them.
+fn cases(count: usize, case: fn(&mut Cases) -> Value) -> Vec<Value> {
+    let seed = std::env::var("OTTLA_JEPSEN_SEED").ok().filter(|_| recorded::source() == Source::Live);
+    let (seed, count) = seed.map_or((1, count), |seed| (seed.parse().unwrap(), 5 * count));
+    println!("seed {seed}");
+    let mut cases = Cases(Rng::from_seed(seed));
+    (0..count).map(|_| case(&mut cases)).collect()
+}
+
+fn compare(name: &str, cases: &[Value]) {
+    let asked: String = cases.iter().map(|case| format!("{case}\n")).collect();
+    let printed = recorded::text(name, &[&asked], || {
+        let mut java = java_with(&format!("{}:{}/*", class_path(), debezium()), &file("Transforms.java"), &[]);
+        java.env("TZ", "UTC").env("LC_ALL", "C.UTF-8");
+        run_with(java, &asked).ok()
+    });
+    assert_eq!(printed.lines().count(), cases.len());
+    let (catalogue, mut differences, mut written) = (Catalogue::built_in(), Vec::new(), 0);
+    let kind = |answer: &Value| answer.as_object().and_then(|failure| failure.keys().next().cloned());
+    for (case, line) in cases.iter().zip(printed.lines()) {
+        let javas: Vec<Value> = serde_json::from_str(line).unwrap();
+        for (index, (java, ours)) in javas.iter().zip(answers(&catalogue, case)).enumerate() {
+            written += usize::from(java.is_array());
+            if *java != ours && (kind(java).is_none() || kind(java) != kind(&ours)) {
+                differences.push(format!("{}\n{}\nJava: {java}\nours: {ours}\n", case["config"], case["records"][index]));
+            }
+        }
+    }
+    differences.sort_by_key(String::len);
+    let shortest = differences[..differences.len().min(12)].join("\n");
+    assert!(differences.is_empty(), "{} records differ. The shortest:\n{shortest}", differences.len());
+    assert!(written > 2 * cases.len(), "only {written} records came through");
+}
+
+#[test]
+fn kafkas_transforms_give_javas_bytes() {
+    let cases = cases(600, Cases::kafka);
+    let used: BTreeSet<_> = cases.iter().flat_map(|case| case["config"].as_object().unwrap().values()).filter_map(Value::as_str).collect();
+    for plugin in Catalogue::built_in().plugins().iter().filter(|plugin| plugin.class.contains(".connect.transforms.")) {
+        assert!(used.contains(plugin.class.as_str()), "no case has {}", plugin.class);
+    }
+    compare("connect-transforms", &cases);
+}
+
+#[test]
+fn debeziums_transforms_give_javas_bytes() {
+    compare("connect-transforms-debezium", &cases(150, Cases::debezium));
+}
