@@ -39,7 +39,8 @@ impl SourceTask for Counter {
             return Ok(Vec::new());
         }
         self.count += 1;
-        let record = Record::new(self.config.string("topic"), SchemaAndValue::new(Schema::int64(), self.count));
+        let record =
+            Record::new(self.config.string("topic"), SchemaAndValue::new(Schema::int64(), self.count));
         let offset = SourceOffset::new(json!({ "counter": 1 }), json!({ "count": self.count }));
         Ok(vec![SourceRecord::new(record, offset)])
     }
@@ -47,4 +48,16 @@ impl SourceTask for Counter {
 
 fn main() -> std::process::ExitCode {
     serve(&[&CounterSource])
+}
+
+#[test]
+fn a_new_task_repeats_only_what_was_not_committed() -> Result<()> {
+    let mut source =
+        ottla_connect_api::testing::SourceHarness::start(&CounterSource, [("topic", "numbers")])?;
+    source.poll()?;
+    source.commit()?;
+    source.poll()?;
+    source.restart()?;
+    assert_eq!(source.poll()?[0].value.value.as_i64(), Some(2));
+    Ok(())
 }

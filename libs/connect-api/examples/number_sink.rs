@@ -3,7 +3,8 @@
 use std::io::{BufWriter, Write};
 
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Result, SinkRecord, SinkTask, Task, serve,
+    Config, ConfigDef, ConfigKey, Connector, ConnectorKind, Context, Error, Result, SinkRecord, SinkTask,
+    Task, serve,
 };
 
 struct NumberSink;
@@ -22,7 +23,8 @@ impl Connector for NumberSink {
     }
 
     fn start_task(&self, config: &Config, context: &Context) -> Result<Task> {
-        let file = context.files().append(config.string("file")).map_err(|error| Error::setting("file", error))?;
+        let file =
+            context.files().append(config.string("file")).map_err(|error| Error::setting("file", error))?;
         Ok(Task::sink(Numbers { file: BufWriter::new(file), context: context.clone() }))
     }
 }

@@ -298,3 +298,41 @@ fn paths(value: &str) -> Vec<String> {
 fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::properties;
+
+    #[test]
+    fn the_files_of_paths_and_urls_are_found() {
+        for (value, expected) in [
+            (" /a?b ", &["/a?b"][..]),
+            ("", &[]),
+            ("jdbc:sqlite::memory:", &[]),
+            ("jdbc:sqlite:file:/a%2Fb?mode=ro", &["/a%2Fb", "/a/b"]),
+            ("jdbc:postgresql://host/db?user=u&sslkey=/key", &["/key"]),
+        ] {
+            assert_eq!(paths(value), expected);
+        }
+        let config = properties([("connector.class", "FileStreamSink"), ("file", "/out"), ("topics", "t")]);
+        assert_eq!(Catalogue::built_in().paths(&config), [("file".to_owned(), "/out".to_owned())]);
+    }
+
+    #[cfg(feature = "native")]
+    #[test]
+    fn an_installed_class_wins_unless_it_is_kafkas_or_the_runtime_is_native() {
+        let mut catalogue = Catalogue::built_in();
+        let installed = transforms::plugins().into_iter().map(|plugin| plugin.with_version("installed"));
+        catalogue.transforms.add_all(installed, Origin::Installed);
+        for (class, (key, value), expected) in [
+            ("EventRouter", ("ottla.runtime", "auto"), "installed"),
+            ("EventRouter", ("ottla.runtime", "native"), "3.7.1.Final"),
+            ("EventRouter", ("transforms.t.plugin.version", "[3.7.1.Final]"), "3.7.1.Final"),
+            ("Filter", ("ottla.runtime", "auto"), "4.3.1"),
+        ] {
+            let step = catalogue.transform("t", &properties([("transforms.t.type", class), (key, value)]));
+            assert_eq!(step.unwrap().plugin.version, expected);
+        }
+    }
+}

@@ -22,3 +22,65 @@ fn file_error(action: &str, path: &str, error: &io::Error) -> Error {
         _ => Error::new(ErrorKind::Failed, message),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{SinkHarness, SourceHarness};
+    use crate::{Record, Schema, SchemaAndValue, Value};
+
+    fn source() -> SourceHarness<'static> {
+        SourceHarness::start(&FileStreamSource, [("file", "a"), ("topic", "t"), ("batch.size", "2")]).unwrap()
+    }
+
+    fn poll(source: &mut SourceHarness<'_>) -> Vec<String> {
+        source.poll().unwrap().iter().map(|record| record.value.value.as_str().unwrap().to_owned()).collect()
+    }
+
+    #[test]
+    fn a_file_that_grows_byte_by_byte_gives_each_line_once_across_restarts() {
+        let text = "\u{feff}한글\r\n\n𝄞\u{0a0d}\rlast\nunfinished";
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+        for bytes in
+            [text.into(), text[3..].into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] as [Vec<u8>; 4]
+        {
+            for restarts in [false, true] {
+                let (mut source, mut lines) = (source(), Vec::new());
+                for &byte in &bytes {
+                    source.files().push("a", &[byte]);
+                    lines.extend(poll(&mut source));
+                    if restarts {
+                        source.commit().unwrap();
+                        source.restart().unwrap();
+                    }
+                }
+                assert_eq!(lines, ["한글", "", "𝄞\u{0a0d}", "last"]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_missing_file_is_mentioned_once_and_waited_for() {
+        let mut source = source();
+        assert_eq!(source.poll().unwrap_err().kind, ErrorKind::Retriable);
+        assert_eq!(poll(&mut source), [""; 0]);
+        source.files().push("a", b"1\n\xff\n3\n");
+        assert_eq!(poll(&mut source), ["1", "\u{fffd}"]);
+        assert_eq!(source.commit().unwrap()[0].offset.as_ref().unwrap()["position"], 4);
+        assert_eq!(poll(&mut source), ["3"]);
+    }
+
+    #[test]
+    fn the_sink_prints_values_as_java_does() {
+        let mut sink = SinkHarness::start(&FileStreamSink, [("file", "b")]).unwrap();
+        let row =
+            SchemaAndValue::new(Schema::structure([("id", Schema::int32())]), Value::Struct(vec![1.into()]));
+        sink.put(
+            [SchemaAndValue::schemaless("한"), SchemaAndValue::NULL, row]
+                .map(|value| Record::new("t", value)),
+        )
+        .unwrap();
+        assert_eq!(Vec::from_iter(sink.commit().unwrap().values()), [&3]);
+        assert_eq!(sink.files().read("b").unwrap(), "한\nnull\nStruct{id=1}\n".as_bytes());
+    }
+}

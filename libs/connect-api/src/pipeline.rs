@@ -4,6 +4,8 @@ mod failure;
 mod sink;
 mod source;
 mod steps;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use failure::{Failure, Stage};
 pub(crate) use sink::SinkPipeline;

@@ -6,9 +6,9 @@
 //! and dead letters work as for built-in ones.
 
 mod calls;
-pub(crate) mod codec;
+mod codec;
 mod connector;
-pub(crate) mod frame;
+mod frame;
 mod java;
 mod process;
 mod search;
@@ -82,5 +82,69 @@ impl Catalogue {
             }
         }
         Ok(())
+    }
+}
+
+/// Any bytes as a frame of either direction, and as a body.
+pub(crate) fn fuzz(bytes: &[u8]) {
+    frame::read::<calls::Call>(bytes).ok();
+    frame::read::<calls::Reply>(bytes).ok();
+    let decoder = || codec::Decoder::new(bytes::Bytes::copy_from_slice(bytes));
+    decoder().source_records().ok();
+    decoder().sink_records().ok();
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_base::rng::Rng;
+
+    use super::*;
+    use crate::{Boundary, Header, Record, Schema, SchemaAndValue, SourceOffset, SourceRecord, Value, json};
+
+    fn record(version: i32) -> SourceRecord {
+        let price =
+            Schema::decimal(2).optional().with_default(ottla_schema::decimal::parse("-1.50").unwrap());
+        let days = Schema::map(Schema::string(), Schema::array(Schema::date()));
+        let schema = Schema::structure([("값", price), ("days", days)])
+            .with_name("a.B")
+            .with_doc("c")
+            .with_version(version);
+        let value = Value::Struct(vec![Value::Null, vec![("d".into(), vec![Value::Date(-1)].into())].into()]);
+        let mut record =
+            Record::new("t", SchemaAndValue::new(schema, value)).with_key(SchemaAndValue::schemaless(0.5));
+        record
+            .headers
+            .push(Header { key: "h".to_owned(), data: SchemaAndValue::new(Schema::bytes(), vec![0_u8]) });
+        let offset = SourceOffset::new(json!({ "a": 1 }), json!({ "b": i64::MAX }));
+        SourceRecord { boundary: Some(Boundary::Abort), ..SourceRecord::new(record, offset) }
+    }
+
+    fn encoded(records: &[SourceRecord]) -> Vec<u8> {
+        let mut encoder = codec::Encoder::default();
+        encoder.source_records(records).unwrap();
+        encoder.body
+    }
+
+    #[test]
+    fn records_survive_more_schemas_than_a_connection_remembers() {
+        let records: Vec<_> = (0..3000).map(|number| record(number / 2)).collect();
+        assert!(codec::Decoder::new(encoded(&records).into()).source_records().unwrap() == records);
+    }
+
+    #[test]
+    fn damaged_bodies_cause_no_panic() {
+        let (mut rng, body) = (Rng::from_seed(1), encoded(&[record(1), record(1)]));
+        for _ in 0..3000 {
+            let mut damaged = body.clone();
+            damaged[rng.below(body.len() as u64) as usize] = rng.next_u64() as u8;
+            fuzz(&damaged);
+            fuzz(&body[..rng.below(body.len() as u64) as usize]);
+        }
+    }
+
+    #[test]
+    fn a_frame_of_another_version_says_what_to_do() {
+        let error = frame::read::<calls::Reply>(&[2; 20][..]).err().unwrap();
+        assert!(error.to_string().contains("speaks version 2"), "{error}");
     }
 }

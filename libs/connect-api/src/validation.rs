@@ -286,3 +286,113 @@ impl ConfigValue {
         Self { name, value: None, recommended_values: Vec::new(), errors, visible: true }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicI64;
+
+    use super::*;
+    use crate::{Environment, MemoryFiles, properties};
+
+    /// `settings` are lines on top of a good configuration. Each error is `KEY: MESSAGE`.
+    fn errors(class: &str, settings: &str) -> Vec<String> {
+        let environment = Environment::new(
+            Arc::new(AtomicI64::new(0)),
+            Arc::new(MemoryFiles::default()),
+            Properties::new(),
+        );
+        let good = [("name", "c"), ("connector.class", class), ("topic", "t"), ("topics", "t")];
+        let config =
+            properties(good.into_iter().chain(settings.split(' ').filter_map(|line| line.split_once('='))));
+        let validation =
+            Catalogue::built_in().validate(&config, &Context::new(environment, "c", 0, &[])).unwrap();
+        assert_eq!(validation.error_count, validation.errors().count());
+        validation.errors().map(|(key, message)| format!("{key}: {message}")).collect()
+    }
+
+    #[test]
+    fn each_wrong_setting_has_one_error_at_its_key() {
+        assert_eq!(errors("FileStreamSource", "transforms=a transforms.a.type=Filter"), [""; 0]);
+        let route = "transforms=a transforms.a.type=RegexRouter transforms.a.regex=(.*)";
+        for (settings, start) in [
+            (
+                "tasks.max=0",
+                "tasks.max: Invalid value 0 for configuration tasks.max: Value must be at least 1",
+            ),
+            (
+                "batch.size=many",
+                "batch.size: Invalid value many for configuration batch.size: Not a number of type INT",
+            ),
+            ("errors.tolerance=some", "errors.tolerance: Invalid value some"),
+            ("ottla.runtime=java", "ottla.runtime: Invalid value java"),
+            (
+                "value.converter=Json value.converter.schemas.enable=no",
+                "value.converter.schemas.enable: Invalid value no",
+            ),
+            (
+                "key.converter=JsonConverter key.converter.plugin.version=1",
+                "key.converter.plugin.version: JsonConverter is not",
+            ),
+            ("transforms=a", "transforms.a.type: Missing required configuration \"transforms.a.type\""),
+            ("transforms=a,a transforms.a.type=Filter", "transforms: Invalid value a,a"),
+            (route, "transforms.a.replacement: Missing required configuration"),
+            (
+                &format!("{route} transforms.a.replacement=$2"),
+                "transforms.a.replacement: The replacement $2 has a $",
+            ),
+            (
+                "transforms=a transforms.a.type=Filter transforms.a.predicate=p",
+                "transforms.a.predicate: The predicate p is not",
+            ),
+            (
+                "transforms=a transforms.a.type=Filter transforms.a.negate=true",
+                "transforms.a.type: Config 'transforms.a.negate'",
+            ),
+            (
+                "transforms=a transforms.a.type=ReplaceField$Key transforms.a.blacklist=x",
+                "transforms.a.blacklist: Ottla's",
+            ),
+            (
+                "predicates=p predicates.p.type=TopicNameMatches predicates.p.pattern=(",
+                "predicates.p.pattern: Invalid value (",
+            ),
+            ("transaction.boundary=connector", "transaction.boundary: The connector does not support"),
+            ("file=a exactly.once.support=required", "exactly.once.support: This worker does not have"),
+        ] {
+            let errors = errors("FileStreamSource", settings);
+            assert!(matches!(&errors[..], [error] if error.starts_with(start)), "{settings}: {errors:?}");
+        }
+    }
+
+    #[test]
+    fn a_class_that_is_not_found_gets_a_suggestion() {
+        for (settings, class) in [
+            ("value.converter=org.apache.kafka.connect.JsonConverter", "json.JsonConverter"),
+            (
+                "transforms=a transforms.a.type=org.apache.kafka.connect.transforms.Cast",
+                "transforms.Cast$Value",
+            ),
+        ] {
+            let errors = errors("FileStreamSink", settings);
+            assert!(
+                errors[0].ends_with(&format!("Did you mean org.apache.kafka.connect.{class}?")),
+                "{errors:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_sink_has_one_subscription_which_leaves_out_its_dead_letters() {
+        assert_eq!(errors("FileStreamSink", "topics=").len(), 2);
+        assert_eq!(errors("FileStreamSink", "topics.regex=.*").len(), 2);
+        for subscription in ["topics=a,dead", "topics= topics.regex=d.*"] {
+            let errors =
+                errors("FileStreamSink", &format!("{subscription} errors.deadletterqueue.topic.name=dead"));
+            assert!(
+                matches!(&errors[..], [error] if error.contains("The DLQ topic 'dead' may not be")),
+                "{errors:?}"
+            );
+        }
+    }
+}

@@ -56,6 +56,7 @@ impl Connector for FileStreamSource {
             marks_each_line: config.originals().contains_key("transforms"),
             schema: Schema::string(),
             lines: None,
+            was_missing: false,
             context: context.clone(),
         }))
     }
@@ -100,20 +101,19 @@ struct FileSourceTask {
     position: u64,
     /// `None` until the file exists.
     lines: Option<Lines>,
+    was_missing: bool,
     context: Context,
 }
 
 impl FileSourceTask {
+    /// `None` while the file is too short to tell its encoding.
     fn open(&self) -> io::Result<Option<Lines>> {
         let files = self.context.files();
         let Some(path) = &self.path else {
             return Ok(Some(Lines::new(files.standard_input()?, Encoding::Utf8, 0)));
         };
         let mut start = Vec::new();
-        match files.open(path, 0) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            file => file?.take(3).read_to_end(&mut start)?,
-        };
+        files.open(path, 0)?.take(3).read_to_end(&mut start)?;
         let Some((encoding, mark_bytes)) = Encoding::of(&start) else { return Ok(None) };
         let position = self.position.max(mark_bytes);
         Ok(Some(Lines::new(files.open(path, position)?, encoding, position)))
@@ -159,9 +159,14 @@ impl FileSourceTask {
 
 impl SourceTask for FileSourceTask {
     fn poll(&mut self) -> Result<Vec<SourceRecord>> {
-        let opened = match self.lines.take() {
-            None => self.open().map_err(|error| file_error("open", self.name(), &error))?,
-            lines => lines,
+        let opened = match self.lines.take().map_or_else(|| self.open(), |lines| Ok(Some(lines))) {
+            // A retriable error is logged, and once is enough.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let is_known = std::mem::replace(&mut self.was_missing, true);
+                let waiting = format!("{} is not there. The task waits for it.", self.name());
+                return if is_known { Ok(Vec::new()) } else { Err(Error::retriable(waiting)) };
+            }
+            opened => opened.map_err(|error| file_error("open", self.name(), &error))?,
         };
         let Some(mut lines) = opened else { return Ok(Vec::new()) };
         let records = self.read(&mut lines);

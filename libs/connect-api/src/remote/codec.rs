@@ -52,7 +52,7 @@ fn malformed(reason: impl std::fmt::Display) -> Error {
 
 /// Writes the bodies of one connection.
 #[derive(Default)]
-pub(crate) struct Encoder {
+pub(super) struct Encoder {
     pub(super) body: Vec<u8>,
     schemas: HashMap<Schema, i32>,
 }
@@ -214,15 +214,19 @@ impl Encoder {
 
 /// Reads the bodies of one connection.
 #[derive(Default)]
-pub(crate) struct Decoder {
-    pub(crate) body: Bytes,
+pub(super) struct Decoder {
+    pub(super) body: Bytes,
     schemas: Vec<Schema>,
     /// Most records have the topic of the one before.
     topic: Arc<str>,
 }
 
 impl Decoder {
-    pub(crate) fn source_records(&mut self) -> Result<Vec<SourceRecord>> {
+    pub(super) fn new(body: Bytes) -> Self {
+        Self { body, ..Self::default() }
+    }
+
+    pub(super) fn source_records(&mut self) -> Result<Vec<SourceRecord>> {
         self.list(|this| {
             let record = this.record()?;
             let source_offset = this.json()?;
@@ -240,7 +244,7 @@ impl Decoder {
         })
     }
 
-    pub(crate) fn sink_records(&mut self) -> Result<Vec<SinkRecord>> {
+    pub(super) fn sink_records(&mut self) -> Result<Vec<SinkRecord>> {
         self.list(|this| {
             let record = this.record()?;
             let original_partition = TopicPartition::new(this.topic()?, this.body.try_get_i32()?);
@@ -257,7 +261,7 @@ impl Decoder {
     }
 
     pub(super) fn consumed(body: Bytes, partition: TopicPartition, offset: i64) -> Result<ConsumedRecord> {
-        let mut own = Self { body, ..Self::default() };
+        let mut own = Self::new(body);
         let (timestamp, key, value) = (own.number()?, own.bytes()?, own.bytes()?);
         let headers = own.list(|own| Ok((own.text()?.unwrap_or_default().to_string(), own.bytes()?)))?;
         Ok(ConsumedRecord { partition, offset, timestamp, key, value, headers })

@@ -30,7 +30,7 @@ pub(super) fn write(mut socket: impl Write, head: &impl Serialize, body: &[u8]) 
     socket.write_all(body)
 }
 
-pub(crate) fn read<T: DeserializeOwned>(mut socket: impl Read) -> io::Result<(T, Bytes)> {
+pub(super) fn read<T: DeserializeOwned>(mut socket: impl Read) -> io::Result<(T, Bytes)> {
     let mut prefix = [0; PREFIX_BYTES];
     socket.read_exact(&mut prefix)?;
     let mut prefix = &prefix[..];

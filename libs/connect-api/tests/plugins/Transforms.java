@@ -13,10 +13,12 @@ import java.util.Map;
 import java.util.function.UnaryOperator;
 import org.apache.kafka.common.Configurable;
 import org.apache.kafka.common.record.TimestampType;
+import org.apache.kafka.connect.connector.ConnectRecord;
 import org.apache.kafka.connect.data.SchemaAndValue;
 import org.apache.kafka.connect.header.ConnectHeaders;
 import org.apache.kafka.connect.json.JsonConverter;
 import org.apache.kafka.connect.sink.SinkRecord;
+import org.apache.kafka.connect.source.SourceRecord;
 import org.apache.kafka.connect.storage.SimpleHeaderConverter;
 import org.apache.kafka.connect.transforms.Transformation;
 import org.apache.kafka.connect.transforms.predicates.Predicate;
@@ -34,13 +36,13 @@ public final class Transforms {
         // Debezium logs the payloads that it cannot expand.
         System.setOut(System.err);
         for (String line = input.readLine(); line != null; line = input.readLine()) {
-            output.println(JSON.writeValueAsString(answers(JSON.readTree(line))));
+            output.println(JSON.writeValueAsString(Transforms.<SinkRecord>answers(JSON.readTree(line))));
         }
         output.flush();
     }
 
-    private static List<Object> answers(JsonNode asked) {
-        List<UnaryOperator<SinkRecord>> chain = new ArrayList<>();
+    private static <R extends ConnectRecord<R>> List<Object> answers(JsonNode asked) {
+        List<UnaryOperator<R>> chain = new ArrayList<>();
         try {
             for (String alias : asked.get("config").get("transforms").asText().split(",")) {
                 chain.add(stage(asked.get("config"), "transforms." + alias + "."));
@@ -53,8 +55,11 @@ public final class Transforms {
         List<Object> answers = new ArrayList<>();
         for (JsonNode json : asked.get("records")) {
             try {
-                SinkRecord record = read(json, converter);
-                for (UnaryOperator<SinkRecord> stage : chain) {
+                // Debezium's router leaves the partition open, as only a source's record may.
+                @SuppressWarnings("unchecked")
+                R first = (R) read(json, converter, asked.get("config").toString().contains("EventRouter"));
+                R record = first;
+                for (UnaryOperator<R> stage : chain) {
                     record = record == null ? null : stage.apply(record);
                 }
                 answers.add(record == null ? "dropped" : write(record, converter));
@@ -67,12 +72,12 @@ public final class Transforms {
     }
 
     @SuppressWarnings("unchecked")
-    private static UnaryOperator<SinkRecord> stage(JsonNode config, String prefix) throws ReflectiveOperationException {
-        Transformation<SinkRecord> transform = (Transformation<SinkRecord>) plugin(config, prefix);
+    private static <R extends ConnectRecord<R>> UnaryOperator<R> stage(JsonNode config, String prefix) throws ReflectiveOperationException {
+        Transformation<R> transform = (Transformation<R>) plugin(config, prefix);
         if (!config.has(prefix + "predicate")) {
             return transform::apply;
         }
-        Predicate<SinkRecord> predicate = (Predicate<SinkRecord>) plugin(config, "predicates.p.");
+        Predicate<R> predicate = (Predicate<R>) plugin(config, "predicates.p.");
         boolean negate = config.get(prefix + "negate").asBoolean();
         return record -> predicate.test(record) != negate ? transform.apply(record) : record;
     }
@@ -89,18 +94,22 @@ public final class Transforms {
         return plugin;
     }
 
-    private static SinkRecord read(JsonNode json, JsonConverter converter) {
+    private static ConnectRecord<?> read(JsonNode json, JsonConverter converter, boolean isSource) {
         String topic = json.get("topic").asText();
         SchemaAndValue key = converter.toConnectData(topic, bytes(json.get("key")));
         SchemaAndValue value = converter.toConnectData(topic, bytes(json.get("value")));
         ConnectHeaders headers = new ConnectHeaders();
         json.get("headers").forEach(pair -> headers.add(pair.get(0).asText(), HEADERS.toConnectHeader(topic, "", bytes(pair.get(1)))));
         Long timestamp = json.hasNonNull("timestamp") ? json.get("timestamp").asLong() : null;
+        if (isSource) {
+            return new SourceRecord(null, null, topic, 3, key.schema(), key.value(), value.schema(), value.value(),
+                timestamp, headers);
+        }
         return new SinkRecord(topic, 3, key.schema(), key.value(), value.schema(), value.value(), 41, timestamp,
             TimestampType.CREATE_TIME, headers);
     }
 
-    private static List<Object> write(SinkRecord record, JsonConverter converter) {
+    private static List<Object> write(ConnectRecord<?> record, JsonConverter converter) {
         List<Object> headers = new ArrayList<>();
         record.headers().forEach(header -> headers.add(
             Arrays.asList(header.key(), text(HEADERS.fromConnectHeader("", "", header.schema(), header.value())))));

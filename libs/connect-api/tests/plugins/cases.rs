@@ -6,9 +6,21 @@ use serde_json::{Map, Value, json};
 const RECORDS: usize = 6;
 const NAMES: [&str; 7] = ["a", "b", "id", "ts", "이름", "a.b", "Aa"];
 const TEXTS: [&str; 12] = [
-    "", "7", "-128", "300", "1.5", "TRUE", "한글", "2024-02-29", "2024-02-29T23:59:58.123", " 12 ", "9999999999", "x\"y",
+    "",
+    "7",
+    "-128",
+    "300",
+    "1.5",
+    "TRUE",
+    "한글",
+    "2024-02-29",
+    "2024-02-29T23:59:58.123",
+    " 12 ",
+    "9999999999",
+    "x\"y",
 ];
-const FORMATS: [&str; 5] = ["yyyy-MM-dd", "yyyy-MM-dd'T'HH:mm:ss.SSS", "yyMMdd hh a", "EEE, d MMM yyyy Z", "HH:mm"];
+const FORMATS: [&str; 5] =
+    ["yyyy-MM-dd", "yyyy-MM-dd'T'HH:mm:ss.SSS", "yyMMdd hh a", "EEE, d MMM yyyy Z", "HH:mm"];
 const TYPES: [&str; 8] = ["int8", "int16", "int32", "int64", "float32", "float64", "boolean", "string"];
 const LOGICAL: &str = "org.apache.kafka.connect.data";
 
@@ -37,10 +49,14 @@ impl Cases {
     pub fn kafka(&mut self) -> Value {
         let (has_schemas, count) = (!self.one_in(3), 1 + self.0.below(4) / 2 + self.0.below(4) / 3);
         let aliases: Vec<_> = (0..count).map(|index| format!("t{index}")).collect();
-        let (class, key, text) =
-            self.pick(&[("HasHeaderKey", "name", "a"), ("RecordIsTombstone", "x", ""), ("TopicNameMatches", "pattern", "or.*")]);
+        let (class, key, text) = self.pick(&[
+            ("HasHeaderKey", "name", "a"),
+            ("RecordIsTombstone", "x", ""),
+            ("TopicNameMatches", "pattern", "or.*"),
+        ]);
         let mut config = json!({ "transforms": aliases.join(","), "predicates": "p" });
-        config["predicates.p.type"] = format!("org.apache.kafka.connect.transforms.predicates.{class}").into();
+        config["predicates.p.type"] =
+            format!("org.apache.kafka.connect.transforms.predicates.{class}").into();
         config[format!("predicates.p.{key}")] = text.into();
         for alias in aliases {
             let (class, mut settings) = self.transform();
@@ -62,8 +78,12 @@ impl Cases {
         let list = names.join(",");
         let (class, settings) = match self.0.below(20) {
             0 | 1 => {
-                let casts: Vec<_> = names.iter().map(|name| format!("{name}:{}", self.pick(&TYPES))).collect();
-                ("Cast$", json!({ "spec": if self.one_in(5) { self.pick(&TYPES).to_owned() } else { casts.join(",") } }))
+                let casts: Vec<_> =
+                    names.iter().map(|name| format!("{name}:{}", self.pick(&TYPES))).collect();
+                (
+                    "Cast$",
+                    json!({ "spec": if self.one_in(5) { self.pick(&TYPES).to_owned() } else { casts.join(",") } }),
+                )
             }
             2 => ("ExtractField$", json!({ "field": name })),
             3 => {
@@ -73,24 +93,35 @@ impl Cases {
             4 => ("Flatten$", json!({ "delimiter": self.pick(&[".", "_"]) })),
             5 => {
                 let headers = if self.one_in(10) { "h".to_owned() } else { list.replace('a', "h") };
-                ("HeaderFrom$", json!({ "fields": list, "headers": headers, "operation": self.pick(&["move", "copy"]) }))
+                (
+                    "HeaderFrom$",
+                    json!({ "fields": list, "headers": headers, "operation": self.pick(&["move", "copy"]) }),
+                )
             }
             6 => ("HoistField$", json!({ "field": name })),
             7 | 8 => ("InsertField$", self.insertions()),
             9 => ("MaskField$", json!({ "fields": list })),
-            10 => ("MaskField$", json!({ "fields": list, "replacement": self.pick(&["***", "300", "1.25"]) })),
+            10 => {
+                ("MaskField$", json!({ "fields": list, "replacement": self.pick(&["***", "300", "1.25"]) }))
+            }
             11 | 12 => {
-                let (include, renames) = (self.pick(&["", "", &list]).to_owned(), self.pick(&["", "a:x,b:a", "id:b", "이름:name", "a"]));
+                let include = self.pick(&["", "", &list]).to_owned();
+                let renames = self.pick(&["", "a:x,b:y", "id:z,ts:z", "이름:name", "a"]);
+                // Java looks a new name up among the renames of dropped fields too.
+                let renames =
+                    if renames.contains('z') && (name == "ts" || !include.is_empty()) { "" } else { renames };
                 ("ReplaceField$", json!({ "exclude": name, "include": include, "renames": renames }))
             }
             13 => {
-                let settings = [json!({ "schema.name": "shop.Order" }), json!({ "schema.version": "3" }), json!({})];
+                let settings =
+                    [json!({ "schema.name": "shop.Order" }), json!({ "schema.version": "3" }), json!({})];
                 ("SetSchemaMetadata$", self.pick(&settings))
             }
             14..=16 => {
                 let mut settings = json!({ "field": self.pick(&["ts", "ts", "ts", name, ""]), "format": self.pick(&FORMATS) });
                 settings["target.type"] = self.pick(&["string", "unix", "Date", "Time", "Timestamp"]).into();
-                settings["unix.precision"] = self.pick(&["milliseconds", "microseconds", "nanoseconds"]).into();
+                settings["unix.precision"] =
+                    self.pick(&["milliseconds", "microseconds", "nanoseconds"]).into();
                 ("TimestampConverter$", settings)
             }
             17 => ("ValueToKey", json!({ "fields": list })),
@@ -115,10 +146,22 @@ impl Cases {
         match self.0.below(6) {
             0 => ("DropHeaders", json!({ "headers": list })),
             1 => ("Filter", json!({})),
-            2 => ("InsertHeader", json!({ "header": "a", "value.literal": self.pick(&["1", "text", "[1,2]", "2.50", "true"]) })),
-            3 => ("TimestampRouter", json!({ "timestamp.format": self.pick(&FORMATS), "topic.format": "${timestamp}_${topic}" })),
+            2 => (
+                "InsertHeader",
+                json!({ "header": "a", "value.literal": self.pick(&["1", "text", "[1,2]", "2.50", "true"]) }),
+            ),
+            3 => (
+                "TimestampRouter",
+                json!({ "timestamp.format": self.pick(&FORMATS), "topic.format": "${timestamp}_${topic}" }),
+            ),
             _ => {
-                let routes = [("(.*)", "x-$1"), (r"(?<db>\w+)\.(.+)", "$2.${db}"), ("(.*?)s?", "$1!"), ("o|orders", r"\$$0"), ("(", "")];
+                let routes = [
+                    ("(.*)", "x-$1"),
+                    (r"(?<db>\w+)\.(.+)", "$2.${db}"),
+                    ("(.*?)s?", "$1!"),
+                    ("o|orders", r"\$$0"),
+                    ("(", ""),
+                ];
                 let (regex, replacement) = self.pick(&routes);
                 ("RegexRouter", json!({ "regex": regex, "replacement": replacement }))
             }
@@ -132,7 +175,8 @@ impl Cases {
             let text = if has_schemas { json!({ "schema": schema, "payload": payload }) } else { payload };
             (!this.one_in(12)).then(|| text.to_string())
         };
-        let headers: Vec<_> = self.names(3).into_iter().skip(1).map(|name| json!([name, self.pick(&["1", "one"])])).collect();
+        let headers: Vec<_> =
+            self.names(3).into_iter().skip(1).map(|name| json!([name, self.pick(&["1", "one"])])).collect();
         let timestamp = (!self.one_in(8)).then(|| self.0.below(2_000_000_000_000));
         let topic = self.pick(&["orders", "shop.orders", "t"]);
         json!({ "topic": topic, "timestamp": timestamp, "key": part(self), "value": part(self), "headers": headers })
@@ -142,8 +186,14 @@ impl Cases {
         let mut names = self.names(14);
         names.extend((!names.contains(&"ts")).then_some("ts"));
         let field = |name: &str| {
-            let times = [json!({ "type": "int64" }), json!({ "type": "string" }), logical("int64", "Timestamp"), logical("int32", "Date")];
-            let mut schema = if name == "ts" && !self.one_in(4) { self.pick(&times) } else { self.schema(depth) };
+            let times = [
+                json!({ "type": "int64" }),
+                json!({ "type": "string" }),
+                logical("int64", "Timestamp"),
+                logical("int32", "Date"),
+            ];
+            let mut schema =
+                if name == "ts" && !self.one_in(4) { self.pick(&times) } else { self.schema(depth) };
             schema["optional"] = self.one_in(2).into();
             if self.one_in(4) && !["struct", "map", "array"].contains(&schema["type"].as_str().unwrap()) {
                 schema["default"] = self.present(&schema);
@@ -151,7 +201,8 @@ impl Cases {
             schema["field"] = name.into();
             schema
         };
-        let mut schema = json!({ "type": "struct", "fields": names.into_iter().map(field).collect::<Vec<_>>() });
+        let mut schema =
+            json!({ "type": "struct", "fields": names.into_iter().map(field).collect::<Vec<_>>() });
         if self.one_in(2) {
             (schema["name"], schema["version"], schema["doc"]) = ("row".into(), 2.into(), "A row.".into());
             schema["parameters"] = json!({ "p": "q" });
@@ -162,15 +213,21 @@ impl Cases {
 
     fn schema(&mut self, depth: u64) -> Value {
         match self.0.below(if depth == 0 { 26 } else { 32 }) {
-            kind @ 0..16 => json!({ "type": TYPES[kind as usize / 2].replace("float32", "float").replace("float64", "double") }),
+            kind @ 0..16 => {
+                json!({ "type": TYPES[kind as usize / 2].replace("float32", "float").replace("float64", "double") })
+            }
             16..21 => json!({ "type": "string" }),
             21 => json!({ "type": "bytes" }),
             22 => logical("int32", "Date"),
             23 => logical("int32", "Time"),
             24 => logical("int64", "Timestamp"),
-            25 => json!({ "type": "bytes", "name": format!("{LOGICAL}.Decimal"), "version": 1, "parameters": { "scale": "2" } }),
+            25 => {
+                json!({ "type": "bytes", "name": format!("{LOGICAL}.Decimal"), "version": 1, "parameters": { "scale": "2" } })
+            }
             26 => json!({ "type": "array", "items": self.schema(0) }),
-            27 if self.one_in(3) => json!({ "type": "map", "keys": { "type": "string" }, "values": self.schema(0) }),
+            27 if self.one_in(3) => {
+                json!({ "type": "map", "keys": { "type": "string" }, "values": self.schema(0) })
+            }
             _ => self.structure(depth - 1),
         }
     }
@@ -182,7 +239,10 @@ impl Cases {
 
     fn present(&mut self, schema: &Value) -> Value {
         let number = self.0.next_u64() as i64;
-        match (schema["type"].as_str().unwrap(), schema["name"].as_str().and_then(|name| name.strip_prefix(LOGICAL))) {
+        match (
+            schema["type"].as_str().unwrap(),
+            schema["name"].as_str().and_then(|name| name.strip_prefix(LOGICAL)),
+        ) {
             (_, Some(".Date")) => (number % 30_000).into(),
             (_, Some(".Time")) => number.rem_euclid(86_400_000).into(),
             ("int8", _) => (number as i8).into(),
@@ -194,7 +254,9 @@ impl Cases {
             ("string", _) => self.pick(&TEXTS).into(),
             ("bytes", _) => self.pick(&["AA==", "MDk=", "/zA=", "f/////////////8="]).into(),
             ("array", _) => (0..number.rem_euclid(3)).map(|_| self.value(&schema["items"])).collect(),
-            ("map", _) => self.names(3).into_iter().map(|name| (name, self.value(&schema["values"]))).collect(),
+            ("map", _) => {
+                self.names(3).into_iter().map(|name| (name, self.value(&schema["values"]))).collect()
+            }
             _ => {
                 let entry = |field: &Value| (field["field"].as_str().unwrap().to_owned(), self.value(field));
                 schema["fields"].as_array().unwrap().iter().map(entry).collect::<Map<_, _>>().into()
@@ -205,31 +267,47 @@ impl Cases {
     /// One of Debezium's transforms, on changes of an outbox table.
     pub fn debezium(&mut self) -> Value {
         let (class, choices): (_, &[(&str, &[&str])]) = match self.one_in(2) {
-            true => ("ExtractNewRecordState", &[
-                ("delete.tombstone.handling.mode", &["drop", "rewrite", "rewrite-with-tombstone", "delete-to-tombstone"]),
-                ("add.fields", &["op,table", "source.ts_ms:at,ts_ms,lsn", "before.count,total_order", "nothing"]),
-                ("add.headers", &["op", "op:kind,source.table,id"]),
-                ("add.fields.prefix", &["", "x_"]),
-                ("route.by.field", &["aggregatetype"]),
-                ("replace.null.with.default", &["false"]),
-                ("drop.fields.header.name", &["drop"]),
-                ("drop.fields.from.key", &["true"]),
-                ("drop.fields.keep.schema.compatible", &["false"]),
-            ]),
-            false => ("outbox.EventRouter", &[
-                ("table.expand.json.payload", &["true"]),
-                ("table.json.payload.null.behavior", &["optional_bytes"]),
-                ("table.json.payload.empty.array.behavior", &["optional_string"]),
-                ("table.fields.additional.placement", &["count:header", "count:partition,id:envelope:event", "lost:header", "id:envelope"]),
-                ("table.field.additional.missing", &["ignore"]),
-                ("table.field.event.timestamp", &["at"]),
-                ("table.field.event.key", &["id"]),
-                ("table.op.invalid.behavior", &["error", "fatal"]),
-                ("route.topic.replacement", &["${routedByValue}.events"]),
-                ("route.tombstone.on.empty.payload", &["true"]),
-            ]),
+            true => (
+                "ExtractNewRecordState",
+                &[
+                    (
+                        "delete.tombstone.handling.mode",
+                        &["drop", "rewrite", "rewrite-with-tombstone", "delete-to-tombstone"],
+                    ),
+                    (
+                        "add.fields",
+                        &["op,table", "source.ts_ms:at,ts_ms,lsn", "before.count,total_order", "nothing"],
+                    ),
+                    ("add.headers", &["op", "op:kind,source.table,id"]),
+                    ("add.fields.prefix", &["", "x_"]),
+                    ("route.by.field", &["aggregatetype"]),
+                    ("replace.null.with.default", &["false"]),
+                    ("drop.fields.header.name", &["drop"]),
+                    ("drop.fields.from.key", &["true"]),
+                    ("drop.fields.keep.schema.compatible", &["false"]),
+                ],
+            ),
+            false => (
+                "outbox.EventRouter",
+                &[
+                    ("table.expand.json.payload", &["true"]),
+                    ("table.json.payload.null.behavior", &["optional_bytes"]),
+                    ("table.json.payload.empty.array.behavior", &["optional_string"]),
+                    (
+                        "table.fields.additional.placement",
+                        &["count:header", "count:partition,id:envelope:event", "lost:header", "id:envelope"],
+                    ),
+                    ("table.field.additional.missing", &["ignore"]),
+                    ("table.field.event.timestamp", &["at"]),
+                    ("table.field.event.key", &["id"]),
+                    ("table.op.invalid.behavior", &["error", "fatal"]),
+                    ("route.topic.replacement", &["${routedByValue}.events"]),
+                    ("route.tombstone.on.empty.payload", &["true"]),
+                ],
+            ),
         };
-        let (mut config, mut settings) = (json!({ "transforms": "t" }), json!({ "type": format!("io.debezium.transforms.{class}") }));
+        let (mut config, mut settings) =
+            (json!({ "transforms": "t" }), json!({ "type": format!("io.debezium.transforms.{class}") }));
         for (key, values) in choices {
             if !self.one_in(3) {
                 settings[*key] = self.pick(values).into();
@@ -246,24 +324,35 @@ impl Cases {
         (at["name"], count["default"]) = ("io.debezium.time.MicroTimestamp".into(), 5.into());
         let texts = ["id", "aggregatetype", "aggregateid"].map(|name| field(name, "string", false));
         let columns = json!([texts[0], texts[1], texts[2], field("payload", "string", true), at, count]);
-        let source = json!([field("table", "string", false), field("ts_ms", "int64", false), field("lsn", "int64", true)]);
+        let source = json!([
+            field("table", "string", false),
+            field("ts_ms", "int64", false),
+            field("lsn", "int64", true)
+        ]);
         let fields = json!([
             structure("before", "db.outbox.Value", columns.clone()),
             structure("after", "db.outbox.Value", columns),
             structure("source", "Source", source),
-            structure("transaction", "event.block", json!([field("id", "string", false), field("total_order", "int64", false)])),
+            structure(
+                "transaction",
+                "event.block",
+                json!([field("id", "string", false), field("total_order", "int64", false)])
+            ),
             field("op", "string", false),
             field("ts_ms", "int64", true),
         ]);
         let op = self.pick(&["c", "c", "c", "r", "u", "d", "t"]);
-        let (before, after) = (["u", "d"].contains(&op).then(|| self.row()), ["c", "r", "u"].contains(&op).then(|| self.row()));
+        let (before, after) =
+            (["u", "d"].contains(&op).then(|| self.row()), ["c", "r", "u"].contains(&op).then(|| self.row()));
         let transaction = self.one_in(2).then(|| json!({ "id": "tx", "total_order": 2 }));
         let source = json!({ "table": "outbox", "ts_ms": 1000, "lsn": self.one_in(2).then_some(77) });
         let payload = json!({ "before": before, "after": after, "source": source, "transaction": transaction, "op": op, "ts_ms": 2000 });
         let name = if self.one_in(12) { "Heartbeat" } else { "db.outbox.Envelope" };
-        let value = json!({ "schema": { "type": "struct", "name": name, "fields": fields }, "payload": payload });
+        let value =
+            json!({ "schema": { "type": "struct", "name": name, "fields": fields }, "payload": payload });
         let key = json!({ "schema": structure("", "db.outbox.Key", json!([texts[0], field("count", "int32", true)])), "payload": { "id": "e1" } });
-        let headers = if self.one_in(2) { json!([["drop", r#"["count","aggregateid"]"#]]) } else { json!([]) };
+        let headers =
+            if self.one_in(2) { json!([["drop", r#"["count","aggregateid"]"#]]) } else { json!([]) };
         let value = (!self.one_in(8)).then(|| value.to_string());
         json!({ "topic": "db.outbox", "timestamp": 3000, "key": key.to_string(), "value": value, "headers": headers })
     }

@@ -12,7 +12,10 @@ fn with_examples() -> Worker {
     Worker::start(&[], |plugins| {
         let examples = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples");
         for name in ["counter_source", "number_sink"] {
-            assert!(examples.join(name).exists(), "`cargo build -p ottla-connect-api --examples` builds {name}");
+            assert!(
+                examples.join(name).exists(),
+                "`cargo build -p ottla-connect-api --examples` builds {name}"
+            );
             symlink(examples.join(name), format!("{plugins}/{name}")).unwrap();
         }
         fs::write(format!("{plugins}/setup.sh"), format!("#!/bin/sh\ntouch {plugins}/../ran\n")).unwrap();
@@ -27,7 +30,10 @@ fn tasks_go_on_after_their_programs_are_killed_and_these_end_with_the_worker() {
     let source = |last: i64| json!({ "connector.class": "CounterSource", "topic": "counted", "last": last.to_string() });
     assert!(worker.refusal(&source(0)).contains("Value must be at least 1"));
     worker.put("count", &source(3));
-    worker.put("write", &json!({ "connector.class": "NumberSink", "topics": "counted", "file": worker.folder.path("out") }));
+    worker.put(
+        "write",
+        &json!({ "connector.class": "NumberSink", "topics": "counted", "file": worker.folder.path("out") }),
+    );
     for (name, field) in [("count", "count"), ("write", "kafka_offset")] {
         let saved = || worker.get(&format!("/connectors/{name}/offsets"))["offsets"][0]["offset"][field] == 3;
         eventually("the offsets are saved", || saved().then_some(()));
@@ -44,7 +50,8 @@ fn tasks_go_on_after_their_programs_are_killed_and_these_end_with_the_worker() {
 fn a_reported_record_fails_its_task_or_goes_to_the_dead_letter_queue() {
     let worker = with_examples();
     produce("mixed", "1\n\"둘\"\n3\n");
-    let mut sink = json!({ "connector.class": "NumberSink", "topics": "mixed", "file": worker.folder.path("strict") });
+    let mut sink =
+        json!({ "connector.class": "NumberSink", "topics": "mixed", "file": worker.folder.path("strict") });
     worker.put("strict", &sink);
     let trace = worker.trace("strict");
     assert!(trace.starts_with("TASK_PUT failed at topic mixed, partition 0, offset 1"), "{trace}");
@@ -63,7 +70,8 @@ fn a_reported_record_fails_its_task_or_goes_to_the_dead_letter_queue() {
 fn a_jar_without_java_is_answered_with_what_to_install() {
     let install = |plugins: &str| fs::write(format!("{plugins}/mongo.jar"), "").unwrap();
     let worker = Worker::start(&[("JAVA_HOME", "/nonexistent")], install);
-    let refusal = worker.refusal(&json!({ "connector.class": "com.mongodb.kafka.connect.MongoSinkConnector" }));
+    let refusal =
+        worker.refusal(&json!({ "connector.class": "com.mongodb.kafka.connect.MongoSinkConnector" }));
     for text in [refusal, worker.part.output()] {
         assert!(text.contains("mongo.jar in plugin.path needs Java: install a JDK 17"), "{text}");
     }

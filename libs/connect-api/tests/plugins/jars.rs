@@ -21,8 +21,13 @@ fn install_probe(plugins: &str) {
     let (classes, package) = (format!("{plugins}/probe"), "org.apache.kafka.connect");
     run(command(&["javac", "-proc:none", "-cp", &class_path(), "-d", &classes, &file("Probe.java")])).ok();
     fs::create_dir_all(format!("{classes}/META-INF/services")).unwrap();
-    for (service, class) in [("sink.SinkConnector", "Sink"), ("transforms.Transformation", "Upper"), ("storage.Converter", "Reversed")] {
-        fs::write(format!("{classes}/META-INF/services/{package}.{service}"), format!("Probe${class}\n")).unwrap();
+    for (service, class) in [
+        ("sink.SinkConnector", "Sink"),
+        ("transforms.Transformation", "Upper"),
+        ("storage.Converter", "Reversed"),
+    ] {
+        fs::write(format!("{classes}/META-INF/services/{package}.{service}"), format!("Probe${class}\n"))
+            .unwrap();
     }
 }
 
@@ -64,7 +69,13 @@ fn a_users_classes_run_as_a_whole_pipeline_and_beside_built_in_ones() {
     let lines = "words! words 1 하나\nwords! words 3 LAST\nwords! words 5 END\n";
     assert_eq!(worker.until_written("out", "END"), lines);
     let letters = consume("sink-dead", 2);
-    for words in ["stage:TASK_PUT", "java.lang.IllegalArgumentException", "\tDAB\n", "stage:TRANSFORMATION", "\tmoob\n"] {
+    for words in [
+        "stage:TASK_PUT",
+        "java.lang.IllegalArgumentException",
+        "\tDAB\n",
+        "stage:TRANSFORMATION",
+        "\tmoob\n",
+    ] {
         assert!(letters.contains(words), "{letters}");
     }
     assert_eq!(worker.get("/connectors/write/config")["token"], "[hidden]");
@@ -74,7 +85,10 @@ fn a_users_classes_run_as_a_whole_pipeline_and_beside_built_in_ones() {
     sink["file"] = worker.folder.path("strict").into();
     worker.put("strict", &sink);
     let trace = worker.trace("strict");
-    assert!(trace.starts_with("TRANSFORMATION failed at topic words, partition 0, offset 4, in Probe$Upper"), "{trace}");
+    assert!(
+        trace.starts_with("TRANSFORMATION failed at topic words, partition 0, offset 4, in Probe$Upper"),
+        "{trace}"
+    );
     assert!(trace.ends_with("The key to change is transforms.upper.type."), "{trace}");
     worker.kill_and_await_children();
 }
@@ -96,9 +110,11 @@ fn records_cross_the_socket_unchanged() {
         let mut case = cases.kafka();
         // Within a struct, no text is put into upper case.
         let hoist = "org.apache.kafka.connect.transforms.HoistField$Value";
-        case["config"] = json!({ "transforms": "hoist", "transforms.hoist.type": hoist, "transforms.hoist.field": "all" });
+        case["config"] =
+            json!({ "transforms": "hoist", "transforms.hoist.type": hoist, "transforms.hoist.field": "all" });
         let expected = answers(&catalogue, &case);
-        (case["config"]["transforms"], case["config"]["transforms.upper.type"]) = ("hoist,upper".into(), "Probe$Upper".into());
+        (case["config"]["transforms"], case["config"]["transforms.upper.type"]) =
+            ("hoist,upper".into(), "Probe$Upper".into());
         assert_eq!(answers(&catalogue, &case), expected, "{case}");
     }
 }
@@ -135,7 +151,12 @@ fn debezium_for_mariadb_runs_from_its_jar_and_goes_on_after_its_jvm_is_killed() 
     source["database.password"] = PASSWORD.into();
     worker.put("changes", &source);
     let file = worker.folder.path("out");
-    worker.put("copy", &with_avro(json!({ "connector.class": "FileStreamSink", "topics": "maria.shop.orders", "file": file })));
+    worker.put(
+        "copy",
+        &with_avro(
+            json!({ "connector.class": "FileStreamSink", "topics": "maria.shop.orders", "file": file }),
+        ),
+    );
     worker.until_written("out", "__op=r");
     database.sql("INSERT INTO orders VALUES (2, 'pear', 2.25)");
     worker.until_written("out", "pear");

@@ -5,7 +5,9 @@ use std::mem::take;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ottla_connect_api::host::{Command, ConsumedRecord, Event, InlineHost, InstanceId, Job, ProducedRecord, Start};
+use ottla_connect_api::host::{
+    Command, ConsumedRecord, Event, InlineHost, InstanceId, Job, ProducedRecord, Start,
+};
 use ottla_connect_api::{
     Catalogue, Config, ConfigDef, Connector, ConnectorKind, Context, MemoryFiles, Properties, Record, Result,
     SinkRecord, SinkTask, SourceRecord, SourceTask, Task, TopicPartition,
@@ -46,7 +48,10 @@ impl SinkTask for Tap {
 
 impl SourceTask for Tap {
     fn poll(&mut self) -> Result<Vec<SourceRecord>> {
-        Ok(take(&mut *self.1.lock().unwrap()).into_iter().map(|record| SourceRecord::new(record, None)).collect())
+        Ok(take(&mut *self.1.lock().unwrap())
+            .into_iter()
+            .map(|record| SourceRecord::new(record, None))
+            .collect())
     }
 }
 
@@ -61,7 +66,12 @@ pub fn answers(catalogue: &Catalogue, case: &Value) -> Vec<Value> {
     let mut host = InlineHost::new(Arc::new(catalogue), Arc::new(MemoryFiles::default()), worker.into());
     let settings = serde_json::from_value(case["config"].clone()).unwrap();
     for (id, class, mut config) in [(SINK, "TapSink", settings), (SOURCE, "TapSource", Properties::new())] {
-        let common = [("name", "tap"), ("connector.class", class), ("errors.tolerance", "all"), ("errors.log.enable", "true")];
+        let common = [
+            ("name", "tap"),
+            ("connector.class", class),
+            ("errors.tolerance", "all"),
+            ("errors.log.enable", "true"),
+        ];
         config.append(&mut ottla_connect_api::properties(common));
         let job = Job::Task { index: 0, config: Properties::new() };
         host.send(0, id, Command::Start(Start { config, offsets: Vec::new(), job }));
@@ -104,5 +114,12 @@ fn consumed(record: &Value) -> ConsumedRecord {
 fn described(record: &ProducedRecord) -> Value {
     let text = |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| String::from_utf8(bytes.to_vec()).unwrap());
     let headers: Vec<_> = record.headers.iter().map(|(key, value)| json!([key, text(value)])).collect();
-    json!([&*record.topic, record.partition, record.timestamp, text(&record.key), text(&record.value), headers])
+    json!([
+        &*record.topic,
+        record.partition,
+        record.timestamp,
+        text(&record.key),
+        text(&record.value),
+        headers
+    ])
 }

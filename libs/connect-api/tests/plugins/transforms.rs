@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_base::rng::Rng;
 use ottla_connect_api::Catalogue;
+use ottla_pattern::JavaPattern;
 use ottla_tests::program::{class_path, java_with, run_with};
 use ottla_tests::recorded::{self, Source};
 use serde_json::Value;
@@ -11,6 +12,11 @@ use serde_json::Value;
 use crate::cases::Cases;
 use crate::tap::answers;
 use crate::worker::{debezium, file};
+
+/// Where Java fails and ours does what was asked: `SetSchemaMetadata` on what is no struct, and a
+/// masked decimal, whose zero has another scale than its schema.
+const LENIENT: [&str; 2] =
+    ["[ConnectSchema.java, SetSchemaMetadata.java", "[Decimal.java, JsonConverter.java"];
 
 /// The same cases for the recording. Java itself is asked new ones, and more of them.
 fn cases(count: usize, case: fn(&mut Cases) -> Value) -> Vec<Value> {
@@ -24,19 +30,23 @@ fn cases(count: usize, case: fn(&mut Cases) -> Value) -> Vec<Value> {
 fn compare(name: &str, cases: &[Value]) {
     let asked: String = cases.iter().map(|case| format!("{case}\n")).collect();
     let printed = recorded::text(name, &[&asked], || {
-        let mut java = java_with(&format!("{}:{}/*", class_path(), debezium()), &file("Transforms.java"), &[]);
+        let mut java =
+            java_with(&format!("{}:{}/*", class_path(), debezium()), &file("Transforms.java"), &[]);
         java.env("TZ", "UTC").env("LC_ALL", "C.UTF-8");
         run_with(java, &asked).ok()
     });
     assert_eq!(printed.lines().count(), cases.len());
     let (catalogue, mut differences, mut written) = (Catalogue::built_in(), Vec::new(), 0);
-    let kind = |answer: &Value| answer.as_object().and_then(|failure| failure.keys().next().cloned());
+    let floats = JavaPattern::new(r"\d\.\d+E\d+").unwrap();
     for (case, line) in cases.iter().zip(printed.lines()) {
         let javas: Vec<Value> = serde_json::from_str(line).unwrap();
         for (index, (java, ours)) in javas.iter().zip(answers(&catalogue, case)).enumerate() {
             written += usize::from(java.is_array());
-            if *java != ours && (kind(java).is_none() || kind(java) != kind(&ours)) {
-                differences.push(format!("{}\n{}\nJava: {java}\nours: {ours}\n", case["config"], case["records"][index]));
+            let is_lenient =
+                java["error"].as_str().is_some_and(|error| LENIENT.iter().any(|at| error.contains(at)));
+            if !is_lenient && *java != ours && comparable(java, &floats) != comparable(&ours, &floats) {
+                let record = &case["records"][index];
+                differences.push(format!("{}\nJava: {java}\nours: {ours}\n{record}\n", case["config"]));
             }
         }
     }
@@ -46,11 +56,29 @@ fn compare(name: &str, cases: &[Value]) {
     assert!(written > 2 * cases.len(), "only {written} records came through");
 }
 
+/// Of a failure only its kind counts. Before version 19, Java prints a digit too many of some large
+/// floats.
+fn comparable(answer: &Value, floats: &JavaPattern) -> String {
+    let mut text =
+        answer.as_object().map_or_else(|| answer.to_string(), |failure| failure.keys().cloned().collect());
+    for span in floats.find_all(&text).unwrap().into_iter().rev() {
+        let number: f32 = text[span.clone()].parse().unwrap();
+        text.replace_range(span, &number.to_string());
+    }
+    text
+}
+
 #[test]
 fn kafkas_transforms_give_javas_bytes() {
     let cases = cases(600, Cases::kafka);
-    let used: BTreeSet<_> = cases.iter().flat_map(|case| case["config"].as_object().unwrap().values()).filter_map(Value::as_str).collect();
-    for plugin in Catalogue::built_in().plugins().iter().filter(|plugin| plugin.class.contains(".connect.transforms.")) {
+    let used: BTreeSet<_> = cases
+        .iter()
+        .flat_map(|case| case["config"].as_object().unwrap().values())
+        .filter_map(Value::as_str)
+        .collect();
+    for plugin in
+        Catalogue::built_in().plugins().iter().filter(|plugin| plugin.class.contains(".connect.transforms."))
+    {
         assert!(used.contains(plugin.class.as_str()), "no case has {}", plugin.class);
     }
     compare("connect-transforms", &cases);

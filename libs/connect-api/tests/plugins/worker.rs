@@ -43,7 +43,8 @@ impl Worker {
                 ("ottla.connect.kafka.libs", &ottla_tests::tools().join("kafka-4.3.1").display().to_string()),
             ]
             .map(|(key, value)| format!("{key}={value}\n"));
-            let mut worker = own(&["connect-standalone", &folder.write("worker.properties", &lines.concat())]);
+            let mut worker =
+                own(&["connect-standalone", &folder.write("worker.properties", &lines.concat())]);
             worker.env("KAFKA_JVM_PERFORMANCE_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
             worker.envs(environment.iter().copied());
             worker
@@ -72,21 +73,24 @@ impl Worker {
     /// The trace of a connector's first task, once that has failed.
     #[track_caller]
     pub fn trace(&self, name: &str) -> String {
-        let trace = || self.get(&format!("/connectors/{name}/status"))["tasks"][0]["trace"].as_str().map(str::to_owned);
+        let trace = || {
+            self.get(&format!("/connectors/{name}/status"))["tasks"][0]["trace"].as_str().map(str::to_owned)
+        };
         eventually(&format!("the task of {name} has failed"), trace)
     }
 
     /// A file of its folder, once that has a line with these words.
     #[track_caller]
     pub fn until_written(&self, file: &str, words: &str) -> String {
-        let read = || Some(self.folder.read(file)).filter(|text| text.contains(words) && text.ends_with('\n'));
+        let read =
+            || Some(self.folder.read(file)).filter(|text| text.contains(words) && text.ends_with('\n'));
         eventually(&format!("{file} has {words}"), read)
     }
 
     /// The processes that the worker has started.
     pub fn children(&self) -> Vec<String> {
         let pid = self.part.process().pid().to_string();
-        run(command(&["pgrep", "-P", &pid])).stdout.lines().map(str::to_owned).collect()
+        run(command(&["pgrep", "-P", &pid])).out.lines().map(str::to_owned).collect()
     }
 
     pub fn kill_children(&self) {
@@ -100,8 +104,10 @@ impl Worker {
         let children = self.children();
         run(command(&["kill", "-KILL", &self.part.process().pid().to_string()])).ok();
         for pid in children {
-            let state = || run(command(&["ps", "-o", "stat=", "-p", &pid])).stdout;
-            eventually("a child has ended", || (state().trim().chars().next().unwrap_or('Z') == 'Z').then_some(()));
+            let state = || run(command(&["ps", "-o", "stat=", "-p", &pid])).out;
+            eventually("a child has ended", || {
+                (state().trim().chars().next().unwrap_or('Z') == 'Z').then_some(())
+            });
         }
     }
 }
@@ -117,7 +123,8 @@ impl Drop for Worker {
 
 fn tool(name: &str, topic: &str, arguments: &[&str], input: &str) -> String {
     let bootstrap = Peer::shared(Kind::Ottla).bootstrap();
-    run_with(own(&[&[name, "--bootstrap-server", &bootstrap, "--topic", topic], arguments].concat()), input).ok()
+    run_with(own(&[&[name, "--bootstrap-server", &bootstrap, "--topic", topic], arguments].concat()), input)
+        .ok()
 }
 
 pub fn produce(topic: &str, lines: &str) {
@@ -126,6 +133,7 @@ pub fn produce(topic: &str, lines: &str) {
 
 /// The first records of a topic, with their headers.
 pub fn consume(topic: &str, count: usize) -> String {
-    let arguments = ["--from-beginning", "--max-messages", &count.to_string(), "--property", "print.headers=true"];
+    let arguments =
+        ["--from-beginning", "--max-messages", &count.to_string(), "--property", "print.headers=true"];
     tool("kafka-console-consumer", topic, &arguments, "")
 }

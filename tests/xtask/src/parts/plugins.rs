@@ -1,12 +1,32 @@
 //! The suites of Connect's converters, transforms and plugin hosts.
 
 use crate::phase::Given;
+use crate::phases::{live, suites};
 use crate::shell::Outcome;
+use crate::tools;
 
-pub fn gate(_: &Given) -> Outcome {
-    Ok(())
+/// Java's recorded answers, and the plugins in Rust.
+pub fn gate(given: &Given) -> Outcome {
+    tools::debian(&[("pgrep", "procps")])?;
+    if given.record {
+        java_plugins()?;
+    }
+    suites(&["plugins"], given, |test| {
+        test.env("OTTLA_TEST_KAFKA", if given.record { "record" } else { "recorded" });
+        test.args(["--", "transforms::", "executables::"]);
+    })
 }
 
-pub fn deep(_: &Given) -> Outcome {
-    Ok(())
+/// Java itself answers, and runs JARs.
+pub fn deep(given: &Given) -> Outcome {
+    tools::debian(&[("pgrep", "procps")])?;
+    java_plugins()?;
+    super::connectors::databases()?;
+    live(&["plugins"], given)
+}
+
+/// Kafka's JARs, and Debezium's for MariaDB.
+fn java_plugins() -> Outcome {
+    tools::kafka()?;
+    tools::jars("debezium-mariadb-3.7.1", "tests/peers/debezium-mariadb.xml")
 }
