@@ -102,7 +102,7 @@ final class Classes {
             .set("dependents", Session.JSON.valueToTree(key.dependents == null ? List.of() : key.dependents));
     }
 
-    /** A value of a key as REST shows it. Some connectors give a text where the type says otherwise. */
+    /** A value as REST shows it. Some connectors give a text whatever the type says. */
     static String text(Object value, ConfigDef.Type type) {
         if (value != null && type == ConfigDef.Type.PASSWORD) {
             return "[hidden]";

@@ -40,7 +40,8 @@ final class ConnectorCalls implements Session.Calls, SourceConnectorContext, Sin
     /** Makes the task that a configuration names, in its connector's class loader. */
     static Task task(Session session, Map<String, String> config) throws ClassNotFoundException {
         Classes.enter(session.plugin.loader());
-        return Utils.newInstance(Class.forName(config.get("task.class"), true, session.plugin.loader()).asSubclass(Task.class));
+        return Utils.newInstance(
+            Class.forName(config.get("task.class"), true, session.plugin.loader()).asSubclass(Task.class));
     }
 
     @Override
@@ -50,7 +51,8 @@ final class ConnectorCalls implements Session.Calls, SourceConnectorContext, Sin
             case "validate" -> validate(config);
             case "supports_exactly_once" ->
                 ((SourceConnector) connector).exactlyOnceSupport(config) == ExactlyOnceSupport.SUPPORTED;
-            case "defines_transactions" -> ((SourceConnector) connector).canDefineTransactionBoundaries(config)
+            case "defines_transactions" ->
+                ((SourceConnector) connector).canDefineTransactionBoundaries(config)
                 == ConnectorTransactionBoundaries.SUPPORTED;
             case "alter_offsets" -> alterOffsets(config, head.get("offsets"));
             case "start_connector" -> {
@@ -75,7 +77,8 @@ final class ConnectorCalls implements Session.Calls, SourceConnectorContext, Sin
             ObjectNode json = values.addObject().put("name", value.name()).put("visible", value.visible());
             json.put("value", Classes.text(value.value(), type));
             ArrayNode recommended = json.putArray("recommended_values");
-            value.recommendedValues().forEach(item -> recommended.add(item instanceof Class<?> c ? c.getName() : String.valueOf(item)));
+            value.recommendedValues().forEach(item ->
+                recommended.add(item instanceof Class<?> c ? c.getName() : String.valueOf(item)));
             ArrayNode errors = json.putArray("errors");
             value.errorMessages().forEach(message -> errors.add(String.valueOf(message)));
         }
@@ -88,13 +91,15 @@ final class ConnectorCalls implements Session.Calls, SourceConnectorContext, Sin
             for (JsonNode entry : offsets) {
                 JsonNode partition = entry.get("partition");
                 wanted.put(
-                    new TopicPartition(partition.path("kafka_topic").asText(), partition.path("kafka_partition").asInt()),
+                    new TopicPartition(partition.path("kafka_topic").asText(),
+                        partition.path("kafka_partition").asInt()),
                     entry.hasNonNull("offset") ? entry.get("offset").path("kafka_offset").asLong() : null);
             }
             return sink.alterOffsets(config, wanted);
         }
         Map<Map<String, ?>, Map<String, ?>> wanted = new HashMap<>();
-        offsets.forEach(entry -> wanted.put(Session.fields(entry.get("partition")), Session.fields(entry.get("offset"))));
+        offsets.forEach(entry ->
+            wanted.put(Session.fields(entry.get("partition")), Session.fields(entry.get("offset"))));
         return ((SourceConnector) connector).alterOffsets(config, wanted);
     }
 

@@ -28,11 +28,17 @@ final class Decoder {
             SchemaAndValue key, SchemaAndValue value, ConnectHeaders headers) {
 
         SinkRecord forSink(String originalTopic, int originalPartition, long originalOffset) {
-            TimestampType type = timestamp == null ? TimestampType.NO_TIMESTAMP_TYPE : TimestampType.CREATE_TIME;
-            return new SinkRecord(topic, partition == null ? originalPartition : partition, key.schema(), key.value(),
-                value.schema(), value.value(), originalOffset, timestamp, type, headers,
-                originalTopic, originalPartition, originalOffset);
+            TimestampType type =
+                timestamp == null ? TimestampType.NO_TIMESTAMP_TYPE : TimestampType.CREATE_TIME;
+            return new SinkRecord(topic, partition == null ? originalPartition : partition,
+                key.schema(), key.value(), value.schema(), value.value(), originalOffset, timestamp, type,
+                headers, originalTopic, originalPartition, originalOffset);
         }
+    }
+
+    /** After a call that has failed, whose body may be half read. The worker does the same. */
+    void forget() {
+        schemas.clear();
     }
 
     Parts record() {
@@ -53,8 +59,9 @@ final class Decoder {
 
     SchemaAndValue data() {
         int number = body.getInt();
-        Schema schema = number == Encoder.NO_SCHEMA ? null : number == Encoder.NEW_SCHEMA ? schema() : schemas.get(number);
+        Schema schema = number < 0 ? null : schemas.get(number);
         if (number == Encoder.NEW_SCHEMA) {
+            schema = schema();
             if (schemas.size() == Encoder.SCHEMAS_MAX) {
                 schemas.clear();
             }
@@ -78,7 +85,8 @@ final class Decoder {
             inner.add(new Field(text(), inner.size(), schema()));
         }
         boolean hasElements = type != Schema.Type.STRUCT && !inner.isEmpty();
-        Function<Object, Schema> withDefault = value -> new ConnectSchema(type, isOptional, value, name, version, doc,
+        Function<Object, Schema> withDefault = value -> new ConnectSchema(
+            type, isOptional, value, name, version, doc,
             parameters.isEmpty() ? null : parameters,
             type == Schema.Type.STRUCT ? inner : null,
             hasElements && type == Schema.Type.MAP ? inner.get(0).schema() : null,
@@ -123,7 +131,8 @@ final class Decoder {
     private Map<Object, Object> map(Schema schema, int count) {
         Map<Object, Object> entries = new LinkedHashMap<>();
         for (; count > 0; count--) {
-            entries.put(value(schema == null ? null : schema.keySchema()), value(schema == null ? null : schema.valueSchema()));
+            entries.put(value(schema == null ? null : schema.keySchema()),
+                value(schema == null ? null : schema.valueSchema()));
         }
         return entries;
     }

@@ -162,7 +162,8 @@ final class Encoder {
             }
         } else if (value instanceof Collection<?> items) {
             tag(14).count(items.size());
-            items.forEach(item -> value(type == Schema.Type.ARRAY ? schema.valueSchema() : null, item, depth));
+            items.forEach(item ->
+                value(type == Schema.Type.ARRAY ? schema.valueSchema() : null, item, depth));
         } else if (value instanceof Map<?, ?> entries) {
             tag(15).count(entries.size());
             entries.forEach((key, item) -> {
@@ -180,7 +181,8 @@ final class Encoder {
 
     private static int deeper(int depth) {
         if (depth == DEPTH_MAX) {
-            throw new DataException("A value or its schema nests deeper than " + DEPTH_MAX + ", or contains itself");
+            throw new DataException("A value or its schema nests deeper than " + DEPTH_MAX
+                + ", or contains itself");
         }
         return depth + 1;
     }

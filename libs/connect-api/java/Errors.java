@@ -27,7 +27,7 @@ final class Errors {
             this.key = key;
         }
 
-        /** As in Java's worker, every exception counts as the record's fault, unless it may pass. */
+        /** As in Java's worker, any exception is the record's fault, unless it may pass. */
         ObjectNode failure() {
             ObjectNode failure = Session.JSON.createObjectNode().put("stage", stage).put("class", className);
             failure.put("exception", getCause().getClass().getName());
@@ -52,7 +52,8 @@ final class Errors {
         } else if (error instanceof ConfigException) {
             return error("Setting", causes(error), null);
         }
-        return error(error instanceof DataException ? "Record" : "Failed", causes(error) + "\n" + trace(error), null);
+        String kind = error instanceof DataException ? "Record" : "Failed";
+        return error(kind, causes(error) + "\n" + trace(error), null);
     }
 
     private static ObjectNode error(String kind, String message, String key) {

@@ -73,7 +73,8 @@ final class Session implements Runnable, OffsetStorageReader {
             // The worker stops a plugin by closing the connection, and waits for this end to close.
             Thread.interrupted();
         } finally {
-            resources.forEach(resource -> Utils.closeQuietly(resource, "a plugin of " + Thread.currentThread().getName()));
+            resources.forEach(resource ->
+                Utils.closeQuietly(resource, "a plugin of " + Thread.currentThread().getName()));
         }
     }
 
@@ -92,9 +93,11 @@ final class Session implements Runnable, OffsetStorageReader {
         String call = head.get("call").asText();
         ObjectNode reply = JSON.createObjectNode();
         try {
-            reply.set("result", JSON.valueToTree(calls == null ? start(call, head) : calls.handle(call, head)));
+            reply.set("result",
+                JSON.valueToTree(calls == null ? start(call, head) : calls.handle(call, head)));
         } catch (Exception | LinkageError | AssertionError | StackOverflowError error) {
             encoder.discard();
+            decoder.forget();
             reply.set("error", Errors.of(error, call.startsWith("start_")));
         }
         drain(requests, reply, "requests");
@@ -108,7 +111,8 @@ final class Session implements Runnable, OffsetStorageReader {
                 return classes.describe();
             }
             case "begin" -> {
-                Thread.currentThread().setName(head.get("connector").asText() + "-" + head.get("task").asInt());
+                Thread.currentThread().setName(head.get("connector").asText() + "-"
+                    + head.get("task").asInt());
                 plugin = classes.find(head.get("class"), null);
                 worker = properties(head.get("worker"));
                 store(head.get("offsets"));

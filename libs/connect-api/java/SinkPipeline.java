@@ -44,7 +44,9 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
         @Override
         public SinkRecord newRecord(String topic, Integer partition, Schema keySchema, Object key,
                 Schema valueSchema, Object value, Long timestamp, Iterable<Header> headers) {
-            return new Consumed(super.newRecord(topic, partition, keySchema, key, valueSchema, value, timestamp, headers), bytes);
+            SinkRecord copy =
+                super.newRecord(topic, partition, keySchema, key, valueSchema, value, timestamp, headers);
+            return new Consumed(copy, bytes);
         }
     }
 
@@ -87,7 +89,8 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
         Decoder decoder = session.decoder;
         List<SinkRecord> received = new ArrayList<>();
         for (int count = decoder.body.getInt(); count > 0; count--) {
-            SinkRecord record = decoder.record().forSink(decoder.text(), decoder.body.getInt(), decoder.body.getLong());
+            SinkRecord record =
+                decoder.record().forSink(decoder.text(), decoder.body.getInt(), decoder.body.getLong());
             byte[] consumed = decoder.bytes();
             received.add(consumed == null ? record : new Consumed(record, consumed));
         }
@@ -96,7 +99,7 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
             try {
                 SinkRecord changed = steps.transform(steps.decode(record));
                 if (changed != null) {
-                    records.add(record instanceof Consumed it && !(changed instanceof Consumed) ? new Consumed(changed, it.bytes) : changed);
+                    records.add(record instanceof Consumed it ? new Consumed(changed, it.bytes) : changed);
                 }
             } catch (Errors.OfStep error) {
                 report(record, error.failure());
@@ -111,7 +114,8 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
 
     private List<List<Object>> preCommit(JsonNode offsets) {
         Map<TopicPartition, OffsetAndMetadata> current = new HashMap<>();
-        offsets.forEach(pair -> current.put(partition(pair.get(0)), new OffsetAndMetadata(pair.get(1).asLong())));
+        offsets.forEach(pair ->
+            current.put(partition(pair.get(0)), new OffsetAndMetadata(pair.get(1).asLong())));
         Map<TopicPartition, OffsetAndMetadata> allowed = task.preCommit(current);
         List<List<Object>> pairs = new ArrayList<>();
         if (allowed != null) {
@@ -135,12 +139,15 @@ final class SinkPipeline implements Session.Calls, SinkTaskContext, ErrantRecord
     }
 
     private static ObjectNode json(TopicPartition partition) {
-        return Session.JSON.createObjectNode().put("topic", partition.topic()).put("partition", partition.partition());
+        return Session.JSON.createObjectNode()
+            .put("topic", partition.topic())
+            .put("partition", partition.partition());
     }
 
     private void report(SinkRecord record, ObjectNode failure) {
         ObjectNode report = Session.JSON.createObjectNode().put("offset", record.originalKafkaOffset());
-        report.set("partition", json(new TopicPartition(record.originalTopic(), record.originalKafkaPartition())));
+        report.set("partition",
+            json(new TopicPartition(record.originalTopic(), record.originalKafkaPartition())));
         report.put("consumed", record instanceof Consumed consumed ? consumed.bytes : null);
         session.reports.add(report.set("failure", failure));
     }

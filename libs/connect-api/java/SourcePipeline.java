@@ -42,7 +42,8 @@ final class SourcePipeline implements Session.Calls, SourceTaskContext, Transact
         this.session = session;
         config = Session.properties(head.get("config"));
         hasBoundaries = head.get("common").path("transaction.boundary").asText().equals("connector")
-            && "enabled".equalsIgnoreCase(session.worker.getOrDefault("exactly.once.source.support", "").trim());
+            && "enabled".equalsIgnoreCase(
+                session.worker.getOrDefault("exactly.once.source.support", "").trim());
         metrics = session.metrics();
         steps = Steps.ofTask(session, head);
         task = (SourceTask) ConnectorCalls.task(session, config);
@@ -138,7 +139,8 @@ final class SourcePipeline implements Session.Calls, SourceTaskContext, Transact
         try {
             notice.give();
         } catch (RuntimeException | InterruptedException error) {
-            System.err.println(Thread.currentThread().getName() + ": " + name + " failed: " + Errors.trace(error));
+            System.err.println(Thread.currentThread().getName() + ": " + name + " failed: "
+                + Errors.trace(error));
         }
     }
 

@@ -4,6 +4,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.function.Function;
+import org.apache.kafka.common.Configurable;
 import org.apache.kafka.common.header.internals.RecordHeaders;
 import org.apache.kafka.common.metrics.Monitorable;
 import org.apache.kafka.common.utils.Utils;
@@ -72,7 +73,8 @@ final class Steps<R extends ConnectRecord<R>> {
 
     /** The role is null for a transform or a predicate. */
     @SuppressWarnings("unchecked")
-    private <T> Step<T> start(PluginDesc<?> plugin, String role, String classKey, Map<String, String> settings) {
+    private <T> Step<T> start(
+            PluginDesc<?> plugin, String role, String classKey, Map<String, String> settings) {
         String stage = role == null ? "TRANSFORMATION" : role.toUpperCase(Locale.ROOT) + "_CONVERTER";
         Step<T> step = new Step<>((T) Classes.instantiate(plugin), plugin.loader(), stage, classKey);
         if (step.plugin instanceof AutoCloseable resource) {
@@ -80,7 +82,7 @@ final class Steps<R extends ConnectRecord<R>> {
         }
         return run(step, instance -> {
             if (role == null) {
-                ((org.apache.kafka.common.Configurable) instance).configure(settings);
+                ((Configurable) instance).configure(settings);
             } else if (role.equals("header")) {
                 settings.put("converter.type", role);
                 ((HeaderConverter) instance).configure(settings);
@@ -98,7 +100,8 @@ final class Steps<R extends ConnectRecord<R>> {
     R transform(R record) {
         for (Conditional<R> conditional : transforms) {
             R current = record;
-            if (conditional.predicate == null || run(conditional.predicate, it -> it.test(current)) != conditional.negate) {
+            if (conditional.predicate == null
+                    || run(conditional.predicate, it -> it.test(current)) != conditional.negate) {
                 record = run(conditional.transform, it -> it.apply(current));
             }
             if (record == null) {
@@ -116,16 +119,19 @@ final class Steps<R extends ConnectRecord<R>> {
         String topic = record.topic();
         RecordHeaders raw = new RecordHeaders();
         for (Header it : record.headers()) {
-            raw.add(it.key(), run(header, converter -> converter.fromConnectHeader(topic, it.key(), it.schema(), it.value())));
+            String name = it.key();
+            raw.add(name, run(header, c -> c.fromConnectHeader(topic, name, it.schema(), it.value())));
         }
         Object newKey = key == null ? record.key()
             : run(key, converter -> converter.fromConnectData(topic, raw, record.keySchema(), record.key()));
         Object newValue = value == null ? record.value()
-            : run(value, converter -> converter.fromConnectData(topic, raw, record.valueSchema(), record.value()));
+            : run(value, converter ->
+                converter.fromConnectData(topic, raw, record.valueSchema(), record.value()));
         // A converter may have added headers of its own.
         ConnectHeaders headers = new ConnectHeaders();
         raw.forEach(it -> headers.add(it.key(), it.value(), null));
-        return record.newRecord(topic, record.kafkaPartition(), key == null ? record.keySchema() : null, newKey,
+        return record.newRecord(topic, record.kafkaPartition(),
+            key == null ? record.keySchema() : null, newKey,
             value == null ? record.valueSchema() : null, newValue, record.timestamp(), headers);
     }
 
@@ -142,7 +148,8 @@ final class Steps<R extends ConnectRecord<R>> {
         SchemaAndValue newValue = value == null ? new SchemaAndValue(record.valueSchema(), record.value())
             : run(value, converter -> converter.toConnectData(topic, raw, (byte[]) record.value()));
         ConnectHeaders headers = new ConnectHeaders();
-        raw.forEach(it -> headers.add(it.key(), run(header, converter -> converter.toConnectHeader(topic, it.key(), it.value()))));
+        raw.forEach(it -> headers.add(it.key(),
+            run(header, converter -> converter.toConnectHeader(topic, it.key(), it.value()))));
         return record.newRecord(topic, record.kafkaPartition(), newKey.schema(), newKey.value(),
             newValue.schema(), newValue.value(), record.timestamp(), headers);
     }
@@ -156,7 +163,8 @@ final class Steps<R extends ConnectRecord<R>> {
                     return call.apply(step.plugin);
                 } catch (RuntimeException error) {
                     if (!Errors.isRetriable(error) || retryTimeoutMs >= 0 && waitedMs >= retryTimeoutMs) {
-                        throw new Errors.OfStep(step.stage, step.plugin.getClass().getName(), step.key, error);
+                        throw new Errors.OfStep(step.stage, step.plugin.getClass().getName(), step.key,
+                            error);
                     }
                 }
                 delayMs = Math.min(delayMs, retryDelayMaxMs);
@@ -167,23 +175,27 @@ final class Steps<R extends ConnectRecord<R>> {
         }
     }
 
-    /** From the call start_step: one step for a pipeline that runs in the worker, which also retries. */
+    /** From the call start_step: one step of a pipeline in the worker, which retries itself. */
     static Session.Calls single(Session session, JsonNode start) {
         Steps<?> steps = new Steps<SinkRecord>(session, Session.JSON.createObjectNode());
         String role = start.hasNonNull("role") ? start.get("role").asText().toLowerCase(Locale.ROOT) : null;
-        Step<Object> step = steps.start(session.plugin, role, null, Session.properties(start.get("settings")));
+        Step<Object> step =
+            steps.start(session.plugin, role, null, Session.properties(start.get("settings")));
         return (call, head) -> steps.run(step, plugin -> switch (call) {
             case "apply", "test" -> callWithRecord(session, plugin);
-            default -> convert(session, plugin, "header".equals(role), call.equals("encode"), head.get("topic").asText());
+            default -> convert(session, plugin, "header".equals(role), call.equals("encode"),
+                head.get("topic").asText());
         });
     }
 
     @SuppressWarnings("unchecked")
     private static <R extends ConnectRecord<R>> Object callWithRecord(Session session, Object plugin) {
         Decoder.Parts parts = session.decoder.record();
-        R record = (R) (parts.offset() != null ? parts.forSink(parts.topic(), parts.partition(), parts.offset())
-            : new SourceRecord(null, null, parts.topic(), parts.partition(), parts.key().schema(), parts.key().value(),
-                parts.value().schema(), parts.value().value(), parts.timestamp(), parts.headers()));
+        R record = (R) (parts.offset() != null
+            ? parts.forSink(parts.topic(), parts.partition(), parts.offset())
+            : new SourceRecord(null, null, parts.topic(), parts.partition(),
+                parts.key().schema(), parts.key().value(), parts.value().schema(), parts.value().value(),
+                parts.timestamp(), parts.headers()));
         if (!(plugin instanceof Transformation)) {
             return ((Predicate<R>) plugin).test(record);
         }
@@ -194,7 +206,8 @@ final class Steps<R extends ConnectRecord<R>> {
         return changed != null;
     }
 
-    private static Object convert(Session session, Object plugin, boolean isHeader, boolean encodes, String topic) {
+    private static Object convert(Session session, Object plugin, boolean isHeader, boolean encodes,
+            String topic) {
         if (encodes) {
             SchemaAndValue data = session.decoder.data();
             session.encoder.bytes(isHeader

@@ -13,9 +13,6 @@ pub trait Files: Debug + Send + Sync {
     /// appended since.
     fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>>;
 
-    /// The length in bytes.
-    fn size(&self, path: &str) -> io::Result<u64>;
-
     /// Writes at the end of a file, which is created if need be. A flush makes it durable.
     fn append(&self, path: &str) -> io::Result<Box<dyn Write>>;
 
@@ -53,12 +50,8 @@ impl MemoryFiles {
 
 impl Files for MemoryFiles {
     fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
-        self.size(path)?;
-        Ok(self.file(path, position))
-    }
-
-    fn size(&self, path: &str) -> io::Result<u64> {
-        locked(&self.0).get(path).map(|bytes| bytes.len() as u64).ok_or(io::ErrorKind::NotFound.into())
+        let exists = locked(&self.0).contains_key(path);
+        if exists { Ok(self.file(path, position)) } else { Err(io::ErrorKind::NotFound.into()) }
     }
 
     fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {

@@ -10,7 +10,9 @@
 //! |---|---|
 //! | connector | `Started`, then `TaskConfigs` at once and whenever they change |
 //! | source | `Started`, then a `Batch` while the unacknowledged ones are within the credit |
-//! | sink | `Started`; `Opened` for each `Open`, `Taken` for each `Put`, `Flushed` for each `Flush`, `Flushed` and `Closed` for each `Close` |
+//! | sink | `Started`, then `Opened`, `Taken` or `Flushed` for each `Open`, `Put` or `Flush` |
+//!
+//! A sink answers a `Close` with `Flushed` and `Closed`.
 
 mod inline;
 mod instance;

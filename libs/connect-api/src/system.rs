@@ -42,10 +42,6 @@ impl Files for System {
         Ok(Box::new(file))
     }
 
-    fn size(&self, path: &str) -> io::Result<u64> {
-        Ok(fs::metadata(path)?.len())
-    }
-
     fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {
         Ok(Box::new(Durable(OpenOptions::new().create(true).append(true).open(path)?)))
     }

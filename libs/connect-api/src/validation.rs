@@ -252,8 +252,9 @@ impl Validation {
         if is(config, key, "connector")
             && parsed.is_some_and(|config| !connector.defines_transactions(&config))
         {
-            let message = "The connector does not support connector-defined transaction boundaries with the given \
-                           configuration. Please reconfigure it to use a different transaction boundary definition.";
+            let message = "The connector does not support connector-defined transaction boundaries with \
+                           the given configuration. Please reconfigure it to use a different transaction \
+                           boundary definition.";
             self.add_error(key, message);
         }
     }
@@ -351,7 +352,7 @@ mod tests {
             ),
             (
                 "transforms=a transforms.a.type=ReplaceField$Key transforms.a.blacklist=x",
-                "transforms.a.blacklist: Ottla's",
+                "transforms.a.blacklist: Since Kafka 4",
             ),
             (
                 "predicates=p predicates.p.type=TopicNameMatches predicates.p.pattern=(",

@@ -33,9 +33,10 @@ fn general() -> Vec<ConfigKey> {
     });
     let mut keys = vec![
         name,
-        ConfigKey::string("connector.class").high().display_name("Connector class").doc(
-            "The connector's class, by its full name or by an alias: FileStreamSinkConnector or FileStreamSink.",
-        ),
+        ConfigKey::string("connector.class")
+            .high()
+            .display_name("Connector class")
+            .doc("The connector's class, by its full name or by an alias such as FileStreamSink."),
         version("connector.plugin.version").display_name("Connector version"),
         ConfigKey::int("tasks.max")
             .default(1)

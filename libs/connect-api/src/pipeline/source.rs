@@ -146,7 +146,7 @@ impl SourcePipeline {
         Ok(original.and_then(|original| self.policy.dead_letter(failure, place, original)))
     }
 
-    /// A record that its converters may have refused: texts and bytes as they are, all else as JSON.
+    /// For a record that its converters may refuse: texts and bytes as they are, the rest as JSON.
     fn readable(&mut self, Record { topic, key, value, timestamp, headers, .. }: Record) -> ProducedRecord {
         let mut bytes = |data: &SchemaAndValue| match &data.value {
             Value::Null => None,

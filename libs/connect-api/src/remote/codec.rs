@@ -2,6 +2,7 @@
 //!
 //! Numbers are big-endian. Bytes and texts follow their length, which is -1 for none. A value
 //! begins with a tag. A schema crosses a connection once, and is named by its number from then on.
+//! The worker names them anew after a call that has failed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -339,7 +340,7 @@ impl Decoder {
             9 => self.bytes()?.into(),
             10 => {
                 let scale = body.try_get_i32()?.into();
-                decimal::from_bytes(&self.bytes()?.unwrap_or_default(), scale)?.into()
+                decimal::from_bytes(&self.bytes()?.unwrap_or_default(), scale).map_err(malformed)?.into()
             }
             11 => Value::Date(body.try_get_i32()?),
             12 => Value::Time(body.try_get_i32()?),
@@ -393,6 +394,6 @@ fn deeper(depth: usize) -> Result<usize> {
     if depth < DEPTH_MAX {
         Ok(depth + 1)
     } else {
-        Err(Error::record(format!("A value nests deeper than {DEPTH_MAX}.")))
+        Err(malformed(format_args!("a value nests deeper than {DEPTH_MAX}")))
     }
 }

@@ -38,8 +38,8 @@ pub(super) fn read<T: DeserializeOwned>(mut socket: impl Read) -> io::Result<(T,
         (prefix.get_u8(), prefix.get_u32() as usize, prefix.get_u32() as usize);
     if version != VERSION {
         let message = format!(
-            "it speaks version {version} of the protocol of plugins, and this program version {VERSION}. Build \
-             the plugin with the ottla-connect-api of the worker's release"
+            "it speaks version {version} of the protocol of plugins, and this program version {VERSION}. \
+             Build the plugin with the ottla-connect-api of the worker's release"
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }

@@ -40,7 +40,8 @@ pub(super) fn program(jar: &Path, worker: &Properties) -> Result<Program> {
         env::var_os("JAVA_HOME").map_or_else(|| "java".into(), |home| Path::new(&home).join("bin/java"));
     if !has_compiler(&path) {
         return Err(needs(format!(
-            "Java: install a JDK {JAVA_VERSION_MIN} or later (on Debian, default-jdk-headless), or set JAVA_HOME to one"
+            "Java: install a JDK {JAVA_VERSION_MIN} or later (on Debian, default-jdk-headless), \
+             or set JAVA_HOME to one"
         )));
     }
     let libs = kafka_libs(worker).ok_or_else(|| {

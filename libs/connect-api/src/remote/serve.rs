@@ -155,7 +155,10 @@ impl Session<'_> {
     fn reply(&mut self, call: Call) -> Reply {
         let mut reply = match self.handle(call) {
             Ok(result) => Reply { result, ..Reply::default() },
-            Err(error) => Reply { error: Some(error), ..Reply::default() },
+            Err(error) => {
+                self.decoder = Decoder::default();
+                Reply { error: Some(error), ..Reply::default() }
+            }
         };
         for request in self.context.take_requests() {
             let Request::Report(record, failure) = request else {

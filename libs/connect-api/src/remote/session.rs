@@ -68,7 +68,11 @@ impl Session {
         reply.requests.into_iter().for_each(|request| self.context.request(request));
         reply.reports.into_iter().try_for_each(|report| self.report(report))?;
         match reply.error {
-            Some(error) => Err(error),
+            Some(error) => {
+                // The child may have read only half of the body, so both forget their schemas.
+                self.encoder = Encoder::default();
+                Err(error)
+            }
             None => serde_json::from_value(reply.result).map_err(|error| self.broken(&error.into())),
         }
     }

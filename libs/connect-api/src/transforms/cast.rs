@@ -24,8 +24,8 @@ const TARGETS: [Type; 8] = [
 
 pub(super) fn definition() -> ConfigDef {
     let spec = ConfigKey::list("spec").non_empty().check(|item| parse(item).map(drop)).high().doc(
-        "FIELD:TYPE for each field to cast, or one TYPE for the whole value. The types are int8, int16, int32, \
-         int64, float32, float64, boolean and string.",
+        "FIELD:TYPE for each field to cast, or one TYPE for the whole value. The types are int8, \
+         int16, int32, int64, float32, float64, boolean and string.",
     );
     ConfigDef::new().define(spec).define(Defaults::key())
 }
@@ -59,8 +59,8 @@ impl Cast {
             }
         }
         if whole.is_some() && config.list("spec").len() > 1 {
-            let message = "Cast transformations that specify a type to cast the entire value to may only specify \
-                           a single cast in their spec";
+            let message = "Cast transformations that specify a type to cast the entire value to may \
+                           only specify a single cast in their spec";
             return Err(Error::setting("spec", message));
         }
         java::sort_as_hash_map(&mut fields, 16, |(name, _)| java::string_hash(name));

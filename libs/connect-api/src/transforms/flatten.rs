@@ -103,7 +103,8 @@ impl Names<'_> {
                 Type::Struct => self.fields(own, &name, is_optional, default, flat)?,
                 Type::Map => {
                     let message = format!(
-                        "Flatten transformation does not support MAP for record with schemas (for field {name})."
+                        "Flatten transformation does not support MAP for record with schemas \
+                         (for field {name})."
                     );
                     return Err(Error::record(message));
                 }

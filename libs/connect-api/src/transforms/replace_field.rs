@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::PartTransform;
 use super::fields::{Defaults, Object, SchemaCache, checked, colon_parts, entries, names, structure};
-use crate::{Config, ConfigDef, ConfigKey, Record, Result, Schema, SchemaAndValue, Value};
+use crate::{Config, ConfigDef, ConfigKey, Error, Record, Result, Schema, SchemaAndValue, Value};
 
 const PURPOSE: &str = "field replacement";
 
@@ -16,8 +16,6 @@ pub(super) fn definition() -> ConfigDef {
         .define(names("include").default("").doc("If there are any, the only fields to keep."))
         .define(renames.doc("OLD:NEW for each field that gets another name."))
         .define(Defaults::key())
-        // Kafka 4 ignores the old names, so a field that was meant to go would be passed on.
-        .not_built(&["blacklist", "whitelist"])
 }
 
 fn rename(item: &str) -> Result<(String, Arc<str>), String> {
@@ -41,6 +39,12 @@ struct Rules {
 
 impl ReplaceField {
     pub(super) fn new(config: &Config) -> Result<Self> {
+        // Kafka 4 ignores the old names, so a field that was meant to go would be passed on.
+        for (old, new) in [("blacklist", "exclude"), ("whitelist", "include")] {
+            if config.originals().contains_key(old) && config.list(new).is_empty() {
+                return Err(Error::setting(old, format!("Since Kafka 4, {old} is called {new}.")));
+            }
+        }
         let rules = Rules {
             exclude: config.list("exclude").to_vec(),
             include: config.list("include").to_vec(),

@@ -1,4 +1,4 @@
-//! `HoistField`, `SetSchemaMetadata` and `ValueToKey`, which leave the fields of a value as they are.
+//! `HoistField`, `SetSchemaMetadata` and `ValueToKey`, which change no field of a value.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -25,7 +25,7 @@ import org.apache.kafka.connect.transforms.Transformation;
 public final class Probe {
     private Probe() {}
 
-    /** Writes a line for each record from offset 1 on. It fails once, and reports the value "bad". */
+    /** Writes a line for each record from offset 1 on, fails once, and reports "bad". */
     public static final class Sink extends SinkConnector {
         private Map<String, String> config;
 
@@ -49,7 +49,12 @@ public final class Probe {
 
         @Override public String version() { return "1.0"; }
         @Override public void start(Map<String, String> config) { file = Path.of(config.get("file")); }
-        @Override public void open(Collection<TopicPartition> partitions) { partitions.forEach(it -> context.offset(it, 1)); }
+
+        @Override
+        public void open(Collection<TopicPartition> partitions) {
+            partitions.forEach(it -> context.offset(it, 1));
+        }
+
         @Override public void stop() { write("stopped"); }
 
         @Override
@@ -60,9 +65,11 @@ public final class Probe {
             }
             for (SinkRecord record : records) {
                 if (record.value().toString().equalsIgnoreCase("bad")) {
-                    context.errantRecordReporter().report(record, new IllegalArgumentException("A bad value"));
+                    context.errantRecordReporter().report(record,
+                        new IllegalArgumentException("A bad value"));
                 } else {
-                    write(record.topic() + " " + record.originalTopic() + " " + record.kafkaOffset() + " " + record.value());
+                    write(record.topic() + " " + record.originalTopic() + " " + record.kafkaOffset() + " "
+                        + record.value());
                 }
             }
         }
@@ -87,8 +94,10 @@ public final class Probe {
             if ("boom".equals(it.value())) {
                 throw new DataException("It went boom");
             }
-            Object value = it.value() instanceof String text ? text.toUpperCase(java.util.Locale.ROOT) : it.value();
-            return it.newRecord(it.topic(), it.kafkaPartition(), it.keySchema(), it.key(), it.valueSchema(), value, it.timestamp());
+            Object value = it.value() instanceof String text ? text.toUpperCase(java.util.Locale.ROOT)
+                : it.value();
+            return it.newRecord(it.topic(), it.kafkaPartition(), it.keySchema(), it.key(), it.valueSchema(),
+                value, it.timestamp());
         }
     }
 

@@ -23,7 +23,7 @@ import org.apache.kafka.connect.storage.SimpleHeaderConverter;
 import org.apache.kafka.connect.transforms.Transformation;
 import org.apache.kafka.connect.transforms.predicates.Predicate;
 
-/** For each case of cases.rs on its input, prints a line with what Java's classes make of the records. */
+/** Reads cases of cases.rs, and prints what Java's classes make of each one's records. */
 public final class Transforms {
     private static final ObjectMapper JSON = new ObjectMapper();
     private static final SimpleHeaderConverter HEADERS = new SimpleHeaderConverter();
@@ -64,7 +64,8 @@ public final class Transforms {
                 }
                 answers.add(record == null ? "dropped" : write(record, converter));
             } catch (RuntimeException error) {
-                answers.add(Map.of("error", error.getClass().getSimpleName() + " in " + Arrays.stream(error.getStackTrace())
+                answers.add(Map.of("error",
+                    error.getClass().getSimpleName() + " in " + Arrays.stream(error.getStackTrace())
                     .map(StackTraceElement::getFileName).distinct().limit(3).toList()));
             }
         }
@@ -72,7 +73,8 @@ public final class Transforms {
     }
 
     @SuppressWarnings("unchecked")
-    private static <R extends ConnectRecord<R>> UnaryOperator<R> stage(JsonNode config, String prefix) throws ReflectiveOperationException {
+    private static <R extends ConnectRecord<R>> UnaryOperator<R> stage(JsonNode config, String prefix)
+            throws ReflectiveOperationException {
         Transformation<R> transform = (Transformation<R>) plugin(config, prefix);
         if (!config.has(prefix + "predicate")) {
             return transform::apply;
@@ -89,7 +91,8 @@ public final class Transforms {
                 settings.put(entry.getKey().substring(prefix.length()), entry.getValue().asText());
             }
         }
-        Configurable plugin = (Configurable) Class.forName(settings.get("type")).getConstructor().newInstance();
+        Configurable plugin =
+            (Configurable) Class.forName(settings.get("type")).getConstructor().newInstance();
         plugin.configure(settings);
         return plugin;
     }
@@ -99,20 +102,24 @@ public final class Transforms {
         SchemaAndValue key = converter.toConnectData(topic, bytes(json.get("key")));
         SchemaAndValue value = converter.toConnectData(topic, bytes(json.get("value")));
         ConnectHeaders headers = new ConnectHeaders();
-        json.get("headers").forEach(pair -> headers.add(pair.get(0).asText(), HEADERS.toConnectHeader(topic, "", bytes(pair.get(1)))));
+        json.get("headers").forEach(pair ->
+            headers.add(pair.get(0).asText(), HEADERS.toConnectHeader(topic, "", bytes(pair.get(1)))));
         Long timestamp = json.hasNonNull("timestamp") ? json.get("timestamp").asLong() : null;
         if (isSource) {
-            return new SourceRecord(null, null, topic, 3, key.schema(), key.value(), value.schema(), value.value(),
+            return new SourceRecord(null, null, topic, 3, key.schema(), key.value(), value.schema(),
+                value.value(),
                 timestamp, headers);
         }
-        return new SinkRecord(topic, 3, key.schema(), key.value(), value.schema(), value.value(), 41, timestamp,
+        return new SinkRecord(topic, 3, key.schema(), key.value(), value.schema(), value.value(), 41,
+            timestamp,
             TimestampType.CREATE_TIME, headers);
     }
 
     private static List<Object> write(ConnectRecord<?> record, JsonConverter converter) {
         List<Object> headers = new ArrayList<>();
         record.headers().forEach(header -> headers.add(
-            Arrays.asList(header.key(), text(HEADERS.fromConnectHeader("", "", header.schema(), header.value())))));
+            Arrays.asList(header.key(),
+                text(HEADERS.fromConnectHeader("", "", header.schema(), header.value())))));
         return Arrays.asList(record.topic(), record.kafkaPartition(), record.timestamp(),
             text(converter.fromConnectData("", record.keySchema(), record.key())),
             text(converter.fromConnectData("", record.valueSchema(), record.value())), headers);

@@ -82,7 +82,9 @@ impl Cases {
                     names.iter().map(|name| format!("{name}:{}", self.pick(&TYPES))).collect();
                 (
                     "Cast$",
-                    json!({ "spec": if self.one_in(5) { self.pick(&TYPES).to_owned() } else { casts.join(",") } }),
+                    json!({
+                        "spec": if self.one_in(5) { self.pick(&TYPES).to_owned() } else { casts.join(",") },
+                    }),
                 )
             }
             2 => ("ExtractField$", json!({ "field": name })),
@@ -118,7 +120,10 @@ impl Cases {
                 ("SetSchemaMetadata$", self.pick(&settings))
             }
             14..=16 => {
-                let mut settings = json!({ "field": self.pick(&["ts", "ts", "ts", name, ""]), "format": self.pick(&FORMATS) });
+                let mut settings = json!({
+                    "field": self.pick(&["ts", "ts", "ts", name, ""]),
+                    "format": self.pick(&FORMATS),
+                });
                 settings["target.type"] = self.pick(&["string", "unix", "Date", "Time", "Timestamp"]).into();
                 settings["unix.precision"] =
                     self.pick(&["milliseconds", "microseconds", "nanoseconds"]).into();
@@ -179,7 +184,13 @@ impl Cases {
             self.names(3).into_iter().skip(1).map(|name| json!([name, self.pick(&["1", "one"])])).collect();
         let timestamp = (!self.one_in(8)).then(|| self.0.below(2_000_000_000_000));
         let topic = self.pick(&["orders", "shop.orders", "t"]);
-        json!({ "topic": topic, "timestamp": timestamp, "key": part(self), "value": part(self), "headers": headers })
+        json!({
+            "topic": topic,
+            "timestamp": timestamp,
+            "key": part(self),
+            "value": part(self),
+            "headers": headers,
+        })
     }
 
     fn structure(&mut self, depth: u64) -> Value {
@@ -214,7 +225,9 @@ impl Cases {
     fn schema(&mut self, depth: u64) -> Value {
         match self.0.below(if depth == 0 { 26 } else { 32 }) {
             kind @ 0..16 => {
-                json!({ "type": TYPES[kind as usize / 2].replace("float32", "float").replace("float64", "double") })
+                json!({
+                    "type": TYPES[kind as usize / 2].replace("float32", "float").replace("float64", "double"),
+                })
             }
             16..21 => json!({ "type": "string" }),
             21 => json!({ "type": "bytes" }),
@@ -222,7 +235,12 @@ impl Cases {
             23 => logical("int32", "Time"),
             24 => logical("int64", "Timestamp"),
             25 => {
-                json!({ "type": "bytes", "name": format!("{LOGICAL}.Decimal"), "version": 1, "parameters": { "scale": "2" } })
+                json!({
+                    "type": "bytes",
+                    "name": format!("{LOGICAL}.Decimal"),
+                    "version": 1,
+                    "parameters": { "scale": "2" },
+                })
             }
             26 => json!({ "type": "array", "items": self.schema(0) }),
             27 if self.one_in(3) => {
@@ -314,12 +332,30 @@ impl Cases {
             }
         }
         add(&mut config, "t", &settings);
-        json!({ "schemas": true, "config": config, "records": (0..RECORDS).map(|_| self.change()).collect::<Vec<_>>() })
+        json!({
+            "schemas": true,
+            "config": config,
+            "records": (0..RECORDS).map(|_| self.change()).collect::<Vec<_>>(),
+        })
     }
 
     fn change(&mut self) -> Value {
-        let field = |name: &str, kind: &str, optional: bool| json!({ "field": name, "type": kind, "optional": optional });
-        let structure = |field: &str, name: &str, fields: Value| json!({ "field": field, "type": "struct", "optional": true, "name": name, "fields": fields });
+        let field = |name: &str, kind: &str, optional: bool| {
+            json!({
+                "field": name,
+                "type": kind,
+                "optional": optional,
+            })
+        };
+        let structure = |field: &str, name: &str, fields: Value| {
+            json!({
+                "field": field,
+                "type": "struct",
+                "optional": true,
+                "name": name,
+                "fields": fields,
+            })
+        };
         let (mut at, mut count) = (field("at", "int64", true), field("count", "int32", true));
         (at["name"], count["default"]) = ("io.debezium.time.MicroTimestamp".into(), 5.into());
         let texts = ["id", "aggregatetype", "aggregateid"].map(|name| field(name, "string", false));
@@ -346,15 +382,31 @@ impl Cases {
             (["u", "d"].contains(&op).then(|| self.row()), ["c", "r", "u"].contains(&op).then(|| self.row()));
         let transaction = self.one_in(2).then(|| json!({ "id": "tx", "total_order": 2 }));
         let source = json!({ "table": "outbox", "ts_ms": 1000, "lsn": self.one_in(2).then_some(77) });
-        let payload = json!({ "before": before, "after": after, "source": source, "transaction": transaction, "op": op, "ts_ms": 2000 });
+        let payload = json!({
+            "before": before,
+            "after": after,
+            "source": source,
+            "transaction": transaction,
+            "op": op,
+            "ts_ms": 2000,
+        });
         let name = if self.one_in(12) { "Heartbeat" } else { "db.outbox.Envelope" };
         let value =
             json!({ "schema": { "type": "struct", "name": name, "fields": fields }, "payload": payload });
-        let key = json!({ "schema": structure("", "db.outbox.Key", json!([texts[0], field("count", "int32", true)])), "payload": { "id": "e1" } });
+        let key = json!({
+            "schema": structure("", "db.outbox.Key", json!([texts[0], field("count", "int32", true)])),
+            "payload": { "id": "e1" },
+        });
         let headers =
             if self.one_in(2) { json!([["drop", r#"["count","aggregateid"]"#]]) } else { json!([]) };
         let value = (!self.one_in(8)).then(|| value.to_string());
-        json!({ "topic": "db.outbox", "timestamp": 3000, "key": key.to_string(), "value": value, "headers": headers })
+        json!({
+            "topic": "db.outbox",
+            "timestamp": 3000,
+            "key": key.to_string(),
+            "value": value,
+            "headers": headers,
+        })
     }
 
     fn row(&mut self) -> Value {
@@ -368,7 +420,14 @@ impl Cases {
         ];
         let payload = (!self.one_in(8)).then(|| self.pick(&payloads));
         let (at, count) = (self.one_in(2).then_some(1_700_000_000_123_456_i64), self.one_in(2).then_some(2));
-        json!({ "id": "e1", "aggregatetype": self.pick(&["Order", "고객"]), "aggregateid": "7", "payload": payload, "at": at, "count": count })
+        json!({
+            "id": "e1",
+            "aggregatetype": self.pick(&["Order", "고객"]),
+            "aggregateid": "7",
+            "payload": payload,
+            "at": at,
+            "count": count,
+        })
     }
 }
 

@@ -27,7 +27,13 @@ fn with_examples() -> Worker {
 fn tasks_go_on_after_their_programs_are_killed_and_these_end_with_the_worker() {
     let worker = with_examples();
     assert!(!fs::exists(worker.folder.path("ran")).unwrap(), "a program that is no plugin was run");
-    let source = |last: i64| json!({ "connector.class": "CounterSource", "topic": "counted", "last": last.to_string() });
+    let source = |last: i64| {
+        json!({
+            "connector.class": "CounterSource",
+            "topic": "counted",
+            "last": last.to_string(),
+        })
+    };
     assert!(worker.refusal(&source(0)).contains("Value must be at least 1"));
     worker.put("count", &source(3));
     worker.put(

@@ -32,14 +32,19 @@ pub(super) fn definition() -> ConfigDef {
     let table = [
         text(ID, "id", "The column for the header id."),
         text(KEY, "aggregateid", "The column for the record's key."),
-        text("table.field.event.type", "type", "The column with the event's type. As in Debezium, it is not used."),
+        text("table.field.event.type", "type", "Not used, as in Debezium."),
         text(PAYLOAD, "payload", "The column for the record's value."),
         optional(TIMESTAMP, "A column for the record's timestamp, instead of the time of the change event."),
-        additional.doc("COLUMN:PLACE or COLUMN:PLACE:NAME for more columns. The places are header, envelope and partition."),
-        text(MISSING, "error", "Whether one of those that the table lacks is an error.").one_of(&["error", "ignore"]),
+        additional.doc("More columns as COLUMN:PLACE[:NAME], for the header, envelope or partition."),
+        text(MISSING, "error", "Whether one of those that the table lacks is an error.")
+            .one_of(&["error", "ignore"]),
         optional(VERSION, "A column with the version of the envelope's schema."),
-        text(ON_UPDATE, "warn", "With fatal an update of the table is a bad record; otherwise it is dropped.")
-            .one_of(&["warn", "error", "fatal"]),
+        text(
+            ON_UPDATE,
+            "warn",
+            "With fatal an update of the table is a bad record; otherwise it is dropped.",
+        )
+        .one_of(&["warn", "error", "fatal"]),
     ];
     let router = [
         text(ROUTE_BY, "aggregatetype", "The column from which the topic is made."),

@@ -45,9 +45,6 @@ pub(super) fn definition() -> ConfigDef {
         .define(from_key.doc("Whether they are dropped from the key too."))
         .define(compatible.doc("Whether only optional fields are dropped."))
         .define(Defaults::key())
-        // Debezium 3 ignores the two keys that the mode has replaced; these values agree with its default.
-        .only("drop.tombstones", "true")
-        .only("delete.handling.mode", "none")
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -74,6 +71,13 @@ pub(super) struct ExtractNewRecordState {
 
 impl ExtractNewRecordState {
     pub(super) fn new(config: &Config) -> Result<Self> {
+        // Debezium 3 ignores the old keys, and deletes would silently come out in another way.
+        for (old, like_default) in [("drop.tombstones", "true"), ("delete.handling.mode", "none")] {
+            let contradicts = config.originals().get(old).is_some_and(|value| value.trim() != like_default);
+            if contradicts && !config.originals().contains_key(MODE) {
+                return Err(Error::setting(old, format!("Since Debezium 3, {MODE} has replaced {old}.")));
+            }
+        }
         let references = |key: &str| {
             let prefix = config.string(&format!("{key}.prefix"));
             config.list(key).iter().map(|item| Reference::new(prefix, item)).collect()
