@@ -219,14 +219,13 @@ impl Transform for EventRouter {
         let expanded =
             expanded.and_then(|(expansion, text)| expansion.apply(self.config.string(PAYLOAD), text));
         let payload = expanded.unwrap_or(payload);
-        record.value = if is_empty && self.config.boolean(TOMBSTONES) {
-            SchemaAndValue::NULL
-        } else if self.additional.iter().any(|additional| additional.place == Place::Envelope) {
+        let value = if self.additional.iter().any(|additional| additional.place == Place::Envelope) {
             columns.insert(0, ("payload".into(), payload));
             self.envelope(&row, &route, columns)?
         } else {
             payload
         };
+        record.value = if is_empty && self.config.boolean(TOMBSTONES) { SchemaAndValue::NULL } else { value };
         record.topic = route;
         self.router.apply(record)
     }
