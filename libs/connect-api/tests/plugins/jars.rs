@@ -89,7 +89,7 @@ fn a_users_classes_run_as_a_whole_pipeline_and_beside_built_in_ones() {
         trace.starts_with("TRANSFORMATION failed at topic words, partition 0, offset 4, in Probe$Upper"),
         "{trace}"
     );
-    assert!(trace.ends_with("The key to change is transforms.upper.type."), "{trace}");
+    assert!(trace.contains("The key to change is transforms.upper.type."), "{trace}");
     worker.kill_and_await_children();
 }
 

@@ -97,18 +97,23 @@ impl Worker {
         let children = self.children();
         assert!(!children.is_empty());
         children.iter().for_each(|pid| drop(run(command(&["kill", "-KILL", pid])).ok()));
+        await_end(&children);
     }
 
     /// Kills the worker alone, and waits for its children to follow.
     pub fn kill_and_await_children(&self) {
         let children = self.children();
         run(command(&["kill", "-KILL", &self.part.process().pid().to_string()])).ok();
-        for pid in children {
-            let state = || run(command(&["ps", "-o", "stat=", "-p", &pid])).out;
-            eventually("a child has ended", || {
-                (state().trim().chars().next().unwrap_or('Z') == 'Z').then_some(())
-            });
-        }
+        await_end(&children);
+    }
+}
+
+fn await_end(pids: &[String]) {
+    for pid in pids {
+        // One line for each thread. The socket is closed once all of them have ended.
+        let states = || run(command(&["ps", "-L", "-o", "stat=", "-p", pid])).out;
+        let has_ended = || states().lines().all(|state| state.trim().starts_with('Z'));
+        eventually("a child has ended", || has_ended().then_some(()));
     }
 }
 
