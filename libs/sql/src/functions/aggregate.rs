@@ -222,12 +222,10 @@ impl Aggregate {
         self.method.initial()
     }
 
-    /// Adds a row. If that fails, the state stays as it was and the context has the error.
-    pub fn add(&self, state: &mut Value, row: &[Value], context: &mut Context) {
+    /// Adds a row. If that fails, the state stays as it was, and the error is the reason.
+    pub fn add(&self, state: &mut Value, row: &[Value], context: &mut Context) -> Result<(), String> {
         let input = self.input(row, context);
-        if let Err(failure) = self.add_input(state, &input, context) {
-            context.report(|| format!("{}: {}", self.name, failure.0));
-        }
+        self.add_input(state, &input, context).map_err(|failure| format!("{}: {}", self.name, failure.0))
     }
 
     pub(crate) fn input<'a>(&'a self, row: &'a [Value], context: &mut Context) -> Cow<'a, Value> {
@@ -254,11 +252,9 @@ impl Aggregate {
     }
 
     /// Takes out a row that was added.
-    pub fn undo(&self, state: &mut Value, row: &[Value], context: &mut Context) {
+    pub fn undo(&self, state: &mut Value, row: &[Value], context: &mut Context) -> Result<(), String> {
         let input = self.input(row, context);
-        if let Err(failure) = self.method.undo(state, &input) {
-            context.report(|| format!("{}: {}", self.name, failure.0));
-        }
+        self.method.undo(state, &input).map_err(|failure| format!("{}: {}", self.name, failure.0))
     }
 
     /// The value for the rows so far.

@@ -177,7 +177,7 @@ fn aggregate(call: &str) -> Aggregate {
 fn state(aggregate: &Aggregate, rows: impl IntoIterator<Item = (usize, Option<i32>)>) -> Value {
     let mut state = aggregate.initial();
     for (offset, x) in rows {
-        aggregate.add(&mut state, &[x.into()], &mut Context::new(0, 0).at_offset(offset as i64));
+        aggregate.add(&mut state, &[x.into()], &mut Context::new(0, 0).at_offset(offset as i64)).unwrap();
     }
     assert!(aggregate.state_type().schema().validate(&state).is_ok(), "{state:?}");
     state
@@ -221,7 +221,7 @@ fn merging_and_undoing_agree_with_adding() {
         }
         if aggregate.can_undo() {
             let mut undone = state(&aggregate, [(0, Some(10))].into_iter().chain(rows()));
-            aggregate.undo(&mut undone, &[10.into()], &mut Context::new(0, 0));
+            aggregate.undo(&mut undone, &[10.into()], &mut Context::new(0, 0)).unwrap();
             assert_eq!(aggregate.result(&undone), whole, "{}", function.name);
         }
     }

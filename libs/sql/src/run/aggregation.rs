@@ -63,11 +63,11 @@ pub(super) fn aggregate(assembly: &Assembly<'_>, finisher: Finisher, flow: Flow)
 fn results(assembly: &Assembly<'_>, finisher: &Finisher, flow: Flow) -> KStream<Key, Row> {
     let [selector, keeper, initializer, adder, subtractor] = [(); 5].map(|()| finisher.clone());
     let initial = move || initializer.initial();
-    let add = move |_: &Key, row: &Row, states| adder.change(states, row, add_row);
+    let add = move |_: &Key, row: &Row, states| adder.change(states, row, Aggregate::add);
     let Flow::Events(events) = flow else {
         let rows = assembly.select(flow, "Rows", move |row| keeper.kept(row));
         let groups = rows.named(GROUP_BY).group_by(move |_, row| (selector.key(row), row.clone()));
-        let undo = move |_: &Key, row: &Row, states| subtractor.change(states, row, undo_row);
+        let undo = move |_: &Key, row: &Row, states| subtractor.change(states, row, Aggregate::undo);
         return finisher.emit(&groups.materialized(RESULT_STORE).aggregate(initial, add, undo));
     };
     let (groups, aggregation) = (finisher.group(&assembly.filter(events)), &finisher.0.aggregation);
@@ -92,28 +92,6 @@ fn results(assembly: &Assembly<'_>, finisher: &Finisher, flow: Flow) -> KStream<
         groups.windowed_by(TimeWindows::hopping(duration(size_ms), duration(advance_ms)).grace(grace));
     finisher
         .emit_windows(&windows.materialized(store).aggregate(initial, add), Suppressed::until_window_closes())
-}
-
-fn add_row(
-    aggregate: &Aggregate,
-    state: &mut Value,
-    row: &[Value],
-    context: &mut Context,
-) -> Result<(), String> {
-    let input = aggregate.input(row, context);
-    aggregate
-        .add_input(state, &input, context)
-        .map_err(|failure| format!("{}: {}", aggregate.name(), failure.0))
-}
-
-fn undo_row(
-    aggregate: &Aggregate,
-    state: &mut Value,
-    row: &[Value],
-    context: &mut Context,
-) -> Result<(), String> {
-    aggregate.undo(state, row, context);
-    Ok(())
 }
 
 /// The reason that a row has behind its `width` values.
