@@ -98,7 +98,7 @@ final class Classes {
             .put("group", key.group)
             .put("width", key.width == null ? "NONE" : key.width.name())
             .put("display_name", key.displayName == null ? key.name : key.displayName)
-            .put("order", key.orderInGroup)
+            .put("order_in_group", key.orderInGroup)
             .set("dependents", Session.JSON.valueToTree(key.dependents == null ? List.of() : key.dependents));
     }
 

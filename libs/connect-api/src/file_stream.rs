@@ -11,15 +11,13 @@ pub(crate) use source::FileStreamSource;
 
 use crate::{Error, ErrorKind};
 
-/// A wrong path stays wrong; a disk that is full or fails may recover.
+/// A path of the wrong kind stays wrong; a folder may yet be mounted, and a full disk recover.
 fn file_error(action: &str, path: &str, error: &io::Error) -> Error {
-    use io::ErrorKind::{InvalidInput, IsADirectory, NotADirectory, NotFound, PermissionDenied, Unsupported};
+    use io::ErrorKind::{InvalidInput, IsADirectory, NotADirectory, Unsupported};
     let message = format!("Cannot {action} {path}: {error}");
     match error.kind() {
-        InvalidInput | IsADirectory | NotADirectory | NotFound | PermissionDenied | Unsupported => {
-            Error::setting("file", message)
-        }
-        _ => Error::new(ErrorKind::Failed, message),
+        InvalidInput | IsADirectory | NotADirectory | Unsupported => Error::setting("file", message),
+        _ => Error::new(ErrorKind::Failed, message).with_key("file"),
     }
 }
 

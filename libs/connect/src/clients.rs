@@ -41,6 +41,13 @@ const CONSUMER_DEFAULTS: &[(&str, &str)] = &[
     ("metadata.max.age.ms", "10000"),
 ];
 
+/// The numbers that a client reads, and that have to be positive.
+const COUNTS: &str = "\
+    delivery.timeout.ms fetch.max.bytes fetch.max.wait.ms heartbeat.interval.ms linger.ms max.block.ms \
+    max.in.flight.requests.per.connection max.partition.fetch.bytes max.poll.interval.ms max.poll.records \
+    metadata.max.age.ms request.timeout.ms retry.backoff.ms session.timeout.ms transaction.timeout.ms";
+const MAY_BE_ZERO: [&str; 4] = ["fetch.max.wait.ms", "linger.ms", "max.block.ms", "retry.backoff.ms"];
+
 /// Keys that name Java classes. Kafka's own for bytes are what a task has anyway.
 const CLASSES: [&str; 6] = [
     "interceptor.classes",
@@ -96,7 +103,7 @@ impl ClientKeys {
         // The worker's login is never shown to another cluster unasked.
         let is_same_cluster =
             keys.get(BOOTSTRAP_SERVERS).is_none_or(|own| Some(own) == worker.get(BOOTSTRAP_SERVERS));
-        let inherits = role == Role::Admin || is_same_cluster && keys.get(SECURITY_PROTOCOL).is_none();
+        let inherits = is_same_cluster && (role == Role::Admin || keys.get(SECURITY_PROTOCOL).is_none());
         let is_of_security =
             |key: &str| key == SECURITY_PROTOCOL || key.starts_with("ssl.") || key.starts_with("sasl.");
         for (key, value) in worker.iter() {
@@ -109,18 +116,16 @@ impl ClientKeys {
 
     /// Refuses what no client of this role could be made of.
     pub(crate) fn check(&self, role: Role) -> Result<(), String> {
-        for (key, value) in self.0.iter().filter(|(_, value)| !value.is_empty()) {
-            let is_count =
-                [".ms", ".bytes", ".size", ".records", ".connection"].iter().any(|end| key.ends_with(end));
-            let is_timer =
-                key.ends_with(".timeout.ms") || key.ends_with(".interval.ms") || key.ends_with(".age.ms");
-            let least = i64::from(is_timer || key.ends_with(".records") || key.ends_with(".connection"));
-            if is_count && !value.parse().is_ok_and(|number: i64| number >= least) {
-                return Err(self.0.blame(key, format!("{value} is not a number of at least {least}")));
+        for key in COUNTS.split(' ') {
+            let least = i64::from(!MAY_BE_ZERO.contains(&key));
+            if self.number(key, least)? < least {
+                return Err(self.0.blame(key, format!("it is at least {least}")));
             }
-            if CLASSES.contains(&key) && !value.starts_with("org.apache.kafka.common.serialization.ByteArray")
-            {
-                return Err(self.0.blame(key, format!("Ottla's clients cannot load the Java class {value}")));
+        }
+        let is_built_in = |class: &&str| class.starts_with("org.apache.kafka.common.serialization.ByteArray");
+        for key in CLASSES {
+            if let Some(class) = self.0.get(key).filter(|class| !is_built_in(class)) {
+                return Err(self.0.blame(key, format!("Ottla's clients cannot load the Java class {class}")));
             }
         }
         match role {
@@ -277,7 +282,7 @@ pub(crate) fn refused(action: &str, right: &str, error: ErrorCode) -> Error {
 
 /// The failure of a record. It is of the kind `Record` if the record itself is at fault.
 pub(crate) fn undelivered(topic: &str, error: &DeliveryError) -> Error {
-    let failed = |why: &str| format!("Stage KAFKA_PRODUCE, topic {topic}: {why}");
+    let failed = |why: &str| format!("KAFKA_PRODUCE failed at topic {topic}: {why}");
     match error {
         DeliveryError::TooLarge { bytes, max } => {
             Error::record(failed(&format!("a record has {bytes} bytes, and at most {max} are sent.")))

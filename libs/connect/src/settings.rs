@@ -103,6 +103,7 @@ impl Settings {
             let sentence = format!("Ottla cannot load the Java class {class}: read /metrics instead");
             return Err(keys.blame("metric.reporters", sentence));
         }
+        ClientKeys::of_worker(&keys).check(Role::Admin)?;
         for role in Role::ALL {
             ClientKeys::of_connector(&keys, role, &Properties::new()).check(role)?;
         }

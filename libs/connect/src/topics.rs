@@ -1,5 +1,6 @@
 //! The creation of topics: internal ones, dead letter queues, and those of sources (KIP-158).
 
+use ottla_base::time::Instant;
 use ottla_client::Destination;
 use ottla_client::admin::{AdminLoop, Call};
 use ottla_connect_api::{Error, ErrorKind, Properties, Result};
@@ -15,6 +16,8 @@ use crate::io::{Client, Io};
 
 /// Kafka's default for the topics of a worker, which a smaller cluster lowers.
 const REPLICAS: usize = 3;
+/// An internal topic waits so long for the brokers of its replicas, which may be starting too.
+const BROKERS_WAIT_MS: i64 = 10_000;
 const TOPIC_RESOURCE: i8 = 2;
 const CREATION: &str = "topic.creation.";
 const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.";
@@ -39,6 +42,8 @@ pub(crate) struct Creation {
     pub(crate) topic: NewTopic,
     step: Step,
     call: Call,
+    /// Set once the cluster has been too small for it.
+    give_up: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +81,7 @@ impl NewTopic {
 
 impl Creation {
     pub(crate) fn new(topic: NewTopic) -> Self {
-        Self { topic, step: Step::Look, call: Call::default() }
+        Self { topic, step: Step::Look, call: Call::default(), give_up: None }
     }
 
     /// Whether the topic exists now.
@@ -157,7 +162,13 @@ impl Creation {
                 let sentence = format!(
                     "The topic {name} is to have {replicas} replicas, and the cluster has {brokers} brokers."
                 );
-                Err(Error::failed(sentence).with_key(format!("{}replication.factor", self.topic.prefix)))
+                let error =
+                    Error::failed(sentence).with_key(format!("{}replication.factor", self.topic.prefix));
+                let give_up = *self.give_up.get_or_insert_with(|| {
+                    tracing::warn!("{error}");
+                    io.after_ms(if self.topic.must_be_compacted { BROKERS_WAIT_MS } else { 0 })
+                });
+                if io.is_due(give_up) { Err(error) } else { Ok(None) }
             }
             ErrorCode::InvalidPartitions | ErrorCode::InvalidConfig | ErrorCode::PolicyViolation => {
                 Err(self.unfit("*", &format!("cannot be created: {reason}")))

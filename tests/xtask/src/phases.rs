@@ -99,6 +99,7 @@ const GATE: &[Phase] = &[
                 tools::kafka()?;
                 tools::kafka_3()?;
                 tools::streams()?;
+                crate::parts::worker::record(given)?;
             }
             let kafka = if given.record { "record" } else { "recorded" };
             // Two messages of each version keep the recordings small.

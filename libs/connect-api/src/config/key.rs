@@ -56,6 +56,7 @@ pub struct ConfigKey {
     width: String,
     display_name: String,
     dependents: Vec<String>,
+    #[serde(rename = "order_in_group")]
     order: i32,
     #[serde(skip)]
     recommended: Vec<String>,

@@ -95,6 +95,9 @@ impl Outbox {
     }
 
     pub(super) fn receive(&mut self, scope: &mut Scope<'_>) {
+        if self.producer.is_idle() {
+            self.last_progress = scope.io.at();
+        }
         self.producer.receive(scope.io);
         self.creator.iter_mut().for_each(|creator| creator.admin.receive(scope.io));
     }
@@ -102,9 +105,7 @@ impl Outbox {
     pub(super) fn send(&mut self, scope: &mut Scope<'_>) {
         self.producer.transmit(scope.io);
         self.creator.iter_mut().for_each(|creator| creator.admin.transmit(scope.io));
-        if self.producer.is_idle() {
-            self.last_progress = scope.io.at();
-        } else if scope.io.is_due(self.last_progress.plus_ms(STALL_MS)) {
+        if !self.producer.is_idle() && scope.io.is_due(self.last_progress.plus_ms(STALL_MS)) {
             self.last_progress = scope.io.at();
             tracing::warn!("{} waits: {}", scope.job.title(), self.obstacle());
         }

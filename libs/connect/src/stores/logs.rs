@@ -127,11 +127,11 @@ pub(crate) fn check(event: ConsumerEvent) -> Result<()> {
         ConsumerEvent::NoOffset((topic, partition)) => Err(Error::setting(
             "consumer.override.auto.offset.reset",
             format!(
-                "Stage KAFKA_CONSUME, topic {topic}, partition {partition}: there is no offset to begin at."
+                "KAFKA_CONSUME failed at topic {topic}, partition {partition}: there is no offset to begin at."
             ),
         )),
         ConsumerEvent::Corrupt((topic, partition), why) => Err(Error::failed(format!(
-            "Stage KAFKA_CONSUME, topic {topic}, partition {partition}: a batch cannot be read: {why}"
+            "KAFKA_CONSUME failed at topic {topic}, partition {partition}: a batch cannot be read: {why}"
         ))),
         ConsumerEvent::Assigned(_) | ConsumerEvent::Revoked | ConsumerEvent::Committed { .. } => Ok(()),
     }

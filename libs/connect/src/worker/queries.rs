@@ -99,7 +99,9 @@ impl Worker {
                 .any(|known| known.class.contains(plugin) && known.version == version)
         };
         match version.map(|version| version.trim_matches(['[', ']'])) {
-            Some(version) if version != "latest" && !is_there(version) => Err(unknown()),
+            Some(version) if version != "latest" && !is_there(version) => {
+                Err(Refusal::new(400, format!("Plugin {plugin} not found in version {version}.")))
+            }
             _ => Ok(Response::json(200, &definition.keys())),
         }
     }

@@ -243,6 +243,12 @@ impl Worker {
         match &mut pending.step {
             Step::BeginAt(at) if !self.io.is_due(*at) => Ok(Next::Wait),
             Step::Begin | Step::BeginAt(_) | Step::Valid(_) => self.decide(id, pending),
+            // A leader that hangs is not waited for. The requests of workers may be repeated.
+            Step::Forwarded(url)
+                if matches!(pending.origin, Origin::Owner(_)) && self.is_led_by_other_than(url) =>
+            {
+                Ok(Next::Step(Step::Begin))
+            }
             Step::Forwarded(url) => self.forwarded(id, url, pending.began),
             Step::Validating(candidate) => self.validating(id, &pending.operation, candidate),
             Step::Fencing(fencing) => self.fence(id, fencing),
@@ -257,6 +263,10 @@ impl Worker {
             },
             Step::Ending(ending) => self.end(ending),
         }
+    }
+
+    fn is_led_by_other_than(&self, url: &str) -> bool {
+        self.leader().is_some_and(|leader| !matches!(leader, Leader::Other(known) if known == url))
     }
 
     /// `None` if this worker may decide on the request and write now.

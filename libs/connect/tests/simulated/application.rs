@@ -197,7 +197,7 @@ impl<const EXACTLY_ONCE: bool> Workers<EXACTLY_ONCE> {
         let config = json!({
             "connector.class": "Counter",
             "tasks.max": 1 + stage.rng.below(3),
-            "transaction.boundary": (["poll", "interval"][stage.rng.below(2) as usize]),
+            "transaction.boundary": (["poll", "interval", "connector"][stage.rng.below(if EXACTLY_ONCE { 3 } else { 1 }) as usize]),
             "topic.creation.default.partitions": PARTITIONS,
             "topic.creation.default.replication.factor": 3,
         });

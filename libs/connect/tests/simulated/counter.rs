@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_connect::{
-    Config, ConfigDef, Connector, ConnectorKind, Context, Properties, Record, Result, SchemaAndValue,
-    SourceOffset, SourceRecord, SourceTask, Task, Value, json,
+    Boundary, Config, ConfigDef, Connector, ConnectorKind, Context, Properties, Record, Result,
+    SchemaAndValue, SourceOffset, SourceRecord, SourceTask, Task, Value, json,
 };
 
 pub const PARTITIONS: usize = 3;
@@ -19,6 +19,7 @@ struct Counting {
     end: Arc<AtomicI64>,
     /// Its partitions, each with its next number.
     next: Vec<(usize, i64)>,
+    defines_transactions: bool,
 }
 
 impl Connector for Counter {
@@ -44,7 +45,12 @@ impl Connector for Counter {
             |partition| context.offset(&json!({ "partition": partition })).and_then(|it| it["next"].as_i64());
         let next =
             (context.task()..PARTITIONS).step_by(tasks).map(|it| (it, stored(it).unwrap_or(0))).collect();
-        Ok(Task::source(Counting { end: Arc::clone(&self.0), next }))
+        let defines_transactions = config.originals()["transaction.boundary"] == "connector";
+        Ok(Task::source(Counting { end: Arc::clone(&self.0), next, defines_transactions }))
+    }
+
+    fn defines_transactions(&self, _: &Config) -> bool {
+        true
     }
 }
 
@@ -60,6 +66,13 @@ impl SourceTask for Counting {
                 let offset = SourceOffset::new(json!({ "partition": partition }), json!({ "next": next }));
                 records.push(SourceRecord::new(record, offset));
             }
+        }
+        // A commit, and then a record that no committed reader may see.
+        if let Some(last) = records.last_mut().filter(|_| self.defines_transactions) {
+            last.boundary = Some(Boundary::Commit);
+            let mut aborted = SourceRecord::new(last.record.clone(), None);
+            aborted.boundary = Some(Boundary::Abort);
+            records.push(aborted);
         }
         Ok(records)
     }

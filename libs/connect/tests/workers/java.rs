@@ -49,7 +49,7 @@ fn a_group_moves_from_java_to_ottla_and_back_one_worker_at_a_time() {
     let mut old = site.worker(Kind::Kafka, Mode::Distributed, EXACTLY_ONCE, &[]);
     for (turn, kind) in [Kind::Ottla, Kind::Kafka].into_iter().enumerate() {
         let new = site.worker(kind, Mode::Distributed, EXACTLY_ONCE, &[]);
-        let changed = json!({ "batch.size": (turn + 10).to_string() });
+        let changed = json!({ "batch.size": (turn + 1_000).to_string() });
         for name in ["a", "b"] {
             site.append(name, 100 * turn..100 * turn + 100);
             put(&new, name, &with(site.source(name), changed.clone()));

@@ -80,13 +80,13 @@ fn strike(cluster: &mut Cluster, workers: &mut [Part; 3]) -> [usize; 3] {
         let kind = [0, 0, 1, 2, 2][rng.below(5) as usize];
         match kind {
             0 => workers[at].kill(),
-            1 => workers[at].process().signal("STOP"),
+            1 => workers[at].process().signal("-STOP"),
             _ => cluster.kill(at + 1),
         }
         thread::sleep(lasts);
         match kind {
             0 => workers[at].spawn(),
-            1 => workers[at].process().signal("CONT"),
+            1 => workers[at].process().signal("-CONT"),
             _ => cluster.restart(at + 1),
         }
         faults[kind] += 1;

@@ -98,6 +98,20 @@ fn a_bad_record_keeps_a_task_failed_until_it_may_go_to_the_dead_letters() {
 }
 
 #[test]
+fn a_source_has_dead_letters_too() {
+    let (site, worker) = start("");
+    site.append("a", 0..1);
+    let keys = json!({
+        "value.converter": "IntegerConverter",
+        "errors.tolerance": "all",
+        "errors.deadletterqueue.topic.name": site.topic("dead"),
+    });
+    put(&worker, "source", &with(site.source("a"), keys));
+    until_offset(&worker, "source", "position", lines(0..1).len());
+    assert!(site.consume(&site.topic("dead"), 1).contains("line 0"));
+}
+
+#[test]
 fn a_record_that_is_too_large_is_never_dropped_unasked() {
     let (site, worker) = start("producer.max.request.size=2000");
     site.append_text("a", &format!("{}\nline 0\n", "x".repeat(3_000)));
