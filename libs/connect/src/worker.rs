@@ -226,7 +226,7 @@ impl Worker {
         Ok(())
     }
 
-    /// The same for a standalone worker from JSON: a configuration, or a body of `POST /connectors`.
+    /// The same from JSON: a configuration, or a body of `POST /connectors`.
     ///
     /// # Errors
     /// The JSON is neither.

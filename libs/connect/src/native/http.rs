@@ -33,7 +33,7 @@ pub(super) struct Rest {
 impl Rest {
     pub(super) async fn bind(keys: &Keys) -> Result<Self, String> {
         let mut keys = keys.clone();
-        // Workers before Kafka 3.0 had two keys for a listener. One that is advertised has to be reached.
+        // These two keys are from before Kafka 3.0. An advertised worker listens on all interfaces.
         let host = keys.get("rest.host.name").unwrap_or(if keys.get(ADVERTISED_HOST).is_some() {
             ""
         } else {

@@ -157,7 +157,7 @@ impl Worker {
             }
             _ if stored != candidate.base.as_ref() => return Ok(Next::Step(Step::Begin)),
             (_, Some(stored)) if **stored == candidate.config && pending.is_declared() => Vec::new(),
-            // After compaction a new record would stand behind the commit of its tasks, and void it.
+            // After compaction a new record would follow the commit of its tasks, and void it.
             (_, Some(stored)) if **stored == candidate.config => {
                 vec![config::restart(name, Restart { include_tasks: false, only_failed: false })]
             }

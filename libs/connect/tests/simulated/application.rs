@@ -18,6 +18,7 @@ use ottla_sim::checks::Checks;
 use ottla_sim::delivery::{self, Application};
 
 use crate::counter::{Counter, PARTITIONS, TOPIC};
+use crate::ledger::Ledger;
 use crate::process::{Plain, Process, Shell};
 
 type Stage = delivery::Stage<Process>;
@@ -48,6 +49,8 @@ pub enum Promise {
     EachOnce,
     /// Each number is in the topic, and in the sink's file.
     NothingLost,
+    /// A sink gets no record before the offset that it has sought.
+    SeeksHold,
     /// A worker ends only when it is told to, and well.
     NoWorkerFails,
     RequestsAreAnswered,
@@ -56,6 +59,7 @@ pub enum Promise {
 pub struct Workers<const EXACTLY_ONCE: bool> {
     catalogue: Arc<Catalogue>,
     files: MemoryFiles,
+    ledger: Ledger,
     end: Arc<AtomicI64>,
     workers: Vec<(ProcessId, Rc<RefCell<Shell>>)>,
     reader: Rc<RefCell<Consumer>>,
@@ -93,6 +97,8 @@ impl<const EXACTLY_ONCE: bool> Application for Workers<EXACTLY_ONCE> {
     fn start(stage: &mut Stage) -> Self {
         let (mut catalogue, end) = (Catalogue::built_in(), Arc::default());
         catalogue.add_connector(Arc::new(Counter(Arc::clone(&end))));
+        let ledger = Ledger::default();
+        catalogue.add_connector(Arc::new(ledger.clone()));
         let config = ConsumerConfig {
             session: stage.session(),
             auto_offset_reset: AutoOffsetReset::Earliest,
@@ -102,18 +108,21 @@ impl<const EXACTLY_ONCE: bool> Application for Workers<EXACTLY_ONCE> {
         let reader = Rc::new(RefCell::new(Consumer::subscribe(config, vec![TOPIC.into()])));
         reader.borrow_mut().session().forbid_topic_creation();
         stage.world.spawn(Process::Reader(reader.clone()));
-        let sink = json!({
-            "connector.class": "FileStreamSink",
-            "file": "out",
-            "topics": TOPIC,
-            "tasks.max": "2",
-            "consumer.override.allow.auto.create.topics": "false",
-        });
-        let requests =
-            [Self::put_source(stage), Request::new("PUT", "/connectors/sink/config", sink.to_string())];
+        let sink = |name: &str, class: &str| {
+            let config = json!({
+                "connector.class": class,
+                "file": "out",
+                "topics": TOPIC,
+                "tasks.max": "2",
+                "consumer.override.allow.auto.create.topics": "false",
+            });
+            Request::new("PUT", &format!("/connectors/{name}/config"), config.to_string())
+        };
+        let requests = [Self::put_source(stage), sink("sink", "FileStreamSink"), sink("ledger", "Ledger")];
         let mut application = Self {
             catalogue: Arc::new(catalogue),
             files: MemoryFiles::default(),
+            ledger,
             end,
             workers: Vec::new(),
             reader,
@@ -206,7 +215,7 @@ impl<const EXACTLY_ONCE: bool> Workers<EXACTLY_ONCE> {
 
     /// Jobs move during the faults of nodes too.
     fn disturb(&mut self, stage: &mut Stage) {
-        let name = ["source", "sink"][stage.rng.below(2) as usize];
+        let name = ["source", "sink", "ledger"][stage.rng.below(3) as usize];
         let request =
             |method, action: &str| Request::new(method, &format!("/connectors/{name}/{action}"), "");
         match stage.rng.below(8) {
@@ -291,8 +300,11 @@ impl<const EXACTLY_ONCE: bool> Workers<EXACTLY_ONCE> {
                 format!("the file lacks {partition} {missing:?}")
             });
         }
-        checks
-            .check(Promise::RequestsAreAnswered, self.requests.is_empty(), || format!("{:?}", self.requests));
+        let books = self.ledger.0.lock().unwrap();
+        let holds = books.early.is_empty() && books.next.len() == PARTITIONS;
+        checks.check(Promise::SeeksHold, holds, || format!("{:?} came before {:?}", books.early, books.next));
+        let unanswered = || format!("{:?}", self.requests);
+        checks.check(Promise::RequestsAreAnswered, self.requests.is_empty(), unanswered);
         checks
     }
 }

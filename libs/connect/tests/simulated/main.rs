@@ -4,6 +4,7 @@
 
 mod application;
 mod counter;
+mod ledger;
 mod process;
 
 use ottla_sim::delivery::{Report, run};

@@ -1,4 +1,4 @@
-//! Workers in a group: requests at any of them, jobs that move, and sources that write exactly once.
+//! Workers in a group: requests at any of them, jobs that move, and exactly once.
 
 use std::collections::BTreeSet;
 
