@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+LOOKS_MAX = 20
 COUNT = "SELECT city, COUNT(*) AS n FROM {} GROUP BY city ORDER BY city"
 DUCKDB = f"""import duckdb
 source = "read_json('/dev/stdin', format='newline_delimited', columns={{city: 'VARCHAR'}})"
@@ -214,7 +215,8 @@ class Site:
         java = ["java", "-Xmx1g", "-Dslf4j.internal.verbosity=ERROR", "-cp", class_path]
         return measure([*java, "FlinkSql", *statements])[0]
 
-    def by_ours(self, sink: str, query: Query) -> Cost:
+    def by_ours(self, sink: str, query: Query, expected: collections.Counter[int]) -> Cost:
+        """Ends when the sink has the expected rows."""
         script = "SET 'auto.offset.reset'='earliest';"
         for name in query.inputs:
             source = f"WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON', TIMESTAMP='dt');"
@@ -228,13 +230,18 @@ class Site:
         keys.append(f"ksql.streams.state.dir={self.folder}/state")
         with serving([self.binary, "ksql-server-start", *(f"--override={key}" for key in keys)], port) as pid:
             measure([self.binary, "ksql", url, "--execute", script])
-            # The query is done when it has been idle for longer than a commit's interval.
-            used = -1.0
-            while cpu_seconds(pid) - used > 0.15:
-                used = cpu_seconds(pid)
-                time.sleep(3)
-            peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
-            return Cost(0, cpu_seconds(pid), int(peak) / 1024)
+            for _ in range(LOOKS_MAX):
+                # The sink is read when the query has been idle for longer than a commit's interval.
+                used = -1.0
+                while cpu_seconds(pid) - used > 0.15:
+                    used = cpu_seconds(pid)
+                    time.sleep(3)
+                peak = Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]
+                cost, rows = Cost(0, cpu_seconds(pid), int(peak) / 1024), self.rows(sink)
+                # The topic of a table has a row again for each of its updates.
+                if rows.keys() == expected.keys() if kind == "TABLE" else rows == expected:
+                    return cost
+        raise AssertionError(f"{sink}: {len(rows)} rows differ from Flink's {len(expected)}")
 
     def nexmark(self, count: int, names: list[str]) -> None:
         lines: dict[str, list[str]] = collections.defaultdict(list)
@@ -251,11 +258,9 @@ class Site:
         print("query  records/CPU-s: ours     Flink  ratio | MB: ours  Flink  ratio | rows")
         for name in names:
             query = QUERIES[name]
-            theirs, ours = self.by_flink(f"flink-{name}", query), self.by_ours(f"ours-{name}", query)
-            expected, rows = self.rows(f"flink-{name}"), self.rows(f"ours-{name}")
-            # The topic of a table has a row again for each of its updates.
-            is_equal = rows.keys() == expected.keys() if "GROUP BY" in query.ours else rows == expected
-            assert is_equal and rows, f"{name}: {len(rows)} rows differ from Flink's {len(expected)}"
+            theirs, rows = self.by_flink(f"flink-{name}", query), self.rows(f"flink-{name}")
+            assert rows, f"{name}: Flink has given no rows"
+            ours = self.by_ours(f"ours-{name}", query, rows)
             records = sum(len(lines[topic]) for topic in query.inputs)
             fast, slow = records / ours.cpu_seconds, records / max(theirs.cpu_seconds - start, 0.01)
             print(
