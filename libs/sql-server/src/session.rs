@@ -44,7 +44,7 @@ impl Session {
             Statement::Unset { key } => _ = self.settings.unset(key),
             Statement::Define { name, value } => self.define(name, value)?,
             Statement::Undefine { name } => {
-                self.variables.retain(|known, _| !known.eq_ignore_ascii_case(name))
+                self.variables.retain(|known, _| !known.eq_ignore_ascii_case(name));
             }
             Statement::Show(Show::Variables) => {
                 let variables =

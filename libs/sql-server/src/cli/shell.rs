@@ -233,7 +233,7 @@ impl Shell {
         while let Some(item) = items.next().await.transpose()? {
             match item {
                 Item::Lines(lines) => {
-                    lines.iter().try_for_each(|line| writeln!(self.out, "{}", shown_lines(line)))?
+                    lines.iter().try_for_each(|line| writeln!(self.out, "{}", shown_lines(line)))?;
                 }
                 Item::Notice(sentence) => notice(&sentence),
                 _ => {}

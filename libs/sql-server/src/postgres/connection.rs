@@ -119,7 +119,7 @@ impl Connection {
             Frontend::Parse(parse) => self.parse(parse).await?,
             Frontend::Bind(bind) => self.bind(bind)?,
             Frontend::Describe(it) if it.target_type == STATEMENT => {
-                self.describe_statement(&it.name.unwrap_or_default()).await?
+                self.describe_statement(&it.name.unwrap_or_default()).await?;
             }
             Frontend::Describe(it) => self.describe_portal(it.name.unwrap_or_default()).await?,
             Frontend::Execute(it) => self.execute(it.name.unwrap_or_default(), it.max_rows).await?,

@@ -123,7 +123,7 @@ impl Outcome {
         match item {
             Some(Item::Rows(rows)) => self.ready.extend(rows.into_iter().map(|row| row.values)),
             Some(Item::Lines(lines)) => {
-                self.ready.extend(lines.into_iter().map(|line| vec![Value::String(line.into())]))
+                self.ready.extend(lines.into_iter().map(|line| vec![Value::String(line.into())]));
             }
             Some(Item::Notice(sentence)) => wire.notice(&sentence),
             Some(Item::Progress { .. } | Item::LimitReached) => {}

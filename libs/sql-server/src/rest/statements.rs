@@ -37,7 +37,7 @@ pub(super) async fn ksql(mut context: Context, headers: HeaderMap, body: Bytes) 
                 };
             match outcome {
                 Ok(more) => {
-                    entities.extend(more.into_iter().inspect(|entity| bytes += entity.to_string().len()))
+                    entities.extend(more.into_iter().inspect(|entity| bytes += entity.to_string().len()));
                 }
                 Err(error) => return error.of_statement(&echo(&parsed), entities),
             }
@@ -70,7 +70,7 @@ fn read(
             }
             _ if parsed.is_query() => return Err(failed(statement::misplaced_query())),
             Statement::CreateType { name, definition, .. } => {
-                _ = types.entry(name.text.clone()).or_insert(definition.clone())
+                _ = types.entry(name.text.clone()).or_insert(definition.clone());
             }
             Statement::DropType { name, .. } => _ = types.remove(&name.text),
             _ => {}

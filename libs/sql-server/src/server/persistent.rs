@@ -163,7 +163,7 @@ impl Persistent {
         let listener = move |event| match (event, slot.upgrade()) {
             (Event::Skipped(error), _) => log.production_error(&id, &error.to_string()),
             (Event::StateChanged(State::Running), Some(slot)) => {
-                slot.has_failed.store(false, Ordering::Relaxed)
+                slot.has_failed.store(false, Ordering::Relaxed);
             }
             (event @ (Event::Waiting(_) | Event::RolledBack(_)), _) => tracing::info!("{id}: {event}"),
             _ => {}
@@ -253,10 +253,10 @@ impl Slot {
 async fn clean_up(server: Arc<Server>, application_id: String) {
     match delete_from_cluster(&server, &application_id).await {
         Ok(()) => {
-            _ = block_in_place(|| std::fs::remove_dir_all(server.persistent.directory.join(&application_id)))
+            _ = block_in_place(|| std::fs::remove_dir_all(server.persistent.directory.join(&application_id)));
         }
         Err(error) => {
-            warn_once(&format!("the group and topics of {application_id} were not deleted: {error}"))
+            warn_once(&format!("the group and topics of {application_id} were not deleted: {error}"));
         }
     }
 }
@@ -268,7 +268,7 @@ async fn delete_from_cluster(server: &Server, application_id: &str) -> Result {
         match error.code() {
             Some(ErrorCode::GroupIdNotFound) => break,
             Some(ErrorCode::NonEmptyGroup) if started.elapsed() < CLEAN_UP_PATIENCE => {
-                sleep(WATCH_INTERVAL).await
+                sleep(WATCH_INTERVAL).await;
             }
             _ => return Err(error.into()),
         }

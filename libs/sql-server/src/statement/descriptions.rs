@@ -209,7 +209,7 @@ pub(super) fn schema(ty: &Type) -> Json {
                 fields.iter().map(|(name, ty)| json!({"name": name, "schema": schema(ty)})).collect();
         }
         Type::Decimal { precision, scale } => {
-            info["parameters"] = json!({"precision": precision, "scale": scale})
+            info["parameters"] = json!({"precision": precision, "scale": scale});
         }
         _ => {}
     }
