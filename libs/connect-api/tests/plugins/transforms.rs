@@ -13,10 +13,19 @@ use crate::cases::Cases;
 use crate::tap::answers;
 use crate::worker::{debezium, file};
 
-/// Where Java fails and ours does what was asked: `SetSchemaMetadata` on what is no struct, and a
-/// masked decimal, whose zero has another scale than its schema.
-const LENIENT: [&str; 2] =
-    ["[ConnectSchema.java, SetSchemaMetadata.java", "[Decimal.java, JsonConverter.java"];
+/// Where Java fails and ours goes on.
+const LENIENT: [&str; 5] = [
+    // A name for a schema that is no struct's.
+    "[ConnectSchema.java, SetSchemaMetadata.java",
+    // A masked decimal, whose zero has another scale than its schema.
+    "[Decimal.java, JsonConverter.java",
+    // A whole time or decimal that was cast, and has kept the name of its type.
+    "[JsonConverter.java, Transforms.java",
+    // A field of a null that is no struct.
+    "[ConnectSchema.java, TimestampConverter.java",
+    // Fields to drop from a delete that has become a tombstone.
+    "NullPointerException in [ExtractNewRecordState.java",
+];
 
 /// The same cases for the recording. Java itself is asked new ones, and more of them.
 fn cases(count: usize, case: fn(&mut Cases) -> Value) -> Vec<Value> {
