@@ -15,7 +15,7 @@ const CYCLE_YEARS: i64 = 400;
 const CYCLE_DAYS: i64 = 146_097;
 const EPOCH: Date = Date::constant(1970, 1, 1);
 
-/// What a clock shows, and how far that is ahead of UTC if the text has said so.
+/// A clock's time, and how far that is ahead of UTC if the text has said so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) local: i64,

@@ -1,4 +1,4 @@
-//! What the connectors to databases share: a server's address and login, and its errors.
+//! A database server's address, login and errors, and patterns for the names of tables.
 
 use std::time::Duration;
 use std::{fmt, io};

@@ -35,12 +35,17 @@ fn definition() -> ConfigDef {
         ),
         ConfigKey::string("connection.user").optional().high().doc("The user, unless the URL names one."),
         ConfigKey::password(PASSWORD).optional().high().doc("The password, unless the URL has one."),
-        ConfigKey::string("dialect.name").default("").one_of(&dialects).low().doc("The URL decides the dialect."),
-        ConfigKey::string("db.timezone").default("UTC").doc(
-            "The time zone of the timestamps that the database holds without one, such as Asia/Seoul.",
-        ),
+        ConfigKey::string("dialect.name")
+            .default("")
+            .one_of(&dialects)
+            .low()
+            .doc("The URL decides the dialect."),
+        ConfigKey::string("db.timezone")
+            .default("UTC")
+            .doc("The time zone of the timestamps that the database holds without one, such as Asia/Seoul."),
         ConfigKey::string("quote.sql.identifiers").default("always").one_of(&["always", "never"]).doc(
-            "With never, names mean what they would mean without quotes: PostgreSQL takes them in lower case.",
+            "With never, names mean what they would mean without quotes: PostgreSQL takes them in lower \
+             case.",
         ),
     ];
     ConfigDef::new()
@@ -53,7 +58,7 @@ fn definition() -> ConfigDef {
         .only("trim.sensitive.log", "false")
 }
 
-/// What the shared keys say.
+/// The database, as the shared keys describe it.
 #[derive(Clone)]
 struct Database {
     url: Url,

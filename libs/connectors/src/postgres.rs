@@ -31,7 +31,7 @@ pub(crate) struct Connection {
     socket: Socket,
     /// The names of prepared statements, by their text.
     prepared: HashMap<String, String>,
-    /// Those of the query whose rows are being read.
+    /// The columns of the query whose rows are being read.
     columns: Vec<Column>,
 }
 

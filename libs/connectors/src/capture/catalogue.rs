@@ -35,8 +35,9 @@ pub(super) fn captured_tables(
     connection: &mut Connection,
     settings: &Settings,
 ) -> Result<Vec<CapturedTable>> {
-    let sql = "SELECT c.oid, nspname, relname, relpersistence FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
-               WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)'";
+    let sql = "SELECT c.oid, nspname, relname, relpersistence FROM pg_class c \
+               JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind IN ('r', 'p') \
+               AND nspname !~ '^(pg_|information_schema$)'";
     let mut tables = Vec::new();
     for [oid, schema, name, persistence] in connection.rows(sql, &[])? {
         if settings.captures(&schema, &name) {
@@ -60,8 +61,8 @@ pub(super) struct CurrentColumn {
 pub(super) fn columns(connection: &mut Connection, table: u32) -> Result<Vec<CurrentColumn>> {
     let sql = "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, pg_get_expr(adbin, adrelid) \
                FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
-               LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
-               WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
+               LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) WHERE attrelid = $1 \
+               AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
     let column = |[name, type_oid, modifier, required, default]: [String; 5]| {
         let column = RelationColumn {
             name,
@@ -76,10 +77,11 @@ pub(super) fn columns(connection: &mut Connection, table: u32) -> Result<Vec<Cur
 
 /// The columns of the primary key, or else of a unique index.
 pub(super) fn key(connection: &mut Connection, table: u32) -> Result<Vec<String>> {
-    let sql = "WITH chosen AS (SELECT indkey, indnkeyatts FROM pg_index JOIN pg_class c ON c.oid = indexrelid \
-                   WHERE indrelid = $1 AND indisunique AND indexprs IS NULL AND indpred IS NULL \
-                   ORDER BY indisprimary DESC, indisreplident DESC, relname LIMIT 1) \
-               SELECT attname FROM chosen, unnest(indkey::int2[]) WITH ORDINALITY k(number, place), pg_attribute \
+    let sql = "WITH chosen AS (SELECT indkey, indnkeyatts FROM pg_index \
+               JOIN pg_class c ON c.oid = indexrelid WHERE indrelid = $1 AND indisunique \
+               AND indexprs IS NULL AND indpred IS NULL \
+               ORDER BY indisprimary DESC, indisreplident DESC, relname LIMIT 1) SELECT attname \
+               FROM chosen, unnest(indkey::int2[]) WITH ORDINALITY k(number, place), pg_attribute \
                WHERE attrelid = $1 AND attnum = number AND place <= indnkeyatts ORDER BY place";
     Ok(connection.rows::<1>(sql, &[&table.to_string()])?.into_flattened())
 }
@@ -97,7 +99,7 @@ pub(super) struct ColumnType {
 
 pub(super) fn column_type(connection: &mut Connection, column: &RelationColumn) -> Result<ColumnType> {
     let sql = "SELECT typname, typtype, typcategory, typbasetype, typelem, typtypmod, \
-                      ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder) \
+               ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder) \
                FROM pg_type t WHERE t.oid = $1";
     let (mut oid, mut found) =
         (column.type_oid.to_string(), ColumnType { modifier: column.modifier, ..ColumnType::default() });

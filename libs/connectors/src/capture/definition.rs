@@ -5,7 +5,7 @@ use ottla_connect_api::{ConfigDef, ConfigKey};
 pub(super) const UNICODE_TOPICS: &str = "io.debezium.schema.SchemaUnicodeTopicNamingStrategy";
 const PLAIN_TOPICS: &str = "io.debezium.schema.SchemaTopicNamingStrategy";
 
-/// Keys that would change the events. Those that only tune Debezium's threads and queues are ignored.
+/// Keys that would change the events. Keys that only tune threads and queues are ignored.
 const NOT_BUILT: &[&str] = &[
     "column.mask.hash.",
     "column.propagate.source.type",
@@ -121,7 +121,8 @@ fn replication() -> [ConfigKey; 12] {
         choice(
             "publication.autocreate.mode",
             &["all_tables", "filtered", "no_tables", "disabled"],
-            "What a missing publication is created for. With filtered it is also kept equal to the captured tables.",
+            "What a missing publication is created for. With filtered it is also kept equal to the \
+             captured tables.",
         ),
         flag(
             "publish.via.partition.root",
@@ -188,15 +189,16 @@ fn snapshot() -> [ConfigKey; 4] {
         choice(
             "snapshot.mode",
             &["initial", "always", "initial_only", "no_data", "never", "when_needed"],
-            "When the existing rows are read: at the first start, at each, at the first with no changes after it, \
-             never, or also when the slot is lost.",
+            "When the existing rows are read: at the first start, at each, at the first with no changes \
+             after it, never, or also when the slot is lost.",
         ),
         ConfigKey::list("snapshot.include.collection.list")
             .optional()
             .doc("Regular expressions for the captured tables whose rows are read."),
         text(
             "snapshot.select.statement.overrides",
-            "The SCHEMA.TABLE,… that are read by the query in snapshot.select.statement.overrides.SCHEMA.TABLE.",
+            "The SCHEMA.TABLE,… that are read by the query in \
+             snapshot.select.statement.overrides.SCHEMA.TABLE.",
         ),
         choice(
             "snapshot.locking.mode",
@@ -236,7 +238,8 @@ fn events() -> [ConfigKey; 13] {
         text("heartbeat.topics.prefix", "The old name of topic.heartbeat.prefix.").check(topic()).low(),
         text(
             "message.key.columns",
-            "TABLE:COLUMN,COLUMN;… as regular expressions: the keys of tables, in the place of their primary keys.",
+            "TABLE:COLUMN,COLUMN;… as regular expressions: the keys of tables, in the place of their \
+             primary keys.",
         ),
         flag("tombstones.on.delete", true, "Whether a record without a value follows a delete."),
         flag(
@@ -291,7 +294,8 @@ fn types() -> [ConfigKey; 8] {
         choice(
             "event.converting.failure.handling.mode",
             &["warn", "skip", "fail"],
-            "Whether a value that its field cannot hold, such as a decimal NaN, becomes null or fails the task.",
+            "Whether a value that its field cannot hold, such as a decimal NaN, becomes null or fails the \
+             task.",
         ),
     ]
 }

@@ -62,16 +62,18 @@ impl Position {
     }
 
     pub(super) fn offset(&self) -> Value {
+        let (start, is_done) = (self.lsn, self.stage == Stage::AfterSnapshot);
         let mut offset = match self.stage {
-            Stage::New | Stage::InSnapshot | Stage::AfterSnapshot => {
-                let is_done = self.stage == Stage::AfterSnapshot;
-                json!({"lsn": self.lsn, "snapshot": "INITIAL", "snapshot_completed": is_done, "last_snapshot_record": is_done})
-            }
+            Stage::New | Stage::InSnapshot | Stage::AfterSnapshot => json!({
+                "lsn": start, "snapshot": "INITIAL",
+                "snapshot_completed": is_done, "last_snapshot_record": is_done,
+            }),
             Stage::BetweenTransactions => {
-                json!({"lsn": self.lsn, "lsn_proc": self.lsn, "lsn_commit": self.lsn, "messageType": "COMMIT"})
+                json!({"lsn": start, "lsn_proc": start, "lsn_commit": start, "messageType": "COMMIT"})
             }
             Stage::InTransaction(Event { lsn, number }, kind) => json!({
-                "lsn": lsn, "lsn_proc": lsn, "lsn_commit": self.lsn, "lsn_events_processed": number, "messageType": kind,
+                "lsn": lsn, "lsn_proc": lsn, "lsn_commit": start, "messageType": kind,
+                "lsn_events_processed": number,
             }),
         };
         offset["ts_usec"] = self.time.into();
@@ -112,7 +114,8 @@ mod tests {
     #[test]
     fn offsets_of_debezium_say_where_to_go_on() {
         let copy = read(json!({
-            "lsn_proc": 90, "lsn_events_processed": 2, "messageType": "INSERT", "lsn_commit": 80, "lsn": 90, "txId": 7,
+            "lsn_proc": 90, "lsn_events_processed": 2, "messageType": "INSERT",
+            "lsn_commit": 80, "lsn": 90, "txId": 7,
         }));
         let covers = [(7, 85, 9), (7, 90, 2), (7, 90, 3), (8, 85, 1)]
             .map(|(xid, lsn, number)| copy.covers(xid, Event { lsn, number }));

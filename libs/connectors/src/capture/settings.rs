@@ -22,7 +22,7 @@ pub(super) struct Settings {
     pub(super) disguises: Vec<(Patterns, Disguise)>,
 }
 
-/// What `column.truncate.to.N.chars` or `column.mask.with.N.chars` does to a value.
+/// The rule of `column.truncate.to.N.chars` or `column.mask.with.N.chars`.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Disguise {
     Truncate(usize),

@@ -1,4 +1,4 @@
-//! What change capture sets up on the server: the publication and the replication slot.
+//! The publication and the replication slot, which change capture sets up on the server.
 
 use std::collections::BTreeSet;
 
@@ -82,6 +82,11 @@ pub(super) fn prepare_publication(connection: &mut Connection, settings: &Settin
         };
         connection.command(&statement).map_err(failed)?;
     }
+    let members = connection
+        .rows::<2>("SELECT schemaname, tablename FROM pg_publication_tables WHERE pubname = $1", &[name])?;
+    if !members.iter().any(|[schema, table]| settings.captures(schema, table)) {
+        tracing::warn!("the publication {name} has none of the captured tables yet, so no change will come");
+    }
     tables.iter().try_for_each(|table| set_identity(connection, table, settings))
 }
 
@@ -115,7 +120,8 @@ pub(super) struct Slot {
 
 pub(super) fn find(connection: &mut Connection, settings: &Settings) -> Result<Option<Slot>> {
     let name = settings.config.string("slot.name");
-    let sql = "SELECT plugin, database, restart_lsn, confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = $1";
+    let sql = "SELECT plugin, database, restart_lsn, confirmed_flush_lsn FROM pg_replication_slots \
+               WHERE slot_name = $1";
     let Some([plugin, database, restart, confirmed]) = connection.rows(sql, &[name])?.pop() else {
         return Ok(None);
     };

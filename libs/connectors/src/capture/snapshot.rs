@@ -55,8 +55,8 @@ impl Snapshot {
         }
         connection
             .command("SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0")?;
-        let sql = "SELECT txid_snapshot_xmax(txid_current_snapshot()), \
-                   CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
+        let sql = "SELECT txid_snapshot_xmax(txid_current_snapshot()), CASE \
+                   WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
         let [xid, now] = connection.rows(sql, &[])?.pop().ok_or_else(unexpected)?;
         let lsn = point.map(|point| point.lsn).or(parse_lsn(&now)).ok_or_else(unexpected)?;
         let mut tables = catalogue::captured_tables(connection, settings)?;

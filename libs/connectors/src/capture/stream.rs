@@ -34,7 +34,7 @@ pub(super) struct Stream {
     deletes_until: Option<u64>,
 }
 
-/// What a step of the stream works with.
+/// The parts of the task that a step of the stream uses.
 pub(super) struct Reading<'a> {
     pub(super) catalogue: &'a mut Connection,
     pub(super) settings: &'a Settings,
@@ -74,7 +74,7 @@ impl Stream {
         })
     }
 
-    /// Lets the server forget the log before an LSN whose offset is saved, and shows it that the task lives.
+    /// Lets the server forget the log before a saved LSN, and shows it that the task lives.
     pub(super) fn confirm(&mut self, lsn: u64) -> Result<()> {
         if lsn > self.confirmed || Instant::now() >= self.status_due {
             self.confirmed = self.confirmed.max(lsn);
@@ -85,12 +85,8 @@ impl Stream {
 
     fn send_status(&mut self, wants_reply: bool) -> Result<()> {
         self.status_due = Instant::now() + self.status_interval;
-        Ok(self.connection.send_copy(&pgoutput::status(
-            self.received,
-            self.confirmed,
-            now_nanos() / 1000,
-            wants_reply,
-        ))?)
+        let status = pgoutput::status(self.received, self.confirmed, now_nanos() / 1000, wants_reply);
+        Ok(self.connection.send_copy(&status)?)
     }
 
     pub(super) fn has_caught_up(&self) -> bool {
@@ -100,7 +96,7 @@ impl Stream {
     /// Reads one frame, and gives its size; `None` if the server is silent for `wait`.
     pub(super) fn step(&mut self, wait: Duration, reading: &mut Reading<'_>) -> Result<Option<usize>> {
         let next = self.connection.next_copy(wait).map_err(|error| {
-            // A lost connection is no fault of the slot's.
+            // Once a frame has come, the fault is the connection's, not the slot's.
             let is_refused = self.received == 0;
             let error = Error::from(error.within("Cannot read the replication slot"));
             if is_refused { error.with_key("slot.name") } else { error }
@@ -218,12 +214,11 @@ impl Stream {
         reading: &mut Reading<'_>,
     ) -> Result<()> {
         let length = reading.events.records.len();
-        match is_transactional {
-            true => self.count(lsn, reading),
-            false => {
-                reading.events.source =
-                    Source { time: now_nanos() / 1000, lsn, last_commit: Some(lsn), ..Source::default() }
-            }
+        if is_transactional {
+            self.count(lsn, reading);
+        } else {
+            reading.events.source =
+                Source { time: now_nanos() / 1000, lsn, last_commit: Some(lsn), ..Source::default() };
         }
         if reading.settings.messages.takes(prefix) {
             reading.events.message(prefix, content);

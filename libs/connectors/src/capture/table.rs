@@ -110,7 +110,7 @@ impl Table {
             .map(|index| self.relation.columns[index].name.as_str())
     }
 
-    /// Whether the row has a label that its enum has gained since. The server does not announce that.
+    /// Whether the row has a new label of an enum. The server does not announce those.
     pub(super) fn lacks_label(&self, tuple: &[Datum<'_>]) -> bool {
         self.value.iter().any(|column| match (&column.labels, tuple.get(column.index)) {
             (Some(labels), Some(Datum::Text(text))) => !labels.iter().any(|label| label == text),

@@ -150,7 +150,11 @@ impl CaptureTask {
             && started.elapsed() < POLL_WAIT
         {
             let Some(size) = self.step(session)? else { break };
-            (bytes, self.reconnects) = (bytes + size, 0);
+            bytes += size;
+            // A snapshot begins anew on each connection, so only the stream makes headway.
+            if session.snapshot.is_none() {
+                self.reconnects = 0;
+            }
         }
         let interval = Duration::from_millis(self.settings.config.long("heartbeat.interval.ms") as u64);
         if !interval.is_zero()

@@ -170,7 +170,7 @@ impl Form {
         }
     }
 
-    /// What stands for an unchanged large value, if the field can hold it.
+    /// The placeholder for an unchanged large value, if the field can hold it.
     pub(super) fn placeholder(&self, placeholder: &[u8], is_uuid: bool) -> Option<Value> {
         let text = || Value::from(&*String::from_utf8_lossy(placeholder));
         let bytes = placeholder.iter().map(|byte| byte.cast_signed());

@@ -60,21 +60,21 @@ impl Dialect {
         match self {
             Self::Postgres => (
                 "SELECT attname, format_type(atttypid, NULL), NOT attnotnull, \
-                        attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%' \
-                 FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
+                 attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%' FROM pg_attribute \
+                 LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) \
                  WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
                 vec![Cell::Text(self.table(table).into())],
             ),
             Self::MySql => (
                 "SELECT column_name, data_type, is_nullable = 'YES', extra LIKE '%auto_increment%' \
-                 FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? \
-                 ORDER BY ordinal_position",
+                 FROM information_schema.columns WHERE table_schema = COALESCE(?, DATABASE()) \
+                 AND table_name = ? ORDER BY ordinal_position",
                 vec![table.schema.as_deref().map_or(Cell::Null, |schema| Cell::Text(schema.into())), name],
             ),
             Self::Sqlite => (
-                "SELECT name, type, NOT (`notnull` OR is_rowid), is_rowid FROM \
-                 (SELECT *, pk AND upper(type) = 'INTEGER' AND max(pk) OVER () = 1 AS is_rowid \
-                  FROM pragma_table_xinfo(?) WHERE hidden <> 1)",
+                "SELECT name, type, NOT (`notnull` OR is_rowid), is_rowid FROM (SELECT *, pk \
+                 AND upper(type) = 'INTEGER' AND max(pk) OVER () = 1 AS is_rowid \
+                 FROM pragma_table_xinfo(?) WHERE hidden <> 1)",
                 vec![name],
             ),
         }
@@ -85,19 +85,21 @@ impl Dialect {
     pub(super) fn tables_query(self) -> &'static str {
         match self {
             Self::Postgres => {
-                "SELECT nspname, relname, CASE relkind WHEN 'r' THEN 'TABLE' WHEN 'p' THEN 'PARTITIONED TABLE' \
-                        WHEN 'v' THEN 'VIEW' WHEN 'm' THEN 'MATERIALIZED VIEW' WHEN 'f' THEN 'FOREIGN TABLE' END \
-                 FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace \
-                 WHERE nspname LIKE $1 AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2"
+                "SELECT nspname, relname, CASE relkind WHEN 'r' THEN 'TABLE' \
+                 WHEN 'p' THEN 'PARTITIONED TABLE' WHEN 'v' THEN 'VIEW' WHEN 'm' THEN 'MATERIALIZED VIEW' \
+                 WHEN 'f' THEN 'FOREIGN TABLE' END FROM pg_class \
+                 JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname LIKE $1 \
+                 AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2"
             }
             Self::MySql => {
                 "SELECT table_schema, table_name, IF(table_type = 'VIEW', 'VIEW', 'TABLE') \
                  FROM information_schema.tables WHERE table_schema LIKE ? \
-                 AND table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') ORDER BY 1, 2"
+                 AND table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
+                 ORDER BY 1, 2"
             }
             Self::Sqlite => {
-                "SELECT '', name, upper(type) FROM sqlite_schema \
-                 WHERE ? IS NOT NULL AND name NOT GLOB 'sqlite_*' ORDER BY 2"
+                "SELECT '', name, upper(type) FROM sqlite_schema WHERE ? IS NOT NULL \
+                 AND name NOT GLOB 'sqlite_*' ORDER BY 2"
             }
         }
     }
@@ -107,8 +109,8 @@ impl Dialect {
     pub(super) fn comparable(self, timestamp: &str) -> String {
         match self {
             Self::Sqlite => format!(
-                "iif(typeof({timestamp}) = 'text', CAST(round(unixepoch({timestamp}, 'subsec') * 1000) AS INTEGER), \
-                 {timestamp})"
+                "iif(typeof({timestamp}) = 'text', \
+                 CAST(round(unixepoch({timestamp}, 'subsec') * 1000) AS INTEGER), {timestamp})"
             ),
             Self::Postgres | Self::MySql => timestamp.to_owned(),
         }

@@ -1,4 +1,4 @@
-//! What the source and the sink need of a connection.
+//! A connection to any of the three databases, and the values that pass through it.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;

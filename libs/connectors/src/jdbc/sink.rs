@@ -38,37 +38,48 @@ impl Connector for JdbcSink {
 
     fn definition(&self) -> ConfigDef {
         let writes = [
-            ConfigKey::string("insert.mode").default("insert").one_of(&["insert", "upsert", "update"]).high().doc(
-                "With insert, a record that is read twice is written twice. upsert and update need a pk.mode.",
-            ),
+            ConfigKey::string("insert.mode")
+                .default("insert")
+                .one_of(&["insert", "upsert", "update"])
+                .high()
+                .doc(
+                    "With insert, a record that is read twice is written twice. upsert and update need a \
+                     pk.mode.",
+                ),
             ConfigKey::boolean("delete.enabled").default(false).doc(
                 "Whether a record without a value deletes the row of its key. It needs pk.mode=record_key.",
             ),
             ConfigKey::int("batch.size").default(3000).at_least(0).doc("The most rows in one statement."),
-            ConfigKey::boolean("replace.null.with.default").default(true).low().doc(
-                "Whether a null is written as the default of its field.",
-            ),
+            ConfigKey::boolean("replace.null.with.default")
+                .default(true)
+                .low()
+                .doc("Whether a null is written as the default of its field."),
             ConfigKey::int("max.retries").default(10).at_least(0).doc(
-                "How often a write is repeated after a lost connection or a deadlock, before the task restarts.",
+                "How often a write is repeated after a lost connection or a deadlock, before the task \
+                 restarts.",
             ),
         ];
         let modes = ["none", "kafka", "record_key", "record_value"];
         let mapping = [
-            ConfigKey::string("table.name.format").default("${topic}").non_empty().doc(
-                "The table, maybe as SCHEMA.TABLE. ${topic} stands for the record's topic.",
-            ),
+            ConfigKey::string("table.name.format")
+                .default("${topic}")
+                .non_empty()
+                .doc("The table, maybe as SCHEMA.TABLE. ${topic} stands for the record's topic."),
             ConfigKey::string("pk.mode").default("none").one_of(&modes).high().doc(
-                "Where the primary key comes from: the record's topic, partition and offset (kafka), its key, or its value.",
+                "Where the primary key comes from: the record's topic, partition and offset (kafka), its \
+                 key, or its value.",
             ),
             ConfigKey::list("pk.fields").default("").doc(
-                "The fields of the primary key; all by default. For pk.mode=kafka, the names of three columns; for a \
-                 key that is no struct, the name of one.",
+                "The fields of the primary key; all by default. For pk.mode=kafka, the names of three \
+                 columns; for a key that is no struct, the name of one.",
             ),
-            ConfigKey::list("fields.whitelist").default("").doc("The fields of the value that are written; all by default."),
+            ConfigKey::list("fields.whitelist")
+                .default("")
+                .doc("The fields of the value that are written; all by default."),
             ConfigKey::boolean("auto.create").default(false).doc("Whether a missing table is created."),
-            ConfigKey::boolean("auto.evolve").default(false).doc(
-                "Whether a missing column is added. Its field must be optional or have a default.",
-            ),
+            ConfigKey::boolean("auto.evolve")
+                .default(false)
+                .doc("Whether a missing column is added. Its field must be optional or have a default."),
         ];
         super::definition()
             .group("Writes", writes)
@@ -110,7 +121,7 @@ struct Row<'a> {
     cells: Vec<Cell<'a>>,
 }
 
-/// Records that cannot be written. They are reported after the commit, so a retry reports none twice.
+/// Records that cannot be written. They are reported after the commit, so none is reported twice.
 struct Refusals<'a> {
     records: Vec<(&'a SinkRecord, Error)>,
     are_tolerated: bool,

@@ -141,43 +141,65 @@ fn table_keys() -> [ConfigKey; 10] {
 fn mode_keys() -> [ConfigKey; 8] {
     let levels = ["DEFAULT", "READ_UNCOMMITTED", "READ_COMMITTED", "REPEATABLE_READ", "SERIALIZABLE"];
     [
-        ConfigKey::string("mode").one_of(&["bulk", "incrementing", "timestamp", "timestamp+incrementing"]).high().doc(
-            "Which rows a poll reads: all, those with a greater number, those with a later timestamp, or by both.",
-        ),
-        ConfigKey::string("incrementing.column.name").default("").doc(
-            "A column of integers that only grow; by default the one that the database counts up.",
-        ),
+        ConfigKey::string("mode")
+            .one_of(&["bulk", "incrementing", "timestamp", "timestamp+incrementing"])
+            .high()
+            .doc(
+                "Which rows a poll reads: all, those with a greater number, those with a later timestamp, or \
+                 by both.",
+            ),
+        ConfigKey::string("incrementing.column.name")
+            .default("")
+            .doc("A column of integers that only grow; by default the one that the database counts up."),
         ConfigKey::list("timestamp.column.name").default("").doc(
             "The column with the time of a row's last change. Of several, the first that is not null counts.",
         ),
-        ConfigKey::long("timestamp.initial").optional().low().doc(
-            "Where a table without an offset begins, in milliseconds since 1970; -1 is now.",
-        ),
+        ConfigKey::long("timestamp.initial")
+            .optional()
+            .low()
+            .doc("Where a table without an offset begins, in milliseconds since 1970; -1 is now."),
         ConfigKey::long("timestamp.delay.interval.ms").default(0).at_least(0).high().doc(
-            "How old a timestamp must be before its row is read, so that earlier transactions have committed.",
+            "How old a timestamp must be before its row is read, so that earlier transactions have \
+             committed.",
         ),
-        ConfigKey::boolean("validate.non.null").default(true).low().doc(
-            "Whether a table is refused if these columns may be null, since such rows are never read.",
-        ),
-        ConfigKey::int("poll.interval.ms").default(5000).at_least(0).high().doc("The pause between two queries of a table."),
-        ConfigKey::string("transaction.isolation.mode").default("DEFAULT").one_of(&levels).low().doc(
-            "The isolation level of the queries.",
-        ),
+        ConfigKey::boolean("validate.non.null")
+            .default(true)
+            .low()
+            .doc("Whether a table is refused if these columns may be null, since such rows are never read."),
+        ConfigKey::int("poll.interval.ms")
+            .default(5000)
+            .at_least(0)
+            .high()
+            .doc("The pause between two queries of a table."),
+        ConfigKey::string("transaction.isolation.mode")
+            .default("DEFAULT")
+            .one_of(&levels)
+            .low()
+            .doc("The isolation level of the queries."),
     ]
 }
 
 fn record_keys() -> [ConfigKey; 5] {
     let mappings = ["none", "precision_only", "best_fit", "best_fit_eager_double"];
     [
-        ConfigKey::string("topic.prefix").default("").high().doc("A table's topic is this, followed by the table's name."),
+        ConfigKey::string("topic.prefix")
+            .default("")
+            .high()
+            .doc("A table's topic is this, followed by the table's name."),
         ConfigKey::int("batch.max.rows").default(100).at_least(1).low().doc("The most records of one poll."),
         ConfigKey::string("numeric.mapping").optional().one_of(&mappings).low().doc(
-            "Whether a NUMERIC is a Decimal (none), an integer if it fits one (precision_only), or else a float (best_fit).",
+            "Whether a NUMERIC is a Decimal (none), an integer if it fits one (precision_only), or else a \
+             float (best_fit).",
         ),
-        ConfigKey::boolean("numeric.precision.mapping").default(false).low().doc("The old name of numeric.mapping=precision_only."),
-        ConfigKey::string("timestamp.granularity").default("connect_logical").one_of(&columns::GRANULARITIES).low().doc(
-            "Whether a timestamp is Connect's, which has milliseconds, or a finer number or text.",
-        ),
+        ConfigKey::boolean("numeric.precision.mapping")
+            .default(false)
+            .low()
+            .doc("The old name of numeric.mapping=precision_only."),
+        ConfigKey::string("timestamp.granularity")
+            .default("connect_logical")
+            .one_of(&columns::GRANULARITIES)
+            .low()
+            .doc("Whether a timestamp is Connect's, which has milliseconds, or a finer number or text."),
     ]
 }
 

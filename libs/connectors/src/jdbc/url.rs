@@ -109,8 +109,8 @@ impl Url {
                 path => Ok(Self::Sqlite(FileUrl { path: path.to_owned(), parameters })),
             },
             _ => Err(invalid(
-                "The URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:. For other \
-                 databases, put Confluent's connector and the driver's JAR in plugin.path.",
+                "The URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:. \
+                 For other databases, put Confluent's connector and the driver's JAR in plugin.path.",
             )),
         }
     }

@@ -20,7 +20,7 @@ const READ_BYTES: usize = 64 << 10;
 const COPY_BOTH_RESPONSE: u8 = b'W';
 
 pub(super) struct Socket {
-    /// What the next [`send`](Self::send) writes.
+    /// The messages for the next [`send`](Self::send).
     pub(super) output: BytesMut,
     /// The end of the time for a login.
     pub(super) deadline: Option<Instant>,

@@ -25,15 +25,31 @@ pub(super) fn keys() -> [ConfigKey; 8] {
         class_key("partitioner.class", PACKAGE, &classes)
             .default(format!("{PACKAGE}.{}", classes[0]))
             .doc("Whether folders go by Kafka's partition, by fields of the value, or by time."),
-        ConfigKey::list(FIELDS).default("").doc("The fields of FieldPartitioner: strings, integers or booleans."),
-        ConfigKey::long("partition.duration.ms").default(-1).doc("The time that one folder of TimeBasedPartitioner covers."),
-        ConfigKey::string("path.format").default("").doc("Its name, such as 'year'=YYYY/'month'=MM/'day'=dd."),
-        ConfigKey::string("locale").default("").doc("The language of the names of months and days. Only English has names."),
-        ConfigKey::string("timezone").default("").doc("The time zone of folders and of rotate.schedule.interval.ms."),
-        ConfigKey::string(EXTRACTOR).default("Wallclock").one_of(&["Wallclock", "Record", "RecordField"]).doc(
-            "The time of a record for those folders. With Wallclock, a replay may write a record into a second object.",
-        ),
-        ConfigKey::string(TIME_FIELD).default("timestamp").doc("The field of RecordField; dots lead into structs."),
+        ConfigKey::list(FIELDS)
+            .default("")
+            .doc("The fields of FieldPartitioner: strings, integers or booleans."),
+        ConfigKey::long("partition.duration.ms")
+            .default(-1)
+            .doc("The time that one folder of TimeBasedPartitioner covers."),
+        ConfigKey::string("path.format")
+            .default("")
+            .doc("Its name, such as 'year'=YYYY/'month'=MM/'day'=dd."),
+        ConfigKey::string("locale")
+            .default("")
+            .doc("The language of the names of months and days. Only English has names."),
+        ConfigKey::string("timezone")
+            .default("")
+            .doc("The time zone of folders and of rotate.schedule.interval.ms."),
+        ConfigKey::string(EXTRACTOR)
+            .default("Wallclock")
+            .one_of(&["Wallclock", "Record", "RecordField"])
+            .doc(
+                "The time of a record for those folders. With Wallclock, a replay may write a record into a \
+                 second object.",
+            ),
+        ConfigKey::string(TIME_FIELD)
+            .default("timestamp")
+            .doc("The field of RecordField; dots lead into structs."),
     ]
 }
 

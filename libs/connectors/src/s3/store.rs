@@ -226,7 +226,8 @@ impl Store {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let bucket = builder(config)?.build().map_err(|error| Error::setting(BUCKET, error))?;
         let store = Self { bucket, runtime: runtime()?, context: context.clone() };
-        // A wrong bucket or key shows now, not at the first upload. A writer may lack the right to list.
+        // A wrong bucket or key shows now, not at the first upload. A writer need not be
+        // allowed to list.
         let probe = Path::from_iter(config.string("topics.dir").split('/').chain(["-"]));
         store.call(&probe, async {
             match store.bucket.list_with_delimiter(Some(&probe)).await {
@@ -310,7 +311,8 @@ mod tests {
     #[test]
     fn a_profile_of_the_credentials_file_is_read() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let text = "[default]\r\naws_access_key_id=a\r\n[work]\r\naws_access_key_id = b\r\naws_secret_access_key = c=\r\n";
+        let text = "[default]\r\naws_access_key_id=a\r\n\
+                    [work]\r\naws_access_key_id = b\r\naws_secret_access_key = c=\r\n";
         std::fs::write(&file, text).expect("it is written");
         let path = file.path().to_str().expect("a path");
         let builder = credentials(&[("AWS_SHARED_CREDENTIALS_FILE", path), ("AWS_PROFILE", "work")])

@@ -15,7 +15,7 @@ use super::store::{Store, Upload};
 
 /// A partition's objects are cut when it has this many open. gzip takes 300 KB for each.
 const OPEN_OBJECTS_MAX: usize = 1000;
-/// They are also cut when they hold this many bytes that are not uploaded, or two parts if those are more.
+/// Also when they hold this many bytes that are not uploaded, or two parts if that is more.
 const BUFFERED_BYTES_MAX: usize = 128 << 20;
 /// And when one has this many parts; S3 takes 10,000.
 const PARTS_MAX: usize = 9000;
@@ -25,17 +25,28 @@ const DAY_MS: i64 = 86_400_000;
 
 pub(super) fn keys() -> [ConfigKey; 7] {
     [
-        ConfigKey::int("flush.size").at_least(1).high().doc("A partition's objects are closed after this many records."),
+        ConfigKey::int("flush.size")
+            .at_least(1)
+            .high()
+            .doc("A partition's objects are closed after this many records."),
         ConfigKey::long("rotate.interval.ms").default(-1).high().doc(
-            "They are also closed by a record that is this much later than their first, by timestamp.extractor.",
+            "They are also closed by a record that is this much later than their first, by \
+             timestamp.extractor.",
         ),
         ConfigKey::long("rotate.schedule.interval.ms").default(-1).doc(
-            "They are also closed by the clock, this often from midnight on. A replay may then write a record into a second object.",
+            "They are also closed by the clock, this often from midnight on. A replay may then write a \
+             record into a second object.",
         ),
         ConfigKey::string("topics.dir").default("topics").high().doc("The folder of all topics."),
         ConfigKey::string("directory.delim").default("/").doc("The text between folders."),
-        ConfigKey::string("file.delim").default("+").doc("The text between topic, partition and offset in a name."),
-        ConfigKey::int("filename.offset.zero.pad.width").default(10).between(0, 100).low().doc("The least digits of that offset."),
+        ConfigKey::string("file.delim")
+            .default("+")
+            .doc("The text between topic, partition and offset in a name."),
+        ConfigKey::int("filename.offset.zero.pad.width")
+            .default(10)
+            .between(0, 100)
+            .low()
+            .doc("The least digits of that offset."),
     ]
 }
 
@@ -204,7 +215,7 @@ impl Writer {
         elapsed.zip(self.settings.interval_ms).is_some_and(|(elapsed, interval)| elapsed >= interval)
     }
 
-    /// The batch is forgotten only once all its objects are written, so no commit passes a failed one.
+    /// The batch stays until all its objects are written, so no commit passes a failed one.
     fn cut(&mut self, partition: &TopicPartition) -> Result<()> {
         let Some(batch) = self.batches.get_mut(partition) else { return Ok(()) };
         while let Some((_, object)) = batch.objects.pop_first() {

@@ -18,7 +18,8 @@ use tempfile::TempDir;
 
 use self::worker::Runtime;
 
-const TABLE: &str = "CREATE TABLE orders (id bigint PRIMARY KEY, customer text, price numeric(9, 2), count int, paid boolean)";
+const TABLE: &str = "CREATE TABLE orders (id bigint PRIMARY KEY, customer text, price numeric(9, 2), \
+                     count int, paid boolean)";
 /// Both write JSON without schemas, but for the sink's topic.
 const WITHOUT_SCHEMAS: [(&str, &str); 4] = [
     ("key.converter", "org.apache.kafka.connect.json.JsonConverter"),
@@ -34,7 +35,8 @@ fn main() {
     let [java, ottla] =
         [Runtime::Java, Runtime::Ottla].map(|runtime| measure(runtime, rows, &broker, &server));
     println!(
-        "| {rows} rows | Java, rows/s | Ottla, rows/s | ratio | Java, peak MB | Ottla, peak MB |\n|---|--:|--:|--:|--:|--:|"
+        "| {rows} rows | Java, rows/s | Ottla, rows/s | ratio | Java, peak MB | Ottla, peak MB \
+         |\n|---|--:|--:|--:|--:|--:|"
     );
     for ((name, java), ottla) in ["snapshot", "changes", "JDBC sink"].iter().zip(java).zip(ottla) {
         println!(
@@ -57,7 +59,8 @@ fn measure(runtime: Runtime, rows: i64, broker: &Peer, server: &Postgres) -> [(f
         let transaction = |first: i64| {
             let last = first + 999;
             format!(
-                "INSERT INTO orders SELECT n, 'customer ' || n, n % 9999, n % 7, true FROM generate_series({first}, {last}) n;"
+                "INSERT INTO orders SELECT n, 'customer ' || n, n % 9999, n % 7, true \
+                 FROM generate_series({first}, {last}) n;"
             )
         };
         server.sql_in(&name, &(first..first + rows).step_by(1000).map(transaction).collect::<String>());

@@ -31,7 +31,8 @@ fn saved_lsn(source: &mut SourceHarness<'_>) -> Option<u64> {
 }
 
 fn confirmed_lsn(database: &Database) -> u64 {
-    let sql = "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots WHERE database = current_database() AND NOT temporary";
+    let sql = "SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots \
+               WHERE database = current_database() AND NOT temporary";
     database.sql(sql).parse().expect("an LSN")
 }
 
@@ -75,8 +76,8 @@ fn a_slot_advances_only_to_saved_offsets_and_also_while_idle() {
         .parse()
         .expect("an LSN");
     let has_reported = format!(
-        "SELECT count(*) FROM pg_stat_replication r, pg_replication_slots s \
-                                WHERE pid = active_pid AND database = current_database() AND write_lsn - '0/0' >= {end}"
+        "SELECT count(*) FROM pg_stat_replication r, pg_replication_slots s WHERE pid = active_pid \
+         AND database = current_database() AND write_lsn - '0/0' >= {end}"
     );
     eventually("the server knows that all has arrived", || {
         assert!(source.poll().expect("a poll").is_empty());
@@ -133,7 +134,8 @@ fn a_lost_slot_is_an_error_unless_a_snapshot_may_be_taken() {
         let mut source = database.capture().with(&[("snapshot.mode", mode)]).source().expect("it starts");
         take(&mut source, 1);
         source.commit().expect("a commit");
-        let end_stream = "SELECT count(pg_terminate_backend(active_pid)) FROM pg_replication_slots WHERE database = current_database() AND active";
+        let end_stream = "SELECT count(pg_terminate_backend(active_pid)) FROM pg_replication_slots \
+                          WHERE database = current_database() AND active";
         eventually("the stream has begun", || (database.sql(end_stream) == "1").then_some(()));
         eventually("the stream has ended", || (database.sql(end_stream) == "0").then_some(()));
         database.sql("SELECT pg_drop_replication_slot(current_database()); INSERT INTO items VALUES (2)");

@@ -28,7 +28,8 @@ fn reads(database: &Database) {
 fn postgres_is_read() {
     let database = Database::postgres();
     reads(&database);
-    let query = "SELECT timestamp 'infinity' AS until, date '0044-03-15 BC' AS day, '{1,2}'::int[] AS list, inet '::1' AS host";
+    let query = "SELECT timestamp 'infinity' AS until, date '0044-03-15 BC' AS day, \
+                 '{1,2}'::int[] AS list, inet '::1' AS host";
     let mut source = database
         .jdbc_source()
         .with(&[("mode", "bulk"), ("topic.prefix", "t"), ("query", query)])
@@ -170,7 +171,10 @@ fn goes_on_within_one_timestamp(database: &Database) {
 }
 
 fn reads_a_query(database: &Database) {
-    database.sql("CREATE TABLE asked (id int, name text); INSERT INTO asked VALUES (-1, 'a'), (2, 'b'), (3, 'a'), (4, 'a')");
+    database.sql(
+        "CREATE TABLE asked (id int, name text); \
+         INSERT INTO asked VALUES (-1, 'a'), (2, 'b'), (3, 'a'), (4, 'a')",
+    );
     let settings = database.jdbc_source().with(&[
         ("mode", "incrementing"),
         ("incrementing.column.name", "id"),
@@ -205,6 +209,9 @@ fn divides_the_tables_among_tasks(database: &Database) {
     let tasks = || settings.connector().task_configs(&config, 5, &context).expect("tasks");
     let before = tasks();
     assert_eq!((before.len(), &before), (1, &tasks()));
-    database.sql("CREATE TABLE new_a (id int); CREATE TABLE new_b (id int); CREATE TABLE new_c (id int); CREATE VIEW new_d AS SELECT 1 AS id");
+    database.sql(
+        "CREATE TABLE new_a (id int); CREATE TABLE new_b (id int); CREATE TABLE new_c (id int); \
+         CREATE VIEW new_d AS SELECT 1 AS id",
+    );
     assert_eq!(tasks().len(), 2);
 }

@@ -12,8 +12,9 @@ use crate::databases::{self, Database};
 use crate::s3;
 use crate::worker::{self, Runtime};
 
-const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, name text, price numeric(9, 2), free numeric, day date, \
-                      at timestamp, zoned timestamptz, doc jsonb, raw bytea, tags text[], usual int DEFAULT 5, span interval, until timestamp, due date)";
+const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, name text, price numeric(9, 2), \
+                      free numeric, day date, at timestamp, zoned timestamptz, doc jsonb, raw bytea, \
+                      tags text[], usual int DEFAULT 5, span interval, until timestamp, due date)";
 
 fn orders(first: i32, last: i32) -> String {
     format!(

@@ -9,7 +9,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 use crate::{databases, take};
 
-/// Writes `ca.pem`, another authority's `other.pem`, and certificates with keys for `localhost` and the user.
+/// Writes the authorities `ca.pem` and `other.pem`, and certificates for `localhost` and the user.
 fn write_certificates(folder: &Path) {
     let named = |name: &str| {
         let mut parameters = CertificateParams::new([name.to_owned()]).expect("a name");
@@ -104,7 +104,8 @@ fn postgres_is_trusted_as_far_as_sslmode_says() {
 fn mariadb_is_trusted_as_far_as_sslmode_says() {
     let mut server = MariaDb::start();
     let (url, folder) = (server.url(DATABASE), server.directory().to_owned());
-    let query = "SELECT IF(variable_value = '', 'f', 't') AS tls FROM information_schema.session_status WHERE variable_name = 'Ssl_cipher'";
+    let query = "SELECT IF(variable_value = '', 'f', 't') AS tls FROM information_schema.session_status \
+                 WHERE variable_name = 'Ssl_cipher'";
     check(&url, &folder, query, &[("127.0.0.1", "", Some("f")), ("127.0.0.1", "sslMode=REQUIRED", None)]);
     write_certificates(&folder);
     server.restart_with(&["--ssl-cert=../localhost.pem", "--ssl-key=../localhost.key"]);

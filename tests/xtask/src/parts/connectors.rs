@@ -22,7 +22,7 @@ pub fn deep(given: &Given) -> Outcome {
     live_tests(&["databases", "mirror"], &["debezium", "pipelines", "mirror"], given)
 }
 
-/// Measures the optimised binary beside Debezium in Java's worker. An argument is the number of rows.
+/// Measures the optimised binary beside Debezium in Java's worker. An argument counts the rows.
 pub fn bench(binary: &Path, arguments: &[&str]) -> Outcome {
     databases()?;
     debezium()?;

@@ -113,7 +113,8 @@ pub(super) fn check_offset(given: &SourceOffset) -> Result<()> {
     match names_a_source && offset.iter().all(is_known) {
         true => Ok(()),
         false => Err(Error::record(
-            "A partition has the key table or query, and an offset the integers incrementing, timestamp and timestamp_nanos.",
+            "A partition has the key table or query, and an offset the integers incrementing, timestamp \
+             and timestamp_nanos.",
         )),
     }
 }
@@ -135,12 +136,13 @@ impl Reader {
         driver: &mut dyn Driver,
         context: &Context,
     ) -> Result<Self> {
+        let database = current_database(settings.database.dialect, driver)?;
         let partitions = match &table {
             None => vec![json!({"query": "query"})],
-            // Newer drivers of PostgreSQL put the database first, and the oldest offsets have no protocol.
+            // Newer drivers of PostgreSQL put the database first. Old offsets have no protocol.
             Some(table) => vec![
                 json!({"protocol": "1", "table": table.to_string()}),
-                json!({"protocol": "1", "table": format!("{}.{table}", current_database(settings.database.dialect, driver)?)}),
+                json!({"protocol": "1", "table": format!("{database}.{table}")}),
                 json!({"table": table.name}),
             ],
         };
@@ -416,8 +418,9 @@ impl Scan<'_> {
         let values = schema.fields().iter().zip(kinds).zip(cells).map(|((field, kind), cell)| {
             self.settings.mapping.value(*kind, cell).ok_or_else(|| {
                 let (name, text) = (field.name(), java::quoted(&cell.text().unwrap_or_default()));
-                Error::record(format!(
-                    "The column {name} holds {text}, which is no {}. With errors.tolerance=all such rows are skipped.", field.schema().type_name()))
+                let (kind, advice) =
+                    (field.schema().type_name(), "With errors.tolerance=all such rows are skipped.");
+                Error::record(format!("The column {name} holds {text}, which is no {kind}. {advice}"))
             })
         });
         Ok(SchemaAndValue::new(schema.clone(), Value::Struct(values.collect::<Result<_>>()?)))

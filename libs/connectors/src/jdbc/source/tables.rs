@@ -50,7 +50,7 @@ impl Selection {
             driver.texts(dialect.tables_query(), &[Cell::Text(pattern.as_deref().unwrap_or("%").into())])?;
         let mut tables = BTreeMap::new();
         for [schema, name, kind] in rows {
-            // MySQL lists all databases. Those that the URL does not name count only if a setting does.
+            // MySQL lists all databases. One counts only if the URL or a setting names it.
             let is_near =
                 dialect != Dialect::MySql || pattern.is_some() || current.is_empty() || current == schema;
             let table = TableId { schema: Some(schema).filter(|schema| !schema.is_empty()), name };

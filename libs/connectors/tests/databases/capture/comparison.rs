@@ -279,7 +279,10 @@ fn debezium_repeats_a_killed_snapshot_in_the_same_way() {
     let [expected, mut found] = play("killed-snapshot", before, &settings, |database, capture| {
         wait_for(capture, "early", 2);
         capture.kill();
-        database.sql("DELETE FROM early WHERE id = 1; UPDATE early SET name = 'B' WHERE id = 2; INSERT INTO early VALUES (4, 'd')");
+        database.sql(
+            "DELETE FROM early WHERE id = 1; UPDATE early SET name = 'B' WHERE id = 2; \
+             INSERT INTO early VALUES (4, 'd')",
+        );
         database.sql("SELECT nextval('gate')");
         capture.restart();
         wait_for(capture, "late", 1);
