@@ -167,14 +167,11 @@ impl Dialect {
             (_, Type::Float32) => ["REAL", "FLOAT", "REAL"],
             (_, Type::Float64) => ["DOUBLE PRECISION", "DOUBLE", "REAL"],
             (_, Type::Boolean) => ["BOOLEAN", "TINYINT", "INTEGER"],
-            // MySQL has neither keys nor defaults of the type TEXT. Its usual collations would
-            // make one row of the keys `a` and `A`.
+            // MySQL has no keys of the type TEXT, and its usual collations take `a` for `A`.
             (_, Type::String) if is_key => ["TEXT", "VARCHAR(256) COLLATE utf8mb4_bin", "TEXT"],
-            (_, Type::String) if schema.default_value().is_some() => ["TEXT", "VARCHAR(1024)", "TEXT"],
+
             (_, Type::String) => ["TEXT", "TEXT", "TEXT"],
-            (_, Type::Bytes) if is_key || schema.default_value().is_some() => {
-                ["BYTEA", "VARBINARY(1024)", "BLOB"]
-            }
+            (_, Type::Bytes) if is_key => ["BYTEA", "VARBINARY(1024)", "BLOB"],
             (_, Type::Bytes) => ["BYTEA", "LONGBLOB", "BLOB"],
             (_, Type::Struct) if schema.name() == Some(VARIABLE_SCALE_DECIMAL) => {
                 ["DECIMAL", "DECIMAL(65,30)", "NUMERIC"]

@@ -177,6 +177,10 @@ impl Tables {
         let constraint =
             match column.schema.default_value().and_then(|it| cells::of(it, column, &self.database)) {
                 Some(Cell::Text(text)) if text.contains('\0') => return Err(cells::unsupported(column)),
+                // MySQL's TEXT and BLOB take a default only as an expression.
+                Some(default) if dialect == Dialect::MySql && (kind == "TEXT" || kind == "LONGBLOB") => {
+                    format!("DEFAULT ({})", dialect.literal(&default))
+                }
                 Some(default) => format!("DEFAULT {}", dialect.literal(&default)),
                 None if column.schema.is_optional() && !column.is_key => "NULL".to_owned(),
                 None => "NOT NULL".to_owned(),
