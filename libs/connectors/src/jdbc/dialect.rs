@@ -201,7 +201,7 @@ impl Dialect {
             (_, Cell::Bytes(bytes)) => format!("X'{}'", hex::encode(bytes)),
             // The meaning of a backslash depends on `sql_mode`.
             (Self::MySql, Cell::Text(text)) if text.contains('\\') => {
-                format!("_utf8mb4 X'{}'", hex::encode(&**text))
+                format!("(CONVERT(X'{}' USING utf8mb4))", hex::encode(&**text))
             }
             (_, Cell::Text(text)) => format!("'{}'", text.replace('\'', "''")),
         }
