@@ -208,11 +208,6 @@ impl Explosion {
     }
 
     /// As many rows as the longest function has values. The others are filled up with NULL.
-    pub fn apply(&self, row: &[Value], context: &mut Context) -> Vec<Vec<Value>> {
-        self.rows(row, context).collect()
-    }
-
-    /// As [`Explosion::apply`], one row at a time.
     pub fn rows<'a>(
         &self,
         row: &'a [Value],

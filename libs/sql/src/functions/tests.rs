@@ -198,11 +198,8 @@ fn each_function_gives_the_value_of_its_example() {
             Kind::Table => {
                 let explosion =
                     Explosion::new(&Scope::default(), [&parse_expression(call).unwrap()]).unwrap().unwrap();
-                let rows = explosion.apply(&[], &mut Context::new(0, 0));
-                rows.iter()
-                    .map(|row| text(&row[0], &explosion.scope.columns()[0].ty))
-                    .collect::<Vec<_>>()
-                    .join("; ")
+                let rows = explosion.rows(&[], &mut Context::new(0, 0));
+                rows.map(|row| text(&row[0], &explosion.scope.columns()[0].ty)).collect::<Vec<_>>().join("; ")
             }
         };
         assert_eq!(found, expected, "{call}");
