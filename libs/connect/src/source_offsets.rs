@@ -160,7 +160,7 @@ impl OwnTopic {
     fn read(&mut self, io: &mut Io) -> Result<bool> {
         if let Some(logs) = &mut self.logs {
             logs.tick(io, |_, record| {
-                self.store.apply(&record.key.unwrap_or_default(), record.value.as_deref())
+                self.store.apply(&record.key.unwrap_or_default(), record.value.as_deref());
             })?;
         }
         self.logs.take_if(|logs| logs.has_read(0, 1)).into_iter().for_each(|logs| logs.close(io));

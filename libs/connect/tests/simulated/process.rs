@@ -73,7 +73,7 @@ impl Program for Process {
     fn handle(&mut self, now: Now, compressors: &Compressors, event: ProgramEvent<Input>) {
         match (self, event) {
             (Self::Reader(reader), ProgramEvent::Link(event)) => {
-                reader.borrow_mut().handle(now, compressors, event)
+                reader.borrow_mut().handle(now, compressors, event);
             }
             (Self::Reader(reader), _) => reader.borrow_mut().tick(now, compressors),
             (Self::Worker(shell), event) => {

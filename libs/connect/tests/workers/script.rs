@@ -51,11 +51,11 @@ fn play(kind: Kind, mode: Mode) -> String {
         match mark.split(' ').collect::<Vec<_>>()[..] {
             ["distributed"] if mode == Mode::Standalone && kind == Kind::Kafka => {}
             ["distributed"] if mode == Mode::Standalone => {
-                assert_eq!(ask(&worker, request, &[])[0], 404, "{line}")
+                assert_eq!(ask(&worker, request, &[])[0], 404, "{line}");
             }
             ["ours", _] if kind == Kind::Kafka => {}
             ["ours", code] => {
-                assert_eq!(ask(&worker, request, &[])[1]["error_code"].to_string(), code, "{line}")
+                assert_eq!(ask(&worker, request, &[])[1]["error_code"].to_string(), code, "{line}");
             }
             [_, ref awaited @ ..] => answers += &format!("{request}\t{}\n", ask(&worker, request, awaited)),
             [] => {}

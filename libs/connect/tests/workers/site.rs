@@ -50,7 +50,7 @@ impl Site {
         );
         match mode {
             Mode::Standalone => {
-                lines += &format!("offset.storage.file.filename={}\n", self.folder.path("offsets"))
+                lines += &format!("offset.storage.file.filename={}\n", self.folder.path("offsets"));
             }
             Mode::Distributed => {
                 lines += &format!(
