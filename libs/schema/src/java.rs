@@ -76,7 +76,7 @@ pub fn decimal(value: &BigDecimal) -> String {
     format!("{sign}{first}{}{rest}E{exponent:+}", if rest.is_empty() { "" } else { "." })
 }
 
-/// `BigDecimal.toPlainString`. A scale beyond [`MAX_SCALE`](crate::decimal::MAX_SCALE) keeps its exponent.
+/// `BigDecimal.toPlainString`. A scale beyond `MAX_SCALE` keeps its exponent.
 pub fn plain_decimal(value: &BigDecimal) -> String {
     let (sign, digits, scale) = parts(value);
     match scale {
@@ -197,7 +197,8 @@ pub fn linked_hash_map(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
     entries.into_iter().collect::<indexmap::IndexMap<_, _>>().into_iter().collect()
 }
 
-/// Sorts distinct items, given in the order of their insertion, as a `new HashMap<>(capacity)` holds them.
+/// Sorts distinct items, given in the order of insertion, as a
+/// `new HashMap<>(capacity)` holds them.
 pub fn sort_as_hash_map<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> i32) {
     let buckets = capacity.max((items.len() * 4).div_ceil(3)).next_power_of_two();
     items.sort_by_cached_key(|item| {

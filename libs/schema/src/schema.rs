@@ -12,8 +12,8 @@ use crate::{DataError, Value};
 /// ```
 /// use ottla_schema::Schema;
 ///
-/// let order = Schema::structure([("id", Schema::int64()), ("price", Schema::decimal(2).optional())])
-///     .with_name("shop.Order");
+/// let fields = [("id", Schema::int64()), ("price", Schema::decimal(2).optional())];
+/// let order = Schema::structure(fields).with_name("shop.Order");
 /// assert_eq!(order.field("price").map(|field| field.index()), Some(1));
 /// ```
 #[derive(Clone, Eq)]

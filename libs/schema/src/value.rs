@@ -46,7 +46,7 @@ pub enum Value {
     Timestamp(i64),
     /// `ARRAY`
     Array(Vec<Value>),
-    /// Keys and values, in the order in which they are written. An object without a schema is a map.
+    /// Keys and values, in the order of writing. An object without a schema is a map.
     Map(Vec<(Value, Value)>),
     /// One value for each field of the schema, in the schema's order.
     Struct(Vec<Value>),

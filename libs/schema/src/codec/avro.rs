@@ -50,7 +50,7 @@ fn property<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
     node.properties.get(key).and_then(Json::as_str)
 }
 
-/// The scale of a decimal. Connect also writes those that Avro calls invalid, such as a negative one.
+/// The scale of a decimal. Connect also writes negative ones, which Avro calls invalid.
 fn decimal_scale(node: &Node) -> Option<i32> {
     let is_decimal = matches!(node.kind, Kind::Bytes | Kind::Fixed { .. })
         && property(node, "logicalType").is_some_and(|name| name.eq_ignore_ascii_case("decimal"));

@@ -93,7 +93,7 @@ fn wrapped_type(message: &MessageDescriptor) -> Option<Type> {
     WRAPPERS.iter().find(|(name, ..)| *name == message.full_name()).map(|(.., kind)| *kind)
 }
 
-/// The fields `key` and `value`, if this field is a map or repeats a message that looks like an entry.
+/// The fields `key` and `value`, if this field is a map or repeats a message like its entry.
 fn map_entry(field: &FieldDescriptor) -> Option<(FieldDescriptor, FieldDescriptor)> {
     let Kind::Message(entry) = field.kind() else { return None };
     let is_entry =

@@ -7,7 +7,7 @@ pub(super) use self::read::from_string;
 use super::Writer;
 use crate::{DataError, Schema, Type, Value, decimal, java};
 
-/// The name of a struct that stands for JSON Schema's `oneOf`, with an optional field for each member.
+/// The name of a struct that stands for JSON Schema's `oneOf`, with a field for each member.
 pub(crate) const ONE_OF: &str = "io.confluent.connect.json.OneOf";
 
 /// How values become JSON and back. The default is that of Kafka's `JsonConverter`.
@@ -25,8 +25,8 @@ impl Default for Mapping {
 }
 
 impl Mapping {
-    /// The dialect of Confluent's `JsonSchemaConverter`. A `oneOf` is written as its member, an entry
-    /// of a map as `{"key": …, "value": …}`, and any property may be absent.
+    /// The dialect of Confluent's `JsonSchemaConverter`. A `oneOf` is written as its member, an
+    /// entry of a map as `{"key": …, "value": …}`, and any property may be absent.
     pub fn of_json_schema() -> Self {
         Self { is_json_schema: true, ..Self::default() }
     }

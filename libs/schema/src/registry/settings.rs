@@ -15,7 +15,7 @@ pub struct Settings {
     pub auto_register: bool,
     /// `use.schema.id`: a writer uses this schema.
     pub use_id: Option<i32>,
-    /// `use.latest.version`: writers and readers use the version that was the latest at their start.
+    /// `use.latest.version`: writers and readers use the latest version that they first see.
     pub use_latest: bool,
     /// `id.compatibility.strict`: the schema of `use_id` must be able to read the writer's own.
     pub id_strict: bool,
@@ -23,9 +23,9 @@ pub struct Settings {
     pub latest_strict: bool,
     /// `normalize.schemas`
     pub normalize: bool,
-    /// `value.schema.id.serializer=HeaderSchemaIdSerializer`: the GUID is in a header, not in a prefix.
+    /// `value.schema.id.serializer=HeaderSchemaIdSerializer`: a header has the GUID.
     pub id_in_header: bool,
-    /// A reader's [`Schema`](crate::Schema) gets the subject's version, at the cost of one more request.
+    /// A reader's [`Schema`](crate::Schema) gets the subject's version, by one more request.
     pub fetch_versions: bool,
     /// `max.schemas.per.subject`: how many schemas are kept.
     pub cached_schemas: usize,

@@ -27,7 +27,8 @@ use crate::{DataError, Format, Schema, Value, java};
 /// #[derive(serde::Serialize, serde::Deserialize)]
 /// struct Order { item: String }
 ///
-/// let schema = Definition::new(Format::Protobuf, r#"syntax = "proto3"; message Order { string item = 1; }"#);
+/// let text = r#"syntax = "proto3"; message Order { string item = 1; }"#;
+/// let schema = Definition::new(Format::Protobuf, text);
 /// let orders = SchemaSerde::<Order>::new(Arc::new(MemoryRegistry::default()), schema)?;
 /// let bytes = orders.serialize("orders", &Order { item: "tea".into() })?;
 /// assert_eq!(orders.deserialize("orders", &bytes, None)?.item, "tea");

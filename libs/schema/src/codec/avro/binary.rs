@@ -69,7 +69,7 @@ impl<'a> Input<'a> {
         valid.ok_or_else(|| invalid(format_args!("{index} is no index among {count} {of}")))
     }
 
-    /// Whether an array or a map has another item. `left` counts those of the current block, from 0.
+    /// Whether an array or a map has another item. `left` counts those of a block, from 0.
     pub(super) fn has_item(&mut self, left: &mut u64) -> Result<bool, DataError> {
         if *left == 0 {
             let count = self.long()?;

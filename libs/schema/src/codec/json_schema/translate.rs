@@ -85,7 +85,7 @@ impl<'a> Translating<'a> {
                 Schema::map(self.schema(&entry["key"])?, self.schema(&entry["value"])?)
             }
             ("array", _) => Schema::array(self.schema(&node["items"])?),
-            // Confluent's converter makes an empty struct of a map that is not marked, and loses its data.
+            // Confluent's converter reads a map without `connect.type` as an empty struct.
             ("object", _) if node.get("properties").is_none() && values.as_object().is_some() => {
                 Schema::map(Schema::string(), self.schema(values)?)
             }

@@ -139,7 +139,11 @@ impl Servers {
         match tokio::time::timeout(self.timeout, sent).await {
             Ok(Ok(response)) if response.status().is_success() => Ok(response.into_body()),
             Ok(Ok(response)) => Err(server.refusal(&response)),
-            Ok(Err(error)) => Err(ErrorKind::Unreachable.because(error)),
+            // Advice on certificates names the keys of a Kafka client.
+            Ok(Err(error)) => {
+                Err(ErrorKind::Unreachable
+                    .because(error.to_string().replace(" ssl.", " schema.registry.ssl.")))
+            }
             Err(_) => {
                 Err(ErrorKind::Unreachable
                     .because(format_args!("no answer in {} ms", self.timeout.as_millis())))
