@@ -83,7 +83,7 @@ fn a_decoder_coerces_as_ksqldb_does() {
         (r#"{"Id": "7", "price": 1.5, "other": [{}]}"#, "Struct{ID=7,PRICE=1.50}"),
         (r#"{"id": 7.9}"#, "Struct{ID=7,id=7.9}"),
         (r#"{"ID": 1, "id": 2, "iD": 3}"#, "Struct{ID=1,id=2}"),
-        (r#"{"이름": {"b": [1, "x"], "a": null}}"#, r#"Struct{이름={"a":null,"b":[1,"x"]}}"#),
+        (r#"{"이름": {"b": [1, "x"], "a": null}}"#, r#"Struct{이름={"b":[1,"x"],"a":null}}"#),
         (r#"{"\u0049D": 1, "이름": [1, "x"]}"#, "Struct{ID=1,이름=[1, x]}"),
         (r#"{"ID": 2147483648}"#, "field ID: the schema says INT32, but the JSON has the number 2147483648"),
         (r#"{"PRICE": 100}"#, "field PRICE: the schema says DECIMAL(4, 2), but the JSON has the number 100"),

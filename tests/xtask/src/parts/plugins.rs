@@ -11,8 +11,11 @@ pub fn gate(given: &Given) -> Outcome {
     if given.record {
         java_plugins()?;
     }
+    let kafka = if given.record { "record" } else { "recorded" };
+    tools::python_packages("registry-python", &super::registry::PYTHON)?;
+    suites(&["converters"], given, |test| _ = test.env("OTTLA_TEST_KAFKA", kafka))?;
     suites(&["plugins"], given, |test| {
-        test.env("OTTLA_TEST_KAFKA", if given.record { "record" } else { "recorded" });
+        test.env("OTTLA_TEST_KAFKA", kafka);
         test.args(["--", "transforms::", "executables::"]);
     })
 }
@@ -22,7 +25,8 @@ pub fn deep(given: &Given) -> Outcome {
     tools::debian(&[("pgrep", "procps")])?;
     java_plugins()?;
     super::connectors::databases()?;
-    live(&["plugins"], given)
+    tools::python_packages("registry-python", &super::registry::PYTHON)?;
+    live(&["converters", "plugins"], given)
 }
 
 /// Kafka's JARs, and Debezium's for MariaDB.

@@ -14,7 +14,7 @@ const SUITES: [&str; 3] = ["registry", "registry_clients", "schema_rules"];
 const SIMULATED_SEEDS: u64 = 40;
 const BENCH_MAX: Duration = Duration::from_secs(30 * 60);
 
-const PYTHON: [&str; 4] = [
+pub(super) const PYTHON: [&str; 4] = [
     "confluent-kafka[avro,json,protobuf]==2.16.1",
     "fastavro==1.14.0",
     "jsonschema==4.26.0",
