@@ -50,13 +50,16 @@ pub(super) async fn drop(context: &Context, name: &str, if_exists: bool) -> Resu
 }
 
 pub(super) async fn list(context: &Context, sources: bool, sinks: bool) -> Result<Json> {
-    let all = get(context, "/connectors?expand=status&expand=info").await?;
+    // A connector without a status, as a new one is, is left out of a list of statuses.
+    let all = get(context, "/connectors?expand=info").await?;
+    let statuses = get(context, "/connectors?expand=status").await?;
     let listed = all.as_object().into_iter().flatten().filter_map(|(name, connector)| {
-        let (status, kind) = (&connector["status"], &connector["info"]["type"]);
+        let (status, kind) = (&statuses[name]["status"], &connector["info"]["type"]);
         let running = items(&status["tasks"]).filter(|task| task["state"] == "RUNNING").count();
         let tasks = items(&status["tasks"]).count();
         let state = match text(&status["connector"]["state"]) {
             state if state == "RUNNING" && running == 0 && tasks > 0 => "WARNING".to_owned(),
+            state if state.is_empty() => "UNASSIGNED".to_owned(),
             state => state,
         };
         let state = format!("{state} ({running}/{tasks} tasks RUNNING)");

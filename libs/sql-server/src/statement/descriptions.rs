@@ -50,7 +50,7 @@ async fn described(context: &Context, source: &Source, extended: bool) -> Result
     }
     let skipped = |query: &&PersistentQuery| {
         let count = context.server()?.log.count_of(&query.id);
-        (count > 0).then(|| format!("{}: {count} errors with records on this server", query.id))
+        (count > 0).then(|| format!("{} on this server: {count}", query.id))
     };
     Ok(json!({
         "name": source.name,

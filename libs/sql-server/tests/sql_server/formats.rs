@@ -44,7 +44,8 @@ fn connectors_are_made_by_statements() {
               'value.converter'='org.apache.kafka.connect.storage.StringConverter');",
             file.display()
         );
-        assert_eq!(server.ksql(&create)[0]["info"]["name"], "my lines");
+        let created = server.ksql(&format!("{create} SHOW CONNECTORS;"));
+        assert_eq!([&created[0]["info"]["name"], &created[1]["connectors"][0]["name"]], ["my lines"; 2]);
         assert_eq!(server.ksql(&create)[0]["@type"], "warning_entity");
         server.until_rows("SELECT ROWVAL FROM lines;", &json!([["첫 줄"]]));
         let show = || server.cli(&["-e", "SHOW CONNECTORS; DESCRIBE CONNECTOR `my lines`;"]).ok();
