@@ -241,11 +241,11 @@ impl Run {
             (Event::Skipped { log }, _) => {
                 scope.counters.skipped += 1;
                 log.iter().for_each(|log| {
-                    tracing::error!(;
+                    tracing::error!(
                         "{} skips a record: {}",
                         scope.job.title(),
                         scope.secrets.remove_from(log)
-                    )
+                    );
                 });
             }
             (Event::Retrying(error), _) => {
