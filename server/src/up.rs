@@ -18,8 +18,10 @@ use crate::serve::serve_with;
 /// The name of the node in `--override PART.KEY=VALUE`.
 const BROKER: &str = "broker.";
 /// The groups of one machine need not wait for further members, as in Kafka's sample file.
-const NODE_DEFAULTS: [&str; 2] =
-    ["--override=group.initial.rebalance.delay.ms=0", "--override=group.streams.initial.rebalance.delay.ms=0"];
+const NODE_DEFAULTS: [&str; 2] = [
+    "--override=group.initial.rebalance.delay.ms=0",
+    "--override=group.streams.initial.rebalance.delay.ms=0",
+];
 /// Names another binary for the parts, which need not exist yet.
 const PARTS_BINARY: &str = "OTTLA_PARTS";
 

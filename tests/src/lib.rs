@@ -5,7 +5,7 @@
 //! - [`dump`] dumps files with both tools;
 //! - [`fuzz`] takes any bytes wherever bytes of others come in;
 //! - [`peer`] starts Apache Kafka and Ottla with one interface;
-//! - [`part`] starts a part and calls its REST API; [`connect`] and [`databases`] serve Connect;
+//! - [`part`] starts a part and calls its REST API; [`databases`] starts those of connectors;
 //! - [`wire`] speaks Kafka's frames over a plain socket;
 //! - [`program`] runs a client program and keeps what it printed;
 //! - [`proxy`] delays, stalls and cuts the connections to a broker;
@@ -14,7 +14,6 @@
 //! The suites are in `tests/`, the client programs in `clients/`.
 
 pub mod batch;
-pub mod connect;
 pub mod databases;
 pub mod dump;
 pub mod fuzz;

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::registrations::Submitted;
-use crate::content::{Guid, Metadata};
+use crate::content::Metadata;
 use crate::error::{Code, Error};
 use crate::parser::Parser;
 use crate::records::encode;
@@ -190,7 +190,7 @@ struct Shown<'a> {
     version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<i32>,
-    guid: Guid,
+    guid: String,
     schema_type: Format,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     references: Vec<Reference>,
@@ -225,7 +225,7 @@ impl<'a> Call<'a> {
             subject: Some(subject),
             version: Some(version.number),
             id: Some(version.id),
-            guid: version.guid,
+            guid: version.guid.to_string(),
             schema_type: content.format,
             references,
             metadata: content.metadata.as_deref(),

@@ -1,12 +1,12 @@
 //! The content of a version, which decides its id: text, references, metadata and rules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::OnceLock;
 
 use md5::{Digest as _, Md5};
+use ottla_schema::wire::Guid;
 use ottla_schema::{Format, Reference};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::rules::RuleSet;
 
@@ -64,33 +64,8 @@ impl PartialEq for Content {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Guid(pub(crate) [u8; 16]);
-
-impl Guid {
-    pub(crate) fn of_text(text: &str) -> Self {
-        Self(Md5::digest(text).into())
-    }
-
-    /// Hexadecimal, with or without the hyphens of a UUID.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let digits = text.replace('-', "");
-        let is_hex = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        u128::from_str_radix(&digits, 16).ok().filter(|_| is_hex).map(|number| Self(number.to_be_bytes()))
-    }
-}
-
-impl fmt::Display for Guid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
-        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
-    }
-}
-
-impl Serialize for Guid {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
+pub(crate) fn digest(text: &str) -> Guid {
+    Guid(Md5::digest(text).into())
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_schema::{Format, ParsedSchema, Reference};
 
-use crate::content::{Content, Forms, Guid};
+use crate::content::{Content, Forms, digest};
 use crate::error::Error;
 use crate::store::Store;
 use crate::subject;
@@ -60,17 +60,17 @@ impl<'a> Parser<'a> {
 
     /// Kept with a stored version, so that a lookup parses a subject's versions only once.
     pub(crate) fn forms<'c>(&mut self, subject: &str, content: &'c Content) -> Option<&'c Forms> {
-        let digest = || {
+        let compute = || {
             let parsed = self.parse(subject, content, false).ok()?;
             let has_references = content.format == Format::Avro && !content.references.is_empty();
             let resolved = has_references.then(|| parsed.formatted("resolved")).flatten();
             Some(Box::new(Forms {
-                canonical: Guid::of_text(parsed.canonical()),
-                normal: Guid::of_text(&parsed.normalized()),
-                resolved: resolved.as_deref().map(Guid::of_text),
+                canonical: digest(parsed.canonical()),
+                normal: digest(&parsed.normalized()),
+                resolved: resolved.as_deref().map(digest),
             }))
         };
-        content.forms.get_or_init(digest).as_deref()
+        content.forms.get_or_init(compute).as_deref()
     }
 
     fn referred(

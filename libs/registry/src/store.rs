@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use ottla_schema::Compatibility;
+use ottla_schema::wire::Guid;
 use ottla_state_topic::{ConsumerRecord, Record, State};
 use serde::de::DeserializeOwned;
 
 use crate::config::{Config, LEVEL, Members, Mode};
-use crate::content::{Content, Guid};
+use crate::content::Content;
 use crate::records::{DeleteSubjectValue, HighestIds, Key, ModeValue, SchemaValue, encode};
 use crate::subject::{self, GLOBAL_SCOPE};
 

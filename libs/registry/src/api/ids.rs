@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{Answer, Call, Shown, answer, text};
-use crate::content::Guid;
 use crate::error::{Code, Error};
 use crate::request::{IdView, Request, Route};
 use crate::store::{Store, Version};
@@ -18,7 +17,7 @@ pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<Use<'a>> {
     match &request.route {
         Route::Id { id, subject, .. } => store.uses(context_of_id(store, *id, subject), *id).collect(),
         Route::Guid { guid, .. } => {
-            let Some(guid) = Guid::parse(guid) else { return Vec::new() };
+            let Ok(guid) = guid.parse() else { return Vec::new() };
             let in_context =
                 |context: &'a String| store.ids_of_guid(context, guid).flat_map(|id| store.uses(context, id));
             store.contexts.keys().flat_map(in_context).collect()

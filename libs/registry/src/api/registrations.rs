@@ -2,14 +2,15 @@
 
 use std::sync::{Arc, OnceLock};
 
-use ottla_schema::{Format, ParsedSchema, Reference};
+use ottla_schema::wire::Guid;
+use ottla_schema::{Compatibility, Format, ParsedSchema, Reference};
 use ottla_state_topic::Record;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Answer, Call, Shown, answer, answer_after};
 use crate::config::{Config, Mode};
-use crate::content::{Content, Guid, Metadata, or_default};
+use crate::content::{Content, Metadata, digest, or_default};
 use crate::error::{Code, Error};
 use crate::parser::{Parser, missing};
 use crate::records::{Key, TENANT, encode};
@@ -234,8 +235,8 @@ impl<'a> Call<'a> {
         if let Some(same) = versions.clone().rfind(|it| it.content.text == given.text && has_references(it)) {
             return Some(same);
         }
-        let (mut parser, canonical) = (Parser::new(self.store), Guid::of_text(candidate.parsed.canonical()));
-        let normal = candidate.is_normalized.then(|| Guid::of_text(&candidate.parsed.normalized()));
+        let (mut parser, canonical) = (Parser::new(self.store), digest(candidate.parsed.canonical()));
+        let normal = candidate.is_normalized.then(|| digest(&candidate.parsed.normalized()));
         versions.rfind(|version| {
             parser.forms(subject, &version.content).is_some_and(|forms| match has_references(version) {
                 true => forms.canonical == canonical || Some(forms.normal) == normal,
@@ -292,7 +293,7 @@ impl<'a> Call<'a> {
         }
         let level = config.compatibility_level;
         let compared = match level {
-            ottla_schema::Compatibility::None => 0,
+            Compatibility::None => 0,
             level if level.is_transitive() => earlier.len(),
             _ => 1,
         };

@@ -1,1 +1,0 @@
-//! A worker of Connect, and its REST API.
