@@ -24,7 +24,7 @@ const HELP: &str = "\
 cargo xtask <command>
 
   up [--release] [--override KEY=VALUE]…
-                        builds the broker and runs it, builds the playground and the rest meanwhile, and says
+                        builds the broker and runs it, builds the playground and the parts meanwhile, and says
                         what to open and to try; --release takes longer to build and is for loads
   test [--only PHASE]… [--from PHASE] [--list]
                         what every change must pass: installs what is missing, runs each phase and prints a
@@ -42,6 +42,9 @@ cargo xtask <command>
                         only transactions and a large group; both brokers with TLS; Streams in Java and in Rust
   bench --client [--rounds N] [--records N]
                         ottla-kafka beside librdkafka: records per CPU-second, and per second over 50 ms of delay
+  bench --registry | --connect | --sql
+                        a registry's start; Connect beside Java's worker (alone: --worker, --connectors); SQL beside
+                        DuckDB and Flink
   bench --partitions N [--ottla-only]
                         starts, stops and kills a node with so many partitions, beside Apache Kafka
   bench --replicated [--rounds N] [--records N] [--ottla-only | --kafka-only]
