@@ -189,7 +189,7 @@ impl Store {
         }
         match key {
             Key::Schema { subject, version } => {
-                self.put_version(&subject, version, value, record.timestamp)?
+                self.put_version(&subject, version, value, record.timestamp)?;
             }
             Key::Config(scope) => {
                 let mut members: Members = decode(value)?;
