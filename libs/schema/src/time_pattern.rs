@@ -41,7 +41,8 @@ pub struct TimeError(String);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Dialect {
-    /// `java.time.format.DateTimeFormatter`: fields have their width and range, and `[…]` is optional.
+    /// `java.time.format.DateTimeFormatter`: fields have their width and range, and `[…]` is
+    /// optional.
     DateTimeFormatter,
     /// `java.text.SimpleDateFormat`: 32 January is 1 February, and text may follow the last field.
     SimpleDateFormat,

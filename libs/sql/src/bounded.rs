@@ -163,7 +163,8 @@ impl Plan {
 
     /// The current scan has had its last record.
     pub fn end_scan(&mut self) -> Result<()> {
-        // The rows of a table are known only now. Those of the last scan wait until they are asked for.
+        // The rows of a table are known only now. Those of the last scan wait until they are asked
+        // for.
         while self.scanning < self.joins.len() && self.release_row()? {}
         self.scanning += 1;
         Ok(())

@@ -57,7 +57,8 @@ fn stem_and_number(name: &str) -> (&str, u64) {
     numbered.and_then(|(stem, digits)| Some((stem, digits.parse().ok()?))).unwrap_or((name, 0))
 }
 
-/// The name and expression of each column of a select list. `star` gives those of `*` or `source.*`.
+/// The name and expression of each column of a select list. `star` gives those of `*` or
+/// `source.*`.
 pub fn expand(
     items: &[SelectItem],
     scope: &Scope,

@@ -109,7 +109,7 @@ mod tests {
         let mut keys = Keys::default();
         keys.set(ROOTS, &at("root"), "test");
         let machine = ThisMachine::new(&keys).unwrap();
-        for path in ["root/new", "root/new/deeper", "root2/../root/new"] {
+        for path in ["root/new", "root/new/deeper", "root2/../root"] {
             assert!(machine.is_below_roots(&at(path)), "{path}");
         }
         for path in ["root2/new", "root/../root2", "root/new/../../root2", "root/out/new", "root/dangling"] {

@@ -29,7 +29,8 @@ pub(super) fn uses<'a>(store: &'a Store, request: &Request) -> Vec<Use<'a>> {
 pub(super) fn is_known(store: &Store, request: &Request) -> bool {
     match &request.route {
         Route::Id { id, subject, view: IdView::Whole | IdView::Text } => {
-            // A record that is still to be read may put the id into this subject in another context.
+            // A record that is still to be read may put the id into this subject in another
+            // context.
             let is_certain = |(name, _): Use<'_>| {
                 let (context, wanted) = subject::split(subject);
                 name == subject

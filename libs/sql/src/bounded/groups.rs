@@ -14,7 +14,8 @@ pub(super) struct Groups {
     grouping: Grouping,
     /// The states of the aggregates by key, in the order of each group's first row.
     states: IndexMap<Vec<Value>, Vec<Value>>,
-    /// The inputs that aggregates with DISTINCT have had, with the positions of group and aggregate.
+    /// The inputs that aggregates with DISTINCT have had, with the positions of group and
+    /// aggregate.
     seen: IndexSet<(usize, usize, Value)>,
     key: Vec<Value>,
     released: usize,

@@ -216,7 +216,8 @@ impl Shape {
             Shape::Number(digits) => digits.ty(),
             Shape::Array(element) => Type::array(element.ty()),
             Shape::Object(fields) if !fields.is_empty() => {
-                // Names are in upper case, as a statement without quotes has them, unless two would meet.
+                // Names are in upper case, as a statement without quotes has them, unless two would
+                // meet.
                 let mut counts = IndexMap::<String, usize>::new();
                 fields.keys().for_each(|name| *counts.entry(name.to_uppercase()).or_default() += 1);
                 let named = |name: &String| Some(name.to_uppercase()).filter(|upper| counts[upper] == 1);
@@ -245,7 +246,8 @@ impl Digits {
         self.is_beyond_double |= digits > DOUBLE_DIGITS || rounded() != Some(exact);
     }
 
-    /// A DOUBLE has room for the fractions that the sample lacks, so it is taken if it loses no digit.
+    /// A DOUBLE has room for the fractions that the sample lacks, so it is taken if it loses no
+    /// digit.
     fn ty(&self) -> Type {
         let precision =
             (self.whole + self.scale).max(PRECISION_MIN).max(self.scale + 19).min(MAX_PRECISION.into());

@@ -36,8 +36,8 @@ enum Meaning {
 }
 
 impl Input {
-    /// A topic with the columns that [`infer`](super::infer) has found. They are a guess, so a value
-    /// that does not fit is NULL, and its record is still a row.
+    /// A topic with the columns that [`infer`](super::infer) has found. They are a guess, so a
+    /// value that does not fit is NULL, and its record is still a row.
     pub fn topic(source: Source, registry: Option<Arc<dyn Registry>>) -> Input {
         Input { origin: Origin::Records(source, registry, Meaning::Record), records: None }
     }

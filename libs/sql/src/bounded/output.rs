@@ -1,4 +1,5 @@
-//! The last steps of a query: `HAVING`, the select list, `DISTINCT`, `ORDER BY`, `OFFSET` and `LIMIT`.
+//! The last steps of a query: `HAVING`, the select list, `DISTINCT`, `ORDER BY`, `OFFSET` and
+//! `LIMIT`.
 
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};

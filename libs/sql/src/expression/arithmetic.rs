@@ -1,7 +1,8 @@
 //! The five operators on numbers.
 //!
-//! In ksqlDB, as in Java, integers wrap around and NULL is an error, and so is a quotient of decimals
-//! that is not exact. By the standard rules an overflow is an error, and the quotient is rounded.
+//! In ksqlDB, as in Java, integers wrap around and NULL is an error, and so is a quotient of
+//! decimals that is not exact. By the standard rules an overflow is an error, and the quotient is
+//! rounded.
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, Zero};

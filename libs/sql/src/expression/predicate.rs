@@ -70,7 +70,8 @@ impl Compiler<'_> {
     }
 
     pub(super) fn compare(&mut self, operator: Comparison, left: &Expr, right: &Expr) -> Result<Node> {
-        // A literal takes the type of the other side, which is simplest with the literal on the right.
+        // A literal takes the type of the other side, which is simplest with the literal on the
+        // right.
         if matches!(left.kind, ExprKind::Literal(_)) && !matches!(right.kind, ExprKind::Literal(_)) {
             return self.tests(right, &[(operator.flipped(), left)]);
         }

@@ -10,7 +10,7 @@ use crate::json::Json;
 use crate::parsed::{MAX_NAME_BYTES, SchemaError};
 
 /// The address of a schema without `$id`. It has a path, so that relative addresses resolve.
-const ROOT_ADDRESS: &str = "schema:///root/";
+const ROOT_ADDRESS: &str = "schema:///top/";
 
 pub(super) const REFERENCE_KEYWORDS: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 /// Their values are objects whose keys are the author's, and no keywords.

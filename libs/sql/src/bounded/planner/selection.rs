@@ -164,7 +164,8 @@ impl<'a> List<'a> {
     }
 }
 
-/// The columns of `*` or `source.*`. One whose name two relations have gets its relation's in front.
+/// The columns of `*` or `source.*`. One whose name two relations have gets its relation's in
+/// front.
 fn starred(source: Option<&str>, relations: &[Relation]) -> Result<Vec<(String, Expr)>> {
     let chosen = relations.iter().filter(|relation| source.is_none_or(|source| source == relation.qualifier));
     let all: Vec<(&str, &str)> = chosen
