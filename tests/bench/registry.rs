@@ -6,7 +6,6 @@ use ottla_kafka::{Config, Producer, ProducerRecord};
 use ottla_link::links::wait;
 use ottla_tests::part::Part;
 use ottla_tests::peer::{Kind, Peer};
-use serde_json::json;
 
 const SIZES: [u32; 3] = [0, 100_000, 1_000_000];
 const VERSIONS_PER_SUBJECT: u32 = 10;
@@ -37,17 +36,16 @@ fn main() {
     }
 }
 
-/// An Avro record of five to fourteen fields, about 600 bytes in the topic.
+/// An Avro record of five to fourteen fields, about 700 bytes in the topic.
 fn version(index: u32) -> ProducerRecord {
     let (number, version) = (index / VERSIONS_PER_SUBJECT, index % VERSIONS_PER_SUBJECT + 1);
     let subject = format!("topic-{number}-value");
-    let field = |at| json!({"name": format!("field_{at}"), "type": "string", "default": ""});
-    let fields: Vec<_> = (0..4 + version).map(field).collect();
-    let schema = json!({"type": "record", "name": format!("Record{number}"), "fields": fields}).to_string();
+    let field = |at| format!(r#"{{\"name\":\"field_{at}\",\"type\":\"string\",\"default\":\"\"}}"#);
+    let (id, fields) = (index + 1, (0..4 + version).map(field).collect::<Vec<_>>().join(","));
+    let schema = format!(r#"{{\"type\":\"record\",\"name\":\"Record{number}\",\"fields\":[{fields}]}}"#);
     let key = format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":{version},"magic":1}}"#);
-    let value =
-        json!({"subject": subject, "version": version, "id": index + 1, "schema": schema, "deleted": false});
-    ProducerRecord::new("_schemas", value.to_string()).with_key(key)
+    let value = format!(r#"{{"subject":"{subject}","version":{version},"id":{id},"schema":"{schema}"}}"#);
+    ProducerRecord::new("_schemas", value).with_key(key)
 }
 
 fn resident_mb(pid: u32) -> f64 {
