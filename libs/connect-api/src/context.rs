@@ -1,4 +1,4 @@
-//! What a plugin may know of its surroundings, and ask of the worker.
+//! A plugin's context: the worker's environment, and a task's requests to the worker.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -28,7 +28,7 @@ impl Clock for AtomicI64 {
     }
 }
 
-/// What all plugins of a worker share.
+/// The settings and services that all plugins of a worker share.
 #[derive(Clone, Debug)]
 pub struct Environment {
     pub(crate) clock: Arc<dyn Clock>,
@@ -59,7 +59,7 @@ struct Shared {
     requests: Mutex<Vec<Request>>,
 }
 
-/// What a task has asked for during a call. The pipeline acts on it when the call returns.
+/// A request that a task made during a call. The pipeline acts on it when the call returns.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The result of a plugin's call.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What went wrong, and the key of the configuration that mends it, if there is one.
+/// A plugin's error, with the configuration key that mends it, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Error {
@@ -19,7 +19,7 @@ pub struct Error {
     pub key: Option<String>,
 }
 
-/// What the worker does about an [`Error`].
+/// The kind of an [`Error`], which decides how the worker handles it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ErrorKind {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ConfigValue, Error, Result};
 
-/// What REST shows in the place of a password.
+/// The text that replaces a password in REST responses.
 const HIDDEN: &str = "[hidden]";
 
 /// The type of a key's value.
@@ -155,7 +155,7 @@ impl ConfigKey {
         Self { importance: Importance::Low, ..self }
     }
 
-    /// What the key does, for forms and REST.
+    /// Sets the key's documentation, which forms and REST show.
     #[must_use]
     pub fn doc(self, documentation: impl Into<String>) -> Self {
         Self { documentation: Some(documentation.into()), ..self }

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 const READ_BYTES: usize = 64 << 10;
 
-/// What the byte order mark of a file says. A file without one is UTF-8.
+/// A file's encoding, from its byte order mark. A file without one is UTF-8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
     Utf8,
