@@ -132,6 +132,8 @@ fn extensions_are_judged_as_by_java_and_refusals_name_subject_and_cause() {
         let said = served.openssl(0, &format!("-tls1_2 -brief -cipher DEFAULT@SECLEVEL=0 {own}"));
         assert!(said.contains("alert") && !said.contains("ESTABLISHED"), "{name}: {said}");
         served.node.until(cause, || served.node.output()[before..].contains(cause));
+        // A node logs only twenty refusals a second.
+        std::thread::sleep(std::time::Duration::from_millis(60));
     }
     refused(served.ask(1, ""), r#"names "localhost", which the name constraints of "CN=limited""#);
     refused(served.ask(2, ""), "is not for a server: its extendedKeyUsage lacks serverAuth");
