@@ -1,0 +1,155 @@
+// @ts-check
+// A visitor of the console, and the checks that hold for each of its views.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { HANGS, LAPTOP, PHONE, ROOT, launch, resolved } from "../page.mjs";
+
+/** Playwright is installed outside of the sources, and so are its types. @typedef {any} Page */
+/** @typedef {{lang?: string, theme?: string, viewport?: typeof LAPTOP, user?: {username: string, password: string}}} Settings */
+
+const SHOTS = process.env.OTTLA_TEST_SHOTS ?? join(ROOT, ".tools/screenshots");
+/** A failed call is logged by the browser itself; the tests look at what the page makes of it. */
+const LOGGED_BY_BROWSER = /^Failed to load resource|^WebSocket connection/;
+
+/**
+ * Runs the tests whose names contain OTTLA_TEST_ONLY, each in a page of its own.
+ * @template Given
+ * @param {string} url The cluster's.
+ * @param {Given} given
+ * @param {Record<string, (visitor: Visitor, given: Given) => Promise<void>>} tests
+ * @param {Settings} [settings]
+ */
+export async function visit(url, given, tests, settings = {}) {
+  const browser = await launch();
+  await mkdir(SHOTS, { recursive: true });
+  try {
+    for (const [name, test] of Object.entries(tests).filter(([name]) => name.includes(process.env.OTTLA_TEST_ONLY ?? ""))) {
+      const visitor = await Visitor.enter(browser, url, settings);
+      await test(visitor, given).catch(async (error) => {
+        await visitor.page.screenshot({ path: join(SHOTS, "console-failed.png") });
+        throw new Error(`${name} (see console-failed.png)\n${visitor.complaints.join("\n")}`, { cause: error });
+      });
+      await visitor.leave();
+      console.log(`ok  ${name}`);
+    }
+  } finally {
+    await browser.close();
+  }
+}
+
+export class Visitor {
+  /** Errors of the page, and requests that leave its host. @type {string[]} */
+  complaints = [];
+  /** Since the last `open`. */
+  clicks = 0;
+
+  /**
+   * @param {Page} page
+   * @param {string} url
+   * @param {Settings} settings
+   */
+  constructor(page, url, settings) {
+    this.page = page;
+    this.url = url;
+    this.settings = { lang: "en", theme: "light", ...settings };
+    page.setDefaultTimeout(Number(process.env.OTTLA_TEST_PATIENCE_MS ?? HANGS));
+    page.on("pageerror", (/** @type {Error} */ error) => this.complaints.push(String(error)));
+    page.on("console", (/** @type {any} */ message) => {
+      if (message.type() === "error" && !LOGGED_BY_BROWSER.test(message.text())) this.complaints.push(message.text());
+    });
+    page.on("request", (/** @type {any} */ request) => {
+      if (![url, "data:", "blob:"].some((own) => request.url().startsWith(own))) this.complaints.push(`leaves the host: ${request.url()}`);
+    });
+  }
+
+  /**
+   * @param {any} browser
+   * @param {string} url
+   * @param {Settings} settings
+   */
+  static async enter(browser, url, settings) {
+    const context = await browser.newContext({ viewport: settings.viewport ?? LAPTOP, httpCredentials: settings.user, timezoneId: "Asia/Seoul" });
+    return new Visitor(await context.newPage(), url, settings);
+  }
+
+  /**
+   * Another visitor in the same browser, who has to `leave`.
+   * @param {Settings} settings
+   */
+  other(settings) {
+    return Visitor.enter(this.page.context().browser(), this.url, { ...this.settings, ...settings });
+  }
+
+  async leave() {
+    await this.page.context().close();
+    assert.deepEqual(this.complaints, []);
+  }
+
+  /**
+   * @param {string} [path]
+   * @param {Record<string, string>} [query]
+   */
+  async open(path = "", query = {}) {
+    const { lang, theme } = this.settings;
+    await this.page.goto(`${this.url}console/${path}?${new URLSearchParams({ lang, theme, ...query })}`);
+    await this.page.locator("main").waitFor();
+    this.clicks = 0;
+  }
+
+  /**
+   * A link or a button by its name; of a dialog while one is open.
+   * @param {string | RegExp} name
+   */
+  control(name) {
+    const place = this.page.locator("dialog[open], body:not(:has(dialog[open]))");
+    return place.getByRole("link", { name, exact: true }).or(place.getByRole("button", { name, exact: true })).first();
+  }
+
+  /** @param {string | RegExp} name */
+  async click(name) {
+    await this.control(name).click();
+    this.clicks += 1;
+  }
+
+  /** @param {string | RegExp} label */
+  field(label) {
+    return this.page.getByLabel(label, { exact: true }).last();
+  }
+
+  /** @param {string | RegExp} text */
+  sees(text) {
+    return this.page.getByText(text).filter({ visible: true }).first().waitFor();
+  }
+
+  /**
+   * The row of a table that holds all these texts.
+   * @param {(string | RegExp)[]} texts
+   */
+  row(...texts) {
+    return texts.reduce((rows, hasText) => rows.filter({ hasText }), this.page.locator("tbody tr")).first();
+  }
+
+  /**
+   * Takes pictures of the view as it is, light on a laptop and dark on a phone in English, and the
+   * other way round in Korean. Gives what axe finds, and whether the page scrolls sideways.
+   * @param {string} name
+   */
+  async inspect(name) {
+    const { page, settings } = this;
+    if (!(await page.evaluate("'axe' in window"))) await page.evaluate(readFileSync(resolved("axe-core"), "utf8"));
+    const faults = [];
+    for (const viewport of [PHONE, LAPTOP]) {
+      const theme = (viewport === PHONE) === (settings.lang === "en") ? "dark" : "light";
+      const place = `console-${name}-${viewport.width}-${settings.lang}-${theme}`;
+      await page.setViewportSize(viewport);
+      await page.evaluate((/** @type {string} */ theme) => (document.documentElement.dataset.theme = theme), theme);
+      await page.screenshot({ path: join(SHOTS, `${place}.png`), animations: "disabled" });
+      const { violations } = await page.evaluate("axe.run({ resultTypes: ['violations'] })");
+      for (const { id, nodes } of violations) faults.push(`${place}: ${id}: ${nodes[0].html.slice(0, 160)}`);
+      if (await page.evaluate("document.documentElement.scrollWidth > innerWidth")) faults.push(`${place}: it scrolls sideways`);
+    }
+    return faults;
+  }
+}
