@@ -1,0 +1,145 @@
+//! [`Cause`]: the reason for a status, as data and in words.
+
+use serde::{Deserialize, Serialize};
+
+/// Why a partition has its status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Cause {
+    /// The lag is no more than the allowed lag.
+    CaughtUp,
+    /// The offset moves, and the lag has not grown for long.
+    KeepingUp,
+    /// Records are unread, but not long enough for a verdict.
+    Waiting,
+    /// The lag never fell within the window.
+    Growing { from: i64, to: i64 },
+    /// All commits of the window have this offset.
+    Stalled { offset: i64 },
+    /// The last commit is older than the window is long.
+    Stopped { silent_seconds: i64 },
+    /// The group had members, and has none now.
+    NoMembers,
+    /// The offset went back, and has not regained its place.
+    Rewound { from: i64, to: i64 },
+    /// The log starts so many records after the committed offset.
+    Deleted { records: i64 },
+    /// The group stands at the last stable offset.
+    OpenTransaction { last_stable_offset: i64 },
+    /// The log end is unknown.
+    LeaderUnreachable,
+    /// Nothing is committed.
+    NoOffsets,
+}
+
+impl Cause {
+    /// One or two sentences.
+    pub fn english(&self) -> String {
+        match *self {
+            Self::CaughtUp => "The group has caught up.".into(),
+            Self::KeepingUp => "The group is reading, and its lag is not growing steadily.".into(),
+            Self::Waiting => "Records are waiting, but not yet long enough to call it a fault.".into(),
+            Self::Growing { from, to } => format!(
+                "The group does not keep up: its lag went from {} to {} and never fell.",
+                with_commas(from),
+                with_commas(to)
+            ),
+            Self::Stalled { offset } => {
+                format!("The consumer is alive but stuck: it stays at offset {offset} while records wait.")
+            }
+            Self::Stopped { silent_seconds } => {
+                format!(
+                    "Records are waiting, and the last commit was {} ago.",
+                    duration_in_english(silent_seconds)
+                )
+            }
+            Self::NoMembers => "Records are waiting, and the group has no members left.".into(),
+            Self::Rewound { from, to } => {
+                format!("The offset went back from {from} to {to}, so records are read again.")
+            }
+            Self::Deleted { records: 1 } => "1 record was deleted before the group read it.".into(),
+            Self::Deleted { records } => {
+                format!("{} records were deleted before the group read them.", with_commas(records))
+            }
+            Self::OpenTransaction { last_stable_offset } => format!(
+                "A transaction is open at offset {last_stable_offset}. A read_committed consumer waits there \
+                 until it ends."
+            ),
+            Self::LeaderUnreachable => {
+                "The partition's leader cannot be reached, so the lag is unknown.".into()
+            }
+            Self::NoOffsets => "The group has not committed an offset yet.".into(),
+        }
+    }
+
+    /// The same in Korean.
+    pub fn korean(&self) -> String {
+        match *self {
+            Self::CaughtUp => "다 따라잡았습니다.".into(),
+            Self::KeepingUp => "읽고 있으며, lag이 계속 늘지는 않습니다.".into(),
+            Self::Waiting => "읽지 않은 record가 있지만, 아직 문제로 볼 만큼 오래되지 않았습니다.".into(),
+            Self::Growing { from, to } => format!(
+                "쓰는 속도를 따라가지 못합니다. lag이 한 번도 줄지 않았습니다({} → {}).",
+                with_commas(from),
+                with_commas(to)
+            ),
+            Self::Stalled { offset } => {
+                format!("consumer는 살아 있지만, 읽을 record가 있는데도 offset {offset}에 멈춰 있습니다.")
+            }
+            Self::Stopped { silent_seconds } => {
+                let silent = duration(silent_seconds, ["일", "시간", "분", "초"]);
+                format!("읽을 record가 있는데 {silent} 동안 commit이 없습니다.")
+            }
+            Self::NoMembers => "읽을 record가 있는데 group에 남은 member가 없습니다.".into(),
+            Self::Rewound { from, to } => {
+                format!("offset이 뒤로 돌아가({from} → {to}) record를 다시 읽습니다.")
+            }
+            Self::Deleted { records } => {
+                format!("record {}개가 읽기 전에 삭제되었습니다.", with_commas(records))
+            }
+            Self::OpenTransaction { last_stable_offset } => format!(
+                "offset {last_stable_offset}에 transaction이 열려 있습니다. read_committed consumer는 \
+                 transaction이 끝날 때까지 여기서 기다립니다."
+            ),
+            Self::LeaderUnreachable => "partition의 leader에 연결할 수 없어 lag을 알 수 없습니다.".into(),
+            Self::NoOffsets => "아직 commit한 offset이 없습니다.".into(),
+        }
+    }
+}
+
+/// A count as people read it: `20,000`.
+#[doc(hidden)]
+pub fn with_commas(count: i64) -> String {
+    match count {
+        ..1_000 => count.to_string(),
+        _ => format!("{},{:03}", with_commas(count / 1_000), count % 1_000),
+    }
+}
+
+/// Seconds as people read them: `95 s`, `12 min`.
+#[doc(hidden)]
+pub fn duration_in_english(seconds: i64) -> String {
+    duration(seconds, [" days", " h", " min", " s"])
+}
+
+/// In the largest unit that fits twice.
+fn duration(seconds: i64, [days, hours, minutes, of_seconds]: [&str; 4]) -> String {
+    let units = [(86_400, days), (3_600, hours), (60, minutes)];
+    let (length, unit) =
+        units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, of_seconds));
+    format!("{}{unit}", seconds / length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_and_times_are_written_for_people() {
+        assert_eq!([999, 1_000, 20_005].map(with_commas), ["999", "1,000", "20,005"]);
+        assert_eq!(with_commas(i64::MAX), "9,223,372,036,854,775,807");
+        assert_eq!([119, 120, 7_200, 200_000].map(duration_in_english), ["119 s", "2 min", "2 h", "2 days"]);
+    }
+}

@@ -1,0 +1,107 @@
+//! [`Log`]: the sampled offsets of one partition.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Timestamp;
+
+/// Burrow keeps as many log ends as commits.
+const BURROW_SAMPLES: usize = 10;
+/// Enough to give each commit of the last minute its lag.
+const RECENT_MAX: usize = 14;
+/// Ten minutes of a busy log. Older records are dated by their timestamps.
+const GROWTH_MAX: usize = 120;
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: Timestamp,
+    end: i64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Log {
+    pub(crate) start: Option<i64>,
+    /// Only while a transaction is open.
+    pub(crate) last_stable_offset: Option<i64>,
+    /// The leader has not answered since then.
+    pub(crate) unreachable_since: Option<Timestamp>,
+    /// The last samples, the oldest first.
+    recent: VecDeque<Sample>,
+    /// The last samples at which the end had moved.
+    growth: VecDeque<Sample>,
+}
+
+/// When a record came into the log, by samples alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    /// In the interval before this sample.
+    At(Timestamp),
+    /// At any time before the oldest sample.
+    Before(Timestamp),
+}
+
+impl Log {
+    pub(crate) fn sample(&mut self, at: Timestamp, end: i64) {
+        let (sample, last_end) = (Sample { at, end }, self.recent.back().map(|last| last.end));
+        // The log was truncated, or its topic created anew: the old samples are of other records.
+        if last_end.is_some_and(|last_end| end < last_end) {
+            *self = Self::default();
+        }
+        if last_end != Some(end) {
+            push_bounded(&mut self.growth, sample, GROWTH_MAX);
+        }
+        push_bounded(&mut self.recent, sample, RECENT_MAX);
+        self.unreachable_since = None;
+    }
+
+    /// Adds an end from before the first sample, which the records' timestamps have told.
+    pub(crate) fn recall(&mut self, at: Timestamp, end: i64) {
+        let place = self.recent.partition_point(|sample| sample.at < at);
+        if let Some(next) = self.recent.get(place).filter(|_| self.recent.len() < RECENT_MAX) {
+            self.recent.insert(place, Sample { at, end: end.min(next.end) });
+        }
+    }
+
+    /// The high watermark, unless the leader is unreachable.
+    pub(crate) fn end(&self) -> Option<i64> {
+        self.recent.back().filter(|_| self.unreachable_since.is_none()).map(|last| last.end)
+    }
+
+    /// Whether one of the last log ends was at or before an offset.
+    pub(crate) fn ended_recently_by(&self, offset: i64) -> bool {
+        self.recent.iter().rev().take(BURROW_SAMPLES).any(|sample| sample.end <= offset)
+    }
+
+    /// The end that Burrow would have known at a time: that of the sample before, or its first.
+    pub(crate) fn end_known_at(&self, at: Timestamp) -> Option<i64> {
+        self.recent.iter().rfind(|sample| sample.at <= at).or(self.recent.front()).map(|sample| sample.end)
+    }
+
+    /// The lag of an offset at a time, between the samples around it. Against the earlier sample
+    /// alone, the lag would seem to fall whenever two commits follow the same sample.
+    pub(crate) fn lag_at(&self, at: Timestamp, offset: i64) -> Option<i64> {
+        let next = self.recent.partition_point(|sample| sample.at <= at);
+        let before = self.recent.get(next.checked_sub(1)?)?;
+        let after = self.recent.get(next).filter(|after| after.at > before.at && offset < before.end);
+        let grown = after.map_or(0, |after| {
+            let between = |from: i64, to: i64| i128::from(to) - i128::from(from);
+            between(before.end, after.end).saturating_mul(between(before.at, at))
+                / between(before.at, after.at)
+        });
+        Some(before.end.saturating_add(grown.try_into().ok()?).saturating_sub(offset).max(0))
+    }
+
+    /// `None` for an offset at or after the end.
+    pub(crate) fn arrival_of(&self, offset: i64) -> Option<Arrival> {
+        let place = self.growth.partition_point(|sample| sample.end <= offset);
+        let at = self.growth.get(place)?.at;
+        Some(if place == 0 { Arrival::Before(at) } else { Arrival::At(at) })
+    }
+}
+
+/// Drops the oldest entry of a full queue.
+pub(crate) fn push_bounded<T>(queue: &mut VecDeque<T>, entry: T, len_max: usize) {
+    if queue.len() >= len_max {
+        queue.pop_front();
+    }
+    queue.push_back(entry);
+}

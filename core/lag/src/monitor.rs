@@ -1,0 +1,217 @@
+//! [`Monitor`]: the client that watches all groups of a cluster, in rounds.
+
+mod commits;
+mod groups;
+mod logs;
+
+use ottla_base::time::{Instant, Now, Timestamp};
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_client::{
+    Cluster, Consumer, Destination, Failure, LinkEffect, LinkEvent, Reply, RequestId, Session, SessionConfig,
+    Target, Topics,
+};
+use ottla_protocol::Request;
+
+use self::commits::OffsetsTopic;
+use self::groups::Groups;
+use self::logs::{Lookup, Probes};
+use crate::tracker::{Partition, WantedProbe};
+use crate::{INTERVAL_MS, Report, Rules, Tracker};
+
+/// A broker that takes longer counts as unreachable for the rest of the round.
+const REQUEST_TIMEOUT_MS: i64 = 10_000;
+
+/// Joins no group, commits nothing and creates no topic.
+///
+/// The shell performs [`Monitor::take_effects`], hands the links' events to [`Monitor::handle`],
+/// and calls [`Monitor::tick`] after them and at [`Monitor::deadline`].
+#[derive(Debug)]
+pub struct Monitor {
+    /// A consumer has it during [`Step::Commits`].
+    session: Session,
+    tracker: Tracker,
+    step: Step,
+    next_round: Instant,
+    has_reported: bool,
+    /// The requests of this step, each with its broker.
+    asked: BTreeMap<RequestId, (i32, Question)>,
+    /// The brokers that have failed in this round.
+    unreachable: BTreeSet<i32>,
+    /// The partitions whose end this round has not learnt.
+    unsampled: BTreeSet<Partition>,
+    offsets_topic: OffsetsTopic,
+    groups: Groups,
+    probes: Probes,
+}
+
+/// The steps of a round, in order. Each ends when its requests are answered.
+#[derive(Debug)]
+enum Step {
+    Rest,
+    /// Waits for metadata that is newer than this epoch.
+    Metadata {
+        epoch: u64,
+        until: Instant,
+    },
+    /// Asks for the offsets of logs, and lists the groups.
+    Logs,
+    /// Reads `__consumer_offsets` up to its sampled ends.
+    Commits {
+        reader: Box<Consumer>,
+        until: Instant,
+    },
+    /// Asks for members, and for the offsets that could not be read.
+    Members,
+    /// Looks at the oldest unread records.
+    Records,
+}
+
+#[derive(Debug)]
+enum Question {
+    Offsets(Lookup),
+    Record(WantedProbe),
+    Groups(groups::Question),
+}
+
+impl Monitor {
+    /// Begins its first round at the first tick.
+    pub fn new(bootstrap: Vec<Target>, rules: Rules) -> Self {
+        let (client_id, request_timeout_ms) = ("ottla-lag".into(), REQUEST_TIMEOUT_MS);
+        let mut session =
+            Session::new(SessionConfig { bootstrap, client_id, request_timeout_ms, ..Default::default() });
+        session.want_topics(Instant(0), Topics::All, false);
+        session.set_retry_backoff_max(INTERVAL_MS);
+        Self {
+            session,
+            tracker: Tracker::new(rules),
+            step: Step::Rest,
+            next_round: Instant(0),
+            has_reported: false,
+            asked: BTreeMap::new(),
+            unreachable: BTreeSet::new(),
+            unsampled: BTreeSet::new(),
+            offsets_topic: OffsetsTopic::default(),
+            groups: Groups::default(),
+            probes: Probes::default(),
+        }
+    }
+
+    /// Takes an event of a link.
+    pub fn handle(&mut self, now: Now, event: LinkEvent) {
+        self.session().handle(now.monotonic, event);
+    }
+
+    /// Does the work that is due. A round ends with its report.
+    pub fn tick(&mut self, now: Now) -> Option<Report> {
+        loop {
+            if !self.work(now) {
+                return None;
+            }
+            self.step = match std::mem::replace(&mut self.step, Step::Rest) {
+                Step::Rest => self.begin_round(now.monotonic),
+                Step::Metadata { .. } => self.ask_for_logs(now),
+                Step::Logs => self.begin_reading(now),
+                Step::Commits { reader, .. } => self.end_reading(now, *reader),
+                Step::Members => self.ask_for_records(now),
+                Step::Records => return Some(self.report(now.wall)),
+            };
+        }
+    }
+
+    /// When [`Monitor::tick`] has something to do.
+    pub fn deadline(&self) -> Option<Instant> {
+        let (of_step, of_links) = match &self.step {
+            Step::Rest => (Some(self.next_round), self.session.deadline()),
+            Step::Metadata { until, .. } => (self.has_reported.then_some(*until), self.session.deadline()),
+            Step::Commits { reader, until } => (Some(*until), reader.deadline()),
+            Step::Logs | Step::Members | Step::Records => (None, self.session.deadline()),
+        };
+        of_step.into_iter().chain(of_links).min()
+    }
+
+    /// What the shell is to do.
+    pub fn take_effects(&mut self) -> Vec<LinkEffect> {
+        self.session().take_effects()
+    }
+
+    /// The brokers and topics, as of the last metadata.
+    pub fn cluster(&mut self) -> &Cluster {
+        self.session().cluster()
+    }
+
+    /// Why the last request for metadata has failed.
+    pub fn trouble(&mut self) -> Option<&Failure> {
+        self.session().trouble()
+    }
+
+    fn session(&mut self) -> &mut Session {
+        match &mut self.step {
+            Step::Commits { reader, .. } => reader.session(),
+            _ => &mut self.session,
+        }
+    }
+
+    /// Whether the step has ended.
+    fn work(&mut self, now: Now) -> bool {
+        if let Step::Commits { reader, until } = &mut self.step {
+            return self.offsets_topic.read(now, reader, &mut self.tracker) || *until <= now.monotonic;
+        }
+        self.session.tick(now.monotonic);
+        for reply in self.session.take_replies(now.monotonic) {
+            self.take_reply(now.wall, &reply);
+        }
+        match self.step {
+            Step::Rest => self.next_round <= now.monotonic,
+            // Without new metadata the round goes on with the old, and finds the lags unknown.
+            Step::Metadata { epoch, until } => {
+                self.session.metadata_epoch() > epoch || self.has_reported && until <= now.monotonic
+            }
+            Step::Records => {
+                self.send_probes(now.monotonic);
+                self.asked.is_empty()
+            }
+            _ => self.asked.is_empty(),
+        }
+    }
+
+    fn begin_round(&mut self, now: Instant) -> Step {
+        // Rounds keep their pace, unless one has taken too long.
+        let paced = self.next_round.plus_ms(INTERVAL_MS);
+        self.next_round = if self.has_reported && paced > now { paced } else { now.plus_ms(INTERVAL_MS) };
+        self.unreachable.clear();
+        if self.has_reported {
+            self.session.refresh_by(now);
+        }
+        Step::Metadata { epoch: self.session.metadata_epoch(), until: now.plus_ms(INTERVAL_MS) }
+    }
+
+    fn report(&mut self, now: Timestamp) -> Report {
+        self.has_reported = true;
+        self.tracker.report(now)
+    }
+
+    fn ask<R: Request + Send + Sync + 'static>(
+        &mut self,
+        now: Instant,
+        (broker, question): (i32, Question),
+        versions: (i16, i16),
+        request: R,
+    ) {
+        let is_reachable = !self.unreachable.contains(&broker);
+        let sent =
+            is_reachable.then(|| self.session.send(now, &Destination::Node(broker), versions, request));
+        self.asked.extend(sent.flatten().map(|id| (id, (broker, question))));
+    }
+
+    fn take_reply(&mut self, now: Timestamp, reply: &Reply) {
+        let Some((broker, question)) = self.asked.remove(&reply.id) else { return };
+        if matches!(reply.body, Err(Failure::Disconnected(_) | Failure::TimedOut)) {
+            self.unreachable.insert(broker);
+        }
+        match question {
+            Question::Offsets(lookup) => self.take_offsets(now, lookup, reply),
+            Question::Record(wanted) => self.take_record(now, wanted, reply),
+            Question::Groups(question) => self.groups.take(broker, question, reply),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Reads the commits in `__consumer_offsets`.
+//!
+//! Only that topic tells when a commit was made, and that the same offset was committed again. But
+//! a partition of it may be forbidden, offline, too long to replay, or blocked by an open
+//! transaction. The offsets of its groups are then asked for instead, in every round.
+
+use ottla_base::time::{Now, Timestamp};
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_client::{AutoOffsetReset, Consumer, ConsumerConfig, ConsumerEvent, ConsumerRecord, Session};
+use ottla_log::record::Compressors;
+use ottla_protocol::records::group::{GroupKey, GroupValue};
+
+use super::{Monitor, Step};
+use crate::{RuleSet, Tracker};
+
+const TOPIC: &str = "__consumer_offsets";
+/// A round reads for this long at most.
+const READING_MS_MAX: i64 = 5_000;
+
+#[derive(Debug, Default)]
+pub(super) struct OffsetsTopic {
+    /// By index; empty while the topic is missing or hidden.
+    partitions: Vec<Progress>,
+    /// The partitions that this round reads, each up to an offset.
+    reading: BTreeMap<i32, i64>,
+    is_denied: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    position: Option<i64>,
+    /// This round has learnt its end.
+    is_online: bool,
+    /// Commits were passed over, and it has not been read to its end since.
+    has_gap: bool,
+    /// It has a gap, or had one as this round began.
+    is_polled: bool,
+}
+
+impl Monitor {
+    pub(super) fn begin_reading(&mut self, now: Now) -> Step {
+        for partition in std::mem::take(&mut self.unsampled) {
+            self.tracker.sample(now.wall, partition, None);
+        }
+        let topic = &mut self.offsets_topic;
+        let count = self.session.cluster().topics.get(TOPIC).map_or(0, |known| known.partitions.len());
+        topic.partitions.resize(count, Progress::default());
+        let mut assignment = Vec::new();
+        for (index, progress) in (0..).zip(&mut topic.partitions) {
+            let end = self.tracker.end_of(&(TOPIC.to_owned(), index));
+            (progress.is_online, progress.is_polled) = (end.is_some(), progress.has_gap || topic.is_denied);
+            if let Some(end) = end.filter(|end| *end != progress.position.unwrap_or(0) && !topic.is_denied) {
+                topic.reading.insert(index, end);
+                assignment.push(((TOPIC.into(), index), progress.position));
+            }
+        }
+        let config = ConsumerConfig {
+            session: self.session.config().clone(),
+            auto_offset_reset: AutoOffsetReset::Earliest,
+            // Burrow counts the commits of aborted transactions too.
+            read_committed: self.tracker.rule_set() == RuleSet::Ottla,
+            fetch_max_wait_ms: 0,
+            ..Default::default()
+        };
+        let session = std::mem::replace(&mut self.session, Session::new(config.session.clone()));
+        let reader = Box::new(Consumer::assign(config, assignment).following(session));
+        Step::Commits { reader, until: now.monotonic.plus_ms(READING_MS_MAX) }
+    }
+
+    pub(super) fn end_reading(&mut self, now: Now, mut reader: Consumer) -> Step {
+        std::mem::swap(&mut self.session, reader.session());
+        for (index, end) in std::mem::take(&mut self.offsets_topic.reading) {
+            self.offsets_topic.end_partition(index, None, end);
+        }
+        self.ask_for_members(now.monotonic);
+        Step::Members
+    }
+}
+
+impl OffsetsTopic {
+    /// Whether all commits of a group are seen.
+    pub(super) fn is_read(&self, group: &str) -> bool {
+        self.progress_of(group).is_some_and(|progress| !progress.is_polled)
+    }
+
+    /// Whether the partition of a group has no leader that answers.
+    pub(super) fn is_offline(&self, group: &str) -> bool {
+        self.progress_of(group).is_some_and(|progress| !progress.is_online)
+    }
+
+    /// By Kafka's rule: Java's hash of the id.
+    fn progress_of(&self, group: &str) -> Option<&Progress> {
+        let hash =
+            group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+        let hash = usize::try_from(hash.checked_abs().unwrap_or(0)).ok()?;
+        self.partitions.get(hash.checked_rem(self.partitions.len())?)
+    }
+
+    /// Takes the records that have come. True when there is nothing left to wait for.
+    pub(super) fn read(&mut self, now: Now, reader: &mut Consumer, tracker: &mut Tracker) -> bool {
+        loop {
+            reader.tick(now, &Compressors::default());
+            reader.poll_each(usize::MAX, |record| _ = replay(now.wall, &record, tracker));
+            if !reader.needs_tick() {
+                break;
+            }
+        }
+        for event in reader.take_events() {
+            match event {
+                ConsumerEvent::TopicError(topic, _) if topic == TOPIC => self.is_denied = true,
+                ConsumerEvent::Corrupt(partition, _) => reader.skip_unreadable(&partition),
+                _ => {}
+            }
+        }
+        // Without lag but short of the end, the reader stands before an open transaction.
+        let has_ended = |(index, end): &(&i32, &i64)| {
+            let partition = (TOPIC.into(), **index);
+            reader.position(&partition) >= Some(**end) || reader.lag(&partition) == Some(0)
+        };
+        let ended: BTreeSet<_> =
+            self.reading.iter().filter(has_ended).map(|(index, end)| (*index, *end)).collect();
+        for (index, end) in ended {
+            let partition = (TOPIC.into(), index);
+            self.end_partition(index, reader.position(&partition), end);
+            self.reading.remove(&index);
+            reader.remove_partition(&partition);
+        }
+        self.reading.is_empty() || self.is_denied
+    }
+
+    fn end_partition(&mut self, index: i32, position: Option<i64>, end: i64) {
+        if let Some(progress) = usize::try_from(index).ok().and_then(|index| self.partitions.get_mut(index)) {
+            progress.has_gap = position < Some(end);
+            progress.is_polled |= progress.has_gap;
+            progress.position = position.max(Some(end));
+        }
+    }
+}
+
+/// `None` for a record of another kind, and for one that cannot be read.
+fn replay(now: Timestamp, record: &ConsumerRecord, tracker: &mut Tracker) -> Option<()> {
+    let key = GroupKey::decode(record.key.clone()?).ok()?;
+    let (group, partition) = match &key {
+        GroupKey::OffsetCommit(key) => (&key.group, (key.topic.to_string(), key.partition)),
+        GroupKey::LegacyOffsetCommit(key) => (&key.group, (key.topic.to_string(), key.partition)),
+        _ => return None,
+    };
+    let committed = match record.value.clone().map(|value| key.decode_value(value)).transpose().ok()? {
+        Some((GroupValue::OffsetCommit(value), _)) => Some((value.offset, value.commit_timestamp)),
+        Some((GroupValue::LegacyOffsetCommit(value), _)) => Some((value.offset, value.commit_timestamp)),
+        _ => None,
+    };
+    // Clients take a negative offset for none.
+    match committed.filter(|(offset, _)| *offset >= 0) {
+        Some((offset, timestamp)) => tracker.commit(now, group, partition, offset, timestamp),
+        None => tracker.delete_offset(group, &partition),
+    }
+    Some(())
+}

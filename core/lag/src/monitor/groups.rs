@@ -1,0 +1,262 @@
+//! The monitor's questions to coordinators: groups, members, and offsets that cannot be read.
+
+use ottla_base::time::{Instant, Timestamp};
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_client::{Reply, assigned_partitions};
+use ottla_protocol::Str;
+use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use ottla_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    ListGroupsRequest, ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
+    ShareGroupDescribeRequest, ShareGroupDescribeResponse, StreamsGroupDescribeRequest,
+    StreamsGroupDescribeResponse,
+};
+
+use super::Monitor;
+use crate::tracker::Partition;
+use crate::{Membership, Owner};
+
+/// Groups of other protocols, such as Connect's workers, consume nothing.
+const PROTOCOL_TYPES: [&str; 4] = ["", "consumer", "share", "streams"];
+
+#[derive(Debug)]
+pub(super) enum Question {
+    List,
+    ClassicMembers,
+    ConsumerMembers,
+    StreamsMembers,
+    ShareMembers,
+    ShareOffsets,
+    Offsets(String),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    known: BTreeMap<String, Membership>,
+    /// The brokers that have not listed their groups in this round.
+    silent: BTreeSet<i32>,
+    /// The offsets of this round, each with a share group's own lag.
+    polled: Vec<(String, BTreeMap<Partition, (i64, Option<i64>)>)>,
+}
+
+/// A member's host and client id, and its partitions.
+type Member = (Str, Str, Vec<(Str, i32)>);
+
+impl Monitor {
+    pub(super) fn list_groups(&mut self, now: Instant) {
+        self.groups.known.values_mut().for_each(|group| group.coordinator = None);
+        self.groups.silent = self.session.cluster().brokers.keys().copied().collect();
+        for broker in self.groups.silent.clone() {
+            self.ask(now, question(broker, Question::List), (0, 5), ListGroupsRequest::default());
+        }
+    }
+
+    pub(super) fn ask_for_members(&mut self, now: Instant) {
+        // A group whose coordinator cannot answer stays as it was last seen.
+        let is_complete = self.groups.silent.is_empty() && self.session.is_ready();
+        let topic = &self.offsets_topic;
+        self.groups
+            .known
+            .retain(|id, group| group.coordinator.is_some() || !is_complete || topic.is_offline(id));
+
+        let (mut with_members, mut shares) = (BTreeMap::<_, Vec<Str>>::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut unread = Vec::new();
+        for (id, group) in &self.groups.known {
+            let Some(broker) = group.coordinator else { continue };
+            if group.members > 0 {
+                with_members.entry((broker, group.group_type.clone())).or_default().push(id.into());
+            }
+            if group.group_type == "share" {
+                let all_topics = DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics: None };
+                shares.entry(broker).or_default().push(all_topics);
+            } else if !topic.is_read(id) {
+                unread.push((broker, id.clone()));
+            }
+        }
+        for ((broker, group_type), group_ids) in with_members {
+            self.describe(now, broker, &group_type, group_ids);
+        }
+        for (broker, groups) in shares {
+            self.ask(
+                now,
+                question(broker, Question::ShareOffsets),
+                (0, 1),
+                DescribeShareGroupOffsetsRequest { groups },
+            );
+        }
+        for (broker, id) in unread {
+            let request =
+                OffsetFetchRequest { group_id: id.as_str().into(), topics: None, ..Default::default() };
+            self.ask(now, question(broker, Question::Offsets(id)), (2, 7), request);
+        }
+    }
+
+    fn describe(&mut self, now: Instant, broker: i32, group_type: &str, group_ids: Vec<Str>) {
+        match group_type {
+            "consumer" => {
+                let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
+                self.ask(now, question(broker, Question::ConsumerMembers), (0, 1), request);
+            }
+            "streams" => {
+                let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
+                self.ask(now, question(broker, Question::StreamsMembers), (0, 0), request);
+            }
+            "share" => {
+                let request = ShareGroupDescribeRequest { group_ids, ..Default::default() };
+                self.ask(now, question(broker, Question::ShareMembers), (1, 1), request);
+            }
+            _ => {
+                let request = DescribeGroupsRequest { groups: group_ids, ..Default::default() };
+                self.ask(now, question(broker, Question::ClassicMembers), (0, 6), request);
+            }
+        }
+    }
+
+    /// Hands the tracker all that this round has learnt of groups.
+    pub(super) fn settle_groups(&mut self, now: Timestamp) {
+        self.tracker.describe(self.groups.known.clone());
+        for (id, offsets) in std::mem::take(&mut self.groups.polled) {
+            self.tracker.poll(now, &id, offsets);
+        }
+        self.tracker.retain_unlisted(|id| self.offsets_topic.is_read(id));
+    }
+}
+
+fn question(broker: i32, question: Question) -> (i32, super::Question) {
+    (broker, super::Question::Groups(question))
+}
+
+impl Groups {
+    /// A reply that fails leaves the groups as they were.
+    pub(super) fn take(&mut self, broker: i32, question: Question, reply: &Reply) {
+        _ = match question {
+            Question::List => reply.decode().map(|response| self.take_list(broker, response)),
+            Question::ClassicMembers => reply.decode().map(|response| self.take_classic(response)),
+            Question::ConsumerMembers => reply.decode().map(|response| self.take_consumers(response)),
+            Question::StreamsMembers => reply.decode().map(|response| self.take_streams(response)),
+            Question::ShareMembers => reply.decode().map(|response| self.take_share_members(response)),
+            Question::ShareOffsets => reply.decode().map(|response| self.take_share_offsets(response)),
+            Question::Offsets(id) => reply.decode().map(|response| self.take_offsets(id, &response)),
+        };
+    }
+
+    fn take_list(&mut self, broker: i32, response: ListGroupsResponse) {
+        if response.error_code == 0 {
+            self.silent.remove(&broker);
+        }
+        for ListedGroup { group_id, protocol_type, group_state, group_type } in response.groups {
+            if !PROTOCOL_TYPES.contains(&protocol_type.as_str()) {
+                continue;
+            }
+            let group = self.known.entry(group_id.to_string()).or_default();
+            group.group_type =
+                if group_type.is_empty() { "classic".into() } else { group_type.to_lowercase() };
+            (group.coordinator, group.has_had_members) = (Some(broker), !protocol_type.is_empty());
+            if group_state == "Empty" || group_state == "Dead" {
+                (group.members, group.owners) = (0, BTreeMap::new());
+            } else {
+                group.members = group.members.max(1);
+            }
+            group.state = group_state.to_string();
+        }
+    }
+
+    fn take_classic(&mut self, response: DescribeGroupsResponse) {
+        for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
+            let members = group.members.into_iter();
+            let members =
+                members.map(|it| (it.client_host, it.client_id, assigned_partitions(&it.member_assignment)));
+            self.set_members(&group.group_id, &group.group_state, members);
+        }
+    }
+
+    fn take_consumers(&mut self, response: ConsumerGroupDescribeResponse) {
+        for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
+            let members = group.members.into_iter().map(|member| {
+                let topics =
+                    member.assignment.topic_partitions.iter().map(|it| (&it.topic_name, &it.partitions));
+                (member.client_host, member.client_id, flatten(topics))
+            });
+            self.set_members(&group.group_id, &group.group_state, members);
+        }
+    }
+
+    /// A task reads its partition of each source topic of its subtopology.
+    fn take_streams(&mut self, response: StreamsGroupDescribeResponse) {
+        for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
+            let subtopologies =
+                group.topology.and_then(|topology| topology.subtopologies).unwrap_or_default();
+            let members = group.members.into_iter().map(|member| {
+                let topics = member.assignment.active_tasks.iter().flat_map(|tasks| {
+                    let own = subtopologies.iter().filter(|it| it.subtopology_id == tasks.subtopology_id);
+                    let sources = own.flat_map(|it| {
+                        it.source_topics
+                            .iter()
+                            .chain(it.repartition_source_topics.iter().map(|topic| &topic.name))
+                    });
+                    sources.map(|topic| (topic, &tasks.partitions))
+                });
+                (member.client_host, member.client_id, flatten(topics))
+            });
+            self.set_members(&group.group_id, &group.group_state, members);
+        }
+    }
+
+    /// Members share their partitions, so none is named as an owner.
+    fn take_share_members(&mut self, response: ShareGroupDescribeResponse) {
+        for group in response.groups.into_iter().filter(|group| group.error_code == 0) {
+            self.set_members(
+                &group.group_id,
+                &group.group_state,
+                group.members.iter().map(|_| Member::default()),
+            );
+        }
+    }
+
+    fn set_members(&mut self, id: &str, state: &str, members: impl ExactSizeIterator<Item = Member>) {
+        let Some(group) = self.known.get_mut(id) else { return };
+        (group.state, group.members) = (state.to_owned(), members.len());
+        group.owners.clear();
+        for (host, client_id, partitions) in members {
+            let owner = Owner { host: host.to_string(), client_id: client_id.to_string() };
+            let owned =
+                partitions.into_iter().map(|(topic, index)| ((topic.to_string(), index), owner.clone()));
+            group.owners.extend(owned);
+        }
+    }
+
+    fn take_share_offsets(&mut self, response: DescribeShareGroupOffsetsResponse) {
+        for group in response.groups.iter().filter(|group| group.error_code == 0) {
+            let all = group
+                .topics
+                .iter()
+                .flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.topic_name, it)));
+            if all.clone().all(|(_, it)| it.error_code == 0) {
+                let offsets = all.filter(|(_, it)| it.start_offset >= 0).map(|(topic, it)| {
+                    (
+                        (topic.to_string(), it.partition_index),
+                        (it.start_offset, Some(it.lag).filter(|lag| *lag >= 0)),
+                    )
+                });
+                self.polled.push((group.group_id.to_string(), offsets.collect()));
+            }
+        }
+    }
+
+    fn take_offsets(&mut self, id: String, response: &OffsetFetchResponse) {
+        let all =
+            response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+        let offsets = all.filter(|(_, it)| it.error_code == 0 && it.committed_offset >= 0);
+        let offsets =
+            offsets.map(|(topic, it)| ((topic.to_string(), it.partition_index), (it.committed_offset, None)));
+        if response.error_code == 0 {
+            self.polled.push((id, offsets.collect()));
+        }
+    }
+}
+
+fn flatten<'a>(topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>) -> Vec<(Str, i32)> {
+    topics.flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index))).collect()
+}

@@ -1,0 +1,182 @@
+//! The monitor's questions about logs: their offsets, and their oldest unread records.
+
+use ottla_base::time::{Instant, Now, Timestamp};
+use ottla_base::tree::{BTreeMap, BTreeSet};
+use ottla_client::Reply;
+use ottla_log::record::{Compressors, batches};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
+
+use super::{Monitor, Question, Step};
+use crate::tracker::{Partition, WantedProbe};
+use crate::window::Probe;
+use crate::{INTERVAL_MS, RuleSet};
+
+/// The first round recalls the log ends of so many intervals before it.
+const RECALLED_SAMPLES: i64 = 12;
+/// A round begins no probe after this time, or after so many bytes. The rest wait for the next.
+const PROBING_MS_MAX: i64 = 500;
+const PROBING_BYTES_MAX: usize = 16 << 20;
+const PROBES_IN_FLIGHT_MAX: usize = 16;
+/// Room for some markers. A broker sends the first batch whatever its size.
+const PROBE_BYTES: i32 = 1_024;
+
+/// An offset that ListOffsets tells.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lookup {
+    End,
+    LastStable,
+    Start,
+    /// The end at a time in the past, by the records' timestamps.
+    EndAt(Timestamp),
+}
+
+/// The fetches of this round that date records and find markers.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    waiting: Vec<WantedProbe>,
+    until: Instant,
+    bytes: usize,
+    /// The topics that may not be read. Each refusal is a line in the broker's log.
+    denied: BTreeSet<String>,
+}
+
+impl Monitor {
+    pub(super) fn ask_for_logs(&mut self, now: Now) -> Step {
+        let topics = &self.session.cluster().topics;
+        self.tracker.retain_topics(|topic| topics.contains_key(topic));
+        let all = topics
+            .iter()
+            .flat_map(|(name, topic)| topic.partitions.keys().map(|index| (name.to_string(), *index)));
+        let all: BTreeSet<Partition> = all.collect();
+        let consumed = match self.has_reported {
+            true => self.tracker.consumed().into_iter().cloned().collect(),
+            false => all.clone(),
+        };
+        self.look_up(now.monotonic, Lookup::End, &all);
+        self.look_up(now.monotonic, Lookup::LastStable, &consumed);
+        self.look_up(now.monotonic, Lookup::Start, &consumed);
+        self.unsampled = all;
+        self.list_groups(now.monotonic);
+        Step::Logs
+    }
+
+    pub(super) fn ask_for_records(&mut self, now: Now) -> Step {
+        self.settle_groups(now.wall);
+        // So the very first report can tell a lag that has been growing.
+        if !self.has_reported && self.tracker.rule_set() == RuleSet::Ottla {
+            let ago = |samples: i64| now.wall.saturating_sub(samples * INTERVAL_MS).max(0);
+            let lagging = self.tracker.lagging_since(ago(RECALLED_SAMPLES));
+            for samples in 1..=RECALLED_SAMPLES {
+                self.look_up(now.monotonic, Lookup::EndAt(ago(samples)), &lagging);
+            }
+        }
+        self.probes.waiting = self.tracker.wanted_probes(now.wall);
+        (self.probes.until, self.probes.bytes) = (Instant(u64::MAX), 0);
+        Step::Records
+    }
+
+    fn look_up(&mut self, now: Instant, lookup: Lookup, partitions: &BTreeSet<Partition>) {
+        let timestamp = match lookup {
+            Lookup::End | Lookup::LastStable => -1,
+            Lookup::Start => -2,
+            Lookup::EndAt(time) => time,
+        };
+        let mut by_leader: BTreeMap<i32, Vec<ListOffsetsTopic>> = BTreeMap::new();
+        for (topic, index) in partitions {
+            let Some((leader, _)) = self.session.cluster().leader(topic, *index) else { continue };
+            let partition = ListOffsetsPartition { partition_index: *index, timestamp, ..Default::default() };
+            let topics = by_leader.entry(leader).or_default();
+            match topics.last_mut().filter(|last| last.name == *topic) {
+                Some(last) => last.partitions.push(partition),
+                None => topics.push(ListOffsetsTopic { name: topic.into(), partitions: vec![partition] }),
+            }
+        }
+        for (leader, topics) in by_leader {
+            let isolation_level = matches!(lookup, Lookup::LastStable).into();
+            let request =
+                ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
+            self.ask(now, (leader, Question::Offsets(lookup)), (2, 7), request);
+        }
+    }
+
+    pub(super) fn take_offsets(&mut self, now: Timestamp, lookup: Lookup, reply: &Reply) {
+        for topic in reply.decode::<ListOffsetsResponse>().map(|response| response.topics).unwrap_or_default()
+        {
+            for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
+                let partition = (topic.name.to_string(), found.partition_index);
+                match (lookup, Some(found.offset).filter(|offset| *offset >= 0)) {
+                    (Lookup::End, Some(end)) if self.unsampled.remove(&partition) => {
+                        self.tracker.sample(now, partition, Some(end));
+                    }
+                    (Lookup::LastStable, Some(offset)) => {
+                        self.tracker.sample_last_stable_offset(&partition, offset)
+                    }
+                    (Lookup::Start, Some(start)) => self.tracker.sample_start(&partition, start),
+                    (Lookup::EndAt(time), end) => self.tracker.recall(time, &partition, end),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// One request for each: only the first partition of a fetch is sure to get a whole batch.
+    pub(super) fn send_probes(&mut self, now: Instant) {
+        while self.asked.len() < PROBES_IN_FLIGHT_MAX
+            && now < self.probes.until
+            && self.probes.bytes < PROBING_BYTES_MAX
+            && let Some(wanted) = self.probes.waiting.pop()
+        {
+            self.probes.until = self.probes.until.min(now.plus_ms(PROBING_MS_MAX));
+            let (topic, partition) = &wanted.partition;
+            let leader = self.session.cluster().leader(topic, *partition);
+            let Some((leader, _)) = leader.filter(|_| !self.probes.denied.contains(topic)) else { continue };
+            let partitions = vec![FetchPartition {
+                partition: *partition,
+                fetch_offset: wanted.offset,
+                partition_max_bytes: PROBE_BYTES,
+                ..Default::default()
+            }];
+            let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+            let request = FetchRequest { max_bytes: PROBE_BYTES, topics, ..Default::default() };
+            self.ask(now, (leader, Question::Record(wanted)), (4, 12), request);
+        }
+    }
+
+    pub(super) fn take_record(&mut self, now: Timestamp, mut wanted: WantedProbe, reply: &Reply) {
+        let topics = reply.decode::<FetchResponse>().map(|response| response.responses).unwrap_or_default();
+        let Some(data) = topics.first().and_then(|topic| topic.partitions.first()) else { return };
+        if ErrorCode::of(data.error_code) == ErrorCode::TopicAuthorizationFailed {
+            self.probes.denied.insert(wanted.partition.0.clone());
+        }
+        let bytes = data.records.bytes().cloned().unwrap_or_default();
+        self.probes.bytes = self.probes.bytes.saturating_add(bytes.len());
+        let probe = first_record(now, wanted.offset, &bytes);
+        self.tracker.probed(&wanted, probe);
+        if probe.timestamp.is_none() && probe.from < probe.next && probe.next < data.high_watermark {
+            wanted.offset = probe.next;
+            self.probes.waiting.push(wanted);
+        }
+    }
+}
+
+/// Passes over markers and the gaps of compaction.
+fn first_record(made_at: Timestamp, from: i64, bytes: &bytes::Bytes) -> Probe {
+    let mut next = from;
+    for batch in batches(bytes).map_while(Result::ok) {
+        if !batch.is_control() {
+            let Ok(mut records) = batch.records(&Compressors::default()) else { break };
+            match records.find(|record| !record.as_ref().is_ok_and(|record| record.offset < from)) {
+                Some(Ok(record)) => {
+                    return Probe { from, next: record.offset, timestamp: Some(record.timestamp), made_at };
+                }
+                Some(Err(_)) => break,
+                None => {}
+            }
+        }
+        next = next.max(batch.next_offset());
+    }
+    Probe { from, next, timestamp: None, made_at }
+}

@@ -1,0 +1,285 @@
+//! [`Report`]: the status of all groups at one moment. Members have Burrow's names in JSON.
+
+use std::cmp::Reverse;
+
+use ottla_base::time::Timestamp;
+use ottla_base::tree::BTreeMap;
+use serde::{Deserialize, Serialize};
+
+use crate::{Cause, RuleSet};
+
+/// Burrow's statuses, with its numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+pub enum Status {
+    /// There is no such group.
+    NotFound,
+    /// No fault.
+    Ok,
+    /// The consumer is slower than the producers.
+    Warn,
+    /// Of a group: a partition has a status from here on. Of a partition: records were lost.
+    Err,
+    /// The consumer no longer commits.
+    Stop,
+    /// The consumer commits the same offset again and again.
+    Stall,
+    /// The offset went back.
+    Rewind,
+}
+
+/// All groups, as of one round.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The time of the round.
+    pub observed_at: Timestamp,
+    /// The rules that judged.
+    pub rules: RuleSet,
+    /// The worst first: by status, then seconds, then lag.
+    pub groups: Vec<GroupStatus>,
+    /// The log end of each partition, by topic; −1 if it is unknown.
+    pub log_ends: BTreeMap<String, Vec<i64>>,
+}
+
+/// The groups of a report, without their partitions and histories.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct Overview {
+    pub observed_at: Timestamp,
+    pub rules: RuleSet,
+    pub groups: Vec<GroupStatus>,
+}
+
+/// A group. A lag or an age that is unknown is `None`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupStatus {
+    /// Its id.
+    pub group: String,
+    /// `classic`, `consumer`, `streams` or `share`.
+    #[serde(rename = "type")]
+    pub group_type: String,
+    /// As ListGroups says it.
+    pub state: String,
+    /// How many it has.
+    pub members: usize,
+    /// The broker that has listed it in this round.
+    pub coordinator: Option<i32>,
+    /// OK, WARN or ERR.
+    pub status: Status,
+    /// The sum over its partitions with a commit.
+    pub totallag: Option<i64>,
+    /// The age of its oldest unread record.
+    pub lag_seconds: Option<i64>,
+    /// `cause` in English.
+    pub reason: String,
+    /// That of the partition `worst`.
+    pub cause: Cause,
+    /// The partition that decides its status.
+    pub worst: Option<PartitionName>,
+    /// The partitions that have a commit or an owner.
+    pub partition_count: usize,
+    /// In the order of their names.
+    pub topics: Vec<TopicLag>,
+    /// By topic and index.
+    pub partitions: Vec<PartitionStatus>,
+    /// The total lag at each of the last rounds.
+    pub history: Vec<(Timestamp, i64)>,
+}
+
+/// A topic and an index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct PartitionName {
+    pub topic: String,
+    pub partition: i32,
+}
+
+/// The sum of a group's partitions of one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct TopicLag {
+    pub topic: String,
+    pub lag: Option<i64>,
+    pub status: Status,
+}
+
+/// A group on one partition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PartitionStatus {
+    /// The topic's name.
+    pub topic: String,
+    /// The index.
+    pub partition: i32,
+    /// The host of the member that has it; empty without one.
+    pub owner: String,
+    /// That member's `client.id`.
+    pub client_id: String,
+    /// The verdict.
+    pub status: Status,
+    /// The oldest commit of the window.
+    pub start: Option<Commit>,
+    /// The newest.
+    pub end: Option<Commit>,
+    /// In offsets.
+    pub current_lag: Option<i64>,
+    /// The share of the window's slots that are filled.
+    pub complete: f32,
+    /// The age of the oldest unread record.
+    pub lag_seconds: Option<i64>,
+    /// The committed offset; of a share group, its start offset.
+    pub offset: Option<i64>,
+    /// The high watermark.
+    pub log_end_offset: Option<i64>,
+    /// `cause` in English.
+    pub reason: String,
+    /// Why it has its status.
+    pub cause: Cause,
+    /// The whole window, the oldest first.
+    #[serde(skip)]
+    pub commits: Vec<Commit>,
+    /// The first commit of the present offset.
+    #[serde(skip)]
+    pub(crate) moved_at: Timestamp,
+}
+
+/// One slot of a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Commit {
+    /// The next offset to read.
+    pub offset: i64,
+    /// By the coordinator's clock.
+    pub timestamp: Timestamp,
+    /// When it was read here.
+    #[serde(rename = "observedAt")]
+    pub observed_at: Timestamp,
+    /// The lag at that time.
+    pub lag: Option<i64>,
+}
+
+impl Status {
+    /// As Burrow writes it.
+    pub fn name(self) -> &'static str {
+        ["NOTFOUND", "OK", "WARN", "ERR", "STOP", "STALL", "REWIND"][self as usize]
+    }
+
+    /// A group counts STOP, STALL and REWIND as ERR.
+    fn of_group(self) -> Self {
+        self.min(Self::Err)
+    }
+}
+
+impl Report {
+    /// The group with this id.
+    pub fn group(&self, id: &str) -> Option<&GroupStatus> {
+        self.groups.iter().find(|group| group.group == id)
+    }
+
+    /// The groups without their partitions and histories.
+    pub fn overview(&self) -> Overview {
+        let groups = self.groups.iter().map(GroupStatus::summary).collect();
+        Overview { observed_at: self.observed_at, rules: self.rules, groups }
+    }
+
+    /// The report as if the cluster had only some groups and topics.
+    #[must_use]
+    pub fn only(&self, has_group: impl Fn(&str) -> bool, has_topic: impl Fn(&str) -> bool) -> Self {
+        let log_ends = self.log_ends.iter().filter(|(topic, _)| has_topic(topic));
+        let log_ends: BTreeMap<_, _> = log_ends.map(|(topic, ends)| (topic.clone(), ends.clone())).collect();
+        let mut groups: Vec<_> = self.groups.iter().filter(|it| has_group(&it.group)).cloned().collect();
+        for group in &mut groups {
+            group.partitions.retain(|partition| log_ends.contains_key(&partition.topic));
+            if group.partitions.len() < group.partition_count {
+                // The totals of the past would tell of the other topics.
+                group.history.clear();
+                group.sum_up();
+            }
+        }
+        Self { groups, log_ends, ..*self }.sorted()
+    }
+
+    pub(crate) fn sorted(mut self) -> Self {
+        self.groups.sort_by_key(|group| Reverse((group.status, group.lag_seconds, group.totallag)));
+        self
+    }
+}
+
+impl GroupStatus {
+    /// The group without its partitions and history.
+    #[must_use]
+    pub fn summary(&self) -> Self {
+        Self {
+            group: self.group.clone(),
+            group_type: self.group_type.clone(),
+            state: self.state.clone(),
+            reason: self.reason.clone(),
+            worst: self.worst.clone(),
+            topics: self.topics.clone(),
+            partitions: Vec::new(),
+            history: Vec::new(),
+            ..*self
+        }
+    }
+
+    /// Derives all that the partitions decide.
+    pub(crate) fn sum_up(&mut self) {
+        let worst = self.partitions.iter().rev().max_by_key(|it| it.severity());
+        self.status = worst.map_or(Status::Ok, |it| it.status.of_group());
+        self.cause = worst.map_or(Cause::NoOffsets, |it| it.cause);
+        self.reason = self.cause.english();
+        self.worst = worst.map(|it| PartitionName { topic: it.topic.clone(), partition: it.partition });
+        self.totallag = total_lag(&self.partitions);
+        let oldest = self.partitions.iter().filter_map(|it| it.lag_seconds).max();
+        let lacks_an_age = self.partitions.iter().any(|it| it.offset.is_some() && it.lag_seconds.is_none());
+        self.lag_seconds = oldest.filter(|seconds| *seconds > 0 || !lacks_an_age);
+        self.partition_count = self.partitions.len();
+        let sum_of_topic = |partitions: &[PartitionStatus]| {
+            let worst = partitions.iter().max_by_key(|it| it.status)?;
+            let (topic, status) = (worst.topic.clone(), worst.status.of_group());
+            Some(TopicLag { topic, lag: total_lag(partitions), status })
+        };
+        self.topics = self.partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(sum_of_topic).collect();
+    }
+}
+
+impl PartitionStatus {
+    /// A partition without a commit and without an owner.
+    pub fn without_offsets(topic: &str, partition: i32) -> Self {
+        Self {
+            topic: topic.to_owned(),
+            partition,
+            owner: String::new(),
+            client_id: String::new(),
+            status: Status::Ok,
+            start: None,
+            end: None,
+            current_lag: None,
+            complete: 0.0,
+            lag_seconds: None,
+            offset: None,
+            log_end_offset: None,
+            reason: Cause::NoOffsets.english(),
+            cause: Cause::NoOffsets,
+            commits: Vec::new(),
+            moved_at: 0,
+        }
+    }
+
+    fn severity(&self) -> impl Ord + use<> {
+        let is_unknown = self.cause == Cause::LeaderUnreachable;
+        (self.status.of_group(), is_unknown, self.lag_seconds, self.current_lag)
+    }
+}
+
+/// Unknown without a commit, and if the lag of any commit is.
+fn total_lag(partitions: &[PartitionStatus]) -> Option<i64> {
+    let lags = partitions.iter().filter(|it| it.offset.is_some()).map(|it| it.current_lag);
+    lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
+}

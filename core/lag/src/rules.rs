@@ -1,0 +1,184 @@
+//! The rules that give a partition its status. `docs/lag.md` has them as a table.
+
+use ottla_base::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::log::{Arrival, Log};
+use crate::window::Window;
+use crate::{Cause, Commit, Status};
+
+/// WARN needs a record that has waited this long.
+const WARN_AFTER_MS: i64 = 30_000;
+/// STOP and STALL need a record that has waited this long at an offset that has not moved.
+const STOP_AFTER_MS: i64 = 60_000;
+/// After this long at one offset a group is no longer said to be reading.
+const PAUSE_MS: i64 = 15_000;
+
+/// The settings of the rules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rules {
+    /// `ottla.lag.rules`
+    pub set: RuleSet,
+    /// `ottla.lag.allowed.lag`: a lag up to this counts as none.
+    pub allowed_lag: i64,
+}
+
+/// Whose rules judge.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum RuleSet {
+    /// Burrow's without their false alarms, and with the faults that they miss.
+    #[default]
+    Ottla,
+    /// Exactly Burrow's.
+    Burrow,
+}
+
+/// One group on one partition, at the time of a round.
+pub(crate) struct Case<'a> {
+    pub(crate) rules: Rules,
+    pub(crate) now: Timestamp,
+    pub(crate) window: &'a Window,
+    pub(crate) commits: &'a [Commit],
+    pub(crate) log: &'a Log,
+    /// The group had members, and has none now.
+    pub(crate) has_lost_members: bool,
+}
+
+impl Rules {
+    /// With `allowed_lag` in offsets.
+    pub fn new(set: RuleSet, allowed_lag: i64) -> Self {
+        Self { set, allowed_lag }
+    }
+}
+
+impl RuleSet {
+    /// Reads `ottla` or `burrow`.
+    pub fn parse(name: &str) -> Option<Self> {
+        match name {
+            "ottla" => Some(Self::Ottla),
+            "burrow" => Some(Self::Burrow),
+            _ => None,
+        }
+    }
+}
+
+impl Case<'_> {
+    /// In offsets; `None` while the leader is unreachable.
+    pub(crate) fn lag(&self) -> Option<i64> {
+        let end = self.log.end()?;
+        let is_at_end = !self.is_burrow() && self.window.next_record() >= end;
+        let behind = if is_at_end { 0 } else { end.saturating_sub(self.window.offset()).max(0) };
+        Some(self.window.own_lag.unwrap_or(behind))
+    }
+
+    /// The age of the oldest unread record, if that is known.
+    pub(crate) fn lag_seconds(&self) -> Option<i64> {
+        match self.window.arrival(self.log).filter(|_| self.lag() != Some(0)) {
+            Some(Arrival::At(at)) => self.lag().map(|_| self.since(at) / 1_000),
+            Some(Arrival::Before(_)) => None,
+            None => self.lag().map(|_| 0),
+        }
+    }
+
+    /// The first rule that holds decides.
+    pub(crate) fn judge(&self) -> (Status, Cause) {
+        let Some(lag) = self.lag() else { return (self.status_while_unknown(), Cause::LeaderUnreachable) };
+        if lag <= self.rules.allowed_lag {
+            return (Status::Ok, Cause::CaughtUp);
+        }
+        if let Some(verdict) = self.deleted().or_else(|| self.abandoned()) {
+            return verdict;
+        }
+        if let Some(verdict) = self.stopped() {
+            return self.naming_a_transaction(verdict);
+        }
+        self.rewound().unwrap_or_else(|| self.naming_a_transaction(self.by_trend(lag)))
+    }
+
+    /// A fault does not end because its leader is gone, and an election alone raises no alarm.
+    fn status_while_unknown(&self) -> Status {
+        let is_long = self.log.unreachable_since.is_some_and(|since| self.since(since) >= WARN_AFTER_MS);
+        self.window.status.max(if is_long && !self.is_burrow() { Status::Warn } else { Status::Ok })
+    }
+
+    fn deleted(&self) -> Option<(Status, Cause)> {
+        let records = self.log.start?.saturating_sub(self.window.next_record());
+        (records > 0 && !self.is_burrow()).then_some((Status::Err, Cause::Deleted { records }))
+    }
+
+    fn abandoned(&self) -> Option<(Status, Cause)> {
+        let has_waited = self.stands_still() || self.window.is_undated && self.waited_ms() >= STOP_AFTER_MS;
+        (self.has_lost_members && has_waited && !self.is_burrow()).then_some((Status::Stop, Cause::NoMembers))
+    }
+
+    fn stopped(&self) -> Option<(Status, Cause)> {
+        let committed_at = self.window.last.committed_at;
+        let (silent_ms, window_ms) =
+            (self.since(committed_at), committed_at.saturating_sub(self.commits.first()?.timestamp));
+        let is_sure = match self.rules.set {
+            RuleSet::Ottla => self.stands_still(),
+            RuleSet::Burrow => !self.log.ended_recently_by(self.window.offset()),
+        };
+        (silent_ms > window_ms && is_sure)
+            .then_some((Status::Stop, Cause::Stopped { silent_seconds: silent_ms / 1_000 }))
+    }
+
+    fn rewound(&self) -> Option<(Status, Cause)> {
+        let mut offsets = self.commits.iter().map(|commit| commit.offset);
+        while let Some(from) = offsets.next() {
+            let to = offsets.clone().next()?;
+            if offsets.clone().all(|later| later < from) {
+                return Some((Status::Rewind, Cause::Rewound { from, to }));
+            }
+        }
+        None
+    }
+
+    fn by_trend(&self, lag: i64) -> (Status, Cause) {
+        let (lags, offset) = (self.window.lags(self.rules.set), self.window.offset());
+        let is_moving = self.commits.iter().any(|commit| commit.offset != offset);
+        let was_caught_up = lags.iter().any(|lag| *lag <= self.rules.allowed_lag);
+        if !was_caught_up && !is_moving && (self.is_burrow() || self.stands_still()) {
+            return (Status::Stall, Cause::Stalled { offset });
+        }
+        let is_lasting = self.is_burrow() || lags.len() > 1 && self.waited_ms() >= WARN_AFTER_MS;
+        match lags.first() {
+            Some(&from) if !was_caught_up && lags.is_sorted() && is_lasting => {
+                (Status::Warn, Cause::Growing { from, to: lags.last().map_or(lag, |last| lag.max(*last)) })
+            }
+            _ if is_moving && self.standstill_ms() < PAUSE_MS => (Status::Ok, Cause::KeepingUp),
+            _ => (Status::Ok, Cause::Waiting),
+        }
+    }
+
+    fn naming_a_transaction(&self, (status, cause): (Status, Cause)) -> (Status, Cause) {
+        let stable =
+            self.log.last_stable_offset.filter(|at| *at == self.window.next_record() && !self.is_burrow());
+        (status, stable.map_or(cause, |last_stable_offset| Cause::OpenTransaction { last_stable_offset }))
+    }
+
+    /// The offset has not moved for the last minute, and a record has waited all that time.
+    fn stands_still(&self) -> bool {
+        self.standstill_ms() >= STOP_AFTER_MS
+    }
+
+    fn standstill_ms(&self) -> i64 {
+        self.waited_ms().min(self.since(self.window.moved_at))
+    }
+
+    /// The least age of the oldest unread record.
+    fn waited_ms(&self) -> i64 {
+        self.window.arrival(self.log).map_or(0, |(Arrival::At(at) | Arrival::Before(at))| self.since(at))
+    }
+
+    fn since(&self, time: Timestamp) -> i64 {
+        self.now.saturating_sub(time).max(0)
+    }
+
+    fn is_burrow(&self) -> bool {
+        self.rules.set == RuleSet::Burrow
+    }
+}

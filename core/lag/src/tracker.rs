@@ -1,0 +1,313 @@
+//! [`Tracker`]: all that is known of groups and logs, and the report on it.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Timestamp;
+use ottla_base::tree::{BTreeMap, BTreeSet};
+
+use crate::log::{Log, push_bounded};
+use crate::rules::Case;
+use crate::window::{Probe, SLOTS, Window};
+use crate::{Cause, Commit, GroupStatus, PartitionStatus, Report, RuleSet, Rules, Status};
+
+/// Ten minutes of a group's total lag.
+const HISTORY_MAX: usize = 120;
+
+/// A topic and an index.
+pub(crate) type Partition = (String, i32);
+
+/// Takes commits, log ends and members in any order, and judges them. All times are wall-clock
+/// times in ms.
+#[derive(Clone, Debug, Default)]
+pub struct Tracker {
+    rules: Rules,
+    logs: BTreeMap<Partition, Log>,
+    groups: BTreeMap<String, Group>,
+}
+
+/// A group as its coordinator describes it.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Membership {
+    /// `classic`, `consumer`, `streams` or `share`.
+    pub group_type: String,
+    /// As ListGroups says it.
+    pub state: String,
+    /// The coordinator, unless it has failed to answer.
+    pub coordinator: Option<i32>,
+    /// False for a group whose consumers only `assign` partitions.
+    pub has_had_members: bool,
+    /// How many it has now.
+    pub members: usize,
+    /// By topic and index.
+    pub owners: BTreeMap<(String, i32), Owner>,
+}
+
+/// The member that a partition is assigned to.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct Owner {
+    pub host: String,
+    pub client_id: String,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Group {
+    /// `None` unless a broker lists it.
+    membership: Option<Membership>,
+    windows: BTreeMap<Partition, Window>,
+    history: VecDeque<(Timestamp, i64)>,
+}
+
+/// A fetch that would tell more of the oldest unread record of some groups.
+#[derive(Clone, Debug)]
+pub(crate) struct WantedProbe {
+    pub(crate) partition: Partition,
+    pub(crate) offset: i64,
+    groups: Vec<String>,
+}
+
+impl Tracker {
+    /// Knows nothing yet.
+    pub fn new(rules: Rules) -> Self {
+        Self { rules, ..Self::default() }
+    }
+
+    /// Takes a partition's high watermark; `None` if its leader is unreachable.
+    pub fn sample(&mut self, now: Timestamp, partition: (String, i32), end: Option<i64>) {
+        let log = self.logs.entry(partition).or_default();
+        match end {
+            Some(end) => log.sample(now, end),
+            None => _ = log.unreachable_since.get_or_insert(now),
+        }
+    }
+
+    /// Takes the log start offset of a partition that was sampled. It has to be asked for before
+    /// the commits: Streams deletes records as soon as it has committed them.
+    pub fn sample_start(&mut self, partition: &(String, i32), start: i64) {
+        if let Some(log) = self.logs.get_mut(partition) {
+            log.start = Some(start);
+        }
+    }
+
+    /// The same for the last stable offset, which has to be asked for after the high watermark.
+    pub fn sample_last_stable_offset(&mut self, partition: &(String, i32), offset: i64) {
+        if let Some(log) = self.logs.get_mut(partition) {
+            log.last_stable_offset = log.end().filter(|end| offset < *end).map(|_| offset);
+        }
+    }
+
+    /// Forgets the logs of the topics that are gone.
+    pub fn retain_topics(&mut self, exists: impl Fn(&str) -> bool) {
+        self.logs.retain(|(topic, _), _| exists(topic));
+    }
+
+    /// Takes a commit, with the coordinator's timestamp.
+    pub fn commit(
+        &mut self,
+        now: Timestamp,
+        group: &str,
+        partition: (String, i32),
+        offset: i64,
+        at: Timestamp,
+    ) {
+        let (commit, rules) = (Commit { offset, timestamp: at, observed_at: now, lag: None }, self.rules.set);
+        let windows = &mut self.groups.entry(group.to_owned()).or_default().windows;
+        windows
+            .entry(partition)
+            .and_modify(|it| it.add(commit, rules))
+            .or_insert_with(|| Window::new(commit));
+    }
+
+    /// Forgets a committed offset.
+    pub fn delete_offset(&mut self, group: &str, partition: &(String, i32)) {
+        if let Some(group) = self.groups.get_mut(group) {
+            group.windows.remove(partition);
+        }
+    }
+
+    /// Takes all offsets of a group whose commits cannot be seen; one that has moved counts as a
+    /// commit. A share group has its own lag with each, and counts as committing while it has
+    /// members.
+    pub(crate) fn poll(
+        &mut self,
+        now: Timestamp,
+        id: &str,
+        offsets: BTreeMap<Partition, (i64, Option<i64>)>,
+    ) {
+        let Some(Group { membership, windows, .. }) = self.groups.get_mut(id) else { return };
+        let is_committing = membership.as_ref().is_some_and(|it| it.group_type == "share" && it.members > 0);
+        windows.retain(|partition, _| offsets.contains_key(partition));
+        for (partition, (offset, lag)) in offsets {
+            let commit = Commit { offset, timestamp: now, observed_at: now, lag };
+            let undated = || Window::new(commit).undated();
+            let window = windows.entry(partition).or_insert_with(undated);
+            if window.offset() != offset || is_committing {
+                window.add(commit, self.rules.set);
+            }
+            window.own_lag = lag;
+        }
+    }
+
+    /// Takes all groups that the brokers list.
+    pub fn describe(&mut self, groups: impl IntoIterator<Item = (String, Membership)>) {
+        self.groups.values_mut().for_each(|group| group.membership = None);
+        for (id, membership) in groups {
+            self.groups.entry(id).or_default().membership = Some(membership);
+        }
+    }
+
+    /// Forgets the groups that no broker lists, unless their commits are still being read.
+    pub fn retain_unlisted(&mut self, is_read: impl Fn(&str) -> bool) {
+        self.groups
+            .retain(|id, group| group.membership.is_some() || !group.windows.is_empty() && is_read(id));
+    }
+
+    /// Judges all groups. Call it once after each round of samples.
+    pub fn report(&mut self, now: Timestamp) -> Report {
+        let mut log_ends: BTreeMap<String, Vec<i64>> = BTreeMap::new();
+        for ((topic, _), log) in &self.logs {
+            log_ends.entry(topic.clone()).or_default().push(log.end().unwrap_or(-1));
+        }
+        let groups = self.groups.iter_mut().map(|(id, group)| group.judge(id, now, self.rules, &self.logs));
+        Report { observed_at: now, rules: self.rules.set, groups: groups.collect(), log_ends }.sorted()
+    }
+
+    /// A partition's high watermark, unless its leader is unreachable.
+    pub(crate) fn end_of(&self, partition: &Partition) -> Option<i64> {
+        self.logs.get(partition)?.end()
+    }
+
+    pub(crate) fn rule_set(&self) -> RuleSet {
+        self.rules.set
+    }
+
+    /// The partitions that any group has an offset of.
+    pub(crate) fn consumed(&self) -> BTreeSet<&Partition> {
+        self.groups.values().flat_map(|group| group.windows.keys()).collect()
+    }
+
+    /// The partitions on which a group is behind, and has committed since a time.
+    pub(crate) fn lagging_since(&self, time: Timestamp) -> BTreeSet<Partition> {
+        let windows = self.groups.values().flat_map(|group| &group.windows);
+        let lagging = windows.filter(|(partition, window)| {
+            window.last.committed_at >= time
+                && self.end_of(partition).is_some_and(|end| window.offset() < end)
+        });
+        lagging.map(|(partition, _)| partition.clone()).collect()
+    }
+
+    /// Takes a log end from before the first sample; `None` if no record is that young.
+    pub(crate) fn recall(&mut self, at: Timestamp, partition: &Partition, end: Option<i64>) {
+        if let Some(log) = self.logs.get_mut(partition) {
+            log.recall(at, end.unwrap_or(i64::MAX));
+        }
+    }
+
+    /// The most urgent last: a round may not have time for all.
+    pub(crate) fn wanted_probes(&self, now: Timestamp) -> Vec<WantedProbe> {
+        let mut wanted: BTreeMap<(&Partition, i64), (Option<Timestamp>, Vec<String>)> = BTreeMap::new();
+        for (id, group) in &self.groups {
+            for (partition, window) in &group.windows {
+                let probe = self.logs.get(partition).and_then(|log| window.wanted_probe(now, log));
+                let Some((last_made_at, offset)) = probe else { continue };
+                let (oldest, groups) =
+                    wanted.entry((partition, offset)).or_insert((last_made_at, Vec::new()));
+                *oldest = last_made_at.min(*oldest);
+                groups.push(id.clone());
+            }
+        }
+        let mut wanted: Vec<_> = wanted.into_iter().collect();
+        wanted.sort_by_key(|(_, (last_made_at, _))| std::cmp::Reverse(*last_made_at));
+        let probes = wanted.into_iter();
+        probes
+            .map(|((partition, offset), (_, groups))| WantedProbe {
+                partition: partition.clone(),
+                offset,
+                groups,
+            })
+            .collect()
+    }
+
+    pub(crate) fn probed(&mut self, wanted: &WantedProbe, probe: Probe) {
+        for id in &wanted.groups {
+            if let Some(window) = self.groups.get_mut(id).and_then(|it| it.windows.get_mut(&wanted.partition))
+            {
+                window.probed(probe);
+            }
+        }
+    }
+}
+
+impl Group {
+    fn judge(
+        &mut self,
+        id: &str,
+        now: Timestamp,
+        rules: Rules,
+        logs: &BTreeMap<Partition, Log>,
+    ) -> GroupStatus {
+        let unlisted =
+            Membership { group_type: "classic".into(), state: "Unknown".into(), ..Default::default() };
+        let membership = self.membership.as_ref().unwrap_or(&unlisted);
+        let has_lost_members = membership.has_had_members && membership.members == 0;
+        let known: BTreeSet<Partition> =
+            self.windows.keys().chain(membership.owners.keys()).cloned().collect();
+        let judge_partition = |partition: Partition| {
+            let log = logs.get(&partition)?;
+            let Owner { host, client_id } = membership.owners.get(&partition).cloned().unwrap_or_default();
+            let bare = PartitionStatus::without_offsets(&partition.0, partition.1);
+            let bare = PartitionStatus { owner: host, client_id, log_end_offset: log.end(), ..bare };
+            let Some(window) = self.windows.get_mut(&partition) else { return Some(bare) };
+            window.follow(log, rules.set);
+            let judged =
+                judged(bare, &Case { rules, now, commits: &window.commits(), window, log, has_lost_members });
+            window.status = judged.status;
+            Some(judged)
+        };
+        let mut status = GroupStatus {
+            group: id.to_owned(),
+            group_type: membership.group_type.clone(),
+            state: membership.state.clone(),
+            members: membership.members,
+            coordinator: membership.coordinator,
+            status: Status::Ok,
+            totallag: None,
+            lag_seconds: None,
+            reason: String::new(),
+            cause: Cause::NoOffsets,
+            worst: None,
+            partition_count: 0,
+            topics: Vec::new(),
+            partitions: known.into_iter().filter_map(judge_partition).collect(),
+            history: Vec::new(),
+        };
+        status.sum_up();
+        if let Some(total) = status.totallag {
+            push_bounded(&mut self.history, (now, total), HISTORY_MAX);
+        }
+        GroupStatus { history: self.history.iter().copied().collect(), ..status }
+    }
+}
+
+fn judged(partition: PartitionStatus, case: &Case<'_>) -> PartitionStatus {
+    let (status, cause) = case.judge();
+    PartitionStatus {
+        status,
+        start: case.commits.first().copied(),
+        end: case.commits.last().copied(),
+        current_lag: case.lag(),
+        complete: case.commits.len() as f32 / SLOTS as f32,
+        lag_seconds: case.lag_seconds(),
+        offset: Some(case.window.offset()),
+        reason: cause.english(),
+        cause,
+        commits: case.commits.to_vec(),
+        moved_at: case.window.moved_at,
+        ..partition
+    }
+}

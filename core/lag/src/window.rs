@@ -1,0 +1,158 @@
+//! [`Window`]: the last commits of one group on one partition, and its oldest unread record.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Timestamp;
+
+use crate::log::{Arrival, Log, push_bounded};
+use crate::{Commit, INTERVAL_MS, RuleSet, Status};
+
+/// The commits of a full window: Burrow's `intervals`.
+pub const SLOTS: usize = 10;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slot {
+    /// The offset of its last commit, and the timestamp of its first.
+    pub(crate) commit: Commit,
+    /// The timestamp of its last commit.
+    pub(crate) committed_at: Timestamp,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Window {
+    earlier: VecDeque<Slot>,
+    pub(crate) last: Slot,
+    /// The first commit of the present offset.
+    pub(crate) moved_at: Timestamp,
+    /// The offset was found by asking for it, so it may be far older than `moved_at`.
+    pub(crate) is_undated: bool,
+    /// The lag that a share group's coordinator tells.
+    pub(crate) own_lag: Option<i64>,
+    /// The status of the last round.
+    pub(crate) status: Status,
+    probe: Option<Probe>,
+    /// An offset and the sample that first had it, which the log forgets in time.
+    arrival: Option<(i64, Timestamp)>,
+}
+
+/// The result of a fetch at a committed offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Probe {
+    pub(crate) from: i64,
+    /// The first offset from there on that is not known to be a marker or a gap.
+    pub(crate) next: i64,
+    /// That of the record at `next`; `None` if the fetch found no record.
+    pub(crate) timestamp: Option<Timestamp>,
+    pub(crate) made_at: Timestamp,
+}
+
+impl Window {
+    pub(crate) fn new(commit: Commit) -> Self {
+        Self {
+            earlier: VecDeque::new(),
+            last: Slot { commit, committed_at: commit.timestamp },
+            moved_at: commit.timestamp,
+            is_undated: false,
+            own_lag: None,
+            status: Status::Ok,
+            probe: None,
+            arrival: None,
+        }
+    }
+
+    pub(crate) fn undated(self) -> Self {
+        Self { is_undated: true, ..self }
+    }
+
+    pub(crate) fn add(&mut self, commit: Commit, rules: RuleSet) {
+        let (last, committed_at) = (self.last.commit, commit.timestamp);
+        if commit.offset != last.offset {
+            (self.moved_at, self.is_undated) = (committed_at, false);
+        }
+        // A step back gets a slot of its own, or the rewind would be lost.
+        let is_close =
+            committed_at.saturating_sub(last.timestamp) < INTERVAL_MS && commit.offset >= last.offset;
+        if is_close && rules == RuleSet::Ottla {
+            self.last = Slot { commit: Commit { timestamp: last.timestamp, ..commit }, committed_at };
+        } else {
+            push_bounded(&mut self.earlier, self.last, SLOTS - 1);
+            self.last = Slot { commit, committed_at };
+        }
+    }
+
+    pub(crate) fn offset(&self) -> i64 {
+        self.last.commit.offset
+    }
+
+    /// The oldest first.
+    pub(crate) fn commits(&self) -> Vec<Commit> {
+        self.earlier.iter().chain([&self.last]).map(|slot| slot.commit).collect()
+    }
+
+    /// The lags that are known, the oldest first. A slot that has just opened is left out: so close
+    /// to the commit before, its lag differs only by chance.
+    pub(crate) fn lags(&self, rules: RuleSet) -> Vec<i64> {
+        let is_close =
+            |before: &Slot| self.last.committed_at.saturating_sub(before.committed_at) < INTERVAL_MS / 2;
+        let counts = rules == RuleSet::Burrow || !self.earlier.back().is_some_and(is_close);
+        self.earlier.iter().chain(counts.then_some(&self.last)).filter_map(|slot| slot.commit.lag).collect()
+    }
+
+    /// Takes a new sample in: it gives the commits before it their lag, and may date a record.
+    pub(crate) fn follow(&mut self, log: &Log, rules: RuleSet) {
+        if self.own_lag.is_none() {
+            for Slot { commit, committed_at } in self.earlier.iter_mut().chain([&mut self.last]) {
+                let known = || Some(log.end_known_at(*committed_at)?.saturating_sub(commit.offset).max(0));
+                commit.lag = match rules {
+                    RuleSet::Ottla => log.lag_at(*committed_at, commit.offset).or(commit.lag),
+                    RuleSet::Burrow => commit.lag.or_else(known),
+                };
+            }
+        }
+        let next = self.oldest_unread(log);
+        if let Some(Arrival::At(at)) = log.arrival_of(next) {
+            self.arrival = Some((next, at));
+        }
+    }
+
+    /// The committed offset, or the end of the markers that follow it.
+    pub(crate) fn next_record(&self) -> i64 {
+        let offset = self.offset();
+        self.probe.filter(|probe| probe.from <= offset).map_or(offset, |probe| probe.next.max(offset))
+    }
+
+    fn oldest_unread(&self, log: &Log) -> i64 {
+        self.next_record().max(log.start.unwrap_or(0))
+    }
+
+    /// When the oldest unread record came, if there is one.
+    pub(crate) fn arrival(&self, log: &Log) -> Option<Arrival> {
+        let next = self.oldest_unread(log);
+        let Arrival::Before(first_sample) = log.arrival_of(next)? else { return log.arrival_of(next) };
+        let sampled = self.arrival.filter(|(offset, _)| *offset == next).map(|(_, at)| at);
+        let stamped = self.probe.and_then(|probe| probe.timestamp).filter(|timestamp| *timestamp >= 0);
+        let known = sampled.or(stamped).map(|at| at.min(first_sample));
+        Some(known.map_or(Arrival::Before(first_sample), Arrival::At))
+    }
+
+    /// The offset at which a fetch would tell more of the oldest unread record: its timestamp, or
+    /// that only markers are left. With it comes the time of the last such fetch.
+    pub(crate) fn wanted_probe(&self, now: Timestamp, log: &Log) -> Option<(Option<Timestamp>, i64)> {
+        let (next, end) = (self.oldest_unread(log), log.end()?);
+        let is_found = |probe: Probe| (probe.from..=probe.next).contains(&next) && probe.timestamp.is_some();
+        let is_older_than_samples = matches!(log.arrival_of(next), Some(Arrival::Before(_)));
+        // A consumer that is moving reaches the markers by itself.
+        let may_be_markers =
+            now.saturating_sub(self.moved_at) >= INTERVAL_MS || end.saturating_sub(next) == 1;
+        let is_wanted =
+            next < end && (is_older_than_samples || may_be_markers) && !self.probe.is_some_and(is_found);
+        is_wanted.then(|| (self.probe.map(|probe| probe.made_at), next))
+    }
+
+    /// Takes the result of a fetch at the offset of [`Window::wanted_probe`].
+    pub(crate) fn probed(&mut self, probe: Probe) {
+        // A probe behind deleted records says nothing of those, so it only dates the oldest one.
+        let from = if probe.from == self.next_record() { self.offset() } else { probe.from };
+        self.probe = Some(Probe { from, ..probe });
+    }
+}
