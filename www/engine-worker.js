@@ -1,4 +1,4 @@
-// Loads the engine, and tells the page how far it is: [bytes received, bytes in all or 0].
+// Loads the engine, and tells the page how far it is: [bytes received, bytes in all], 0 if unknown.
 
 // What the page says before anybody listens is kept.
 const early = [];
@@ -7,13 +7,14 @@ const isHeard = new Promise((heard) => (self.onmessage = (event) => heard(early.
 async function load() {
   const [{ default: init }, response] = await Promise.all([import("./engine.js"), fetch(new URL("engine_bg.wasm", import.meta.url))]);
   if (!response.ok) throw new Error(`engine_bg.wasm: ${response.status}`);
-  // The length counts what travels; it is the total only where nothing was compressed on the way.
-  const total = response.headers.get("content-encoding") ? 0 : Number(response.headers.get("content-length") ?? 0);
+  const total = Number(response.headers.get("content-length") ?? 0);
+  // The length counts the bytes that travel. A stream hands them out decompressed, five times as many.
+  const isCompressed = response.headers.has("content-encoding");
   let received = 0;
   const counted = new TransformStream({
     transform(chunk, controller) {
       received += chunk.byteLength;
-      postMessage([received, total]);
+      postMessage([isCompressed ? 0 : received, total]);
       controller.enqueue(chunk);
     },
   });

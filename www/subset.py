@@ -23,7 +23,7 @@ LESSONS = HERE.parent / "lessons"
 ENGINE = HERE.parent.parent / "core" / "playground" / "src"
 # The sentences of the first screen, by their keys.
 FIRST = re.compile(
-    r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|Groups"
+    r"Text::(?:Chapter\w+|Setup\w*|Starting\w*|About|Alive|AwaitedHint|Cluster|CopyLink|Crumb|Dare|GetIt|Groups"
     r"|KillIt|Legend|Lessons|MarkTopic|More|Next|NextMoment|OpenLesson|PerSecond|Present|Replicas"
     r"|Running|SaveProgress|Sharing|SoMany|SpaceTime|StartHere|Steps|Terminal|ToServer|Try|TypeHere"
     r"|Actions|Partition|Records|Done|NoTopicWhy) => (.*)"

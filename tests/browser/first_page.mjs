@@ -265,7 +265,7 @@ async function begins(browser, url, lang) {
   // A letter goes to the prompt from anywhere, and help speaks the page's language.
   await page.locator(".panes button").first().click();
   await page.keyboard.type("help topics\n");
-  await says(page, lang === "ko" ? "토픽 만들기" : "make a topic");
+  await says(page, lang === "ko" ? "토픽 만들기" : "create a topic");
   assert.equal(await log(page).locator(".said").count(), 3);
   await page.locator(".away button").last().click();
   await page.locator(".terminal.active .close").click();

@@ -9,7 +9,7 @@ import { BROKER, DIST, LAPTOP, launch, open, says, type } from "./page.mjs";
 import { serve } from "./serve.mjs";
 
 /** Files that are not the page's. */
-const ELSEWHERE = /^(offline\.js|fonts\/OFL\.txt|.*\.br)$/;
+const ELSEWHERE = /^(offline\.js|preview\.png|fonts\/OFL\.txt|.*\.br)$/;
 
 const host = await mkdtemp(join(tmpdir(), "ottla-"));
 await symlink(DIST, join(host, "kafka"));

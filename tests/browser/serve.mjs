@@ -8,6 +8,7 @@ const TYPES = {
   ".css": "text/css",
   ".html": "text/html; charset=utf-8",
   ".js": "text/javascript",
+  ".png": "image/png",
   ".svg": "image/svg+xml",
   ".wasm": "application/wasm",
   ".woff2": "font/woff2",
@@ -24,7 +25,7 @@ export async function serve(folder, answer = () => undefined) {
       const type = { "content-type": TYPES[extname(file)] ?? "application/octet-stream" };
       const small = `${file}.br`;
       if (/\bbr\b/.test(request.headers["accept-encoding"]) && existsSync(small)) {
-        response.writeHead(200, { ...type, "content-encoding": "br" });
+        response.writeHead(200, { ...type, "content-encoding": "br", "content-length": (await stat(small)).size });
         return createReadStream(small).pipe(response);
       }
       response.writeHead(200, { ...type, "content-length": (await stat(file)).size });

@@ -183,6 +183,7 @@ const PLAIN: &[&str] = &[
     "cat",
     "clear",
     "docker",
+    "grep",
     "help",
     "jps",
     "kafka-dump-log.sh",
@@ -193,6 +194,7 @@ const PLAIN: &[&str] = &[
     "kill",
     "nano",
     "sim",
+    "undo",
     "zookeeper-shell.sh",
 ];
 
@@ -202,7 +204,8 @@ pub fn complete(line: &str, view: &View) -> Completion {
         .rfind(char::is_whitespace)
         .map_or(0, |index| index + line[index..].chars().next().map_or(1, char::len_utf8));
     let (before, word) = line.split_at(start);
-    let mut words: Vec<&str> = before.split_whitespace().collect();
+    let command = before.rsplit(['|', ';', '&']).next().unwrap_or(before);
+    let mut words: Vec<&str> = command.split_whitespace().collect();
     let candidates = match words.pop() {
         None if word.is_empty() => return Completion::None,
         None => commands(),
@@ -231,7 +234,7 @@ pub fn complete(line: &str, view: &View) -> Completion {
         ]
         .map(str::to_owned)
         .to_vec(),
-        Some(last) => options(words.first().copied().unwrap_or(last), before),
+        Some(last) => options(words.first().copied().unwrap_or(last), command),
     };
     settle(before, word, candidates)
 }
@@ -309,6 +312,7 @@ mod tests {
                 Completion::Line("kafka-topics.sh --create --partitions 3 --topic exam-".into()),
             ),
             ("kafka-topics.sh --topic exam-끝", Completion::Line("kafka-topics.sh --topic exam-끝 ".into())),
+            ("seq 3 | kafka-console-p", Completion::Line("seq 3 | kafka-console-producer.sh ".into())),
             ("nothing --cr", Completion::None),
             ("", Completion::None),
         ];

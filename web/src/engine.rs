@@ -10,7 +10,7 @@ use crate::infra::scope::{Work, scope, serve, wall_ms};
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Report, Tempo};
 use crate::pace::{Debt, ELECTION_US_MAX};
-use crate::playground::{Input, Lesson, MomentKind, Recorded, Session, type_lines};
+use crate::playground::{Input, Lesson, MomentKind, Recorded, Session, TerminalView, type_lines};
 use crate::reporter::Reporter;
 
 /// How much of a tick the world may use, so that commands and reports keep flowing at any speed.
@@ -61,6 +61,8 @@ struct Engine {
     session: Option<Session>,
     /// What was done before there was a world, or before that of a link was there.
     early: Vec<Input>,
+    /// The inputs that the world began with, which `undo` leaves.
+    setup: usize,
     is_playing: bool,
     errand: Option<Errand>,
     stretch: Option<Stretch>,
@@ -83,6 +85,7 @@ impl Engine {
         Self {
             session: None,
             early: Vec::new(),
+            setup: 0,
             reporter: Reporter::new(scope.clone()),
             scope,
             is_playing: false,
@@ -159,6 +162,7 @@ impl Engine {
 
     fn begin(&mut self, session: Session) {
         self.reporter.post(&Report::Began(session.inputs()));
+        self.setup = session.position();
         self.session = Some(session);
         self.debt.forgive();
         self.ticked_at_ms = wall_ms(&self.scope);
@@ -173,8 +177,22 @@ impl Engine {
             return self.early.push(input);
         };
         self.errand = None;
+        if input.is_undo() {
+            if session.undo(self.setup) {
+                self.stretch = None;
+                self.reporter.forget();
+                return self.reporter.post(&Report::Began(session.inputs()));
+            }
+            // A shell says that there is nothing to undo. A producer would write the word.
+            let is_at_prompt = |it: &TerminalView| {
+                it.running.is_none() && matches!(input, Input::Line { terminal, .. } if terminal == it.id)
+            };
+            if !session.view().terminals.iter().any(is_at_prompt) {
+                return;
+            }
+        }
         // A rule of the engine that is broken ends it at once: what led there is told before.
-        let next = Recorded { at_us: session.now_us(), input: input.clone() };
+        let next = Recorded { at_us: session.now_us(), input: input.clone().recorded() };
         self.reporter.post(&Report::Next(session.position() as u32, next));
         session.input(input);
         self.stretch = None;

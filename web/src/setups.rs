@@ -13,6 +13,8 @@ pub enum Setup {
     Down,
     More,
     Streams,
+    /// `acks=1` against `acks=all`. The first screen has its button, so [`Setup::ALL`] lacks it.
+    Acks,
 }
 
 impl Setup {
@@ -28,11 +30,12 @@ impl Setup {
             Setup::Down => "down",
             Setup::More => "five",
             Setup::Streams => "streams",
+            Setup::Acks => "acks",
         }
     }
 
     pub fn from_tag(tag: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|setup| setup.tag() == tag)
+        Self::ALL.into_iter().chain([Setup::Acks]).find(|setup| setup.tag() == tag)
     }
 
     pub fn name(self) -> Text {
@@ -43,6 +46,7 @@ impl Setup {
             Setup::Down => Text::SetupDown,
             Setup::More => Text::SetupMore,
             Setup::Streams => Text::SetupStreams,
+            Setup::Acks => Text::SetupAcks,
         }
     }
 
@@ -79,6 +83,18 @@ impl Setup {
                 "sim streams count --from orders --to order-counts --config replication.factor=3",
                 "+3",
             ],
+            // Each line has three seconds, so all three terminals are asleep when the visitor comes.
+            Setup::Acks => &[
+                "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3 --topic acks-1",
+                "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3 --topic acks-all",
+                "clear",
+                "#2",
+                "sleep 11; echo paid | kafka-console-producer.sh --bootstrap-server localhost:9093 --topic acks-1 --command-property acks=1",
+                "#3",
+                "sleep 8; echo paid | kafka-console-producer.sh --bootstrap-server localhost:9093 --topic acks-all --command-property acks=all --request-timeout-ms 30000",
+                "#1",
+                "sleep 3.5; sim cut --from 2 --to 1; sim cut --from 3 --to 1; sleep 5; docker kill kafka-1; sim heal",
+            ],
             Setup::Slow => &[
                 "kafka-topics.sh --create --bootstrap-server localhost:9092 --replica-assignment 1:2:3 --topic safe-topic",
                 "sim delay --from 1 --to 3 --ms 600",
@@ -101,6 +117,18 @@ impl Setup {
                 "clear",
             ],
         }
+    }
+}
+
+/// The sentence and its second half for [`Setup::Acks`], by the state of its two partitions.
+pub fn acks_story(view: &View) -> (Text, Text) {
+    let log = |name: &str| view.topics.iter().find(|it| it.name == name)?.partitions.first()?.led();
+    let (end, committed) = log("acks-all").map_or((0, 0), |log| (log.log_end_offset, log.high_watermark));
+    match view.brokers.first() {
+        _ if committed > 0 && !view.losses.is_empty() => (Text::AcksEnd, Text::AcksEndWhy),
+        Some(leader) if !leader.is_running => (Text::AcksKilled, Text::AcksKilledWhy),
+        _ if end > 0 => (Text::AcksWritten, Text::AcksWrittenWhy),
+        _ => (Text::AcksBegin, Text::AcksBeginWhy),
     }
 }
 
@@ -142,6 +170,23 @@ mod tests {
             let after = session.view();
             let topic = after.topics.iter().find(|topic| !topic.internal).unwrap();
             assert!(topic.partitions.iter().all(|one| one.leader > 0 && one.leader != victim), "{topic:?}");
+        }
+    }
+
+    #[test]
+    fn the_same_failure_loses_the_record_of_acks_1_and_not_that_of_acks_all() {
+        for seed in 1..=8 {
+            let mut session = world(Setup::Acks, seed);
+            let mut story = Vec::new();
+            for _ in 0..200 {
+                story.push(acks_story(&session.view()).0);
+                session.advance(session.now_us() + 100_000);
+            }
+            story.dedup();
+            let expected = [Text::AcksBegin, Text::AcksWritten, Text::AcksKilled, Text::AcksEnd];
+            assert_eq!(story, expected, "seed {seed}");
+            let losses = session.view().losses;
+            assert!(matches!(&losses[..], [loss] if loss.topic == "acks-1"), "seed {seed}: {losses:?}");
         }
     }
 

@@ -153,6 +153,7 @@ fn name(lang: Lang, moment: &Moment) -> String {
         Some(Event::Isr { from, to, .. }) => format!("ISR {from} → {to}"),
         Some(Event::Rebalanced { .. }) => "rebalance".to_owned(),
         Some(Event::Committed { .. }) => "commit".to_owned(),
+        None if moment.kind == MomentKind::Broken => lang.fill(Text::MarkBroken, &[]),
         None if moment.what.contains("--create") => lang.fill(Text::MarkTopic, &[]),
         None if moment.what.starts_with("sim add broker") => lang.fill(Text::MarkAdded, &[]),
         None if moment.kind == MomentKind::Command => program(&moment.what),

@@ -45,7 +45,7 @@ pub struct PositionView {
 
 /// `None` while the terminal shows its prompt.
 pub fn of(world: &Machines, terminal: &Terminal) -> Option<ClientView> {
-    let program = world.program(terminal.process()?)?;
+    let program = world.program(terminal.process().filter(|_| !terminal.is_waiting())?)?;
     let (mut positions, mut printed) = (Vec::new(), None);
     if let Job::Tool(Tool::ConsoleConsumer(consumer)) = &program.job {
         for ((topic, partition), next) in consumer.positions() {

@@ -1,6 +1,8 @@
-//! [`Files`]: the files written from terminals.
+//! [`Files`]: the files written from terminals, and the brokers' logs.
 
 use ottla_base::small_map::SmallMap;
+
+use super::logs::Logs;
 
 /// Bytes in all.
 const BYTES_MAX: usize = 1 << 20;
@@ -9,6 +11,7 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct Files {
     texts: SmallMap<String, String>,
+    pub logs: Logs,
 }
 
 impl Files {

@@ -15,6 +15,7 @@ mod history;
 mod inspect;
 mod job;
 mod lesson;
+mod logs;
 mod losses;
 mod moments;
 mod nodes;
@@ -62,7 +63,7 @@ use self::lesson::Progress;
 use self::losses::Losses;
 use self::moments::Watcher;
 use self::program::ToolProgram;
-use self::shell::Terminal;
+use self::shell::{Dialect, Terminal};
 
 /// Terminals that a playground opens at most.
 const TERMINALS_MAX: usize = 8;
@@ -96,6 +97,9 @@ pub enum Input {
     Save { terminal: u8, text: Option<String> },
     /// A terminal is closed, and its program interrupted. The last one stays open.
     CloseTerminal { terminal: u8 },
+    /// A [`Input::Line`] as a recording holds it, if the first release would read it otherwise.
+    #[doc(hidden)]
+    CommandLine { terminal: u8, text: String },
 }
 
 /// The machines of a playground and what runs on them.
@@ -157,6 +161,11 @@ impl Playground {
 
     /// Does what a user does, now.
     pub fn input(&mut self, input: Input) {
+        self.replay(input.recorded());
+    }
+
+    /// Does what a recording holds.
+    fn replay(&mut self, input: Input) {
         match input {
             Input::OpenTerminal { terminal } => {
                 if usize::from(terminal) < TERMINALS_MAX && self.terminal(terminal).is_none() {
@@ -169,12 +178,8 @@ impl Playground {
                     self.with_terminal(terminal, |shell, world, _| shell.hang_up(world));
                 }
             }
-            Input::Line { terminal, text } => {
-                if !text.trim().is_empty() {
-                    self.progress.iter_mut().for_each(Progress::typed);
-                }
-                self.line(terminal, &text);
-            }
+            Input::Line { terminal, text } => self.typed(terminal, &text, Dialect::Released),
+            Input::CommandLine { terminal, text } => self.typed(terminal, &text, Dialect::Current),
             Input::Interrupt { terminal } => {
                 self.with_terminal(terminal, |shell, world, _| shell.interrupt(world));
             }
@@ -194,19 +199,34 @@ impl Playground {
         self.notice();
     }
 
-    /// A terminal's shell or program reads a line.
-    fn line(&mut self, terminal: u8, text: &str) {
-        let is_command = self.terminal(terminal).is_some_and(|terminal| terminal.running().is_none());
-        if is_command && !["", "clear"].contains(&text.trim()) {
-            let command = text.chars().take(COMMAND_MAX).collect();
-            self.watcher.note(self.now_us(), MomentKind::Command, command);
+    fn typed(&mut self, terminal: u8, text: &str, dialect: Dialect) {
+        if !text.trim().is_empty() {
+            self.progress.iter_mut().for_each(Progress::typed);
         }
-        self.with_terminal(terminal, |shell, world, files| shell.line(world, files, text));
+        self.line(terminal, text, dialect);
     }
 
-    fn take_ahead(&mut self) -> Option<(u8, String)> {
+    /// A terminal's shell or program reads a line.
+    fn line(&mut self, terminal: u8, text: &str, dialect: Dialect) {
+        let is_command = self.terminal(terminal).is_some_and(|terminal| terminal.running().is_none());
+        if is_command && !["", "clear"].contains(&text.trim()) {
+            let command = shell::without_prompt(text).chars().take(COMMAND_MAX).collect();
+            self.watcher.note(self.now_us(), MomentKind::Command, command);
+        }
+        self.with_terminal(terminal, |shell, world, files| shell.line(world, files, text, dialect));
+    }
+
+    /// Runs the rest of a line, or else a line that was typed ahead. False if none is due.
+    fn go_on(&mut self) -> bool {
+        if let Some(terminal) = self.terminals.iter_mut().find(|terminal| terminal.has_next()) {
+            self.watcher.look_at_brokers(&self.world);
+            terminal.run_next(&mut self.world, &mut self.files);
+            self.watcher.look_at_brokers(&self.world);
+            return true;
+        }
         let mut terminals = self.terminals.iter_mut();
-        terminals.find_map(|terminal| Some((terminal.id(), terminal.take_ahead(&self.world)?)))
+        let ahead = terminals.find_map(|terminal| Some((terminal.id(), terminal.take_ahead(&self.world)?)));
+        ahead.map(|(terminal, (text, dialect))| self.line(terminal, &text, dialect)).is_some()
     }
 
     fn terminal(&self, id: u8) -> Option<&Terminal> {
@@ -237,10 +257,9 @@ impl Playground {
                 self.watcher.note(self.world.now().monotonic.0, MomentKind::Error, what);
             }
         }
-        while let Some((terminal, text)) = self.take_ahead() {
-            self.line(terminal, &text);
-        }
+        while self.go_on() {}
         let traces = self.world.take_traces();
+        self.files.logs.hear(&mut self.world, &traces);
         let has_new_metadata =
             traces.iter().any(|(.., event)| matches!(event, TraceEvent::MetadataPublished { .. }));
         self.watcher.hear(&self.world, traces);

@@ -48,7 +48,9 @@ pub fn carry_out(
         }
         // A process that stands still hears of it once it goes on: nothing is kept for it here.
         Operation::Stop if world.is_paused(broker) => {
-            return Err(format!("broker {broker} stands still: kill -CONT first"));
+            return Err(format!(
+                "broker {broker} is paused: resume it first, with docker unpause kafka-{broker}"
+            ));
         }
         Operation::Stop => world.stop_host(broker),
         Operation::Start => {

@@ -1,7 +1,8 @@
 //! A tool as a program of the world.
 
+use ottla_base::small_map::SmallMap;
 use ottla_base::time::{Instant, Now};
-use ottla_client::LinkEffect;
+use ottla_client::{LinkEffect, LinkEvent, LinkId, Target};
 use ottla_log::record::Compressors;
 use ottla_sim::{Program, ProgramEvent};
 use ottla_tools::{Output, Tool, ToolCx, ToolEvent};
@@ -16,6 +17,8 @@ pub const ORDERS: &[&str] =
 /// Those of `--words=ko`.
 pub const KOREAN_ORDERS: &[&str] =
     &["커피 우유", "차 케이크", "커피 빵", "우유", "라떼 케이크", "차 우유", "케이크"];
+/// A broker that has just started refuses for a moment, which is not worth a warning.
+const UNREACHABLE_MS: i64 = 500;
 const POLL_EXPIRED: &str = "WARN consumer poll timeout has expired. This means the time between subsequent \
     calls to poll() was longer than the configured max.poll.interval.ms\n";
 const COMMIT_FAILED: &str = "ERROR org.apache.kafka.clients.consumer.CommitFailedException: Offset commit \
@@ -32,6 +35,12 @@ pub struct ToolProgram {
     pub script: Option<Script>,
     /// When the script takes its next step.
     due: Option<Instant>,
+    /// It warns of an address that it cannot connect to, as Java's clients do.
+    pub is_kafka_tool: bool,
+    connecting: SmallMap<LinkId, Target>,
+    /// Addresses that refuse, and when their warning is due. A client retries many times a second,
+    /// and warns once.
+    unreachable: SmallMap<Target, Option<Instant>>,
 }
 
 /// An application that drives a console tool.
@@ -50,7 +59,32 @@ pub enum Script {
 impl ToolProgram {
     /// A tool by itself.
     pub fn new(job: Job, is_on_host: bool) -> Self {
-        Self { job, output: Output::default(), is_on_host, script: None, due: None }
+        Self {
+            job,
+            output: Output::default(),
+            is_on_host,
+            script: None,
+            due: None,
+            is_kafka_tool: false,
+            connecting: SmallMap::new(),
+            unreachable: SmallMap::new(),
+        }
+    }
+
+    fn watch_connection(&mut self, now: Instant, event: &LinkEvent) {
+        let (LinkEvent::Opened(link) | LinkEvent::Closed(link, _)) = event else { return };
+        let Some(target) = self.connecting.remove(link) else { return };
+        if matches!(event, LinkEvent::Opened(_)) {
+            self.unreachable.remove(&target);
+            return;
+        }
+        let due = self.unreachable.or_insert_with(target.clone(), || Some(now.plus_ms(UNREACHABLE_MS)));
+        if due.take_if(|due| *due <= now).is_some() {
+            self.output.stderr.push_str(&format!(
+                "WARN Connection to node ({}:{}) could not be established. Node may not be available.\n",
+                target.host, target.port
+            ));
+        }
     }
 
     /// `None` while it runs.
@@ -99,7 +133,10 @@ impl Program for ToolProgram {
 
     fn handle(&mut self, now: Now, compressors: &Compressors, event: ProgramEvent<ToolEvent>) {
         let event = match event {
-            ProgramEvent::Link(event) => ToolEvent::Link(event),
+            ProgramEvent::Link(event) => {
+                self.watch_connection(now.monotonic, &event);
+                ToolEvent::Link(event)
+            }
             ProgramEvent::Input(event) => event,
             ProgramEvent::Tick => ToolEvent::Tick,
         };
@@ -127,6 +164,15 @@ impl Program for ToolProgram {
                     "WARN Error connecting to node {host}:{port}: java.net.UnknownHostException: {host}\n"
                 );
                 self.output.stderr.push_str(&warning);
+            }
+        }
+        for effect in effects.iter().filter(|_| self.is_kafka_tool) {
+            match effect {
+                LinkEffect::Open { link, target } if target.port != 0 => {
+                    self.connecting.insert(*link, target.clone());
+                }
+                LinkEffect::Close { link } => _ = self.connecting.remove(link),
+                _ => {}
             }
         }
         effects

@@ -194,10 +194,31 @@ impl Session {
         self.fork();
         // An input comes after all that is due: so it does when it is replayed.
         self.playground.advance(self.now_us());
+        let input = input.recorded();
         self.branch.inputs.push(Recorded { at_us: self.now_us(), input: input.clone() });
         self.position += 1;
-        self.playground.input(input);
+        self.playground.replay(input);
         self.learn();
+    }
+
+    /// Goes back to just before the last line, key or saved file, and forgets it and all after it.
+    /// The first `setup` inputs stay, and so does a lesson's beginning. False if there is none.
+    pub fn undo(&mut self, setup: usize) -> bool {
+        let done = self.branch.inputs.iter().enumerate().take(self.position).skip(setup).rev();
+        let mut own = done.take_while(|(_, done)| !matches!(done.input, Input::Learn { .. }));
+        let Some((position, &Recorded { at_us, .. })) = own.find(|(_, done)| done.input.can_be_undone())
+        else {
+            return false;
+        };
+        self.branch.inputs.truncate(position);
+        self.branch.moments.retain(|moment| moment.at_us < at_us);
+        let earlier = self.branch.checkpoints.partition_point(|checkpoint| checkpoint.at_us < at_us);
+        self.branch.checkpoints.truncate(earlier.max(1));
+        (self.branch.ends_us, self.promised) = (at_us, None);
+        self.restore(at_us);
+        self.run(at_us);
+        self.revision += 1;
+        true
     }
 
     fn fork(&mut self) {
@@ -244,7 +265,7 @@ impl Session {
     fn run(&mut self, until_us: u64) {
         while let Some(next) = self.branch.inputs.get(self.position).filter(|next| next.at_us <= until_us) {
             self.playground.advance(next.at_us);
-            self.playground.input(next.input.clone());
+            self.playground.replay(next.input.clone());
             self.position += 1;
         }
         if let Some((at_us, hash)) = self.promised.take_if(|(at_us, _)| *at_us <= until_us) {
@@ -344,6 +365,20 @@ impl Session {
         }
         let playground = Rc::new(self.playground.clone());
         self.branch.checkpoints.push(Checkpoint { at_us: now_us, position: self.position, playground });
+    }
+}
+
+impl Input {
+    /// Whether it is the line `undo`, which asks for [`Session::undo`].
+    pub fn is_undo(&self) -> bool {
+        matches!(self, Self::Line { text, .. } if text.trim() == "undo")
+    }
+
+    fn can_be_undone(&self) -> bool {
+        match self {
+            Self::Line { text, .. } => !self.is_undo() && text.trim() != "clear",
+            other => !matches!(other, Self::OpenTerminal { .. }),
+        }
     }
 }
 

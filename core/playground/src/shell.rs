@@ -3,12 +3,20 @@
 
 mod applications;
 mod disks;
+mod docker;
 mod files;
+mod filters;
 mod help;
+mod jq;
+mod pipes;
 mod processes;
+mod released;
 mod servers;
 mod streams;
-mod words;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod utilities;
 
 use std::collections::VecDeque;
 
@@ -16,14 +24,17 @@ use ottla_protocol::Uuid;
 use ottla_sim::ProcessId;
 use ottla_tools::{DUMP_LOG, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolEvent, ZOOKEEPER_SHELL};
 
+pub use self::help::HelpLine;
+use self::pipes::{Pending, Pipe};
 pub use self::processes::client_process;
-use self::words::{Word, words};
+pub use self::syntax::{Dialect, without_prompt};
+use super::Machines;
 use super::files::Files;
 use super::nodes::CONFIG;
 use super::program::ToolProgram;
 use super::receipts::Reading;
+use super::sim_command::{self, SimError};
 use super::view::{EditorView, LineKind, LineView};
-use super::{Machines, sim_command};
 use crate::job::Job;
 
 /// Lines that a terminal keeps.
@@ -57,13 +68,17 @@ pub struct Terminal {
     /// The file that is edited in it.
     editor: Option<EditorView>,
     /// Lines that were typed while its program wanted none.
-    ahead: VecDeque<String>,
+    ahead: VecDeque<(String, Dialect)>,
     /// What its console consumers printed first.
     readings: Vec<Reading>,
     /// Processes that it has run, the last of them.
     ran: Vec<ProcessId>,
-    /// The file that standard output is redirected to, and its pending content.
-    redirected: Option<(String, String)>,
+    /// The way of the running command's output.
+    pipe: Pipe,
+    /// The pipelines of the last line that have not run yet.
+    pending: VecDeque<Pending>,
+    /// The broker for whose end its program waits.
+    stopping: Option<i32>,
     /// The arguments of its last tool.
     arguments: Vec<String>,
     /// It is out of sight. Its readings still count for a lesson.
@@ -87,7 +102,9 @@ impl Terminal {
             ahead: VecDeque::new(),
             readings: Vec::new(),
             ran: Vec::new(),
-            redirected: None,
+            pipe: Pipe::default(),
+            pending: VecDeque::new(),
+            stopping: None,
             arguments: Vec::new(),
             is_closed: false,
             streams_process_id: None,
@@ -164,7 +181,7 @@ impl Terminal {
     pub fn prompt(&self, world: &Machines) -> String {
         if let Some((id, _)) = &self.running {
             let prompt = world.program(*id).and_then(|program| program.job.tool()?.prompt());
-            return prompt.unwrap_or_default().to_owned();
+            return prompt.filter(|_| !self.pipe.has_input).unwrap_or_default().to_owned();
         }
         if self.inside { format!("broker1:{}$ ", self.shown_directory()) } else { "$ ".to_owned() }
     }
@@ -173,26 +190,28 @@ impl Terminal {
         if self.directory == BIN { "bin" } else { &self.directory }
     }
 
+    /// Output of the running command, which goes through its pipe.
     fn print(&mut self, kind: LineKind, text: &str) {
         for line in text.lines() {
-            if let Some((_, content)) = self.redirected.as_mut().filter(|_| kind == LineKind::Out) {
-                content.push_str(line);
-                content.push('\n');
-                continue;
-            }
-            if self.lines.len() == LINES_MAX {
-                self.lines.pop_front();
-            }
-            self.lines.push_back(LineView { kind, text: line.to_owned() });
+            let (kind, lines) = self.pipe.write(kind, line);
+            lines.iter().for_each(|line| self.show(kind, line));
         }
     }
 
-    /// A line was typed.
-    pub fn line(&mut self, world: &mut Machines, files: &mut Files, text: &str) {
+    /// Puts a line on the screen.
+    fn show(&mut self, kind: LineKind, line: &str) {
+        if self.lines.len() == LINES_MAX {
+            self.lines.pop_front();
+        }
+        self.lines.push_back(LineView { kind, text: line.to_owned() });
+    }
+
+    /// A line was typed. Its first pipeline runs; [`Terminal::run_next`] runs the others.
+    pub fn line(&mut self, world: &mut Machines, files: &mut Files, text: &str, dialect: Dialect) {
         let prompt = self.prompt(world);
         if !self.listens(world) {
             self.print_typed(LineKind::Input, &prompt, text);
-            self.ahead.push_back(text.to_owned());
+            self.ahead.push_back((text.to_owned(), dialect));
             return self.ahead.truncate(AHEAD_MAX);
         }
         if let Some(id) = self.process() {
@@ -201,12 +220,19 @@ impl Terminal {
         }
         self.print_typed(LineKind::Prompt, &prompt, text);
         self.exit_code = Some(0);
-        match words(text) {
-            Ok(words) => self.redirect(world, files, words),
-            Err(reason) => self.fail(2, &reason),
-        }
-        if self.running.is_none() {
-            self.close(files);
+        match syntax::parse(text, dialect) {
+            Ok(pipelines) if dialect == Dialect::Released && released::has_newer_command(&pipelines) => {
+                self.fail(127, &format!("{text}: command not found"));
+            }
+            Ok(pipelines) => {
+                self.pending =
+                    pipelines.into_iter().map(|pipeline| Pending { pipeline, input: None }).collect();
+                self.run_next(world, files);
+            }
+            Err(error) => {
+                error.advice().into_iter().for_each(|(korean, english)| self.explain(korean, english));
+                self.fail(2, &error.to_string());
+            }
         }
     }
 
@@ -214,51 +240,13 @@ impl Terminal {
     fn listens(&self, world: &Machines) -> bool {
         let reads =
             |id| world.program(id).and_then(|program| program.job.tool()).is_some_and(Tool::reads_input);
-        self.editor.is_none() && self.process().is_none_or(reads)
+        self.editor.is_none() && !self.pipe.has_input && self.process().is_none_or(reads)
     }
 
     /// The next line typed ahead, once the shell or its program reads input.
-    pub fn take_ahead(&mut self, world: &Machines) -> Option<String> {
+    pub fn take_ahead(&mut self, world: &Machines) -> Option<(String, Dialect)> {
         let is_read = !self.ahead.is_empty() && self.listens(world);
         is_read.then(|| self.ahead.pop_front())?
-    }
-
-    /// `COMMAND > FILE`, `COMMAND >> FILE` and `COMMAND < FILE`.
-    fn redirect(&mut self, world: &mut Machines, files: &mut Files, mut words: Vec<Word>) {
-        let mut input = None;
-        while let Some(at) = words.iter().position(Word::is_sign) {
-            let named: Vec<Word> = words.drain(at..(at + 2).min(words.len())).collect();
-            let [Word::Sign(sign), Word::Text(path)] = named.as_slice() else {
-                return self.fail(2, "syntax error near unexpected token `newline'");
-            };
-            let path = self.absolute(path);
-            match sign {
-                '<' => match self.read(world, files, &path) {
-                    Some(content) => input = Some(content),
-                    None => return self.fail(1, &format!("{path}: No such file or directory")),
-                },
-                '+' => {
-                    self.redirected =
-                        Some((path.clone(), self.read(world, files, &path).unwrap_or_default()));
-                }
-                _ => self.redirected = Some((path, String::new())),
-            }
-        }
-        let words: Vec<String> = words.into_iter().map(Word::into_text).collect();
-        self.command(world, files, &words);
-        if let (Some(input), Some(id)) = (input, self.process()) {
-            input.lines().for_each(|line| world.tell(id, ToolEvent::Line(line.to_owned())));
-            world.tell(id, ToolEvent::EndOfInput);
-        }
-    }
-
-    /// What was redirected is in its file.
-    fn close(&mut self, files: &mut Files) {
-        if let Some((path, content)) = self.redirected.take()
-            && let Err(reason) = files.write(path, content)
-        {
-            self.fail(1, &reason);
-        }
     }
 
     fn print_typed(&mut self, kind: LineKind, prompt: &str, text: &str) {
@@ -312,12 +300,13 @@ impl Terminal {
                 );
             }
             "kafka-server-stop.sh" => self.server_stop(world, files, arguments),
-            "echo" => match arguments.split_first() {
-                Some((flag, rest)) if flag == "-e" => {
-                    self.print(LineKind::Out, &rest.join(" ").replace("\\n", "\n"));
-                }
-                _ => self.print(LineKind::Out, &arguments.join(" ")),
-            },
+            "echo" => self.echo(arguments),
+            "seq" => self.seq(arguments),
+            "sleep" => self.sleep(world, arguments),
+            "undo" => self.explain(
+                "되돌릴 입력이 없습니다. undo는 한 줄에 혼자 쓰고, 실제 클러스터에서는 동작하지 않습니다.",
+                "Nothing to undo. undo stands alone on its line, and cannot rewind a real cluster.",
+            ),
             "docker" => self.docker(world, files, arguments),
             "docker-compose" => self.docker_compose(world, files, arguments),
             "sim" if arguments.first().is_some_and(|word| word == "consumer") => {
@@ -330,11 +319,11 @@ impl Terminal {
                 self.transaction(world, &arguments[1..]);
             }
             "sim" if arguments.first().is_some_and(|word| word == "streams") => self.example(world, words),
-            "sim" => {
-                if let Err(reason) = sim_command::run(world, files, arguments) {
-                    self.fail(2, &reason);
-                }
-            }
+            "sim" => match sim_command::run(world, files, arguments) {
+                Ok(()) => {}
+                Err(SimError::Usage) => self.usage("sim", sim_command::HELP, arguments),
+                Err(SimError::Refused(reason)) => self.fail(2, &reason),
+            },
             "exit" => (self.inside, self.directory) = (false, HOME.to_owned()),
             _ => self.not_found(command, tool),
         }
@@ -362,15 +351,18 @@ impl Terminal {
         match ottla_tools::start(tool, arguments, &environment, world.rng()) {
             None => self.end(Exit::not_found(tool)),
             Some(Ok(machine)) => self.spawn(world, tool, Job::Tool(machine), arguments),
-            Some(Err(exit)) => self.end(exit),
+            Some(Err(exit)) if arguments.iter().any(|word| word == "--help") => self.end(exit),
+            Some(Err(exit)) => self.refuse(exit),
         }
     }
 
     fn spawn(&mut self, world: &mut Machines, tool: &str, job: Job, arguments: &[String]) {
         // A real cluster has no hosts in this world, and its own names.
         let is_on_host = !self.inside && world.hosts().next().is_some();
-        let id = world.spawn(ToolProgram::new(job, is_on_host));
-        self.arguments = arguments.to_vec();
+        let mut program = ToolProgram::new(job, is_on_host);
+        program.is_kafka_tool = TOOLS.contains(&tool);
+        let id = world.spawn(program);
+        (self.arguments, self.stopping) = (arguments.to_vec(), None);
         if self.ran.len() == PROGRAMS_MAX {
             self.ran.remove(0);
         }
@@ -388,7 +380,8 @@ impl Terminal {
 
     /// Ctrl-C.
     pub fn interrupt(&mut self, world: &mut Machines) {
-        self.print(LineKind::Out, "^C");
+        self.show(LineKind::Out, "^C");
+        self.abandon_line();
         self.ahead.clear();
         if let Some(id) = self.process() {
             world.tell(id, ToolEvent::Interrupt);
@@ -413,6 +406,7 @@ impl Terminal {
 
     /// Prints what the program said. Its name and exit code when it has ended.
     pub fn listen(&mut self, world: &mut Machines, files: &mut Files) -> Option<(String, i32)> {
+        self.watch_stop(world, files);
         let id = self.process()?;
         let Some(program) = world.program_mut(id) else { return self.killed(files) };
         let ended = program.exit_code();
@@ -443,12 +437,15 @@ impl Terminal {
         self.print(LineKind::Out, whole);
         self.partial = rest.trim_start_matches('>').to_owned();
         self.print(LineKind::Err, &stderr);
+        if ended.is_none() && self.pipe.breaks() {
+            world.tell(id, ToolEvent::Interrupt);
+        }
         let code = ended?;
         let partial = std::mem::take(&mut self.partial);
         self.print(LineKind::Out, &partial);
         world.reap(id);
-        self.close(files);
         self.exit_code = Some(code);
+        self.close(files);
         self.running.take().map(|(_, name)| (name, code))
     }
 }

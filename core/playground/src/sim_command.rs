@@ -5,31 +5,49 @@ use ottla_sim::world::CLIENTS;
 
 use super::files::Files;
 use super::operation::{Operation, carry_out};
+use super::shell::HelpLine;
 use super::{Machines, NETWORK, nodes};
 
-const HELP: &str = "\
-sim kill|stop|start|pause|resume|cut|heal broker N
-sim add broker                  another machine joins the cluster
-sim unplug broker N             its machine loses power: what was not synced is gone
-sim cut --from N --to N         nothing comes through; `clients` is an end, too
-sim delay --from N --to N --ms MS
-sim lose --from N --to N --percent P   so much is lost on the way and sent again later, as TCP does
-sim heal [--from N --to N]      all links are whole and fast
-sim drop message N              a frame on its way is lost, and its connection with it
-sim delay message N --ms MS     it takes longer, and all behind it
-sim clock broker N --seconds S  its wall clock jumps, back with -S
-sim producer --topic T --rate N   writes N records with keys a second, or with --words[=ko] lines of words
-sim streams count|copy|join|windows   a Streams application; `sim streams` lists the options
-sim transaction --topic T [--id ID] [--keys]   writes typed lines until `commit` or `abort`; --keys: by first letter
-sim consumer --topic T --group G --work-ms MS --commit before|after   reads records that take their time";
+#[rustfmt::skip]
+pub const HELP: &[HelpLine] = &[
+    ("sim kill|stop|start|pause|resume broker N", "broker 프로세스 조작", "control a broker's process"),
+    ("sim cut|heal broker N", "네트워크에서 격리, 복구", "isolate it from the network, or reconnect it"),
+    ("sim add broker", "클러스터에 broker 추가", "add a broker to the cluster"),
+    ("sim unplug broker N", "전원 차단: fsync 안 된 데이터 유실", "power loss: data that was not fsynced is gone"),
+    ("sim clock broker N --seconds S", "시스템 시각 이동 (음수는 과거로)", "shift its wall clock, back with -S"),
+    ("sim cut --from N --to N", "한 방향 연결 차단 (N은 id 또는 clients)", "cut a link one way; N is an id or clients"),
+    ("sim delay --from N --to N --ms MS", "연결에 지연 추가", "add latency to a link"),
+    ("sim lose --from N --to N --percent P", "패킷 손실 (TCP가 재전송)", "packet loss; TCP retransmits"),
+    ("sim heal [--from N --to N]", "연결 복구", "restore the links"),
+    ("sim drop message N", "전송 중인 메시지를 버리고 연결 끊기", "drop a message in flight, and its connection"),
+    ("sim delay message N --ms MS", "그 메시지와 뒤의 메시지 지연", "delay it, and those behind it"),
+    ("sim producer --topic T --rate N [--words[=ko]]", "초당 N개 쓰기", "write N records a second"),
+    ("sim consumer --topic T --group G --work-ms MS", "느린 consumer (--commit before|after)", "a slow consumer; --commit before|after"),
+    ("sim transaction --topic T [--id ID] [--keys]", "commit, abort까지 입력한 줄 쓰기", "write typed lines until commit or abort"),
+    ("sim streams count|copy|join|windows", "Streams 예제 (옵션은 sim streams)", "Streams examples; sim streams lists options"),
+];
 
-/// Slower links than that are no links.
+/// The reason why a `sim` command did nothing.
+#[derive(Debug)]
+pub enum SimError {
+    /// Its words fit no line of [`HELP`].
+    Usage,
+    Refused(String),
+}
+
+impl From<String> for SimError {
+    fn from(reason: String) -> Self {
+        Self::Refused(reason)
+    }
+}
+
+/// A longer delay is cut down to this.
 const DELAY_MS_MAX: u64 = 600_000;
 
-/// Runs a `sim` command. The error explains why its arguments were refused.
-pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<(), String> {
+/// Runs a `sim` command.
+pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<(), SimError> {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    match words.as_slice() {
+    let done = match words.as_slice() {
         ["kill", "broker", id] => carry_out(world, files, number(id)?, Operation::Kill),
         ["stop", "broker", id] => carry_out(world, files, number(id)?, Operation::Stop),
         ["start", "broker", id] => carry_out(world, files, number(id)?, Operation::Start),
@@ -85,21 +103,23 @@ pub fn run(world: &mut Machines, files: &Files, arguments: &[String]) -> Result<
             world.host_mut(id).into_iter().for_each(|host| host.wall_off_ms += i64::from(seconds) * 1_000);
             Ok(())
         }
-        _ => Err(HELP.to_owned()),
-    }
+        _ => return Err(SimError::Usage),
+    };
+    Ok(done?)
 }
 
 fn on_its_way(was: bool) -> Result<(), String> {
-    was.then_some(()).ok_or_else(|| "that message is not on its way".to_owned())
+    was.then_some(()).ok_or_else(|| "that message is not in flight".to_owned())
 }
 
 fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("{word}: not such a number"))
+    word.parse().map_err(|_| format!("{word}: expected a whole number in range"))
 }
 
 fn way(world: &Machines, from: &str, to: &str) -> Result<(i32, i32), String> {
     let end = |word: &str| match word {
         "clients" => Ok(CLIENTS),
+        word if word.parse::<i32>().is_err() => Err(format!("{word}: expected a broker id or `clients`")),
         word => broker(world, word),
     };
     Ok((end(from)?, end(to)?))

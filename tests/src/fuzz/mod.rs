@@ -13,6 +13,7 @@ mod patterns;
 mod properties;
 mod recovery;
 mod requests;
+mod shell;
 mod stores;
 mod tokens;
 mod websocket;
@@ -37,6 +38,7 @@ pub const ENTRIES: &[Entry] = &[
     ("properties", properties::run),
     ("patterns", patterns::run),
     ("arguments", arguments::run),
+    ("shell", shell::run),
     ("websocket", websocket::run),
     ("zookeeper", zookeeper::run),
     ("der", stores::run_der),

@@ -22,7 +22,7 @@ const SHELL_BYTES_MAX: u64 = 300_000;
 /// What a visit loads once the page can be used ...
 const BESIDE: [&str; 4] = ["engine", "fonts/ottla-more", "offline.js", "icon.svg"];
 /// ... and what it loads with a lesson, or never.
-const LATER: [&str; 3] = ["lessons/", "fonts/ottla-lessons", "fonts/OFL"];
+const LATER: [&str; 4] = ["preview.png", "lessons/", "fonts/ottla-lessons", "fonts/OFL"];
 
 /// The program of the shell.
 const SHELL: &str = "page";

@@ -7,6 +7,7 @@ mod question;
 mod stage;
 mod terminals;
 mod transport;
+mod welcome;
 mod world;
 
 use std::rc::Rc;
@@ -24,7 +25,7 @@ use crate::infra::address::{self, OWN_LESSON, Settings, Tab, media, window};
 use crate::infra::frame::now_ms;
 use crate::infra::resize::Watch;
 use crate::infra::worker::{Arrival, Engine};
-use crate::infra::{document, files, keys};
+use crate::infra::{document, files, keys, work};
 use crate::layout::Room;
 use crate::lessons::Step;
 use crate::link::{Command, Tempo};
@@ -121,6 +122,8 @@ pub enum Msg {
     PutAway(u8),
     Active(u8),
     Input(Input),
+    /// Takes the last line back.
+    Undo,
     Playing(bool),
     Step,
     NextMoment,
@@ -189,6 +192,8 @@ pub struct App {
     recording: Option<(String, Option<u64>)>,
     /// All that has happened, for when the engine breaks.
     kept: Option<Recording>,
+    /// The recording is the work from before a reload, and the clock goes on at its end.
+    resumes: bool,
     has_copied: bool,
     lesson: Option<Rc<Lesson>>,
     /// Lessons that this browser has seen solved.
@@ -247,6 +252,10 @@ impl Component for App {
         if own_lesson.is_some() {
             settings.lesson = OWN_LESSON;
         }
+        let work = work::read(settings.lesson, own_lesson.as_deref());
+        let resumes = recording.is_none() && settings.lesson != 0 && work.is_some();
+        let recording = if resumes { work } else { recording };
+        settings.reruns &= !resumes;
         settings.apply(settings.lang.text(Text::Title));
         // Of a cluster that is elsewhere nothing is known before it has answered.
         let view = if settings.is_attached { View::default() } else { opening::view() };
@@ -290,6 +299,7 @@ impl Component for App {
             timeline: Rc::default(),
             recording: recording.map(|recording| (recording, None)),
             kept: None,
+            resumes,
             has_copied: false,
             lesson: None,
             solved: address::solved(),
@@ -417,6 +427,10 @@ impl Component for App {
             Msg::Input(input) => {
                 (self.ran, self.typed) = (None, None);
                 self.input(input);
+            }
+            Msg::Undo => {
+                self.input(Input::Line { terminal: self.active, text: "undo".into() });
+                self.focus_prompt();
             }
             Msg::Playing(is_playing) => self.play(is_playing),
             Msg::Step => {

@@ -43,17 +43,17 @@ pub fn scene(lang: Lang, state: &State, on_message: &Callback<Msg>) -> Html {
     html! { <div class="scene" role="alert">{ element("div", "broken", parts) }</div> }
 }
 
+/// Bytes are counted as they travel. Of a compressed engine only the total is known.
 fn loading(lang: Lang, received: u64, total: Option<u64>) -> Html {
-    let kilobytes = |bytes: u64| bytes.div_ceil(1_000);
+    let megabytes = |bytes: u64| format!("{}.{}", bytes / 1_000_000, bytes / 100_000 % 10);
     let amount = match total {
-        Some(total) => format!("{} / {} KB", kilobytes(received), kilobytes(total)),
-        None => format!("{} KB", kilobytes(received)),
+        Some(total) if received > 0 => format!(" · {} / {} MB", megabytes(received), megabytes(total)),
+        Some(total) => format!(" · {} MB", megabytes(total)),
+        None => String::new(),
     };
-    let (name, value, max) = (
-        lang.text(Text::StartingWhy),
-        total.map(|_| received.to_string()),
-        total.map(|total| total.to_string()),
-    );
+    let name = lang.text(Text::StartingWhy);
+    let (value, max) =
+        total.filter(|_| received > 0).map(|max| (received.to_string(), max.to_string())).unzip();
     let progress = html! { <progress aria-label={name} {value} {max} /> };
-    element("div", "scene loading", vec![words("p", "", &format!("{name} · {amount}")), progress])
+    element("div", "scene loading", vec![words("p", "", &format!("{name}{amount}")), progress])
 }

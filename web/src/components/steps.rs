@@ -13,7 +13,7 @@ pub struct FirstStepsProps {
 }
 
 pub const CREATE_TOPIC: &str = "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 1 --partitions 3 --topic exam-topic";
-const PRODUCE: &str = "kafka-console-producer.sh --broker-list localhost:9092 --topic exam-topic --property parse.key=true --property key.separator=:";
+const PRODUCE: &str = "kafka-console-producer.sh --bootstrap-server localhost:9092 --topic exam-topic --reader-property parse.key=true --reader-property key.separator=:";
 const CONSUME: &str = "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic exam-topic --from-beginning --group exam-group";
 const CREATE_REPLICATED: &str = "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 3 --partitions 1 --topic safe-topic";
 pub const DESCRIBE_GROUP: &str =

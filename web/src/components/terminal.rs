@@ -13,13 +13,16 @@ use crate::history::History;
 use crate::i18n::{Lang, Text};
 use crate::infra::address::window;
 use crate::infra::resize::use_resize;
-use crate::playground::{Input, LineKind, TerminalView, View};
+use crate::playground::{Input, LineKind, LineView, TerminalView, View};
 
 /// What browsers report for a key that an input method has taken.
 const KEY_CODE_COMPOSING: u32 = 229;
 
 /// How far above the newest line a visitor still follows it.
 const FOLLOWS_PX: i32 = 40;
+
+/// The exit code after Ctrl C.
+const INTERRUPTED: i32 = 130;
 
 /// A text that a button types into a terminal; the serial number tells the same text twice.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,30 +69,22 @@ pub fn Terminal(props: &TerminalProps) -> Html {
             }
         }
     });
-    // The newest line stays in sight, unless the visitor has scrolled away from it.
-    let follows = use_mut_ref(|| true);
+    let place = use_mut_ref(Place::default);
     let show_newest = {
-        let follows = follows.clone();
-        move |log: &Element| {
-            if *follows.borrow() {
-                log.set_scroll_top(log.scroll_height());
-            }
-        }
+        let place = place.clone();
+        move |log: &Element| place.borrow_mut().follow(log)
     };
     use_resize(&log, show_newest.clone());
     use_effect_with((terminal.lines.clone(), choices.len()), {
-        let log = log.clone();
-        move |_| log.cast::<Element>().iter().for_each(show_newest)
+        let (log, place) = (log.clone(), place.clone());
+        move |(lines, _)| {
+            place.borrow_mut().note_typed(lines);
+            log.cast::<Element>().iter().for_each(show_newest);
+        }
     });
     let onscroll = {
         let log = log.clone();
-        move |_: Event| {
-            // A pane that is not shown has no height and stands nowhere.
-            if let Some(log) = log.cast::<Element>().filter(|log| log.client_height() > 0) {
-                let below = log.scroll_height() - log.scroll_top() - log.client_height();
-                *follows.borrow_mut() = below < FOLLOWS_PX;
-            }
-        }
+        move |_: Event| log.cast::<Element>().iter().for_each(|log| place.borrow_mut().scrolled(log))
     };
 
     let keys = Keys {
@@ -164,14 +159,52 @@ pub fn Terminal(props: &TerminalProps) -> Html {
     }
     // An empty log has no height in which its focus could be seen.
     let tabindex = (!lines.is_empty()).then_some("0");
+    let has_failed = terminal.exit_code.is_some_and(|code| ![0, INTERRUPTED].contains(&code));
     html! {
-        <div class="screen" {onclick}>
+        <div class={if has_failed { "screen failed" } else { "screen" }} {onclick}>
             <div class="log" ref={log} {onscroll} role="log" aria-live="polite" {tabindex} aria-label={lang.terminal(id)}>
                 { for lines }
             </div>
             { element("div", "entry", entry) }
             { element("div", "keys", TOUCH_KEYS.iter().map(|(name, act)| button("", name, keys.on(*act))).collect()) }
         </div>
+    }
+}
+
+/// The place of a log. Its newest line stays in sight until the visitor scrolls up.
+#[derive(Default)]
+struct Place {
+    is_away: bool,
+    top: i32,
+    /// The number of typed lines, and the last of them.
+    typed: (usize, String),
+}
+
+impl Place {
+    fn follow(&mut self, log: &Element) {
+        if !self.is_away {
+            log.set_scroll_top(log.scroll_height());
+            self.top = log.scroll_top();
+        }
+    }
+
+    /// A scroll event comes a frame late, when the log may have grown. Only a move up is the
+    /// visitor's.
+    fn scrolled(&mut self, log: &Element) {
+        // A pane that is not shown has no height and stands nowhere.
+        if log.client_height() > 0 {
+            let top = log.scroll_top();
+            let is_far = log.scroll_height() - top - log.client_height() >= FOLLOWS_PX;
+            (self.is_away, self.top) = (is_far && (self.is_away || top < self.top), top);
+        }
+    }
+
+    /// A new command brings the visitor back to its output.
+    fn note_typed(&mut self, lines: &[LineView]) {
+        let typed = lines.iter().filter(|line| matches!(line.kind, LineKind::Prompt | LineKind::Input));
+        let (count, last) = typed.fold((0, ""), |(count, _), line| (count + 1, &line.text));
+        self.is_away &= count == 0 || (count <= self.typed.0 && last == self.typed.1);
+        self.typed = (count, last.to_owned());
     }
 }
 

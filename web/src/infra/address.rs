@@ -85,10 +85,11 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The address first, then what was chosen before, then Korean and the system's brightness.
+    /// The address first, then the last choice, then the browser's language and brightness.
     pub fn read() -> Self {
         let asked = |name: &str| parameters().get(name).or_else(|| remembered(name));
-        let lang = asked("lang").and_then(|tag| Lang::from_tag(&tag)).unwrap_or_default();
+        let lang = asked("lang").and_then(|tag| Lang::from_tag(&tag));
+        let lang = lang.or_else(|| Lang::from_tag(&window().navigator().language()?)).unwrap_or(Lang::En);
         let theme = asked("theme").and_then(|tag| Theme::from_tag(&tag)).unwrap_or_else(|| {
             if media("(prefers-color-scheme: dark)") { Theme::Dark } else { Theme::Light }
         });

@@ -9,4 +9,5 @@ pub mod resize;
 pub mod scope;
 pub mod seen;
 pub mod socket;
+pub mod work;
 pub mod worker;

@@ -156,3 +156,51 @@ fn links_of_an_earlier_release_lead_where_they_led() {
         );
     }
 }
+
+#[test]
+fn undo_leads_to_the_world_before_the_last_line() {
+    let mut session = lived(7);
+    let setup = session.position();
+    say(&mut session, "two", 2);
+    let before = (session.record(), session.view(), session.timeline());
+    say(&mut session, "a slip", 20);
+    session.input(Input::OpenTerminal { terminal: 1 });
+    assert!(session.undo(setup));
+    assert_eq!((session.record(), session.view(), session.timeline()), before);
+    assert!(session.undo(setup) && !session.undo(setup));
+    assert_eq!(session.position(), setup);
+}
+
+#[test]
+fn undo_takes_one_of_the_lines_of_a_stopped_clock_and_stops_at_a_lessons_beginning() {
+    let mut session = Session::new(8);
+    say(&mut session, "echo setup", 0);
+    session.input(Input::Learn { goals: Vec::new(), forbid: Vec::new() });
+    say(&mut session, "echo one", 0);
+    let before = session.view();
+    say(&mut session, "docker kill kafka-1", 0);
+    assert!(session.undo(0));
+    assert_eq!(session.view(), before);
+    assert!(session.undo(0) && !session.undo(0));
+    assert!(session.view().progress.is_some());
+}
+
+#[test]
+fn lines_that_did_nothing_in_an_earlier_release_do_nothing_in_its_links() {
+    let lines = ["$ docker kill kafka-1", "echo x; docker kill kafka-2", "docker restart kafka-3", "sleep 9"];
+    let (mut typed, mut untouched) = (Session::new(9), Session::new(9));
+    let at_us = typed.now_us();
+    let inputs = lines.map(|text| Recorded { at_us, input: Input::Line { terminal: 0, text: text.into() } });
+    let mut released =
+        Session::replay(Recording { seed: 9, inputs: inputs.to_vec(), at_us: at_us + SECOND, hash: None });
+    for session in [&mut released, &mut untouched] {
+        session.advance(at_us + SECOND);
+    }
+    assert_eq!(released.record().hash, untouched.record().hash);
+
+    lines.iter().for_each(|line| say(&mut typed, line, 1));
+    assert!(!typed.view().brokers[1].is_running);
+    let mut opened = Session::from_link(&typed.link()).unwrap();
+    opened.seek(opened.ends_us());
+    assert_eq!(opened.view(), typed.view());
+}

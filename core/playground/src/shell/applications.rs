@@ -45,7 +45,7 @@ impl Terminal {
             }
         }
         let Some(rate) = rate.filter(|rate| (1..=RATE_MAX).contains(rate)) else {
-            return self.fail(2, &format!("--rate: a number from 1 to {RATE_MAX} is wanted"));
+            return self.fail(2, &format!("--rate: expected a number from 1 to {RATE_MAX}"));
         };
         self.run(world, files, "kafka-console-producer", &arguments);
         if let Some(program) = self.process().and_then(|id| world.program_mut(id)) {
@@ -69,7 +69,7 @@ impl Terminal {
             }
         }
         let Some(work_ms) = work_ms.map(i64::from) else {
-            return self.fail(2, "--work-ms: a number is missing");
+            return self.fail(2, "--work-ms: expected a number of milliseconds");
         };
         let named =
             options.iter().rev().find_map(|word| word.strip_prefix("max.poll.interval.ms=")?.parse().ok());

@@ -82,7 +82,9 @@ impl Terminal {
 
     /// Opens a file, or a new one, for the page to show and to [`save`](Self::save).
     pub(super) fn edit(&mut self, world: &Machines, files: &Files, path: Option<&String>) {
-        let Some(path) = path else { return self.fail(1, "which file? nano config/server.properties") };
+        let Some(path) = path else {
+            return self.fail(1, "usage: nano FILE, as in nano config/server.properties");
+        };
         let found = self.find(world, files, path);
         let (path, text) = found.unwrap_or_else(|| (self.absolute(path), String::new()));
         self.editor = Some(EditorView { path, text });

@@ -2,11 +2,15 @@
 //!
 //! They are printed in both languages and the page shows one, so a link replays the same in either.
 
-use ottla_tools::TOOLS;
+use ottla_tools::{Exit, TOOLS};
 
+use super::filters::FILTERS;
 use super::{LineKind, MORE_TOOLS, SERVER_SCRIPTS, Terminal};
 
-const COMMANDS: [&str; 13] = [
+/// A command, and its purpose in Korean and English.
+pub type HelpLine = (&'static str, &'static str, &'static str);
+
+const COMMANDS: &[&str] = &[
     "help",
     "clear",
     "docker",
@@ -19,50 +23,56 @@ const COMMANDS: [&str; 13] = [
     "nano",
     "python",
     "sim",
-    "cat",
+    "sleep",
+    "undo",
 ];
 
-/// Pages by name: a command, and its purpose in Korean and English. Three lines fit every terminal.
+/// Pages by name. Three lines fit every terminal.
 #[rustfmt::skip]
-const PAGES: [(&str, [(&str, &str, &str); 3]); 11] = [
+const PAGES: &[(&str, [HelpLine; 3])] = &[
     ("", [
-        ("help topics | records | groups", "토픽, 쓰기와 읽기, 그룹", "topics, records, groups"),
-        ("help brokers | network | faults", "끄고 켜기, 장애 만들기", "stop, start, break things"),
+        ("help topics | records | groups | shell", "토픽, 쓰기와 읽기, 그룹, pipe와 undo", "topics, records, groups, pipes and undo"),
+        ("help brokers | network | faults", "broker 종료와 시작, 장애 주입", "stop and start brokers, inject faults"),
         ("help sim | streams | files | tools", "부하, Streams, 파일, 도구", "load, Streams, files, tools"),
     ]),
     ("topics", [
-        ("kafka-topics.sh --create --topic T", "토픽 만들기", "make a topic"),
-        ("kafka-topics.sh --describe", "leader와 ISR 보기", "see leaders and ISRs"),
+        ("kafka-topics.sh --create --topic T", "토픽 만들기", "create a topic"),
+        ("kafka-topics.sh --describe", "leader와 ISR 보기", "show leaders and ISRs"),
         ("--bootstrap-server localhost:9092", "모든 도구에 붙입니다", "every tool needs this"),
     ]),
     ("records", [
-        ("kafka-console-producer.sh --topic T", "한 줄씩 쓰기", "write line by line"),
-        ("kafka-console-consumer.sh --topic T", "읽기", "read"),
+        ("kafka-console-producer.sh --topic T", "한 줄씩 쓰기", "produce, a record per line"),
+        ("kafka-console-consumer.sh --topic T", "읽기", "consume"),
         ("--from-beginning", "처음부터 읽기", "read from the start"),
     ]),
     ("groups", [
-        ("kafka-console-consumer.sh --group G", "그룹으로 읽기", "read in a group"),
-        ("kafka-consumer-groups.sh --describe --group G", "lag 보기", "see the lag"),
-        ("pkill -9 -n -f ConsoleConsumer", "consumer 죽이기", "kill a consumer"),
+        ("kafka-console-consumer.sh --group G", "그룹으로 읽기", "consume in a group"),
+        ("kafka-consumer-groups.sh --describe --group G", "lag 보기", "show the lag"),
+        ("pkill -9 -n -f ConsoleConsumer", "consumer 강제 종료", "kill a consumer"),
+    ]),
+    ("shell", [
+        ("seq 1 5 | kafka-console-producer.sh …", "pipe로 쓰기. &&와 ;도 됩니다", "produce from a pipe; && and ; work too"),
+        ("… | grep, head, tail, wc, sort, uniq, jq", "출력 거르기", "filter the output"),
+        ("undo", "마지막 입력 되돌리기", "take the last line back"),
     ]),
     ("brokers", [
-        ("docker kill|stop|start kafka-1", "죽이기, 끄기, 켜기", "kill, stop, start"),
-        ("docker pause|unpause kafka-1", "멈추기, 재개하기", "freeze, resume"),
-        ("jps -m, kill -9 PID", "프로세스 찾기, 죽이기", "find and kill a process"),
+        ("docker kill|stop|start|restart kafka-1", "강제 종료, 종료, 시작, 재시작", "kill, stop, start, restart"),
+        ("docker pause|unpause|logs kafka-1", "일시 정지, 재개, 서버 로그", "freeze, resume, show its log"),
+        ("jps -m, kill -9 PID", "프로세스 찾기, 강제 종료", "find and kill a process"),
     ]),
     ("network", [
-        ("sim cut --from 1 --to 2", "한 방향 끊기", "cut one direction"),
-        ("sim delay --from 1 --to clients --ms 500", "느리게 하기", "slow it down"),
-        ("sim heal", "모두 되돌리기", "mend all links"),
+        ("sim cut --from 1 --to 2", "한 방향 연결 끊기", "cut a link one way"),
+        ("sim delay --from 1 --to clients --ms 500", "지연 추가", "add latency"),
+        ("sim heal", "모든 연결 복구", "restore all links"),
     ]),
     ("faults", [
-        ("sim unplug broker 1", "전원 뽑기", "pull the plug"),
-        ("sim clock broker 1 --seconds 60", "시계 돌리기", "move its clock"),
+        ("sim unplug broker 1", "전원 차단", "cut its power"),
+        ("sim clock broker 1 --seconds 60", "시스템 시각 이동", "shift its clock"),
         ("sim", "모든 장애 보기", "list all faults"),
     ]),
     ("sim", [
-        ("sim producer --topic T --rate 2", "계속 쓰기", "keep writing"),
-        ("sim consumer --topic T --group G --work-ms 500", "천천히 읽기", "read slowly"),
+        ("sim producer --topic T --rate 2", "계속 쓰기", "produce steadily"),
+        ("sim consumer --topic T --group G --work-ms 500", "천천히 읽기", "consume slowly"),
         ("sim add broker", "broker 추가", "add a broker"),
     ]),
     ("streams", [
@@ -73,12 +83,12 @@ const PAGES: [(&str, [(&str, &str, &str); 3]); 11] = [
     ("files", [
         ("ls, cd, pwd, cat, cp, rm, echo TEXT > FILE", "파일 다루기", "work with files"),
         ("nano ../config/server-1.properties", "설정 고치기", "edit a broker's file"),
-        ("exit, docker exec -it kafka bash", "컨테이너 밖으로, 안으로", "leave, enter Docker"),
+        ("exit, docker exec -it kafka bash", "컨테이너 밖으로, 안으로", "leave or enter the container"),
     ]),
     ("tools", [
         ("ls /opt/kafka/bin", "모든 도구 보기", "list all tools"),
         ("kafka-topics.sh --help", "도구의 옵션 보기", "see a tool's options"),
-        ("Tab, ↑ ↓, Ctrl C", "완성, 지난 명령, 끝내기", "complete, history, interrupt"),
+        ("Tab, ↑ ↓, Ctrl C", "자동 완성, 이전 명령, 중단", "complete, history, interrupt"),
     ]),
 ];
 
@@ -92,16 +102,48 @@ impl Terminal {
     /// `help [PAGE]`; an unknown page gives the first, which names the others.
     pub(super) fn help(&mut self, page: &str) {
         let (_, lines) = PAGES.iter().find(|(name, _)| *name == page).unwrap_or(&PAGES[0]);
+        self.print_help(lines);
+    }
+
+    /// The help of a command, and then the error, unless its arguments ask for help.
+    pub(super) fn usage(&mut self, name: &str, lines: &[HelpLine], arguments: &[String]) {
+        self.print_help(lines);
+        if arguments.first().is_some_and(|word| !["help", "--help", "-h"].contains(&word.as_str())) {
+            let typed = arguments.join(" ");
+            self.fail(2, &format!("{name}: unsupported command: {typed} (supported commands are above)"));
+        }
+    }
+
+    /// A tool has refused its arguments. Its table of options pushes the reason off the screen, so
+    /// that is repeated.
+    pub(super) fn refuse(&mut self, exit: Exit) {
+        let reason = exit.stderr.split_once("\nOption ").map(|(reason, _)| reason.to_owned());
+        self.end(exit);
+        let Some(reason) = reason.filter(|_| self.pipe.is_direct()) else { return };
+        if reason.contains("bootstrap-server") {
+            self.explain(
+                "이 클러스터의 주소는 --bootstrap-server localhost:9092 입니다.",
+                "This cluster is at --bootstrap-server localhost:9092",
+            );
+        }
+        self.print(LineKind::Err, &reason);
+    }
+
+    fn print_help(&mut self, lines: &[HelpLine]) {
         let width = lines.iter().map(|(command, ..)| command.chars().count()).max().unwrap_or(0);
         for (command, korean, english) in lines {
-            self.explain(&format!("{command:width$}  {korean}"), &format!("{command:width$}  {english}"));
+            let english = format!("{command:width$}  {english}");
+            match self.pipe.is_direct() {
+                true => self.explain(&format!("{command:width$}  {korean}"), &english),
+                false => self.print(LineKind::Out, &english),
+            }
         }
     }
 
     pub(super) fn not_found(&mut self, command: &str, name: &str) {
         self.fail(127, &format!("{command}: command not found"));
         let scripts = TOOLS.iter().chain(&MORE_TOOLS).chain(&SERVER_SCRIPTS).map(|script| (*script, ".sh"));
-        let known = scripts.chain(COMMANDS.map(|command| (command, "")));
+        let known = scripts.chain(COMMANDS.iter().chain(&FILTERS).map(|command| (*command, "")));
         let nearest = known.map(|(known, suffix)| (slip(name, known), known, suffix)).min();
         match nearest.filter(|(slip, known, _)| *slip <= (known.len() / 2).min(3)) {
             Some((_, meant, suffix)) => self.explain(

@@ -37,7 +37,7 @@ impl Terminal {
         self.print(LineKind::Out, &format!("{} {own}", 1_000 + u32::from(self.id)));
     }
 
-    pub(super) fn kill(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
+    pub(super) fn kill(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let (signal, rest) = match arguments.split_first() {
             Some((flag, rest)) if flag == "-s" => match rest.split_first() {
                 Some((signal, rest)) => (signal.as_str(), rest),
@@ -51,7 +51,7 @@ impl Terminal {
             "15" | "TERM" => Operation::Stop,
             "19" | "STOP" => Operation::Pause,
             "18" | "CONT" => Operation::Resume,
-            _ => return self.fail(1, "kill: here it knows -9, -TERM, -STOP and -CONT"),
+            _ => return self.fail(1, "kill: supported signals: -9, -TERM, -STOP, -CONT"),
         };
         if rest.is_empty() {
             return self.fail(2, "kill: usage: kill [-s sigspec | -n signum | -sigspec] pid");
@@ -63,7 +63,7 @@ impl Terminal {
                 (Some(broker), _) => _ = self.operate(world, files, broker, operation),
                 (_, Some(client)) if operation == Operation::Kill => world.reap(client),
                 (_, Some(client)) if operation == Operation::Stop => world.tell(client, ToolEvent::Interrupt),
-                (_, Some(_)) => self.fail(1, "kill: clients know -9 and -TERM here"),
+                (_, Some(_)) => self.fail(1, "kill: supported signals for a client: -9, -TERM"),
                 _ if *word == ZOOKEEPER_PROCESS.to_string() => {
                     self.fail(1, "kill: ZooKeeper is part of the brokers here: kill one of them");
                 }
@@ -74,7 +74,7 @@ impl Terminal {
 
     /// `pkill [-SIGNAL] [-n] [-f] CLASS`: clients whose class has that in its name, or the newest
     /// of them.
-    pub(super) fn pkill(&mut self, world: &mut Machines, files: &Files, arguments: &[String]) {
+    pub(super) fn pkill(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
         let (flags, classes): (Vec<_>, Vec<_>) =
             arguments.iter().partition(|argument| argument.starts_with('-'));
         let Some(wanted) = classes.first() else {
@@ -112,6 +112,10 @@ fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &str)> {
         };
         (id, client_process(id), class)
     })
+}
+
+pub(super) fn is_running(world: &Machines, broker: i32) -> bool {
+    processes(world).any(|(config, _)| config.node_id == broker)
 }
 
 /// Brokers that run, and the numbers of their processes.

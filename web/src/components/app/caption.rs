@@ -31,12 +31,13 @@ impl App {
             sentence: lang.fill(sentence, &[]),
             numbers: lang.fill(numbers, &[]),
         };
+        let is_welcome = is_first && dead.is_none() && view.brokers.len() == 3 && event.is_none();
         let shows_streams = self.settings.tab == Tab::Streams && dead.is_none();
         let mut caption = match event {
             _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
             _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
             _ if shows_streams => streams::caption(lang, view),
-            None if is_first && dead.is_none() && view.brokers.len() == 3 => plain(Text::Alive, Text::Dare),
+            _ if is_welcome => plain(Text::Alive, Text::Dare),
             _ => Caption::new(lang, view, event),
         };
         if self.settings.is_attached && event.is_none() {
@@ -66,18 +67,30 @@ impl App {
                 run("next go", lang.text(Text::FirstRecord), command)
             }),
         };
-        let actions = match self.tempo {
+        let mut actions = match self.tempo {
             Some(Tempo::Slow(_)) => vec![words("span", "tempo", lang.text(Text::SlowMotion))],
             Some(Tempo::Replaying) => vec![words("span", "tempo", lang.text(Text::Replaying))],
             None => self
                 .transaction_ends()
                 .unwrap_or_else(|| self.slowly(event).into_iter().chain(next).collect()),
         };
+        if let Some(comparison) = self.acks() {
+            (caption, actions) = comparison;
+        }
+        let mut about = Html::default();
+        if is_welcome && !shows_streams {
+            actions.insert(0, self.acks_button(Text::SetupAcks));
+            about = self.about();
+        }
         // Counts of records change all the time: only events are read aloud.
         element(
             "div",
             "say",
-            vec![sentence(&caption, event.is_some() || self.is_quiet), element("div", "actions", actions)],
+            vec![
+                sentence(&caption, event.is_some() || self.is_quiet),
+                about,
+                element("div", "actions", actions),
+            ],
         )
     }
 

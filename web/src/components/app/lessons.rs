@@ -120,6 +120,7 @@ impl App {
                         ),
                         element("label", "", vec![self.text(Text::OpenLesson).into(), file]),
                         html! { <a download="ottla.json" href={saved}>{ self.text(Text::SaveProgress) }</a> },
+                        self.get_link(),
                     ],
                 ),
             ],
@@ -189,7 +190,7 @@ impl App {
     fn hints(&self, lesson: &Lesson, text: &LessonText, progress: &ProgressView) -> Vec<Html> {
         let help = self.help;
         let Some(thought) = text.hints.get(help.goal).filter(|_| progress.broken.is_none()) else {
-            return Vec::new();
+            return progress.broken.iter().map(|_| self.undo_button("next go undo")).collect();
         };
         let head = |level: u8| {
             let is_open = help.hints >= level;

@@ -58,6 +58,8 @@ impl App {
             element("span", "tabs", all.iter().map(tab).collect()),
             words("span", "running", terminal.running.as_deref().unwrap_or_default()),
         ];
+        let has_past = id == self.active && !terminal.lines.is_empty() && !self.settings.is_attached;
+        head.push(if has_past { self.undo_button("undo") } else { Html::default() });
         head.extend(
             (shown > 1)
                 .then(|| sign_button("fold", &named(Text::Fold), "M3 8h10", self.click(Msg::PutAway(id)))),
@@ -96,6 +98,10 @@ impl App {
                 { editor.unwrap_or_default() }
             </div>
         }
+    }
+
+    pub(super) fn undo_button(&self, class: &'static str) -> Html {
+        button(class, self.text(Text::Undo), self.click(Msg::Undo))
     }
 
     fn suggestions(&self, terminal: &TerminalView) -> Option<Html> {

@@ -11,9 +11,9 @@ use yew::prelude::*;
 use super::{App, Help, Msg, Pane, REDUCED_MOTION, State};
 use crate::i18n::Text;
 use crate::infra::address::{self, OWN_LESSON, Tab, media};
-use crate::infra::files;
 use crate::infra::frame::{after_frame, now_ms};
 use crate::infra::worker::{Arrival, Engine};
+use crate::infra::{files, work};
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Looked, Report};
 use crate::playground::{EdgeView, FlightView, View};
@@ -45,7 +45,7 @@ impl App {
         }
         self.pane = if lesson == 0 { Pane::Stage } else { Pane::Steps };
         self.is_playing |= !media(REDUCED_MOTION);
-        (self.recording, self.lesson, self.no_lesson) = (None, None, None);
+        (self.recording, self.lesson, self.no_lesson, self.resumes) = (None, None, None, false);
         address::bring("", self.own_lesson.as_deref());
         self.settings.apply(self.settings.lang.text(Text::Title));
         self.begin(ctx);
@@ -151,12 +151,18 @@ impl App {
                 // The goals that the last world has reached are not those of this one.
                 (Rc::make_mut(&mut self.view).progress, self.waiting) = (None, None);
                 self.kept = Some(recording);
+                self.keep_work(0);
             }
             Arrival::Report(Report::Next(after, next)) => {
                 if let Some(kept) = &mut self.kept {
                     kept.inputs.truncate(after as usize);
                     kept.at_us = next.at_us;
                     kept.inputs.push(next);
+                }
+                self.keep_work(0);
+                // At a reload an older link in the address would win over the work.
+                if self.settings.lesson != 0 {
+                    address::bring("", self.own_lesson.as_deref());
                 }
                 return false;
             }
@@ -170,6 +176,9 @@ impl App {
             }
             Arrival::Report(Report::Paused { is_quiet }) => {
                 (self.is_playing, self.is_quiet) = (false, is_quiet);
+                if take(&mut self.resumes) {
+                    self.play(!media(REDUCED_MOTION));
+                }
             }
             Arrival::Report(Report::Recorded(recording)) => {
                 address::bring(&recording, self.own_lesson.as_deref());
@@ -178,7 +187,7 @@ impl App {
             }
             // The link is of no use: the page begins as it would without one.
             Arrival::Report(Report::Refused) => {
-                (self.recording, self.is_link_refused) = (None, true);
+                (self.recording, self.is_link_refused) = (None, !take(&mut self.resumes));
                 self.is_playing = !media(REDUCED_MOTION);
                 self.begin(ctx);
             }
@@ -203,6 +212,15 @@ impl App {
             }
         }
         true
+    }
+
+    /// Stores the work, up to its last input or to `until_us`.
+    fn keep_work(&self, until_us: u64) {
+        let Some(mut kept) = self.kept.clone() else { return };
+        kept.at_us = kept.at_us.max(until_us);
+        // A lesson whose file did not load has the first screen's world.
+        let lesson = if lesson_start_us(&kept) > 0 { self.settings.lesson } else { 0 };
+        work::write(lesson, self.own_lesson.as_deref(), &kept.to_text());
     }
 
     /// Another world begins: what was chosen in the last one is not there.
@@ -282,6 +300,7 @@ impl App {
         }
         let goal = view.progress.as_ref().map_or(0, |progress| progress.done_us.len());
         if goal != self.help.goal {
+            self.keep_work(view.now_us);
             self.help = Help { goal, hints: 0, steps: 0, ..self.help };
         }
         let is_same = View { now_us: self.view.now_us, ..view.clone() } == *self.view;

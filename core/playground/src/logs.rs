@@ -1,0 +1,105 @@
+//! [`Logs`]: the brokers' own logs, for `docker logs`, written from their traces.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_base::trace::TraceEvent;
+use ottla_node::broker::cluster_view::is_internal;
+use ottla_node::config::BrokerConfig;
+
+use super::{Machines, nodes};
+
+/// Lines that each broker keeps; the oldest go first.
+const LINES_MAX: usize = 200;
+
+#[derive(Clone, Debug, Default)]
+pub struct Logs {
+    by_broker: SmallMap<i32, Log>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Log {
+    /// Checkpoints share the texts.
+    lines: VecDeque<Arc<str>>,
+    /// The last process whose start is logged.
+    incarnation: u64,
+}
+
+impl Logs {
+    pub fn lines(&self, broker: i32) -> impl Iterator<Item = &str> {
+        self.by_broker.get(&broker).into_iter().flat_map(|log| &log.lines).map(|line| &**line)
+    }
+
+    /// Adds a line, with the time of the page's clock.
+    pub fn write(&mut self, broker: i32, at: Instant, text: &str) {
+        let (lines, ms) = (&mut self.by_broker.or_default(broker).lines, at.0 / 1_000);
+        if lines.len() == LINES_MAX {
+            lines.pop_front();
+        }
+        lines.push_back(format!("[{}.{:03} s] {text}", ms / 1_000, ms % 1_000).into());
+    }
+
+    /// Logs starts, traces and fatal errors. Call it after every event.
+    pub fn hear(&mut self, world: &mut Machines, traces: &[(Instant, i32, TraceEvent)]) {
+        let now = world.now().monotonic;
+        for (id, host) in world.hosts().filter(|(_, host)| host.node().is_some()) {
+            let log = self.by_broker.or_default(id);
+            if std::mem::replace(&mut log.incarnation, host.incarnation()) != host.incarnation() {
+                start_lines(&host.config).iter().for_each(|line| self.write(id, now, line));
+            }
+        }
+        for (at, broker, event) in traces {
+            line(event).into_iter().for_each(|line| self.write(*broker, *at, &line));
+        }
+        for (broker, reason) in world.take_halts() {
+            self.write(broker, now, &format!("ERROR Exiting Kafka due to a fatal error: {reason}"));
+        }
+    }
+}
+
+fn start_lines(config: &BrokerConfig) -> [String; 2] {
+    let listeners = config.advertised_listeners.iter();
+    let listeners: Vec<_> = listeners.map(|it| format!("{}://{}:{}", it.name, it.host, it.port)).collect();
+    [
+        format!("INFO Kafka Server started: node {}, {}", config.node_id, nodes::file(config)),
+        format!("INFO advertised.listeners = {}", listeners.join(",")),
+    ]
+}
+
+/// `None` for routine events, and for those of internal topics.
+fn line(event: &TraceEvent) -> Option<String> {
+    let (partition, text) = match event {
+        TraceEvent::PartitionServed { partition, leader_epoch, log_end_offset, .. } => {
+            (partition, format!("At leader epoch {leader_epoch} with log end offset {log_end_offset}"))
+        }
+        TraceEvent::PartitionRemoved { partition } => (partition, "Deleted the replica".to_owned()),
+        TraceEvent::SegmentRolled { partition, base_offset } => {
+            (partition, format!("Rolled new log segment at offset {base_offset}"))
+        }
+        TraceEvent::LogStartOffsetAdvanced { partition, log_start_offset } => {
+            (partition, format!("Incremented log start offset to {log_start_offset}"))
+        }
+        TraceEvent::LogCleaned { partition, records_before, records_after, .. } => {
+            (partition, format!("Compaction kept {records_after} of {records_before} records"))
+        }
+        TraceEvent::LogRecovered { partition, log_end_offset, reason, .. } => {
+            (partition, format!("Recovered up to offset {log_end_offset}: {reason}"))
+        }
+        TraceEvent::GroupChanged { group, state, generation_id, members } => {
+            return Some(format!(
+                "INFO [Group {group}] {state}, generation {generation_id}, members: {members}"
+            ));
+        }
+        TraceEvent::TopicNotCreated { topic, error, reason } => {
+            return Some(format!(
+                "WARN Auto topic creation failed for {topic} with error '{error}': {reason}"
+            ));
+        }
+        TraceEvent::NodeRefused { reason } => return Some(format!("WARN {reason}")),
+        TraceEvent::StorageFailed { path, reason } => return Some(format!("ERROR {path}: {reason}")),
+        _ => return None,
+    };
+    (!is_internal(&partition.topic)).then(|| format!("INFO [Partition {partition}] {text}"))
+}

@@ -1,0 +1,157 @@
+//! Docker's commands: each broker has a container.
+
+use super::help::HelpLine;
+use super::pipes::Pending;
+use super::processes::is_running;
+use super::syntax::{Command, Condition, Pipeline};
+use super::{HOME, Terminal};
+use crate::Machines;
+use crate::files::Files;
+use crate::operation::Operation;
+use crate::view::LineKind;
+
+/// Docker kills a container that takes longer to stop.
+const STOP_MS: i64 = 10_000;
+
+#[rustfmt::skip]
+const HELP: [HelpLine; 6] = [
+    ("docker ps", "실행 중인 컨테이너", "list the running containers"),
+    ("docker kill|stop|start|restart kafka-N", "강제 종료, 종료, 시작, 재시작", "kill, stop, start or restart a broker"),
+    ("docker pause|unpause kafka-N", "프로세스 일시 정지, 재개", "freeze or resume its process"),
+    ("docker logs [--tail N] kafka-N", "broker의 서버 로그", "show its server log"),
+    ("docker network disconnect|connect kafka kafka-N", "네트워크에서 분리, 연결", "take it off the network, or back on"),
+    ("docker exec -it kafka bash", "컨테이너 안의 shell", "open a shell in the container"),
+];
+
+impl Terminal {
+    pub(super) fn docker(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
+        let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let (name, operation) = match words[..] {
+            ["kill", name] => (name, Operation::Kill),
+            ["stop", name] => (name, Operation::Stop),
+            ["start", name] => (name, Operation::Start),
+            ["pause", name] => (name, Operation::Pause),
+            ["unpause", name] => (name, Operation::Resume),
+            ["network", "disconnect", "kafka", name] => (name, Operation::CutOff),
+            ["network", "connect", "kafka", name] => (name, Operation::Reconnect),
+            ["restart", name] => return self.docker_restart(world, files, name),
+            ["logs", ref options @ ..] => return self.docker_logs(world, files, options),
+            ["exec", ref rest @ ..] if rest.iter().any(|word| container(world, word).is_some()) => {
+                (self.inside, self.directory) = (true, HOME.to_owned());
+                return;
+            }
+            ["exec", ..] => {
+                return self.fail(1, "Error: No such container: try docker exec -it kafka /bin/bash");
+            }
+            ["ps", ..] => return self.docker_ps(world),
+            _ => return self.usage("docker", &HELP, arguments),
+        };
+        let Some(broker) = self.broker_in(world, name) else { return };
+        if self.operate(world, files, broker, operation) && words.len() == 2 {
+            self.print(LineKind::Out, name);
+            // In `docker stop … && docker start …` the second command needs the broker gone.
+            if operation == Operation::Stop && !self.pending.is_empty() {
+                self.await_stop(world, broker);
+            }
+        }
+    }
+
+    fn docker_restart(&mut self, world: &mut Machines, files: &mut Files, name: &str) {
+        let Some(broker) = self.broker_in(world, name) else { return };
+        let words = ["docker", "start", name].map(str::to_owned).to_vec();
+        let commands = [Command { words, ..Command::default() }].into();
+        let pipeline = Pipeline { condition: Condition::Success, commands };
+        self.pending.push_front(Pending { pipeline, input: None });
+        if is_running(world, broker) {
+            world.resume_host(broker);
+            self.operate(world, files, broker, Operation::Stop);
+            self.await_stop(world, broker);
+        }
+    }
+
+    fn await_stop(&mut self, world: &mut Machines, broker: i32) {
+        self.wait(world, "docker", STOP_MS);
+        self.stopping = Some(broker);
+    }
+
+    /// Ends the wait for a broker that has stopped, or kills it when its time is up.
+    pub(super) fn watch_stop(&mut self, world: &mut Machines, files: &mut Files) {
+        let Some((broker, timer)) = self.stopping.zip(self.process()) else { return };
+        if !is_running(world, broker) {
+            world.reap(timer);
+            (self.running, self.exit_code) = (None, Some(0));
+            self.close(files);
+        } else if world.program(timer).is_some_and(|timer| timer.exit_code() == Some(0)) {
+            self.operate(world, files, broker, Operation::Kill);
+        }
+    }
+
+    fn docker_logs(&mut self, world: &Machines, files: &Files, options: &[&str]) {
+        let (follows, others): (Vec<&str>, Vec<&str>) =
+            options.iter().partition(|word| ["-f", "--follow"].contains(word));
+        let (name, count) = match others[..] {
+            [name] => (name, Some(usize::MAX)),
+            ["--tail" | "-n", count, name] | [name, "--tail" | "-n", count] => (name, count.parse().ok()),
+            _ => ("", None),
+        };
+        let Some(count) = count else { return self.fail(1, "usage: docker logs [--tail N] kafka-N") };
+        let Some(broker) = self.broker_in(world, name) else { return };
+        let older = files.logs.lines(broker).count().saturating_sub(count);
+        files.logs.lines(broker).skip(older).for_each(|line| self.print(LineKind::Out, line));
+        if !follows.is_empty() {
+            self.explain(
+                "-f는 지원하지 않습니다. 새 로그는 명령을 다시 실행해서 봅니다.",
+                "-f is not supported. Run the command again for newer lines.",
+            );
+        }
+    }
+
+    /// The broker in a container; without one the command fails.
+    fn broker_in(&mut self, world: &Machines, name: &str) -> Option<i32> {
+        let broker = container(world, name);
+        if broker.is_none() {
+            self.fail(1, &format!("Error response from daemon: No such container: {name}"));
+        }
+        broker
+    }
+
+    /// Starts the brokers that are down.
+    pub(super) fn docker_compose(&mut self, world: &mut Machines, files: &mut Files, arguments: &[String]) {
+        if !arguments.iter().any(|argument| argument == "up") {
+            return self.fail(1, "docker-compose: the only supported command is up");
+        }
+        for id in world.hosts().map(|(id, _)| id).collect::<Vec<_>>() {
+            let state = if is_running(world, id) || !self.operate(world, files, id, Operation::Start) {
+                "Running"
+            } else {
+                "Started"
+            };
+            self.print(LineKind::Out, &format!(" Container kafka-{id}  {state}"));
+        }
+    }
+
+    fn docker_ps(&mut self, world: &Machines) {
+        self.print(
+            LineKind::Out,
+            "CONTAINER ID   IMAGE         STATUS        PORTS                    NAMES",
+        );
+        for (id, host) in world.hosts().filter(|(_, host)| host.node().is_some()) {
+            let port = host.config.advertised_listeners.first().map_or(0, |listener| listener.port);
+            let status = if world.is_paused(id) { "Up (Paused)" } else { "Up" };
+            self.print(
+                LineKind::Out,
+                &format!(
+                    "0a1b2c3d4e{id:02}   ottla/kafka   {status:<11}   0.0.0.0:{port}->{port}/tcp   kafka-{id}"
+                ),
+            );
+        }
+    }
+}
+
+/// The broker in a container. `kafka` alone is the first.
+fn container(world: &Machines, name: &str) -> Option<i32> {
+    let is_named = |id: i32| {
+        name == format!("kafka-{id}") || name == format!("broker{id}") || (id == 1 && name == "kafka")
+    };
+    world.hosts().map(|(id, _)| id).find(|id| is_named(*id))
+}

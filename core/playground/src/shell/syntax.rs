@@ -1,0 +1,300 @@
+//! Reads a command line as a POSIX shell does: words, pipes, redirections and lists.
+//!
+//! Syntax that the shell lacks is refused by name, so that it is never taken for an argument.
+
+use std::collections::VecDeque;
+use std::fmt;
+
+/// Longer signs come first.
+const SIGNS: [&str; 15] = ["&&", "||", "<<", ">>", "&>", ">&", "$(", "|", ";", "<", ">", "&", "(", ")", "`"];
+/// These are signs only at the start of a word.
+const STDERR_SIGNS: [&str; 2] = ["2>&1", "2>"];
+const RELEASED_SIGNS: [&str; 3] = [">>", "<", ">"];
+const KEYWORDS: [&str; 8] = ["for", "while", "until", "if", "case", "function", "export", "{"];
+pub const NULL_DEVICE: &str = "/dev/null";
+
+/// The rules by which a line is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    Current,
+    /// That of the first release, for its links: only quotes, `<`, `>` and `>>` are special.
+    Released,
+}
+
+/// Commands joined by `|`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pipeline {
+    pub condition: Condition,
+    pub commands: VecDeque<Command>,
+}
+
+/// The exit code that the pipeline before must have had.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    #[default]
+    Always,
+    /// `&&`
+    Success,
+    /// `||`
+    Failure,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Command {
+    pub words: Vec<String>,
+    /// `< FILE`
+    pub stdin: Option<String>,
+    /// `> FILE`, or with `true` `>> FILE`.
+    pub stdout: Option<(String, bool)>,
+    pub stderr: Stderr,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Stderr {
+    #[default]
+    Shown,
+    /// `2>&1`
+    Merged,
+    /// `2>/dev/null`
+    Dropped,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyntaxError {
+    OpenQuote,
+    Unexpected(&'static str),
+    Unsupported(&'static str),
+}
+
+enum Token {
+    Word(String),
+    Sign(&'static str),
+}
+
+/// The pipelines of a line, in order.
+pub fn parse(line: &str, dialect: Dialect) -> Result<VecDeque<Pipeline>, SyntaxError> {
+    let (mut all, mut pipeline, mut command) = (VecDeque::new(), Pipeline::default(), Command::default());
+    let line = if dialect == Dialect::Current { without_prompt(line) } else { line };
+    let mut tokens = tokens(line, dialect)?.into_iter();
+    while let Some(token) = tokens.next() {
+        let mut file = || match tokens.next() {
+            Some(Token::Word(path)) => Ok(path),
+            Some(Token::Sign(sign)) => Err(SyntaxError::Unexpected(sign)),
+            None => Err(SyntaxError::Unexpected("newline")),
+        };
+        match token {
+            Token::Word(word) => {
+                if command.words.is_empty() && dialect == Dialect::Current {
+                    check_name(&word)?;
+                }
+                command.words.push(word);
+            }
+            Token::Sign("<") => command.stdin = Some(file()?),
+            Token::Sign(sign @ (">" | ">>")) => command.stdout = Some((file()?, sign == ">>")),
+            Token::Sign("2>&1") => command.stderr = Stderr::Merged,
+            Token::Sign("2>") if file()? == NULL_DEVICE => command.stderr = Stderr::Dropped,
+            Token::Sign(sign @ ("|" | ";" | "&&" | "||")) => {
+                if command == Command::default() {
+                    return Err(SyntaxError::Unexpected(sign));
+                }
+                pipeline.commands.push_back(std::mem::take(&mut command));
+                let condition = match sign {
+                    "|" => continue,
+                    "&&" => Condition::Success,
+                    "||" => Condition::Failure,
+                    _ => Condition::Always,
+                };
+                all.push_back(std::mem::replace(
+                    &mut pipeline,
+                    Pipeline { condition, ..Pipeline::default() },
+                ));
+            }
+            Token::Sign(sign) => return Err(SyntaxError::Unsupported(sign)),
+        }
+    }
+    if command != Command::default() {
+        pipeline.commands.push_back(command);
+        all.push_back(pipeline);
+    } else if pipeline != Pipeline::default() {
+        return Err(SyntaxError::Unexpected("newline"));
+    }
+    Ok(all)
+}
+
+/// A command that is copied from a manual or a terminal often brings its prompt.
+pub fn without_prompt(line: &str) -> &str {
+    match line.trim_start().split_once(' ') {
+        Some((prompt, rest)) if prompt.ends_with('$') || prompt == "%" => rest,
+        // Kafka's older quickstarts have this prompt, which is otherwise a redirection.
+        Some((">", rest)) if rest.split_whitespace().next().is_some_and(|it| it.ends_with(".sh")) => rest,
+        _ => line,
+    }
+}
+
+fn check_name(name: &str) -> Result<(), SyntaxError> {
+    let assignment = name.contains('=').then_some("NAME=VALUE");
+    let refused = KEYWORDS.into_iter().find(|keyword| *keyword == name).or(assignment);
+    refused.map_or(Ok(()), |syntax| Err(SyntaxError::Unsupported(syntax)))
+}
+
+fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token>, SyntaxError> {
+    let is_current = dialect == Dialect::Current;
+    let (mut tokens, mut word) = (Vec::new(), None::<String>);
+    loop {
+        let signs = if is_current { &SIGNS[..] } else { &RELEASED_SIGNS };
+        let mut signs = STDERR_SIGNS.iter().filter(|_| is_current && word.is_none()).chain(signs);
+        if let Some(sign) = signs.find(|sign| rest.starts_with(**sign)) {
+            tokens.extend(word.take().map(Token::Word));
+            tokens.push(Token::Sign(sign));
+            rest = &rest[sign.len()..];
+            continue;
+        }
+        match take_letter(&mut rest) {
+            None => break,
+            Some('#') if is_current && word.is_none() => break,
+            Some('$') if is_current && begins_expansion(rest) => return Err(SyntaxError::Unsupported("$")),
+            Some(quote @ ('\'' | '"')) => {
+                quoted(&mut rest, quote, is_current && quote == '"', word.get_or_insert_default())?;
+            }
+            Some('\\') if rest.is_empty() && is_current => break,
+            Some('\\') => word.get_or_insert_default().extend(take_letter(&mut rest)),
+            Some(letter) if letter.is_whitespace() => tokens.extend(word.take().map(Token::Word)),
+            Some(letter) => word.get_or_insert_default().push(letter),
+        }
+    }
+    tokens.extend(word.map(Token::Word));
+    Ok(tokens)
+}
+
+/// Reads up to the closing quote. In a `weak` one `$`, backquotes and backslashes stay special.
+fn quoted(rest: &mut &str, quote: char, is_weak: bool, word: &mut String) -> Result<(), SyntaxError> {
+    loop {
+        match take_letter(rest).ok_or(SyntaxError::OpenQuote)? {
+            letter if letter == quote => return Ok(()),
+            '\\' if is_weak && rest.starts_with(['"', '\\', '$', '`']) => word.extend(take_letter(rest)),
+            '$' if is_weak && begins_expansion(rest) => return Err(SyntaxError::Unsupported("$")),
+            '`' if is_weak => return Err(SyntaxError::Unsupported("`")),
+            letter => word.push(letter),
+        }
+    }
+}
+
+fn begins_expansion(after_dollar: &str) -> bool {
+    after_dollar.starts_with(|letter: char| letter.is_ascii_alphanumeric() || "_{(?".contains(letter))
+}
+
+fn take_letter(rest: &mut &str) -> Option<char> {
+    let mut letters = rest.chars();
+    let letter = letters.next();
+    *rest = letters.as_str();
+    letter
+}
+
+impl Condition {
+    pub fn holds(self, exit_code: Option<i32>) -> bool {
+        self == Self::Always || (self == Self::Success) == (exit_code == Some(0))
+    }
+}
+
+impl SyntaxError {
+    /// The way around it, in Korean and English.
+    pub fn advice(self) -> Option<(&'static str, &'static str)> {
+        let Self::Unsupported(syntax) = self else { return None };
+        Some(match syntax {
+            "&" => (
+                "background 작업 대신 + 버튼으로 터미널을 하나 더 엽니다. 글자 &는 '…'로 감쌉니다.",
+                "Instead of a background job, open another terminal with +. Quote a literal & in '…'.",
+            ),
+            "<<" => (
+                "파일은 nano FILE이나 echo '…' > FILE로 만듭니다.",
+                "Write a file with nano FILE, or with echo '…' > FILE.",
+            ),
+            "2>" | "&>" | ">&" => {
+                ("> FILE 2>&1 또는 2>/dev/null을 씁니다.", "Use > FILE 2>&1, or 2>/dev/null.")
+            }
+            "for" | "while" | "until" => (
+                "반복문은 없습니다. 레코드 여러 개는 seq 1 10 | kafka-console-producer.sh … 로 씁니다.",
+                "There are no loops. For many records, use seq 1 10 | kafka-console-producer.sh …",
+            ),
+            _ => (
+                "변수, 명령 치환, 스크립트는 없습니다. 값을 직접 쓰고, 특수 문자는 '…'로 감쌉니다.",
+                "There are no variables, substitutions or scripts. Type the value, and quote signs in '…'.",
+            ),
+        })
+    }
+}
+
+impl fmt::Display for SyntaxError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OpenQuote => f.write_str("unexpected end of line while looking for matching quote"),
+            Self::Unexpected(token) => write!(f, "syntax error near unexpected token `{token}'"),
+            Self::Unsupported(syntax) => write!(f, "{syntax}: not supported by this shell"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(line: &str, dialect: Dialect) -> Vec<Vec<String>> {
+        let commands = parse(line, dialect).unwrap().into_iter().flat_map(|pipeline| pipeline.commands);
+        commands.map(|command| command.words).collect()
+    }
+
+    #[test]
+    fn quotes_and_backslashes_protect_blanks_and_signs() {
+        let line = r#"a  'b > c|$d' "d"e f\ g "{\"k\":\"^x$\"}" a#b x2>f # comment"#;
+        assert_eq!(
+            words(line, Dialect::Current),
+            [["a", "b > c|$d", "de", "f g", r#"{"k":"^x$"}"#, "a#b", "x2"]]
+        );
+    }
+
+    #[test]
+    fn a_line_is_a_list_of_pipelines() {
+        let all = parse("a 2>&1|b>>f&&c<g 2>/dev/null||d;", Dialect::Current).unwrap();
+        let conditions: Vec<_> = all.iter().map(|pipeline| pipeline.condition).collect();
+        assert_eq!(conditions, [Condition::Always, Condition::Success, Condition::Failure]);
+        let (a, b, c) = (&all[0].commands[0], &all[0].commands[1], &all[1].commands[0]);
+        assert_eq!((a.stderr, &b.stdout), (Stderr::Merged, &Some(("f".into(), true))));
+        assert_eq!((c.stderr, c.stdin.as_deref()), (Stderr::Dropped, Some("g")));
+    }
+
+    #[test]
+    fn a_pasted_prompt_is_dropped() {
+        for prompt in ["$ ", "  $ ", "% ", "> ", "broker1:bin$ ", "kim@host:~$ "] {
+            assert_eq!(words(&format!("{prompt}bin/a.sh b"), Dialect::Current), [["bin/a.sh", "b"]]);
+        }
+    }
+
+    #[test]
+    fn other_syntax_is_refused_by_name() {
+        use SyntaxError::{OpenQuote, Unexpected, Unsupported};
+        for (line, error) in [
+            ("a 'open", OpenQuote),
+            ("a |", Unexpected("newline")),
+            ("a &&", Unexpected("newline")),
+            ("a >", Unexpected("newline")),
+            ("| a", Unexpected("|")),
+            ("a > | b", Unexpected("|")),
+            ("a &", Unsupported("&")),
+            ("a $HOME", Unsupported("$")),
+            ("a \"${b}\"", Unsupported("$")),
+            ("a $(b)", Unsupported("$(")),
+            ("a `b`", Unsupported("`")),
+            ("cat <<EOF", Unsupported("<<")),
+            ("a 2>errors", Unsupported("2>")),
+            ("A=1 b", Unsupported("NAME=VALUE")),
+            ("a; for b in 1", Unsupported("for")),
+        ] {
+            assert_eq!(parse(line, Dialect::Current), Err(error), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_first_release_took_signs_for_arguments() {
+        assert_eq!(words("$ a|b ; $c # 2>f", Dialect::Released), [["$", "a|b", ";", "$c", "#", "2"]]);
+    }
+}

@@ -1,0 +1,148 @@
+//! Pipes, lists and Docker's commands, as a visitor types them.
+
+use ottla_base::rng::Rng;
+
+use crate::{Input, LineKind, Playground};
+
+const AT: &str = "--bootstrap-server localhost:9092";
+
+/// The lines after the command, as the English page shows them.
+fn answer(playground: &mut Playground, text: &str, seconds: u64) -> Vec<String> {
+    for text in ["clear", text] {
+        playground.input(Input::Line { terminal: 0, text: text.into() });
+    }
+    playground.advance(playground.now_us() + seconds * 1_000_000);
+    let lines = playground.view().terminals.remove(0).lines.into_iter().skip(1);
+    lines.filter(|line| line.kind != LineKind::Korean).map(|line| line.text).collect()
+}
+
+fn is_at_prompt(playground: &Playground) -> bool {
+    playground.view().terminals[0].running.is_none()
+}
+
+#[test]
+fn filters_print_what_the_real_ones_do() {
+    let playground = &mut Playground::with_brokers(1, 1);
+    answer(playground, r"echo -e 'tea 2\nMilk 10\ntea 2\n커피 a+b' > f", 0);
+    answer(playground, r#"echo '{"a":[{"b.c":"x"},{"b.c":1.10}],"e":[]}' > j"#, 0);
+    for (line, expected) in [
+        ("cat f | grep tea", "tea 2/tea 2"),
+        ("grep -vn tea f", "2:Milk 10/4:커피 a+b"),
+        ("grep -ic milk < f", "1"),
+        ("grep a+b f", "커피 a+b"),
+        (r"grep 'Milk\|커피' f | cat", "Milk 10/커피 a+b"),
+        ("grep -Eo '[[:digit:]]{2}|^커' f", "10/커"),
+        ("grep -F . f || grep -w te f || echo none", "none"),
+        ("grep Milk f > /dev/null && echo found; echo done", "found/done"),
+        ("head -1 f; tail -n 1 f; tail -n +4 f", "tea 2/커피 a+b/커피 a+b"),
+        ("cat f | wc -l; wc < f", "4/      4       8      31"),
+        ("sort f | uniq -c | sort -rn | head -n1", "      2 tea 2"),
+        ("seq 9 11 | sort; seq 9 11 | sort -nr | uniq", "10/11/9/11/10/9"),
+        ("cat missing 2>/dev/null; cat missing 2>&1 | wc -l", "1"),
+        ("seq 2 | tail -1 >> g; seq 1 >> g; cat g", "2/1"),
+        (r#"jq -r '.a[]."b.c"' j; jq -c .a[0] j; jq .z j"#, r#"x/1.10/{"b.c":"x"}/null"#),
+        ("jq .a[1] j", r#"{/  "b.c": 1.10/}"#),
+        ("cat j | jq . | jq .e", "[]"),
+        ("sim | grep -c unplug", "1"),
+    ] {
+        assert_eq!(answer(playground, line, 0).join("/"), expected, "{line}");
+    }
+}
+
+#[test]
+fn an_error_is_the_last_line() {
+    let playground = &mut Playground::with_brokers(1, 1);
+    for (line, last) in [
+        ("kafka-console-producer.sh --topic t", "Missing required argument \"[bootstrap-server]\""),
+        ("docker run kafka", "docker: unsupported command: run kafka (supported commands are above)"),
+        ("sim cut 1", "sim: unsupported command: cut 1 (supported commands are above)"),
+        ("sim cut --from client --to 1", "client: expected a broker id or `clients`"),
+        ("echo a &", "&: not supported by this shell"),
+        ("echo a | grep -A2 a", "grep: unsupported option -A2; supported: -EFcinovw"),
+        ("echo a | grep -E '('", "grep: invalid regular expression: ("),
+        ("echo a | tail -f", "tail: the only supported option is -n NUMBER"),
+        ("echo a | jq keys", "jq: keys: only paths are supported, as in .tasks[0].state or .[]"),
+        ("echo '[1' | jq .", "jq: parse error at 2:1: Unexpected end-of-input"),
+        ("sort", "sort: no input: name a file, or use COMMAND | sort"),
+        ("seq 9999999", "seq: at most 5000 numbers in a tab"),
+    ] {
+        assert_eq!(answer(playground, line, 0).last().unwrap(), last, "{line}");
+        assert_ne!(playground.view().terminals[0].exit_code, Some(0), "{line}");
+    }
+}
+
+#[test]
+fn records_go_through_pipes_in_both_directions() {
+    let playground = &mut Playground::with_brokers(2, 1);
+    let create = |topic| format!("kafka-topics.sh {AT} --create --topic {topic} > /dev/null");
+    let list =
+        format!("$ {} && {} && kafka-topics.sh {AT} --list | grep my", create("my-topic"), create("copy"));
+    assert_eq!(answer(playground, &list, 3), ["my-topic"]);
+    let produce = |topic| format!("kafka-console-producer.sh {AT} --topic {topic}");
+    let consume = |topic| format!("kafka-console-consumer.sh {AT} --from-beginning --topic {topic}");
+
+    answer(playground, &format!("seq 12 | {}", produce("my-topic")), 0);
+    // A line typed meanwhile is for the shell, not for the producer.
+    assert_eq!(answer(playground, "echo later", 3), ["later"]);
+    let copy = format!("{} --max-messages 12 | grep 1 | {}", consume("my-topic"), produce("copy"));
+    answer(playground, &copy, 5);
+    assert_eq!(
+        answer(playground, &format!("{} 2>/dev/null | head -3", consume("copy")), 5),
+        ["1", "10", "11"]
+    );
+    assert!(is_at_prompt(playground), "head ends the consumer");
+
+    assert_eq!(answer(playground, &format!("{} | grep 2; docker kill kafka-1", consume("copy")), 5), ["12"]);
+    playground.input(Input::Interrupt { terminal: 0 });
+    playground.advance(playground.now_us() + 2_000_000);
+    assert!(is_at_prompt(playground) && playground.view().brokers[0].is_running, "Ctrl-C ends the line");
+}
+
+#[test]
+fn docker_restarts_a_broker_and_shows_its_log() {
+    let playground = &mut Playground::new(3);
+    let process = |playground: &Playground| {
+        let broker = playground.view().brokers.remove(1);
+        (broker.is_running && !broker.is_fenced).then_some(broker.process_id)
+    };
+    assert_eq!(answer(playground, "docker restart kafka-2", 8), ["kafka-2"]);
+    assert_eq!(process(playground), Some(202));
+    answer(playground, "docker stop kafka-2 && docker start kafka-2", 8);
+    assert_eq!(process(playground), Some(203));
+    assert_eq!(answer(playground, "docker logs kafka-2 | grep -c 'Server started'", 0), ["3"]);
+
+    // A broker that reaches no controller cannot hand over, so Docker kills it.
+    answer(playground, "sim cut broker 2; docker restart kafka-2; sim heal broker 2", 25);
+    assert_eq!(process(playground), Some(204));
+
+    answer(playground, "echo log.roll.ms=soon >> ../config/server-2.properties; docker restart kafka-2", 8);
+    let log = answer(playground, "docker logs --tail 1 kafka-2", 0).concat();
+    assert!(log.contains("ERROR") && log.contains("Invalid value soon"), "{log}");
+}
+
+#[test]
+fn a_client_of_a_dead_address_warns_once() {
+    let playground = &mut Playground::with_brokers(4, 1);
+    let lines =
+        answer(playground, "kafka-console-consumer.sh --bootstrap-server localhost:29095 --topic t", 5);
+    let warning =
+        "WARN Connection to node (localhost:29095) could not be established. Node may not be available.";
+    assert_eq!(lines, [warning]);
+}
+
+#[test]
+fn random_lines_end_at_the_prompt() {
+    let pieces = "echo seq 3 cat f grep -v -E head tail -n -1 +2 wc sort -rn uniq -c jq . .a[] [ ] {\"a\":[1]} \
+                  | | | ; && || > >> < 2> 2>&1 /dev/null ' \" \\ $ # ( & 커피 * docker logs sim";
+    let pieces: Vec<&str> = pieces.split_whitespace().collect();
+    let (playground, mut rng) = (&mut Playground::with_brokers(5, 1), Rng::from_seed(5));
+    for _ in 0..3_000 {
+        let mut line = String::new();
+        for _ in 0..rng.below(9) {
+            line += pieces[rng.below(pieces.len() as u64) as usize];
+            line += if rng.below(4) == 0 { "" } else { " " };
+        }
+        playground.input(Input::Line { terminal: 0, text: line.clone() });
+        assert!(playground.terminals[0].listens(&playground.world), "{line}");
+    }
+}

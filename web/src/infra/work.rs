@@ -1,0 +1,30 @@
+//! The work on the open lesson, kept across reloads of its tab.
+//!
+//! The entry `ottla.work` of the session storage is `VERSION LESSON FILE`, a line break, and a
+//! recording. `FILE` is the text of a visitor's own lesson. Another beginning is ignored.
+
+use web_sys::Storage;
+
+use super::address::window;
+
+const KEY: &str = "ottla.work";
+const VERSION: u8 = 1;
+
+/// The recording of this lesson, if it was the last one open in the tab.
+pub fn read(lesson: u8, file: Option<&str>) -> Option<String> {
+    let entry = storage()?.get_item(KEY).ok()??;
+    entry.strip_prefix(&head(lesson, file)).map(str::to_owned)
+}
+
+pub fn write(lesson: u8, file: Option<&str>, recording: &str) {
+    // Storage that is full or refused only costs the work at a reload.
+    storage().inspect(|storage| _ = storage.set_item(KEY, &(head(lesson, file) + recording)));
+}
+
+fn head(lesson: u8, file: Option<&str>) -> String {
+    format!("{VERSION} {lesson} {}\n", file.unwrap_or_default())
+}
+
+fn storage() -> Option<Storage> {
+    window().session_storage().ok()?
+}
