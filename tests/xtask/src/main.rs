@@ -64,7 +64,8 @@ cargo xtask <command>
   dist [--target TRIPLE]
                         one archive in target/dist: a binary with the page inside, Kafka's scripts and files;
                         from Linux also for aarch64-unknown-linux-gnu and aarch64-apple-darwin
-  page [--tested]       builds the page into dist and prints what each part weighs; --tested builds it
+  page [--tested] [playground|console]
+                        builds both, or one, into dist and prints what each part weighs; --tested builds
                         unoptimised and in a fraction of the time, into target/dist-tested
   page-numbers          measures the page in Chromium: its first load, first command, frames, records, seeks and memory
   clean-tools           removes what was installed for this checkout (.tools) and the built page (dist)
@@ -88,8 +89,7 @@ fn main() -> ExitCode {
         "sim" => sim::sim(rest),
         "fuzz" => fuzz::fuzz(rest),
         "dist" => dist::dist(rest),
-        "page" if rest == ["--tested"] => page::build(page::Quality::Tested),
-        "page" => page::build(page::Quality::Published).and_then(|()| page::ledger()).map(drop),
+        "page" => page::page(rest),
         "page-numbers" => page::numbers(),
         "clean-tools" => tools::clean(),
         other => Err(Failure::usage(format!("no command `{other}`; try `cargo xtask --help`"))),

@@ -1,4 +1,4 @@
-//! The page: built, its parts weighed.
+//! The playground and the console: built, their parts weighed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,8 +24,12 @@ const BESIDE: [&str; 4] = ["engine", "fonts/ottla-more", "offline.js", "icon.svg
 /// ... and what it loads with a lesson, or never.
 const LATER: [&str; 4] = ["preview.png", "lessons/", "fonts/ottla-lessons", "fonts/OFL"];
 
-/// The program of the shell.
-const SHELL: &str = "page";
+/// The console's folder, and all that it may load, compressed.
+const CONSOLE: &str = "console";
+const CONSOLE_BYTES_MAX: u64 = 600_000;
+/// The console's program for Avro and Protobuf, which it loads when a record needs it. It is compiled
+/// alone, or its features of `ottla-schema` would come into the other programs.
+const FORMATS: &str = "formats";
 
 /// What a build is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,11 +66,16 @@ impl Quality {
         self.target().join("wasm32-unknown-unknown").join(folder)
     }
 
-    /// Cargo with these words. Both packages are named wherever something is compiled for
+    /// Cargo with these words. The same packages are named wherever something is compiled for
     /// WebAssembly, so that it is compiled once.
     pub fn cargo(self, words: &str) -> Command {
-        let packages = "--target wasm32-unknown-unknown --package ottla-core --package ottla-web";
-        let mut cargo = command(format!("cargo {words} {packages} --profile {}", self.profile()).split(' '));
+        self.bare_cargo(&format!("{words} --package ottla-core --package ottla-web --package ottla-console"))
+    }
+
+    /// The same without packages.
+    pub fn bare_cargo(self, words: &str) -> Command {
+        let words = format!("cargo {words} --target wasm32-unknown-unknown --profile {}", self.profile());
+        let mut cargo = command(words.split(' '));
         // The page's tests play too few worlds to be worth an optimised simulator.
         cargo.args(["--config", "profile.dev.package.ottla-sim.opt-level=0"]);
         cargo.env("CARGO_TARGET_DIR", self.target());
@@ -74,23 +83,64 @@ impl Quality {
     }
 }
 
-/// Builds the page: what `www/index.html` tells Trunk to build, which takes minutes to be
-/// installed.
+/// A document with all that it loads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Document {
+    Playground,
+    Console,
+}
+
+impl Document {
+    const ALL: [Self; 2] = [Self::Playground, Self::Console];
+
+    /// Its folder below `www`, or below a build.
+    fn within(self, top: PathBuf) -> PathBuf {
+        if self == Self::Console { top.join(CONSOLE) } else { top }
+    }
+}
+
+/// `cargo xtask page [--tested] [playground|console]`
+pub fn page(arguments: &[&str]) -> Outcome {
+    let (mut quality, mut documents) = (Quality::Published, &Document::ALL[..]);
+    for argument in arguments {
+        match *argument {
+            "--tested" => quality = Quality::Tested,
+            "playground" => documents = &[Document::Playground],
+            CONSOLE => documents = &[Document::Console],
+            other => return Err(Failure::usage(format!("page: no `{other}`; try `cargo xtask --help`"))),
+        }
+    }
+    documents.iter().try_for_each(|document| build_document(quality, *document))?;
+    let mut weighed = documents.iter().filter(|_| quality == Quality::Published);
+    weighed.try_for_each(|document| weigh(*document).map(drop))
+}
+
+/// Builds the playground and the console.
 pub fn build(quality: Quality) -> Outcome {
-    let dist = quality.folder();
+    Document::ALL.into_iter().try_for_each(|document| build_document(quality, document))
+}
+
+/// Builds what an `index.html` tells Trunk to build, which takes minutes to be installed.
+fn build_document(quality: Quality, document: Document) -> Outcome {
+    let dist = document.within(quality.folder());
     let say = |step: &str| {
-        println!("the page: {step}");
+        println!("the {}: {step}", if document == Document::Console { CONSOLE } else { "page" });
         // A server that has no page yet shows this in its place.
         match dist.join("index.html").exists() {
             true => Ok(()),
             false => fs::create_dir_all(&dist).and_then(|()| fs::write(dist.join("building.txt"), step)),
         }
     };
-    build_in_steps(quality, say).inspect_err(|_| _ = say("the build has failed: `cargo xtask page` says why"))
+    build_in_steps(quality, document, say)
+        .inspect_err(|_| _ = say("the build has failed: `cargo xtask page` says why"))
 }
 
-fn build_in_steps(quality: Quality, say: impl Fn(&str) -> std::io::Result<()>) -> Outcome {
-    let (www, dist) = (root().join("www"), quality.folder());
+fn build_in_steps(
+    quality: Quality,
+    document: Document,
+    say: impl Fn(&str) -> std::io::Result<()>,
+) -> Outcome {
+    let (www, dist) = (document.within(root().join("www")), document.within(quality.folder()));
     say("1 of 4: installing what builds it")?;
     tools::page()?;
     // A server may hand out the last one meanwhile.
@@ -106,16 +156,18 @@ fn build_in_steps(quality: Quality, say: impl Fn(&str) -> std::io::Result<()>) -
         let asset = line.contains(" data-trunk ").then(|| value("rel").zip(value("href"))).flatten();
         match asset {
             None => html.push_str(&format!("{line}\n")),
-            Some((rel, _)) if rel == "rust" => {
+            Some((rel, manifest)) if rel == "rust" => {
                 let attribute = |name| value(name).unwrap_or_default();
                 programs.push(Program {
+                    manifest: www.join(manifest),
                     name: attribute("data-bin"),
                     level: attribute("data-wasm-opt"),
                     options: attribute("data-wasm-opt-params"),
                 });
             }
-            Some((rel, name)) => {
-                copy(&www.join(&name), &staged.join(&name))?;
+            Some((rel, path)) => {
+                let name = path.trim_start_matches("../");
+                copy(&www.join(&path), &staged.join(name))?;
                 if rel == "css" {
                     html.push_str(&format!("  <link rel=\"stylesheet\" href=\"{name}\">\n"));
                 }
@@ -133,6 +185,9 @@ fn build_in_steps(quality: Quality, say: impl Fn(&str) -> std::io::Result<()>) -
         compress.arg(&staged);
         run(compress, BUILD_MAX)?;
     }
+    if dist.join(CONSOLE).is_dir() {
+        fs::rename(dist.join(CONSOLE), staged.join(CONSOLE))?;
+    }
     remove(&dist)?;
     Ok(fs::rename(staged, dist)?)
 }
@@ -145,6 +200,7 @@ pub fn tested_engine() -> Outcome<PathBuf> {
 
 /// A program of the page, as Trunk is told of it.
 struct Program {
+    manifest: PathBuf,
     name: String,
     /// For `wasm-opt`.
     level: String,
@@ -162,26 +218,28 @@ fn at_once<T: Send>(all: impl IntoIterator<Item = T>, act: impl Fn(T) -> Outcome
 
 fn compile(programs: &[Program], quality: Quality) -> Outcome {
     let is_published = quality == Quality::Published;
-    let mut compile = quality.cargo("build");
-    for program in programs.iter().filter(|program| !is_published || program.name != SHELL) {
-        compile.args(["--bin", &program.name]);
-    }
-    if !is_published {
-        return run(compile, BUILD_MAX);
-    }
-    // The shell is optimised as a whole, from bitcode that its libraries keep. A profile could only
-    // ask that of the engine too, where it takes many minutes.
-    let mut shell = command("cargo rustc --target wasm32-unknown-unknown --package ottla-web".split(' '));
-    shell.args(["--profile", quality.profile(), "--bin", SHELL, "--", "-Clto=fat"]);
+    // A program for `wasm-opt` is optimised as a whole, from bitcode that its libraries keep. A
+    // profile could only ask that of the engine too, where it takes many minutes.
+    let is_whole = |program: &Program| is_published && program.level != "0";
+    let (alone, together): (Vec<_>, Vec<_>) =
+        programs.iter().partition(|program| is_whole(program) || program.name == FORMATS);
+    let mut shared = quality.cargo("build");
+    shared.args(together.iter().flat_map(|program| ["--bin", &program.name]));
+    let alone = alone.into_iter().map(|program| {
+        let mut step = quality.bare_cargo("rustc");
+        step.arg("--manifest-path").arg(&program.manifest).args(["--bin", &program.name]);
+        step.args(["--", "-Clto=fat"].into_iter().filter(|_| is_whole(program)));
+        step
+    });
     let flags = std::env::var("RUSTFLAGS").unwrap_or_default() + " -Cembed-bitcode=yes";
-    [compile, shell].into_iter().try_for_each(|mut step| {
-        step.env("RUSTFLAGS", &flags);
+    (!together.is_empty()).then_some(shared).into_iter().chain(alone).try_for_each(|mut step| {
+        step.envs(is_published.then_some(("RUSTFLAGS", &flags)));
         run(step, BUILD_MAX)
     })
 }
 
 /// Makes a program one that JavaScript loads, and small.
-fn bind(into: &Path, Program { name, level, options }: &Program, quality: Quality) -> Outcome {
+fn bind(into: &Path, Program { name, level, options, .. }: &Program, quality: Quality) -> Outcome {
     let program = quality.programs().join(format!("{name}.wasm"));
     let mut bindgen = command(["wasm-bindgen", "--target", "web", "--no-typescript", "--out-name", name]);
     bindgen.env("PATH", tools::path()).arg("--out-dir").arg(into).arg(program);
@@ -228,9 +286,19 @@ pub fn build_if_stale() -> Outcome {
 }
 
 pub fn is_stale() -> bool {
-    let built = modified(&Quality::Published.folder().join("index.html"));
-    let sources = ["web", "core", "libs/streams/src", "www", "Trunk.toml", "Cargo.toml", "Cargo.lock"]
-        .map(|name| newest(&root().join(name)));
+    let built = Document::ALL.map(|document| document.within(Quality::Published.folder()).join("index.html"));
+    let built = built.iter().map(|document| modified(document)).min().flatten();
+    let sources = [
+        "web",
+        "core",
+        "libs/schema/src",
+        "libs/streams/src",
+        "www",
+        "Trunk.toml",
+        "Cargo.toml",
+        "Cargo.lock",
+    ]
+    .map(|name| newest(&root().join(name)));
     built.is_none_or(|built| sources.iter().flatten().any(|source| *source > built))
 }
 
@@ -253,12 +321,19 @@ pub fn numbers() -> Outcome {
     run(command(["node", "tests/browser/lighthouse.mjs"]), BUILD_MAX)
 }
 
-/// Prints what each part of the page weighs, and gives what a first visit loads; fails when that is
-/// too much, or what of it comes first.
+/// Weighs both documents, and gives what a first visit of the playground loads.
 pub fn ledger() -> Outcome<u64> {
-    let mut parts = Vec::new();
-    collect(&root().join("dist"), &mut parts)?;
+    weigh(Document::Console)?;
+    weigh(Document::Playground)
+}
+
+/// Prints what each part of a document weighs, and gives what a first visit loads; fails when that
+/// is too much, or what of it comes first.
+fn weigh(document: Document) -> Outcome<u64> {
+    let (dist, mut parts) = (document.within(Quality::Published.folder()), Vec::new());
+    collect(&dist, &mut parts)?;
     parts.retain(|part| part.extension().is_none_or(|extension| extension != "br"));
+    parts.retain(|part| !part.starts_with(dist.join(CONSOLE)));
     parts.sort();
     println!("{:<60} {:>10} {:>10}", "part", "bytes", "brotli");
     let (mut shell, mut first_load) = (0, 0);
@@ -266,9 +341,12 @@ pub fn ledger() -> Outcome<u64> {
         let plain = part.metadata()?.len();
         let small = PathBuf::from(format!("{}.br", part.display())).metadata();
         let brotli = small.map_or(plain, |small| small.len());
-        let name = part.strip_prefix(root().join("dist")).unwrap_or(part).display().to_string();
+        let name = part.strip_prefix(&dist).unwrap_or(part).display().to_string();
         let is_of = |names: &[&str]| names.iter().any(|of| name.starts_with(of));
-        let (is_beside, is_later) = (is_of(&BESIDE), is_of(&LATER));
+        let (is_beside, is_later) = match document {
+            Document::Playground => (is_of(&BESIDE), is_of(&LATER)),
+            Document::Console => (!is_of(&[FORMATS]), is_of(&[FORMATS])),
+        };
         let when = match (is_beside, is_later) {
             (true, _) => "",
             (_, true) => "later",
@@ -281,9 +359,13 @@ pub fn ledger() -> Outcome<u64> {
     if first_load == 0 {
         return Err(Failure::new("dist is empty").advise("run `cargo xtask page`"));
     }
-    for (what, bytes, max) in
-        [("shell", shell, SHELL_BYTES_MAX), ("first load", first_load, FIRST_LOAD_BYTES_MAX)]
-    {
+    let limits = match document {
+        Document::Playground => {
+            vec![("shell", shell, SHELL_BYTES_MAX), ("first load", first_load, FIRST_LOAD_BYTES_MAX)]
+        }
+        Document::Console => vec![(CONSOLE, first_load, CONSOLE_BYTES_MAX)],
+    };
+    for (what, bytes, max) in limits {
         println!("{what:<71} {bytes:>10}  of {max}");
         if bytes > max {
             return Err(Failure::new(format!("{what}: {bytes} bytes of at most {max}")));

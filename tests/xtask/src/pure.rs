@@ -22,9 +22,11 @@ const FUNCTIONS_MIN: u32 = 2000;
 /// the code that the engine does not call.
 pub fn phase(given: &Given) -> Outcome {
     tools::wasm_target()?;
-    let mut clippy = Quality::Tested.cargo("clippy");
-    clippy.args(["--", "--deny", "warnings"]);
-    run(clippy, given.limit)?;
+    let formats = Quality::Tested.bare_cargo("clippy --package ottla-console-formats");
+    for mut clippy in [Quality::Tested.cargo("clippy"), formats] {
+        clippy.args(["--", "--deny", "warnings"]);
+        run(clippy, given.limit)?;
+    }
     dependencies()?;
     engine_imports_only_the_page()?;
     let crates = ["base", "log", "client", "node", "tools", "sim", "playground"];

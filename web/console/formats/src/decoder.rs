@@ -1,0 +1,69 @@
+//! The records of one schema, as JSON.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use ottla_schema::codec::{Codec, Options};
+use ottla_schema::json::Json;
+use ottla_schema::{Format, ParsedSchema, wire};
+use wasm_bindgen::prelude::*;
+
+/// The messages of one Protobuf file whose codecs are kept.
+const CODECS_MAX: usize = 256;
+
+/// Errors are sentences.
+#[wasm_bindgen]
+struct Decoder {
+    schema: ParsedSchema,
+    /// By the indexes of a message.
+    codecs: BTreeMap<Vec<u32>, Codec>,
+}
+
+#[wasm_bindgen]
+impl Decoder {
+    /// `definitions` is a JSON array of the registry's answers: each after those that it refers to,
+    /// and the schema itself last.
+    #[wasm_bindgen(constructor)]
+    pub fn new(definitions: &str) -> Result<Decoder, String> {
+        let definitions = Json::parse(definitions).map_err(said)?;
+        let mut parsed: Vec<(&Json, ParsedSchema)> = Vec::new();
+        for definition in definitions.as_array().unwrap_or_default() {
+            let references =
+                definition["references"].as_array().unwrap_or_default().iter().filter_map(|wanted| {
+                    let is_it =
+                        |own: &Json| ["subject", "version"].iter().all(|key| own[*key] == wanted[*key]);
+                    Some((wanted["name"].as_str()?, &parsed.iter().find(|(own, _)| is_it(own))?.1))
+                });
+            let is_protobuf = definition["schemaType"].as_str() == Some("PROTOBUF");
+            let format = if is_protobuf { Format::Protobuf } else { Format::Avro };
+            let text = definition["schema"].as_str().unwrap_or_default();
+            let schema =
+                ParsedSchema::parse_stored(format, text, &references.collect::<Vec<_>>()).map_err(said)?;
+            parsed.push((definition, schema));
+        }
+        Ok(Self { schema: parsed.pop().ok_or("There is no schema.")?.1, codecs: BTreeMap::new() })
+    }
+
+    /// `rest` follows the schema's id. The payload is `apart` if the id was in a header.
+    pub fn decode(&mut self, rest: &[u8], apart: Option<Vec<u8>>) -> Result<String, String> {
+        let (indexes, rest) = match self.schema.format() {
+            Format::Protobuf => wire::split_indexes(rest).map_err(said)?,
+            _ => (vec![0], rest),
+        };
+        if self.codecs.len() > CODECS_MAX {
+            self.codecs.clear();
+        }
+        let codec = match self.codecs.entry(indexes) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let codec = Codec::of_indexes(&self.schema, new.key(), Options::default()).map_err(said)?;
+                new.insert(codec)
+            }
+        };
+        codec.to_json(apart.as_deref().unwrap_or(rest)).map_err(said)
+    }
+}
+
+fn said(error: impl ToString) -> String {
+    error.to_string()
+}

@@ -1,0 +1,97 @@
+//! The frame around the pages: navigation, the visitor, language and theme.
+
+use wasm_bindgen::closure::Closure;
+
+use crate::browser::{address, document};
+use crate::model::server::Server;
+use crate::model::words::set_korean;
+use crate::prelude::*;
+use crate::views::{PAGES, sections};
+
+/// Draws the console into the element `#console`.
+pub fn start() {
+    let Some(root) = document().get_element_by_id("console") else { return };
+    root.set_text_content(None);
+    yew::Renderer::<App>::with_root(root).render();
+}
+
+#[component]
+fn App() -> Html {
+    let redraw = use_force_update();
+    let on_navigation = redraw.clone();
+    use_effect_with((), |()| {
+        address::on_navigation(
+            &Closure::<dyn Fn()>::new(move || on_navigation.force_update()).into_js_value(),
+        );
+    });
+    set_korean(address::setting("lang") == "ko");
+    let is_known = use_load((), 0, |()| async {
+        Server::install(address::absolute("api/"), &http::own_json("server").await?);
+        Ok(())
+    });
+
+    let route = Route::current();
+    let open = PAGES.iter().find(|page| page.path == route.path);
+    // A page begins anew with another name, or in another language.
+    let key = format!("{} {} {}", is_korean(), route.path, route.get("name"));
+    let body = is_known.show(|_| {
+        let view = open.map_or_else(not_found, |page| (page.view)());
+        html! { <><ContextProvider<Route> {key} context={route}>{ view }</ContextProvider<Route>></> }
+    });
+    let header = [name(), navigation(open.map_or("", |page| page.section)), settings(&redraw)];
+    all([el("header", "top", header), html! { <main tabindex="-1">{ body }</main> }, footer()])
+}
+
+fn not_found() -> Html {
+    let sentence = t("이 주소에는 페이지가 없습니다.", "There is no page at this address.");
+    page(t("없는 페이지", "No such page"), None, Html::default(), empty(sentence, None))
+}
+
+fn name() -> Html {
+    let logo = [icon("M1 3h14M1 8h9M1 13h12"), icon("M13 0v8"), words("Ottla")];
+    el("div", "name", [link(&Route::to("cluster"), all(logo))])
+}
+
+fn navigation(open: &str) -> Html {
+    let sections = sections().into_iter().filter(|(path, _)| PAGES.iter().any(|page| page.path == *path));
+    el(
+        "nav",
+        "",
+        sections.map(|(path, label)| tab(&Route::to(path), label, path == open)).collect::<Vec<_>>(),
+    )
+}
+
+fn settings(redraw: &UseForceUpdateHandle) -> Html {
+    let choose = |attribute: &'static str, value: &'static str| {
+        let redraw = redraw.clone();
+        Callback::from(move |_| {
+            address::choose(attribute, value);
+            redraw.force_update();
+        })
+    };
+    let language = |tag: &'static str, label: &'static str| {
+        let current = (address::setting("lang") == tag).then_some("true");
+        html! { <button type="button" lang={tag} aria-current={current} onclick={choose("lang", tag)}>{ label }</button> }
+    };
+    let (other, label) = match address::setting("data-theme").as_str() {
+        "dark" => ("light", t("밝은 화면", "Light theme")),
+        _ => ("dark", t("어두운 화면", "Dark theme")),
+    };
+    let theme = html! {
+        <button type="button" class="theme" aria-label={label} title={label} onclick={choose("data-theme", other)}/>
+    };
+    let user = server().user.as_ref().map(|user| el("span", "user", [text(user)])).unwrap_or_default();
+    el("div", "settings", [user, language("ko", "한국어"), language("en", "EN"), theme])
+}
+
+fn footer() -> Html {
+    let server = server();
+    let playground = || {
+        html! { <>
+            <a href="../?attach">{ t("그림으로 보기", "This cluster as a picture") }</a>
+            <a href="../">{ t("플레이그라운드", "Playground") }</a>
+        </> }
+    };
+    let about = [muted(&format!("Ottla {}", server.version)), muted(&server.bootstrap)];
+    el("footer", "", [all(about), when(server.is_node, playground)])
+}

@@ -1,0 +1,47 @@
+//! The address bar, and the two settings that the console shares with the playground.
+
+use wasm_bindgen::prelude::*;
+
+use super::{document, window};
+use crate::model::route::Route;
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    fn navigate(address: &str, replaces: bool);
+    #[wasm_bindgen(js_name = onNavigation)]
+    pub(crate) fn on_navigation(listener: &JsValue);
+    /// The absolute address of a path that is relative to the document.
+    pub(crate) fn absolute(path: &str) -> String;
+}
+
+impl Route {
+    pub(crate) fn current() -> Self {
+        let location = window().location();
+        Self::parse(&location.pathname().unwrap_or_default(), &location.search().unwrap_or_default())
+    }
+
+    /// Shows it, as a new entry of the history.
+    pub(crate) fn go(&self) {
+        navigate(&self.to_string(), false);
+    }
+
+    /// Shows it in the place of the current entry.
+    pub(crate) fn replace(&self) {
+        navigate(&self.to_string(), true);
+    }
+}
+
+/// An attribute of the document, which `boot.js` has set before the first paint.
+pub(crate) fn setting(attribute: &str) -> String {
+    document().document_element().and_then(|root| root.get_attribute(attribute)).unwrap_or_default()
+}
+
+/// Changes `lang` or `data-theme`, and remembers it where the browser allows that.
+pub(crate) fn choose(attribute: &str, value: &str) {
+    if let Some(root) = document().document_element() {
+        _ = root.set_attribute(attribute, value);
+    }
+    if let Ok(Some(storage)) = window().local_storage() {
+        _ = storage.set_item(&format!("ottla.{}", attribute.trim_start_matches("data-")), value);
+    }
+}

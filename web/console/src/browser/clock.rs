@@ -1,0 +1,58 @@
+//! Time, in the visitor's zone.
+
+use js_sys::{Date, Promise};
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    fn pause(ms: u32) -> Promise;
+    #[wasm_bindgen(js_name = localTime)]
+    fn local_time(ms: f64) -> Option<String>;
+}
+
+pub(crate) fn now_ms() -> i64 {
+    Date::now() as i64
+}
+
+/// With 0 it only lets the browser draw and take input.
+pub(crate) async fn sleep(ms: u32) {
+    _ = JsFuture::from(pause(ms)).await;
+}
+
+/// Long work that leaves the page its turns.
+pub(crate) struct Turns {
+    began_ms: i64,
+}
+
+impl Turns {
+    /// Work goes on for so long before the page may draw.
+    const TURN_MS: i64 = 12;
+
+    pub(crate) fn new() -> Self {
+        Self { began_ms: now_ms() }
+    }
+
+    /// Pauses if the turn is over.
+    pub(crate) async fn share(&mut self) {
+        if (now_ms() - self.began_ms).abs() >= Self::TURN_MS {
+            sleep(0).await;
+            self.began_ms = now_ms();
+        }
+    }
+}
+
+/// `2026-01-31 23:59:59.999`, or the number itself if it is no date.
+pub(crate) fn local_exact(ms: i64) -> String {
+    local_time(ms as f64).filter(|_| ms >= 0).unwrap_or_else(|| ms.to_string())
+}
+
+/// The same to the second.
+pub(crate) fn local(ms: i64) -> String {
+    local_exact(ms).split('.').next().unwrap_or_default().to_owned()
+}
+
+/// Reads the value of a field for a time.
+pub(crate) fn parse_local(text: &str) -> Option<i64> {
+    Some(Date::parse(text)).filter(|ms| ms.is_finite()).map(|ms| ms as i64)
+}

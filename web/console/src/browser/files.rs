@@ -1,0 +1,11 @@
+//! Downloads and the clipboard.
+
+use wasm_bindgen::prelude::*;
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    /// Offers bytes as a download.
+    pub(crate) fn save(name: &str, media_type: &str, bytes: &[u8]);
+    /// Copies a text, and marks the button that has the focus for a moment.
+    pub(crate) fn copy(text: &str);
+}

@@ -1,0 +1,170 @@
+//! HTTP to the server's own routes, and through it to the parts. The browser adds the login.
+
+use js_sys::Promise;
+use ottla_schema::json::Json;
+use serde::de::DeserializeOwned;
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
+
+use super::clock;
+use crate::model::problem::{Outcome, Problem};
+use crate::model::server::{Part, server};
+use crate::model::visible::cut;
+use crate::model::words::t;
+
+/// The longest answer that is read whole, and the longest line of one that is streamed.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// How often the lag is asked for while the server has yet to read it. Each call waits up to 5 s.
+const LAG_ATTEMPTS: usize = 3;
+const JSON: &str = "application/json";
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    type Exchange;
+    #[wasm_bindgen(constructor)]
+    fn new(method: &str, path: &str, accept: &str, body: Option<String>) -> Exchange;
+    #[wasm_bindgen(method)]
+    fn status(this: &Exchange) -> Promise;
+    #[wasm_bindgen(method, getter, js_name = errorCode)]
+    fn error_code(this: &Exchange) -> String;
+    #[wasm_bindgen(method)]
+    fn read(this: &Exchange) -> Promise;
+    #[wasm_bindgen(method)]
+    fn abort(this: &Exchange);
+}
+
+/// The body of an answer as it arrives. Dropping it ends the request.
+pub(crate) struct Lines {
+    exchange: Exchange,
+    text: String,
+    /// Bytes of `text` that were handed out.
+    taken: usize,
+}
+
+/// A name as one segment of a path, or as the value of a parameter.
+pub(crate) fn segment(name: &str) -> String {
+    js_sys::encode_uri_component(name).into()
+}
+
+pub(crate) async fn get(part: Part, path: &str) -> Outcome<Json> {
+    send(part, "GET", path, None).await
+}
+
+/// An empty answer is [`Json::Null`].
+pub(crate) async fn send(part: Part, method: &str, path: &str, body: Option<&Json>) -> Outcome<Json> {
+    parse(&open_part(part, method, path, JSON, body).await?.rest().await?)
+}
+
+/// Posts to a part, whose answer comes line by line.
+pub(crate) async fn stream(part: Part, path: &str, accept: &str, body: &Json) -> Outcome<Lines> {
+    open_part(part, "POST", path, accept, Some(body)).await
+}
+
+/// One of the server's own routes.
+pub(crate) async fn own<T: DeserializeOwned>(path: &str) -> Outcome<T> {
+    serde_json::from_str(&own_text(path).await?).map_err(|error| unreadable(&error))
+}
+
+/// The same without a type.
+pub(crate) async fn own_json(path: &str) -> Outcome<Json> {
+    parse(&own_text(path).await?)
+}
+
+async fn own_text(path: &str) -> Outcome<String> {
+    for _ in 1..LAG_ATTEMPTS {
+        match open(None, "GET", path, JSON, None).await {
+            Err(Problem::Http(503, _)) => clock::sleep(1_000).await,
+            answer => return answer?.rest().await,
+        }
+    }
+    open(None, "GET", path, JSON, None).await?.rest().await
+}
+
+async fn open_part(
+    part: Part,
+    method: &str,
+    path: &str,
+    accept: &str,
+    body: Option<&Json>,
+) -> Outcome<Lines> {
+    if !server().has(part) {
+        return Err(Problem::PartOff(part));
+    }
+    open(Some(part), method, &format!("{}/{path}", part.path()), accept, body).await
+}
+
+async fn open(
+    part: Option<Part>,
+    method: &str,
+    path: &str,
+    accept: &str,
+    body: Option<&Json>,
+) -> Outcome<Lines> {
+    let exchange = Exchange::new(method, &format!("api/{path}"), accept, body.map(Json::to_string));
+    let lines = Lines { exchange, text: String::new(), taken: 0 };
+    let status = awaited(lines.exchange.status()).await?.as_f64().unwrap_or(0.0) as u16;
+    match (part, lines.exchange.error_code().as_str()) {
+        _ if (200..300).contains(&status) => Ok(lines),
+        (Some(part), "part_not_configured" | "part_not_running") => Err(Problem::PartOff(part)),
+        _ => {
+            let text = lines.rest().await?;
+            let json = Json::parse(&text).unwrap_or_default();
+            let message = json["message"].as_str().or(json["error"]["message"].as_str());
+            Err(Problem::Http(status, message.unwrap_or(cut(text.trim(), 1_000)).to_owned()))
+        }
+    }
+}
+
+impl Lines {
+    /// The next line without its end; `None` after the last.
+    pub(crate) async fn next(&mut self) -> Outcome<Option<String>> {
+        loop {
+            if let Some((line, _)) = self.text[self.taken..].split_once('\n') {
+                self.taken += line.len() + 1;
+                return Ok(Some(line.trim_end_matches('\r').to_owned()));
+            }
+            self.text.drain(..std::mem::take(&mut self.taken));
+            if !self.read_on().await? {
+                return Ok(Some(std::mem::take(&mut self.text)).filter(|last| !last.is_empty()));
+            }
+        }
+    }
+
+    async fn rest(mut self) -> Outcome<String> {
+        while self.read_on().await? {}
+        Ok(std::mem::take(&mut self.text))
+    }
+
+    /// False at the end of the body.
+    async fn read_on(&mut self) -> Outcome<bool> {
+        let Some(chunk) = awaited(self.exchange.read()).await?.as_string() else { return Ok(false) };
+        if self.text.len() + chunk.len() > ANSWER_BYTES_MAX {
+            return Err(unreadable(&format_args!("> {} MiB", ANSWER_BYTES_MAX >> 20)));
+        }
+        self.text.push_str(&chunk);
+        Ok(true)
+    }
+}
+
+impl Drop for Lines {
+    fn drop(&mut self) {
+        self.exchange.abort();
+    }
+}
+
+async fn awaited(promise: Promise) -> Outcome<JsValue> {
+    let lost = |_| Problem::Unreachable(t!("서버가 응답하지 않습니다.", "The server does not answer."));
+    JsFuture::from(promise).await.map_err(lost)
+}
+
+fn parse(text: &str) -> Outcome<Json> {
+    if text.trim().is_empty() {
+        Ok(Json::Null)
+    } else {
+        Json::parse(text).map_err(|error| unreadable(&error))
+    }
+}
+
+fn unreadable(error: &dyn std::fmt::Display) -> Problem {
+    Problem::Invalid(t!("응답을 읽을 수 없습니다: {error}", "The answer cannot be read: {error}"))
+}

@@ -1,0 +1,120 @@
+//! The shell of `ottla_client::Network`: a link is a WebSocket to `/kafka/{node}`, which the server
+//! has logged in as the visitor. A target's host is the id of its broker.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use futures_channel::oneshot::{self, Receiver, Sender};
+use ottla_base::time::Instant;
+use ottla_client::{Lane, LinkEffect, LinkEvent, LinkId, Network, Reply, RequestId, Target};
+use ottla_protocol::{ApiKey, Bytes, EncodeError};
+use wasm_bindgen::prelude::*;
+
+use super::task::Task;
+use super::{clock, window};
+
+/// As `request.timeout.ms` of Kafka's clients.
+const TIMEOUT_MS: i64 = 30_000;
+const TICK_MS: u32 = 1_000;
+/// A WebSocket's message has no need of a frame's length.
+const LENGTH_PREFIX: usize = 4;
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    type Socket;
+    #[wasm_bindgen(constructor)]
+    fn new(path: &str, hear: &Closure<dyn Fn(bool, Option<Vec<u8>>)>) -> Socket;
+    #[wasm_bindgen(method)]
+    fn send(this: &Socket, frame: &[u8]);
+    #[wasm_bindgen(method)]
+    fn close(this: &Socket);
+}
+
+thread_local! {
+    static LINKS: RefCell<Links> = RefCell::new(Links::new());
+}
+
+struct Links {
+    network: Network,
+    sockets: BTreeMap<LinkId, (Socket, Closure<dyn Fn(bool, Option<Vec<u8>>)>)>,
+    callers: BTreeMap<RequestId, Sender<Reply>>,
+    _ticks: Task,
+}
+
+/// Sends a request whose body `encode` makes once the version is known.
+pub(super) fn send(
+    (node, lane): (i32, Lane),
+    api: (ApiKey, i16, i16),
+    encode: impl Fn(i16) -> Result<Bytes, EncodeError> + Send + Sync + 'static,
+) -> Receiver<Reply> {
+    let target = Target { host: node.to_string().into(), port: 0 };
+    let (caller, reply) = oneshot::channel();
+    work(|links| {
+        let id = links.network.send_encoded(now(), (&target, lane), api, encode, TIMEOUT_MS);
+        links.callers.insert(id, caller);
+    });
+    reply
+}
+
+fn now() -> Instant {
+    Instant(0).plus_ms(window().performance().map_or(0.0, |clock| clock.now()) as i64)
+}
+
+fn work(act: impl FnOnce(&mut Links)) {
+    LINKS.with_borrow_mut(|links| {
+        act(links);
+        links.perform();
+    });
+}
+
+impl Links {
+    fn new() -> Self {
+        let ticks = Task::default();
+        ticks.start(async {
+            loop {
+                clock::sleep(TICK_MS).await;
+                work(|links| links.network.tick(now()));
+            }
+        });
+        let network = Network::new("ottla-console");
+        Self { network, sockets: BTreeMap::new(), callers: BTreeMap::new(), _ticks: ticks }
+    }
+
+    fn perform(&mut self) {
+        for effect in self.network.take_effects() {
+            match effect {
+                LinkEffect::Open { link, target } => {
+                    let hear = Closure::new(move |is_open, frame| heard(link, is_open, frame));
+                    self.sockets
+                        .insert(link, (Socket::new(&format!("../kafka/{}", target.host), &hear), hear));
+                }
+                LinkEffect::Send { link, frame } => {
+                    if let Some((socket, _)) = self.sockets.get(&link) {
+                        socket.send(&frame[LENGTH_PREFIX..]);
+                    }
+                }
+                LinkEffect::Close { link } => {
+                    if let Some((socket, _)) = self.sockets.remove(&link) {
+                        socket.close();
+                    }
+                }
+            }
+        }
+        for reply in self.network.take_replies() {
+            if let Some(caller) = self.callers.remove(&reply.id) {
+                // A caller whose page was left takes no reply.
+                _ = caller.send(reply);
+            }
+        }
+    }
+}
+
+fn heard(link: LinkId, is_open: bool, frame: Option<Vec<u8>>) {
+    let event = match (is_open, frame) {
+        (true, None) => LinkEvent::Opened(link),
+        (true, Some(frame)) => LinkEvent::Received(link, frame.into()),
+        // The browser does not tell why.
+        (false, _) => LinkEvent::Closed(link, String::new()),
+    };
+    work(|links| links.network.handle(event));
+}

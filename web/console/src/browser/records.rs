@@ -1,0 +1,291 @@
+//! Fetches for a [`Scan`], and sends records. The page gets its turn every few milliseconds.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use ottla_log::record::Record;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
+
+use super::clock::{self, Turns};
+use super::kafka::{self, EARLIEST, LATEST, To};
+use super::schemas;
+use crate::model::cluster::Topic;
+use crate::model::format;
+use crate::model::problem::{Acl, Outcome, Problem, check};
+use crate::model::records::Row;
+use crate::model::records::content::{Reading, Side};
+use crate::model::records::draft::batches_of;
+use crate::model::records::fetched::{Fetched, Step};
+use crate::model::records::query::{Query, Start};
+use crate::model::records::scan::{Limit, Scan, Wanted};
+use crate::model::words::t;
+
+/// Of one broker's response.
+const FETCH_BYTES_MAX: i32 = 8 << 20;
+/// A page goes on without a partition that has failed so often in a row. A tail keeps trying.
+const ATTEMPTS: u32 = 5;
+const RETRY_MS: u32 = 500;
+/// The gaps that are named. Further ones of a damaged log would say nothing new.
+const GAPS_MAX: usize = 10;
+
+/// A scan of a topic on the cluster.
+pub(crate) struct Search {
+    pub scan: Scan,
+    /// The bytes that have been fetched.
+    pub bytes: i64,
+    /// A sentence for each place where records are missing.
+    pub gaps: Vec<String>,
+    pub reading: Reading,
+    query: Query,
+    topic: Topic,
+    failures: BTreeMap<i32, u32>,
+    turns: Turns,
+}
+
+impl Search {
+    pub(crate) async fn begin(query: Query, limit: Limit) -> Outcome<Self> {
+        schemas::forget_failures();
+        let mut topic = kafka::topic(&query.topic).await?;
+        topic.partitions.retain(|partition| query.partition.is_none_or(|only| only == partition.index));
+        if let (Some(only), []) = (query.partition, &topic.partitions[..]) {
+            return Err(Problem::Invalid(t!("파티션 {only}번은 없습니다.", "There is no partition {only}.")));
+        }
+        let time = if let Start::Time(ms) = query.start { ms } else { LATEST };
+        // The high watermark is asked for first, so only an open transaction can end below it.
+        let asked = [(EARLIEST, false), (time, false), (LATEST, query.is_committed)];
+        let topics = std::slice::from_ref(&topic);
+        let offsets =
+            join_all(asked.map(|(at, is_committed)| kafka::isolated_offsets(topics, at, is_committed))).await;
+        let (mut ranges, mut silent, mut is_held) = (Vec::new(), Vec::new(), false);
+        for partition in &topic.partitions {
+            let key = (topic.name.clone(), partition.index);
+            if let [Some(&start), Some(&other), Some(&end)] = [0, 1, 2].map(|at| offsets[at].get(&key)) {
+                is_held |= time == LATEST && end < other;
+                ranges.push((partition.index, query.range(partition.index, start.min(end)..end, other)));
+            } else {
+                silent.push(partition.index.to_string());
+            }
+        }
+        let mut gaps = Vec::new();
+        if !silent.is_empty() {
+            let silent = silent.join(", ");
+            gaps.push(t!(
+                "leader가 응답하지 않아 파티션 {silent}의 레코드는 빠져 있습니다.",
+                "No leader answers for partition {silent}, whose records are missing here."
+            ));
+        }
+        if is_held && query.page.is_none() {
+            gaps.push(t!(
+                "열린 트랜잭션이 있어 그 뒤의 레코드는 아직 보이지 않습니다. 커밋되지 않은 레코드를 포함하면 볼 수 있습니다.",
+                "An open transaction hides the newest records. Include uncommitted records to see them."
+            ));
+        }
+        let (scan, reading) = (Scan::new(ranges, query.order(), limit), schemas::reading(query.formats));
+        Ok(Self {
+            scan,
+            bytes: 0,
+            gaps,
+            reading,
+            query,
+            topic,
+            failures: BTreeMap::new(),
+            turns: Turns::new(),
+        })
+    }
+
+    /// Fetches once from each leader. False if the scan wants nothing more.
+    pub(crate) async fn advance(&mut self) -> Outcome<bool> {
+        let mut by_leader = BTreeMap::<i32, Vec<Wanted>>::new();
+        for wanted in self.scan.wanted() {
+            by_leader.entry(self.topic.leader_of(wanted.partition)).or_default().push(wanted);
+        }
+        let fetches = by_leader.iter().map(|(leader, wanted)| fetch(*leader, &self.query, wanted));
+        let mut has_failed = false;
+        for (response, wanted) in join_all(fetches).await.into_iter().zip(by_leader.values()) {
+            for (partition, problem) in self.take(response, wanted).await {
+                has_failed = true;
+                self.fail(partition, problem).await?;
+            }
+        }
+        if has_failed {
+            clock::sleep(RETRY_MS).await;
+            match kafka::topic(&self.topic.name).await {
+                Ok(topic) => self.topic = topic,
+                Err(Problem::Unreachable(_)) if self.query.start == Start::Live => {}
+                Err(problem) => return Err(problem),
+            }
+        }
+        Ok(!by_leader.is_empty())
+    }
+
+    /// Whether a partition's last fetch has failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        !self.failures.is_empty()
+    }
+
+    /// Gives the partitions that have failed.
+    async fn take(&mut self, response: Outcome<FetchResponse>, wanted: &[Wanted]) -> Vec<(i32, Problem)> {
+        let response = match response {
+            Ok(response) => response,
+            Err(problem) => return wanted.iter().map(|it| (it.partition, problem.clone())).collect(),
+        };
+        let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
+        // A response that is full, or throttled, also has partitions without records.
+        let is_at_end = response.throttle_time_ms == 0 && partitions().all(|data| data.records.is_empty());
+        let mut failed = Vec::new();
+        for &Wanted { partition, offset, .. } in wanted {
+            let data = partitions().find(|data| data.partition_index == partition);
+            let error = data.map_or(response.error_code, |data| data.error_code);
+            let read = match (check(error, None, || Acl::topic("Read", &self.topic.name)), data) {
+                (Ok(()), Some(data)) => self.read(data, offset, is_at_end).await,
+                (checked, _) => checked,
+            };
+            match read {
+                Ok(()) => _ = self.failures.remove(&partition),
+                Err(problem) => failed.push((partition, problem)),
+            }
+        }
+        if response.throttle_time_ms > 0 {
+            clock::sleep(response.throttle_time_ms.unsigned_abs()).await;
+        }
+        failed
+    }
+
+    async fn read(&mut self, data: &PartitionData, from: i64, is_at_end: bool) -> Outcome<()> {
+        self.bytes += data.records.len() as i64;
+        let partition = data.partition_index;
+        let Some(reader) = self.scan.reader(partition) else { return Ok(()) };
+        if is_at_end && self.query.start != Start::Live {
+            reader.pass_all();
+        }
+        let mut stuck = None;
+        for step in Fetched::new(data, from) {
+            stuck = None;
+            let goes_on = match step {
+                Step::Passed(offset) => reader.pass(offset),
+                Step::Record(record) if !reader.pass(record.offset) => false,
+                Step::Record(record) => {
+                    learn_schemas(&record, &self.reading).await;
+                    let is_match =
+                        self.query.filter.as_ref().is_none_or(|it| it.matches(&record, &self.reading));
+                    reader.take(&record, is_match)
+                }
+                Step::Unreadable { offset, reason } => {
+                    let gap = t!(
+                        "파티션 {partition}, offset {offset}의 배치를 읽을 수 없습니다: {reason}",
+                        "The batch at offset {offset} of partition {partition} cannot be read: {reason}"
+                    );
+                    note(&mut self.gaps, gap);
+                    stuck = Some(Problem::Invalid(reason));
+                    true
+                }
+            };
+            if !goes_on {
+                break;
+            }
+            self.turns.share().await;
+        }
+        // No offset is known behind a batch whose header is damaged.
+        stuck.map_or(Ok(()), Err)
+    }
+
+    async fn fail(&mut self, partition: i32, problem: Problem) -> Outcome<()> {
+        if matches!(problem, Problem::Denied(_)) {
+            return Err(problem);
+        }
+        if matches!(problem, Problem::Kafka(ErrorCode::OffsetOutOfRange, _)) {
+            let starts = kafka::offsets(std::slice::from_ref(&self.topic), EARLIEST).await;
+            let start = starts.get(&(self.topic.name.clone(), partition));
+            if start.zip(self.scan.reader(partition)).is_some_and(|(start, reader)| reader.begin_at(*start)) {
+                return Ok(());
+            }
+        }
+        let failures = self.failures.entry(partition).or_default();
+        *failures = failures.saturating_add(1);
+        if !problem.is_passing() || (*failures >= ATTEMPTS && self.query.start != Start::Live) {
+            self.failures.remove(&partition);
+            self.scan.reader(partition).into_iter().for_each(|reader| reader.give_up());
+            let gap = t!(
+                "파티션 {partition}의 나머지 레코드는 빠져 있습니다. {problem}",
+                "The rest of partition {partition} is missing here. {problem}"
+            );
+            note(&mut self.gaps, gap);
+        }
+        Ok(())
+    }
+}
+
+fn note(gaps: &mut Vec<String>, gap: String) {
+    if gaps.len() < GAPS_MAX && !gaps.contains(&gap) {
+        gaps.push(gap);
+    }
+}
+
+async fn learn_schemas(record: &Record, reading: &Reading) {
+    for framed in Side::BOTH.into_iter().filter_map(|side| reading.framed(record, side)) {
+        schemas::learn(framed.id).await;
+    }
+}
+
+async fn fetch(leader: i32, query: &Query, wanted: &[Wanted]) -> Outcome<FetchResponse> {
+    if leader < 0 {
+        return Err(Problem::of(ErrorCode::LeaderNotAvailable, None));
+    }
+    let partition = |wanted: &Wanted| FetchPartition {
+        partition: wanted.partition,
+        fetch_offset: wanted.offset,
+        partition_max_bytes: wanted.bytes_max,
+        ..Default::default()
+    };
+    let partitions = wanted.iter().map(partition).collect();
+    let request = FetchRequest {
+        max_bytes: FETCH_BYTES_MAX,
+        isolation_level: query.is_committed.into(),
+        topics: vec![FetchTopic { topic: (&query.topic).into(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    kafka::ask(To::Broker(leader), (4, 12), request).await
+}
+
+/// Writes each record to its partition with `acks=all`, and gives the place of the last batch.
+/// Nothing is sent twice, and the first refusal ends it.
+pub(crate) async fn produce(topic: &Topic, rows: &[Row]) -> Outcome<(i32, i64)> {
+    let (mut last, mut sent) = ((0, 0), 0);
+    for (index, count, batch) in batches_of(rows, clock::now_ms()) {
+        let partition_data = vec![PartitionProduceData { index, records: batch.into() }];
+        let offset = produce_batch(topic, partition_data).await.map_err(|problem| match sent {
+            0 => problem,
+            _ => {
+                let sent = format::counted(sent, "레코드", "record");
+                Problem::Invalid(t!(
+                    "{sent}를 쓴 뒤 멈췄습니다. {problem}",
+                    "It stopped after {sent}. {problem}"
+                ))
+            }
+        })?;
+        (last, sent) = ((index, offset), sent + count);
+    }
+    Ok(last)
+}
+
+async fn produce_batch(topic: &Topic, partition_data: Vec<PartitionProduceData>) -> Outcome<i64> {
+    let leader = topic.leader_of(partition_data[0].index);
+    if leader < 0 {
+        return Err(Problem::of(ErrorCode::LeaderNotAvailable, None));
+    }
+    let topic_data =
+        vec![TopicProduceData { name: (&topic.name).into(), partition_data, ..Default::default() }];
+    let request =
+        ProduceRequest { acks: -1, timeout_ms: kafka::CHANGE_TIMEOUT_MS, topic_data, transactional_id: None };
+    let response = kafka::ask(To::Broker(leader), (3, 12), request).await?;
+    let written = kafka::sole(response.responses.into_iter().flat_map(|topic| topic.partition_responses))?;
+    let of_record = written.record_errors.first().and_then(|error| error.batch_index_error_message.as_ref());
+    check(written.error_code, of_record.or(written.error_message.as_ref()), || {
+        Acl::topic("Write", &topic.name)
+    })?;
+    Ok(written.base_offset)
+}

@@ -1,0 +1,122 @@
+//! The schemas that records name, fetched from the registry once each.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use js_sys::Promise;
+use ottla_schema::json::Json;
+use ottla_schema::wire::SchemaId;
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::JsFuture;
+
+use super::http;
+use crate::model::problem::{Outcome, Problem};
+use crate::model::records::content::{Formats, Framed, Reading};
+use crate::model::server::{Part, server};
+use crate::model::words::t;
+
+/// Bytes of another format may look like any number of ids. So many are kept, failures included.
+const SCHEMAS_MAX: usize = 200;
+/// The references of one schema, with theirs.
+const REFERENCES_MAX: usize = 100;
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    /// That of `ottla-console-formats`.
+    type Decoder;
+    #[wasm_bindgen(js_name = decoderOf)]
+    fn decoder_of(definitions: &str) -> Promise;
+    #[wasm_bindgen(method, catch)]
+    fn decode(this: &Decoder, rest: &[u8], apart: Option<&[u8]>) -> Result<String, JsValue>;
+}
+
+enum Schema {
+    /// Its records are JSON already.
+    Json,
+    Binary(Decoder),
+}
+
+thread_local! {
+    /// By the text of their ids.
+    static SCHEMAS: RefCell<BTreeMap<String, Outcome<Schema>>> = RefCell::default();
+}
+
+pub(crate) fn reading(formats: Formats) -> Reading {
+    Reading { formats, has_registry: server().has(Part::Registry), decode }
+}
+
+/// Lets a new search ask again for the schemas that have failed, and makes room.
+pub(crate) fn forget_failures() {
+    SCHEMAS.with_borrow_mut(|schemas| {
+        let is_crowded = schemas.len() >= SCHEMAS_MAX;
+        schemas.retain(|_, schema| schema.is_ok() && !is_crowded);
+    });
+}
+
+/// Fetches a schema, unless that has been tried.
+pub(crate) async fn learn(id: SchemaId) {
+    let name = id.to_string();
+    if SCHEMAS.with_borrow(|schemas| schemas.len() < SCHEMAS_MAX && !schemas.contains_key(&name)) {
+        let schema = fetch(id).await;
+        SCHEMAS.with_borrow_mut(|schemas| schemas.insert(name, schema));
+    }
+}
+
+fn decode(Framed { id, rest, apart }: Framed<'_>) -> Result<String, String> {
+    let decoded = SCHEMAS.with_borrow(|schemas| match schemas.get(&id.to_string()) {
+        Some(Ok(Schema::Json)) => {
+            Json::parse(apart.unwrap_or(rest)).map(|json| json.to_string()).map_err(|error| error.to_string())
+        }
+        Some(Ok(Schema::Binary(decoder))) => decoder.decode(rest, apart).map_err(|error| sentence(&error)),
+        Some(Err(problem)) => Err(problem.to_string()),
+        None => Err(t!(
+            "한 번에 스키마를 {SCHEMAS_MAX}개까지만 가져옵니다.",
+            "At most {SCHEMAS_MAX} schemas are fetched for one search."
+        )),
+    });
+    decoded.map_err(|reason| t!("스키마 {id}: {reason}", "Schema {id}: {reason}"))
+}
+
+async fn fetch(id: SchemaId) -> Outcome<Schema> {
+    let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
+    let schema = http::get(Part::Registry, &format!("schemas/{kind}/{id}")).await?;
+    if schema["schemaType"].as_str() == Some("JSON") {
+        return Ok(Schema::Json);
+    }
+    let definitions = Json::Array(with_references(schema).await?).to_string();
+    let decoder = JsFuture::from(decoder_of(&definitions)).await;
+    decoder
+        .map(|decoder| Schema::Binary(decoder.unchecked_into()))
+        .map_err(|error| Problem::Invalid(sentence(&error)))
+}
+
+/// Each definition comes after those that it refers to.
+async fn with_references(schema: Json) -> Outcome<Vec<Json>> {
+    let (mut open, mut closed, mut asked) = (vec![schema], Vec::new(), Vec::new());
+    while let Some(definition) = open.last() {
+        let mut paths = definition["references"].as_array().unwrap_or_default().iter().map(|reference| {
+            let subject = http::segment(reference["subject"].as_str().unwrap_or_default());
+            format!(
+                "subjects/{subject}/versions/{}?deleted=true",
+                reference["version"].as_i64().unwrap_or(-1)
+            )
+        });
+        match paths.find(|path| !asked.contains(path)) {
+            None => closed.extend(open.pop()),
+            Some(path) if asked.len() < REFERENCES_MAX => {
+                open.push(http::get(Part::Registry, &path).await?);
+                asked.push(path);
+            }
+            Some(_) => {
+                let sentence =
+                    t!("참조가 {REFERENCES_MAX}개를 넘습니다.", "It has over {REFERENCES_MAX} references.");
+                return Err(Problem::Invalid(sentence));
+            }
+        }
+    }
+    Ok(closed)
+}
+
+fn sentence(error: &JsValue) -> String {
+    error.as_string().unwrap_or_else(|| error.unchecked_ref::<js_sys::Error>().message().into())
+}

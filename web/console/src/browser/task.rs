@@ -1,0 +1,44 @@
+//! A future that ends with its owner.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use futures_util::future::{AbortHandle, LocalBoxFuture, abortable};
+
+/// Runs one future at a time. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Task(Rc<Running>);
+
+#[derive(Default)]
+struct Running(Cell<Option<AbortHandle>>);
+
+impl Task {
+    /// Drops the future before this one.
+    pub(crate) fn start(&self, future: impl Future<Output = ()> + 'static) {
+        self.start_boxed(Box::pin(future));
+    }
+
+    fn start_boxed(&self, future: LocalBoxFuture<'static, ()>) {
+        let (future, handle) = abortable(future);
+        self.0.replace(Some(handle));
+        wasm_bindgen_futures::spawn_local(async move { _ = future.await });
+    }
+
+    pub(crate) fn stop(&self) {
+        self.0.replace(None);
+    }
+}
+
+impl Running {
+    fn replace(&self, next: Option<AbortHandle>) {
+        if let Some(handle) = self.0.replace(next) {
+            handle.abort();
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.replace(None);
+    }
+}

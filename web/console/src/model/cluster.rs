@@ -1,0 +1,85 @@
+//! Brokers and topics, as Metadata has them.
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::MetadataResponse;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Cluster {
+    pub id: String,
+    /// By id. Fenced ones are missing.
+    pub brokers: Vec<Broker>,
+    /// By name.
+    pub topics: Vec<Topic>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Broker {
+    pub id: i32,
+    pub host: String,
+    pub port: i32,
+    pub rack: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Topic {
+    pub name: String,
+    pub error: ErrorCode,
+    pub is_internal: bool,
+    /// By index.
+    pub partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Partition {
+    pub index: i32,
+    /// -1 without one.
+    pub leader: i32,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+}
+
+impl From<MetadataResponse> for Cluster {
+    fn from(response: MetadataResponse) -> Self {
+        let brokers = response.brokers.into_iter().map(|broker| Broker {
+            id: broker.node_id,
+            host: broker.host.into(),
+            port: broker.port,
+            rack: broker.rack.map(String::from),
+        });
+        let topics = response.topics.into_iter().map(|topic| {
+            let partitions = topic.partitions.into_iter().map(|partition| Partition {
+                index: partition.partition_index,
+                leader: partition.leader_id,
+                replicas: partition.replica_nodes,
+                in_sync: partition.isr_nodes,
+            });
+            let mut partitions: Vec<_> = partitions.collect();
+            partitions.sort_unstable_by_key(|partition| partition.index);
+            let (name, error) = (topic.name.unwrap_or_default().into(), ErrorCode::of(topic.error_code));
+            Topic { name, error, is_internal: topic.is_internal, partitions }
+        });
+        let id = response.cluster_id.unwrap_or_default().into();
+        let mut cluster = Self { id, brokers: brokers.collect(), topics: topics.collect() };
+        cluster.brokers.sort_unstable_by_key(|broker| broker.id);
+        cluster.topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        cluster
+    }
+}
+
+impl Topic {
+    /// -1 without one.
+    pub(crate) fn leader_of(&self, partition: i32) -> i32 {
+        let at = self.partitions.binary_search_by_key(&partition, |partition| partition.index);
+        at.map_or(-1, |at| self.partitions[at].leader)
+    }
+}
+
+impl Partition {
+    pub(crate) fn is_offline(&self) -> bool {
+        self.leader < 0
+    }
+
+    pub(crate) fn is_under_replicated(&self) -> bool {
+        self.in_sync.len() < self.replicas.len()
+    }
+}

@@ -1,0 +1,57 @@
+//! CSV by RFC 4180, which a spreadsheet opens without running any of it.
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cell<'a> {
+    /// Nothing between the commas; empty text is `""`.
+    Null,
+    Number(&'a str),
+    Text(&'a str),
+}
+
+#[derive(Debug)]
+pub(crate) struct Csv(String);
+
+impl Csv {
+    /// Without the byte order mark Excel reads Hangul in the system's code page.
+    pub(crate) fn new() -> Self {
+        Self("\u{feff}".to_owned())
+    }
+
+    pub(crate) fn row<'a>(&mut self, cells: impl IntoIterator<Item = Cell<'a>>) {
+        for (at, cell) in cells.into_iter().enumerate() {
+            if at > 0 {
+                self.0.push(',');
+            }
+            self.cell(cell);
+        }
+        self.0.push_str("\r\n");
+    }
+
+    fn cell(&mut self, cell: Cell<'_>) {
+        match cell {
+            Cell::Null => {}
+            Cell::Number(number) => self.0.push_str(number),
+            Cell::Text(text) => {
+                let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r']);
+                self.0.extend(["\"", if is_formula { "'" } else { "" }, &text.replace('"', "\"\""), "\""]);
+            }
+        }
+    }
+
+    pub(crate) fn finish(self) -> String {
+        self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cell::{Null, Number, Text};
+    use super::*;
+
+    #[test]
+    fn formulas_stay_text_and_null_is_not_empty() {
+        let mut csv = Csv::new();
+        csv.row([Text("=1+1"), Number("-1"), Null, Text(""), Text("a,\"b\"\n가"), Text("\t@")]);
+        assert_eq!(csv.finish(), "\u{feff}\"'=1+1\",-1,,\"\",\"a,\"\"b\"\"\n가\",\"'\t@\"\r\n");
+    }
+}

@@ -1,0 +1,150 @@
+//! Why something could not be shown or done.
+
+use std::fmt;
+
+use ottla_protocol::{ErrorCode, Str};
+
+use super::command::Command;
+use super::server::{Part, server};
+use super::words::t;
+
+pub(crate) type Outcome<T> = Result<T, Problem>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Problem {
+    /// A broker or the server does not answer; the text is a sentence.
+    Unreachable(String),
+    /// With the broker's sentence.
+    Kafka(ErrorCode, String),
+    Denied(Acl),
+    /// The status and the message of a refusal.
+    Http(u16, String),
+    PartOff(Part),
+    /// The visitor's input, or an answer, makes no sense; the text is a sentence.
+    Invalid(String),
+}
+
+/// A permission, in the words of `kafka-acls.sh`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Acl {
+    operation: &'static str,
+    resource: Resource,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Resource {
+    Topic(String),
+    Group(String),
+    Cluster,
+}
+
+/// Judges an error code of a response. Kafka's denials do not say which ACL is missing, so the
+/// caller names the one that its request needs.
+pub(crate) fn check(code: i16, message: Option<&Str>, needs: impl FnOnce() -> Acl) -> Outcome<()> {
+    match ErrorCode::of(code) {
+        ErrorCode::None => Ok(()),
+        error if error.name().ends_with("AUTHORIZATION_FAILED") => Err(Problem::Denied(needs())),
+        error => Err(Problem::of(error, message)),
+    }
+}
+
+impl Problem {
+    pub(crate) fn of(error: ErrorCode, message: Option<&Str>) -> Self {
+        let message = message.map(Str::as_str).filter(|message| !message.is_empty());
+        Self::Kafka(error, message.unwrap_or(error.message()).to_owned())
+    }
+
+    /// Whether asking again may help without anybody's doing.
+    pub(crate) fn is_passing(&self) -> bool {
+        match self {
+            Self::Unreachable(_) | Self::PartOff(_) => true,
+            Self::Kafka(error, _) => error.is_retriable(),
+            Self::Denied(_) | Self::Http(..) | Self::Invalid(_) => false,
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Self::Unreachable(sentence) | Self::Invalid(sentence) => sentence.clone(),
+            Self::Kafka(error, message) => format!("{message} ({error})"),
+            Self::Denied(acl) => acl.to_string(),
+            Self::Http(401, _) => t!(
+                "로그인이 끝났습니다. 페이지를 새로 고쳐 다시 로그인하세요.",
+                "The login has ended. Reload the page to log in again."
+            ),
+            Self::Http(status, message) => format!("{message} (HTTP {status})"),
+            Self::PartOff(part) => {
+                let name = match part {
+                    Part::Registry => t("스키마 레지스트리가", "The schema registry"),
+                    Part::Connect => t("Connect가", "Connect"),
+                    Part::Sql => t("SQL 서버가", "The SQL server"),
+                    Part::Lake => t("레이크가", "The lake"),
+                };
+                t!("{name} 실행 중이 아닙니다.", "{name} is not running.")
+            }
+        })
+    }
+}
+
+impl Acl {
+    pub(crate) fn topic(operation: &'static str, name: impl AsRef<str>) -> Self {
+        Self { operation, resource: Resource::Topic(name.as_ref().to_owned()) }
+    }
+
+    pub(crate) fn group(operation: &'static str, id: impl AsRef<str>) -> Self {
+        Self { operation, resource: Resource::Group(id.as_ref().to_owned()) }
+    }
+
+    pub(crate) fn cluster(operation: &'static str) -> Self {
+        Self { operation, resource: Resource::Cluster }
+    }
+
+    /// The command with which an administrator gives it to the visitor.
+    pub(crate) fn grant(&self) -> Command {
+        let command = Command::tool("kafka-acls.sh").flag("--add").option("--allow-principal", principal());
+        let command = command.option("--operation", self.operation);
+        match &self.resource {
+            Resource::Topic(name) => command.option("--topic", name),
+            Resource::Group(id) => command.option("--group", id),
+            Resource::Cluster => command.flag("--cluster"),
+        }
+    }
+}
+
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let resource = match &self.resource {
+            Resource::Topic(name) => t!("토픽 {name}", "the topic {name}"),
+            Resource::Group(id) => t!("그룹 {id}", "the group {id}"),
+            Resource::Cluster => t!("클러스터", "the cluster"),
+        };
+        let (user, operation) = (principal(), self.operation);
+        f.write_str(&t!(
+            "{user}에게 {resource}의 {operation} 권한(ACL)이 없습니다.",
+            "{user} lacks the ACL {operation} on {resource}."
+        ))
+    }
+}
+
+fn principal() -> String {
+    server().user.clone().unwrap_or_else(|| "User:ANONYMOUS".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denial_names_the_acl_and_the_command_that_grants_it() {
+        let read = || Acl::topic("Read", "orders");
+        let denied = check(ErrorCode::TopicAuthorizationFailed.code(), None, read).unwrap_err();
+        assert_eq!(denied.to_string(), "User:ANONYMOUS lacks the ACL Read on the topic orders.");
+        let grant = read().grant().to_string();
+        assert!(grant.ends_with("--add --allow-principal User:ANONYMOUS --operation Read --topic orders"));
+        let exists = check(ErrorCode::TopicAlreadyExists.code(), Some(&"It is there.".into()), read);
+        assert_eq!(exists.unwrap_err().to_string(), "It is there. (TOPIC_ALREADY_EXISTS)");
+        assert_eq!(check(0, None, read), Ok(()));
+    }
+}

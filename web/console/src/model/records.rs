@@ -1,0 +1,48 @@
+//! Reading and writing records. Browsing joins no group and commits nothing.
+
+pub(crate) mod content;
+pub(crate) mod draft;
+pub(crate) mod export;
+pub(crate) mod fetched;
+pub(crate) mod filter;
+pub(crate) mod query;
+pub(crate) mod scan;
+#[cfg(test)]
+mod tests;
+
+use ottla_log::record::{Header, Record};
+use ottla_protocol::Bytes;
+
+/// A record with its place in the topic.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Row {
+    pub partition: i32,
+    pub record: Record,
+}
+
+impl Row {
+    /// With bytes of its own, so that it keeps no whole fetch alive.
+    fn detached(partition: i32, record: &Record) -> Self {
+        let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        let header =
+            |header: &Header| Header { key: copy(&header.key), value: header.value.as_ref().map(copy) };
+        let (key, value) = (record.key.as_ref().map(copy), record.value.as_ref().map(copy));
+        let headers = record.headers.iter().map(header).collect();
+        Self { partition, record: Record { key, value, headers, ..*record } }
+    }
+
+    /// Unique in its topic.
+    pub(crate) fn place(&self) -> (i32, i64) {
+        (self.partition, self.record.offset)
+    }
+}
+
+/// About the bytes that a record takes in memory.
+fn weight(record: &Record) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let header = |header: &Header| size_of::<Header>() + header.key.len() + length(&header.value);
+    size_of::<Record>()
+        + length(&record.key)
+        + length(&record.value)
+        + record.headers.iter().map(header).sum::<usize>()
+}

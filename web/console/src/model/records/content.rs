@@ -1,0 +1,190 @@
+//! What the bytes of a key, a value or a header say.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use ottla_log::record::Record;
+use ottla_protocol::Bytes;
+use ottla_schema::json::Json;
+use ottla_schema::wire::{self, SchemaId};
+
+use crate::model::format::pretty;
+use crate::model::visible::SHOWN_BYTES_MAX;
+use crate::model::words::t;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Format {
+    /// By its schema if it names one, else as text if it is text, else as bytes.
+    #[default]
+    Auto,
+    Text,
+    Json,
+    Hex,
+    /// As Kafka's serializers of shorts, integers and longs write it.
+    Integer,
+    Registry,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Formats {
+    pub key: Format,
+    pub value: Format,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    Key,
+    Value,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Content<'a> {
+    Null,
+    Text(Cow<'a, str>),
+    /// JSON, by a schema of the registry.
+    Decoded(SchemaId, String),
+    /// With the reason, if they were to be something else.
+    Bytes(&'a [u8], Option<String>),
+}
+
+/// A key or a value that names its schema.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Framed<'a> {
+    pub id: SchemaId,
+    /// The bytes after the id.
+    pub rest: &'a [u8],
+    /// The key or the value, if the id is in a header.
+    pub apart: Option<&'a [u8]>,
+}
+
+/// Reads by the schemas that have been fetched. The error is a sentence.
+pub(crate) type Decode = fn(Framed<'_>) -> Result<String, String>;
+
+/// How the records of a topic are read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reading {
+    pub formats: Formats,
+    /// Without a registry, [`Format::Auto`] does not look for schemas.
+    pub has_registry: bool,
+    pub decode: Decode,
+}
+
+impl Format {
+    /// With their names in an address.
+    pub(crate) const ALL: [(Self, &str); 6] = [
+        (Self::Auto, ""),
+        (Self::Text, "text"),
+        (Self::Json, "json"),
+        (Self::Hex, "hex"),
+        (Self::Integer, "integer"),
+        (Self::Registry, "registry"),
+    ];
+
+    pub(crate) fn named(name: &str) -> Self {
+        Self::ALL.iter().find(|(_, own)| *own == name).map_or(Self::Auto, |(format, _)| *format)
+    }
+}
+
+impl Side {
+    pub(crate) const BOTH: [Self; 2] = [Self::Key, Self::Value];
+
+    pub(crate) fn of(self, record: &Record) -> Option<&Bytes> {
+        if self == Self::Key { record.key.as_ref() } else { record.value.as_ref() }
+    }
+}
+
+impl Reading {
+    pub(crate) fn format(&self, side: Side) -> Format {
+        if side == Side::Key { self.formats.key } else { self.formats.value }
+    }
+
+    /// The schema that has to be fetched before [`Reading::content`] can use it.
+    pub(crate) fn framed<'a>(&self, record: &'a Record, side: Side) -> Option<Framed<'a>> {
+        let format = self.format(side);
+        let bytes = side
+            .of(record)
+            .filter(|_| format == Format::Registry || (format == Format::Auto && self.has_registry))?;
+        let name = wire::header_name(side == Side::Key).as_bytes();
+        let header =
+            record.headers.iter().rfind(|header| header.key == name).and_then(|header| header.value.as_ref());
+        let (id, rest) = wire::split(header.unwrap_or(bytes)).ok()?;
+        // Ids begin at 1, and small integers with zeros.
+        (!matches!(id, SchemaId::Id(..1))).then(|| Framed { id, rest, apart: header.map(|_| &bytes[..]) })
+    }
+
+    pub(crate) fn content<'a>(&self, record: &'a Record, side: Side) -> Content<'a> {
+        let Some(bytes) = side.of(record) else { return Content::Null };
+        if let Some(framed) = self.framed(record, side) {
+            return match (self.decode)(framed) {
+                Ok(json) => Content::Decoded(framed.id, json),
+                Err(reason) => Content::Bytes(bytes, Some(reason)),
+            };
+        }
+        let refused = |reason: &str| Content::Bytes(bytes, Some(reason.to_owned()));
+        match self.format(side) {
+            Format::Auto => Content::guess(Some(bytes)),
+            Format::Text | Format::Json => match str::from_utf8(bytes) {
+                Ok(text) => Content::Text(text.into()),
+                Err(_) => refused(t("UTF-8 텍스트가 아닙니다.", "This is no UTF-8 text.")),
+            },
+            Format::Hex => Content::Bytes(bytes, None),
+            Format::Integer if matches!(bytes.len(), 2 | 4 | 8) => {
+                let sign = i64::from(bytes[0] as i8 >> 7);
+                Content::Text(
+                    bytes.iter().fold(sign, |high, byte| high << 8 | i64::from(*byte)).to_string().into(),
+                )
+            }
+            Format::Integer => refused(t("정수는 2, 4, 8바이트입니다.", "An integer has 2, 4 or 8 bytes.")),
+            Format::Registry => {
+                refused(t("스키마 ID로 시작하지 않습니다.", "This does not begin with a schema's id."))
+            }
+        }
+    }
+}
+
+impl<'a> Content<'a> {
+    /// Text is UTF-8 without a NUL.
+    pub(crate) fn guess(bytes: Option<&'a Bytes>) -> Self {
+        let Some(bytes) = bytes else { return Self::Null };
+        let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+        text.map_or(Self::Bytes(bytes, None), |text| Self::Text(text.into()))
+    }
+
+    pub(crate) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            Self::Decoded(_, json) => Some(json),
+            Self::Null | Self::Bytes(..) => None,
+        }
+    }
+}
+
+/// JSON on several lines. `None` for other text, and for more than would be shown.
+pub(crate) fn indented(text: &str) -> Option<String> {
+    let is_nested = text.len() <= SHOWN_BYTES_MAX && text.trim_start().starts_with(['{', '[']);
+    is_nested.then(|| Json::parse(text).ok()).flatten().map(|json| pretty(&json))
+}
+
+/// Two digits for each byte, with spaces between.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let digits = |byte: &u8| [b' ', DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]];
+    bytes.iter().flat_map(digits).skip(1).map(char::from).collect()
+}
+
+/// Reads pairs of digits, with any white space.
+pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digits: Vec<_> = text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16)).collect();
+    digits.chunks(2).map(|pair| Some((pair[0]? << 4 | (*pair.get(1)?)?) as u8)).collect()
+}
+
+/// Lines of position, bytes and ASCII, of somewhat more than would be shown.
+pub(crate) fn hex_dump(bytes: &[u8], width: usize) -> String {
+    let mut dump = String::new();
+    for (line, bytes) in bytes[..bytes.len().min(SHOWN_BYTES_MAX / 4)].chunks(width).enumerate() {
+        let ascii: String =
+            bytes.iter().map(|&byte| if byte.is_ascii_graphic() { byte.into() } else { '.' }).collect();
+        _ = writeln!(dump, "{:04x}  {:digits$}  {ascii}", line * width, hex(bytes), digits = 3 * width - 1);
+    }
+    dump
+}

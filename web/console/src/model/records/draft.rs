@@ -1,0 +1,139 @@
+//! Records on their way to a topic: typed into a form, or read before and sent again.
+
+use std::collections::BTreeMap;
+
+use ottla_client::partitioner::partition_for_key;
+use ottla_log::record::{BatchBuilder, BatchOptions, Compressors, Header, Record};
+use ottla_protocol::Bytes;
+
+use super::content::{Content, from_hex};
+use super::{Row, weight};
+use crate::model::command::Command;
+use crate::model::words::t;
+
+/// Batches stay well below Kafka's default `max.message.bytes`, unless one record is larger.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+/// Stands for null in the input of the console producer.
+const NULL_MARKER: &str = "NULL";
+
+/// A record as it stands in the form.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Draft {
+    pub key: Typed,
+    pub value: Typed,
+    pub headers: Vec<(String, Typed)>,
+}
+
+/// A key or a value as it stands in the form.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Typed {
+    pub encoding: Encoding,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    #[default]
+    Text,
+    Hex,
+    Null,
+}
+
+impl Default for Draft {
+    fn default() -> Self {
+        let key = Typed { encoding: Encoding::Null, text: String::new() };
+        Self { key, value: Typed::default(), headers: Vec::new() }
+    }
+}
+
+impl Typed {
+    /// The error is a sentence.
+    pub(crate) fn bytes(&self) -> Result<Option<Bytes>, String> {
+        match self.encoding {
+            Encoding::Null => Ok(None),
+            Encoding::Text => Ok(Some(self.text.clone().into())),
+            Encoding::Hex => from_hex(&self.text).map(|bytes| Some(bytes.into())).ok_or_else(|| {
+                t!(
+                    "바이트마다 16진수 두 자리를 적으세요. 예: 00 ff 1a",
+                    "Write two hex digits for each byte, such as 00 ff 1a."
+                )
+            }),
+        }
+    }
+}
+
+impl Draft {
+    pub(crate) fn record(&self) -> Result<Record, String> {
+        let header =
+            |(name, value): &(String, Typed)| Ok(Header { key: name.clone().into(), value: value.bytes()? });
+        let headers = self.headers.iter().map(header).collect::<Result<_, String>>()?;
+        Ok(Record { key: self.key.bytes()?, value: self.value.bytes()?, headers, ..Record::default() })
+    }
+}
+
+/// The partition that Kafka's Java producer chooses for a key. Without a key it is `keyless`.
+pub(crate) fn partition_of(record: &Record, partitions: i32, keyless: i32) -> i32 {
+    record.key.as_ref().map_or(keyless.rem_euclid(partitions), |key| partition_for_key(key, partitions))
+}
+
+/// Each batch with its partition and its number of records. Keys, values and headers keep their
+/// bytes, and the records of a partition their order; all get the timestamp `now_ms`.
+pub(crate) fn batches_of(rows: &[Row], now_ms: i64) -> Vec<(i32, usize, Bytes)> {
+    let mut open = BTreeMap::<i32, (BatchBuilder, usize)>::new();
+    let mut batches = Vec::new();
+    let mut close = |partition, batch: &BatchBuilder| {
+        batches.push((partition, batch.records_count() as usize, batch.build(&Compressors::default())));
+    };
+    let begin = || (BatchBuilder::new(BatchOptions::default()), 0);
+    for Row { partition, record } in rows {
+        let (batch, bytes) = open.entry(*partition).or_insert_with(begin);
+        if !batch.is_empty() && *bytes + weight(record) > BATCH_BYTES_MAX {
+            close(*partition, batch);
+            (*batch, *bytes) = begin();
+        }
+        let headers: Vec<_> = record.headers.iter().map(|it| (&it.key[..], it.value.as_deref())).collect();
+        batch.append(now_ms, record.key.as_deref(), record.value.as_deref(), &headers);
+        *bytes += weight(record);
+    }
+    open.iter().for_each(|(partition, (batch, _))| close(*partition, batch));
+    batches
+}
+
+/// The console producer, and whether it was given the records: its lines cannot hold every byte.
+pub(crate) fn producer_command(topic: &str, records: &[&Record]) -> (Command, bool) {
+    let has_key = records.iter().any(|record| record.key.is_some());
+    let has_headers = records.iter().any(|record| !record.headers.is_empty());
+    let mut producer = Command::tool("kafka-console-producer.sh").option("--topic", topic);
+    let lines: Option<Vec<_>> = records.iter().map(|record| line_of(record, has_key, has_headers)).collect();
+    let Some(lines) = lines else { return (producer, false) };
+    let has_null = lines.iter().any(|line| line.contains(NULL_MARKER));
+    for (is_needed, property) in
+        [(has_headers, "parse.headers=true"), (has_key, "parse.key=true"), (has_null, "null.marker=NULL")]
+    {
+        if is_needed {
+            producer = producer.option("--reader-property", property);
+        }
+    }
+    let format = ["%s"; 3][..1 + usize::from(has_key) + usize::from(has_headers)].join(r"\t") + r"\n";
+    let fields = lines.iter().flat_map(|line| line.split('\t'));
+    (fields.fold(Command::new("printf").word(format), Command::word).pipe(producer), true)
+}
+
+/// `h1:v1,h2:v2 TAB key TAB value`
+fn line_of(record: &Record, has_key: bool, has_headers: bool) -> Option<String> {
+    const SHOWN_BYTES_MAX: usize = 2_000;
+    let field = |bytes: Option<&Bytes>, separators: &str| match Content::guess(bytes) {
+        Content::Null => Some(NULL_MARKER.to_owned()),
+        Content::Text(text) if text.len() <= SHOWN_BYTES_MAX && text != NULL_MARKER => {
+            (!text.contains(|c| "\t\r\n".contains(c) || separators.contains(c))).then(|| text.into_owned())
+        }
+        _ => None,
+    };
+    let header =
+        |it: &Header| Some(format!("{}:{}", field(Some(&it.key), ",:")?, field(it.value.as_ref(), ",")?));
+    let headers = record.headers.iter().map(header).collect::<Option<Vec<_>>>()?;
+    let headers = if headers.is_empty() { NULL_MARKER.to_owned() } else { headers.join(",") };
+    let (key, value) = (field(record.key.as_ref(), "")?, field(record.value.as_ref(), "")?);
+    let fields = [has_headers.then_some(headers), has_key.then_some(key), Some(value)];
+    Some(fields.into_iter().flatten().collect::<Vec<_>>().join("\t"))
+}

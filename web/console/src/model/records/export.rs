@@ -1,0 +1,120 @@
+//! Records as files. JSON lines keep every byte; CSV has what the page shows.
+
+use ottla_log::record::Record;
+use ottla_protocol::Bytes;
+use ottla_schema::json::Writer;
+
+use super::Row;
+use super::content::{Content, Reading, Side, hex};
+use crate::model::csv::{Cell, Csv};
+
+const COLUMNS: [&str; 9] =
+    ["topic", "partition", "offset", "timestamp", "key", "value", "headers", "key_format", "value_format"];
+
+/// A file in the making.
+pub(crate) enum Export {
+    JsonLines(String),
+    Csv(Csv),
+}
+
+impl Export {
+    pub(crate) fn new(is_csv: bool) -> Self {
+        if !is_csv {
+            return Self::JsonLines(String::new());
+        }
+        let mut csv = Csv::new();
+        csv.row(COLUMNS.map(Cell::Text));
+        Self::Csv(csv)
+    }
+
+    pub(crate) fn add(&mut self, topic: &str, row: &Row, reading: &Reading) {
+        match self {
+            Self::JsonLines(lines) => lines.extend([&json_line(topic, row, reading), "\n"]),
+            Self::Csv(csv) => csv_row(csv, topic, row, reading),
+        }
+    }
+
+    /// The end of its name, its media type and its text.
+    pub(crate) fn finish(self) -> (&'static str, &'static str, String) {
+        match self {
+            Self::JsonLines(lines) => ("jsonl", "application/jsonl", lines),
+            Self::Csv(csv) => ("csv", "text/csv", csv.finish()),
+        }
+    }
+}
+
+fn json_line(topic: &str, Row { partition, record }: &Row, reading: &Reading) -> String {
+    let mut json = Writer::text();
+    json.begin_object();
+    json.key("topic");
+    json.string(topic);
+    for (name, number) in
+        [("partition", (*partition).into()), ("offset", record.offset), ("timestamp", record.timestamp)]
+    {
+        json.key(name);
+        json.integer(number);
+    }
+    for (name, side) in [("key", Side::Key), ("value", Side::Value)] {
+        write_bytes(&mut json, name, side.of(record));
+        if let Content::Decoded(_, decoded) = reading.content(record, side) {
+            json.key(&format!("{name}_decoded"));
+            json.raw(&decoded);
+        }
+    }
+    json.key("headers");
+    write_headers(&mut json, record);
+    json.end_object();
+    json.finish()
+}
+
+/// Bytes that are no text go under `NAME_base64`.
+fn write_bytes(json: &mut Writer, name: &str, bytes: Option<&Bytes>) {
+    let content = Content::guess(bytes);
+    if let Content::Bytes(bytes, _) = content {
+        json.key(&format!("{name}_base64"));
+        return json.base64(bytes);
+    }
+    json.key(name);
+    match content.text() {
+        Some(text) => json.string(text),
+        None => json.null(),
+    }
+}
+
+/// A list, since a name may be there twice.
+fn write_headers(json: &mut Writer, record: &Record) {
+    json.begin_array();
+    for header in &record.headers {
+        json.begin_object();
+        write_bytes(json, "key", Some(&header.key));
+        write_bytes(json, "value", header.value.as_ref());
+        json.end_object();
+    }
+    json.end_array();
+}
+
+fn csv_row(csv: &mut Csv, topic: &str, Row { partition, record }: &Row, reading: &Reading) {
+    let [(key_format, key), (value_format, value)] =
+        Side::BOTH.map(|side| match reading.content(record, side) {
+            Content::Null => ("null", None),
+            Content::Text(text) => ("text", Some(text.into_owned())),
+            Content::Decoded(_, json) => ("registry", Some(json)),
+            Content::Bytes(bytes, _) => ("hex", Some(hex(bytes))),
+        });
+    let mut headers = Writer::text();
+    write_headers(&mut headers, record);
+    let time = jiff::Timestamp::from_millisecond(record.timestamp).ok().filter(|_| record.timestamp >= 0);
+    let time = time.map(|time| format!("{time:.3}"));
+    let [time, key, value] = [&time, &key, &value].map(|text| text.as_deref().map_or(Cell::Null, Cell::Text));
+    csv.row([
+        Cell::Text(topic),
+        Cell::Number(&partition.to_string()),
+        Cell::Number(&record.offset.to_string()),
+        time,
+        key,
+        value,
+        Cell::Text(&headers.finish()),
+        Cell::Text(key_format),
+        Cell::Text(value_format),
+    ]);
+}

@@ -1,0 +1,106 @@
+//! One partition of a fetch, record by record, so that its reader can pause between any two.
+
+use std::collections::BTreeSet;
+
+use ottla_log::record::compression::DecompressionLimits;
+use ottla_log::record::{Batch, BatchError, Batches, Compressors, Record, Records, batches};
+use ottla_protocol::messages::fetch_response::PartitionData;
+
+/// The most that one batch may become. A batch is unpacked in one piece, while the page waits.
+const UNPACKED_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Step {
+    Record(Record),
+    /// No further record lies before this offset.
+    Passed(i64),
+    /// A batch is left out, for this reason.
+    Unreadable {
+        offset: i64,
+        reason: String,
+    },
+}
+
+/// Leaves out markers, the aborted transactions that the broker names, and records before the
+/// offset that was asked for.
+pub(crate) struct Fetched {
+    from: i64,
+    batches: Batches,
+    /// The rest of the current batch, and the offset after it.
+    open: Option<(Option<Records>, i64)>,
+    /// First offset and producer of the aborted transactions that have not begun, the next last.
+    aborted_ahead: Vec<(i64, i64)>,
+    aborting_producers: BTreeSet<i64>,
+    compressors: Compressors,
+}
+
+impl Fetched {
+    pub(crate) fn new(data: &PartitionData, from: i64) -> Self {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let mut aborted_ahead: Vec<_> = aborted.map(|it| (it.first_offset, it.producer_id)).collect();
+        aborted_ahead.sort_unstable();
+        aborted_ahead.reverse();
+        let limits = DecompressionLimits { bytes_max: UNPACKED_BYTES_MAX, ..Default::default() };
+        Self {
+            from,
+            batches: batches(&data.records.bytes().cloned().unwrap_or_default()),
+            open: None,
+            aborted_ahead,
+            aborting_producers: BTreeSet::new(),
+            compressors: Compressors { limits, ..Default::default() },
+        }
+    }
+
+    fn records_of(&mut self, batch: &Batch) -> Result<Option<Records>, String> {
+        batch.check_crc().map_err(|error| error.to_string())?;
+        while let Some((_, producer)) = self.aborted_ahead.pop_if(|(first, _)| *first <= batch.last_offset())
+        {
+            self.aborting_producers.insert(producer);
+        }
+        if batch.is_control() {
+            self.aborting_producers.remove(&batch.producer_id);
+            return Ok(None);
+        }
+        if batch.is_transactional() && self.aborting_producers.contains(&batch.producer_id) {
+            return Ok(None);
+        }
+        batch.records(&self.compressors).map(Some).map_err(|error| error.to_string())
+    }
+}
+
+impl Iterator for Fetched {
+    type Item = Step;
+
+    fn next(&mut self) -> Option<Step> {
+        let reason = loop {
+            if let Some((records, end)) = &mut self.open {
+                match records.as_mut().and_then(Iterator::next) {
+                    Some(Ok(record)) if record.offset < self.from => continue,
+                    Some(Ok(record)) => {
+                        self.from = record.offset.saturating_add(1);
+                        return Some(Step::Record(record));
+                    }
+                    Some(Err(error)) => break error.to_string(),
+                    None => {
+                        self.from = self.from.max(*end);
+                        self.open = None;
+                        return Some(Step::Passed(self.from));
+                    }
+                }
+            }
+            match self.batches.next()? {
+                Ok(batch) => match self.records_of(&batch) {
+                    Ok(records) => self.open = Some((records, batch.next_offset())),
+                    Err(reason) => {
+                        self.open = Some((None, batch.next_offset()));
+                        break reason;
+                    }
+                },
+                // A response may end in the middle of a batch.
+                Err(BatchError::Incomplete { .. }) => return None,
+                Err(error) => break error.to_string(),
+            }
+        };
+        Some(Step::Unreadable { offset: self.from, reason })
+    }
+}

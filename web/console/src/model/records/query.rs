@@ -1,0 +1,103 @@
+//! Which records a visitor wants, as the address says it.
+
+use std::ops::Range;
+
+use super::content::{Format, Formats};
+use super::filter::Filter;
+use super::scan::Order;
+use crate::model::problem::{Outcome, Problem};
+use crate::model::route::Route;
+use crate::model::words::t;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Query {
+    pub topic: String,
+    /// All without one.
+    pub partition: Option<i32>,
+    pub start: Start,
+    /// From the second page on: the offsets of `Scan::next_page`.
+    pub page: Option<Vec<(i32, i64)>>,
+    pub filter: Option<Filter>,
+    pub formats: Formats,
+    /// `isolation.level=read_committed`
+    pub is_committed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    Newest,
+    Oldest,
+    Offset(i64),
+    /// In ms.
+    Time(i64),
+    /// Records as they arrive.
+    Live,
+}
+
+impl Query {
+    pub(crate) fn of(route: &Route) -> Outcome<Self> {
+        let number = |name: &str| match route.get(name).replace(',', "").trim() {
+            "" => Ok(None),
+            text => text.parse().ok().filter(|number: &i64| *number >= 0).map(Some).ok_or_else(|| {
+                Problem::Invalid(t!(
+                    "{name} 값은 0 이상의 정수여야 합니다: {text}",
+                    "The {name} must be a whole number from 0 up: {text}"
+                ))
+            }),
+        };
+        let start = match (number("offset")?, number("time")?, route.get("from")) {
+            (Some(offset), ..) => Start::Offset(offset),
+            (_, Some(ms), _) => Start::Time(ms),
+            (.., "oldest") => Start::Oldest,
+            (.., "live") => Start::Live,
+            _ => Start::Newest,
+        };
+        let unknown_page =
+            || Problem::Invalid(t!("주소의 at 값을 읽을 수 없습니다.", "The address has a broken `at`."));
+        Ok(Self {
+            topic: route.get("name").to_owned(),
+            partition: number("partition")?.map(|index| index.try_into().unwrap_or(i32::MAX)),
+            start,
+            page: match route.get("at") {
+                "" => None,
+                page => Some(read_page(page).ok_or_else(unknown_page)?),
+            },
+            filter: Filter::parse(route.get("in"), route.get("q")).map_err(Problem::Invalid)?,
+            formats: Formats {
+                key: Format::named(route.get("keys")),
+                value: Format::named(route.get("values")),
+            },
+            is_committed: route.get("isolation") != "uncommitted",
+        })
+    }
+
+    pub(crate) fn order(&self) -> Order {
+        if self.start == Start::Newest { Order::NewestFirst } else { Order::OldestFirst }
+    }
+
+    /// The offsets to read of a partition that has those of `log`. `at_time` is its first offset at
+    /// or after [`Start::Time`], or -1.
+    pub(crate) fn range(&self, partition: i32, log: Range<i64>, at_time: i64) -> Range<i64> {
+        let within = |offset: i64| offset.max(log.start).min(log.end);
+        let paged =
+            self.page.as_ref().map(|page| page.iter().find(|(own, _)| *own == partition).map(|it| it.1));
+        match (self.start, paged) {
+            (Start::Live, _) => log.end..i64::MAX,
+            (Start::Newest, Some(end)) => log.start..within(end.unwrap_or(0)),
+            (_, Some(start)) => within(start.unwrap_or(log.end))..log.end,
+            (Start::Newest | Start::Oldest, None) => log,
+            (Start::Offset(offset), None) => within(offset)..log.end,
+            (Start::Time(_), None) => within(if at_time < 0 { log.end } else { at_time })..log.end,
+        }
+    }
+}
+
+/// The parameter `at`: `0-17.2-4` is offset 17 of partition 0 and offset 4 of partition 2.
+pub(crate) fn write_page(offsets: &[(i32, i64)]) -> String {
+    offsets.iter().map(|(partition, offset)| format!("{partition}-{offset}")).collect::<Vec<_>>().join(".")
+}
+
+fn read_page(text: &str) -> Option<Vec<(i32, i64)>> {
+    let read = |pair: &str| pair.split_once('-').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
+    text.split('.').map(read).collect()
+}

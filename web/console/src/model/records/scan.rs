@@ -1,0 +1,324 @@
+//! One page of records from several partitions, in the order of their timestamps.
+//!
+//! A page begins and ends at an offset for each partition, and each partition gives its records
+//! strictly in the order of their offsets. So pages neither repeat nor skip a record, whatever the
+//! timestamps and the gaps in a log.
+//!
+//! Kafka reads forwards only. For the newest first, a partition is read in windows that move
+//! towards its start and grow while they find too little.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::rc::Rc;
+
+use ottla_log::record::Record;
+
+use super::{Row, weight};
+
+/// A partition's first fetch is small, as a topic may have a thousand. Each next one is doubled.
+const FETCH_BYTES: Range<i32> = 64 << 10..1 << 20;
+/// A window stops growing when its records weigh so much.
+const WINDOW_BYTES: usize = 8 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    NewestFirst,
+    OldestFirst,
+}
+
+/// A page is full when it has reached either.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limit {
+    pub rows: usize,
+    pub bytes: usize,
+}
+
+/// What to fetch of one partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    pub partition: i32,
+    pub offset: i64,
+    pub bytes_max: i32,
+}
+
+/// The caller fetches what is [`Scan::wanted`], gives each partition's records to its [`Reader`],
+/// and calls [`Scan::merge`], until nothing is wanted.
+pub(crate) struct Scan {
+    order: Order,
+    limit: Limit,
+    /// By partition.
+    readers: Vec<Reader>,
+    page: Rows,
+    offsets: i64,
+}
+
+/// One partition of a [`Scan`].
+pub(crate) struct Reader {
+    partition: i32,
+    order: Order,
+    /// The most that it keeps of matches that are not on the page yet.
+    share: Limit,
+    /// The offsets that are left, with those of the window.
+    unread: Range<i64>,
+    /// The window reaches from here to the end of `unread`.
+    window_start: i64,
+    /// The next offset to fetch.
+    position: i64,
+    window_matches: Rows,
+    window_bytes: usize,
+    window_timestamp: Option<i64>,
+    /// Matches for the page, the next one first.
+    found: Rows,
+    /// The timestamp that the reading has come to. Records of other partitions beyond it wait.
+    frontier: Option<i64>,
+    fetch_bytes: i32,
+    /// Fetches since the last one that brought something.
+    empty_fetches: u32,
+}
+
+/// Rows, and their weight.
+#[derive(Default)]
+pub(crate) struct Rows {
+    rows: VecDeque<Rc<Row>>,
+    bytes: usize,
+}
+
+impl Scan {
+    /// `ranges` are in the order of their partitions.
+    pub(crate) fn new(ranges: Vec<(i32, Range<i64>)>, order: Order, limit: Limit) -> Self {
+        let partitions = ranges.len().max(1);
+        let share = Limit { bytes: limit.bytes / partitions, ..limit };
+        let window = (2 * limit.rows / partitions).max(4) as i64;
+        let readers = ranges
+            .into_iter()
+            .map(|(partition, unread)| Reader::new(partition, unread, order, share, window));
+        let mut scan = Self { order, limit, readers: readers.collect(), page: Rows::default(), offsets: 0 };
+        scan.offsets = scan.offsets_left();
+        scan
+    }
+
+    /// A broker gives an oversized batch only of the first partition that is named, so the one that
+    /// has waited longest comes first.
+    pub(crate) fn wanted(&mut self) -> Vec<Wanted> {
+        let is_full = self.page.reaches(self.limit);
+        let mut readers: Vec<_> =
+            self.readers.iter_mut().filter(|reader| !is_full && reader.is_hungry()).collect();
+        readers.sort_unstable_by_key(|reader| std::cmp::Reverse(reader.empty_fetches));
+        readers.into_iter().map(Reader::next_fetch).collect()
+    }
+
+    pub(crate) fn reader(&mut self, partition: i32) -> Option<&mut Reader> {
+        let at = self.readers.binary_search_by_key(&partition, |reader| reader.partition).ok()?;
+        self.readers.get_mut(at)
+    }
+
+    /// Moves to the page all matches that no unread record can come before.
+    pub(crate) fn merge(&mut self) {
+        while !self.page.reaches(self.limit) {
+            let order = self.order;
+            let next = self.readers.iter_mut().filter(|reader| !reader.is_spent()).max_by_key(|reader| {
+                let head = reader.found.rows.front().map(|row| row.record.timestamp);
+                (head.or(reader.frontier).map_or(i64::MAX, |at| order.rank(at)), head.is_some())
+            });
+            let Some(row) = next.and_then(|reader| reader.found.pop_front()) else { return };
+            self.page.push_back(row);
+        }
+    }
+
+    /// The page. While it has room, it also shows the matches whose place is not settled.
+    pub(crate) fn rows(&self) -> Vec<Rc<Row>> {
+        let mut rows: Vec<_> = self.page.rows.iter().cloned().collect();
+        if !self.page.reaches(self.limit) {
+            let ahead = self
+                .readers
+                .iter()
+                .flat_map(|it| it.found.rows.iter().chain(it.window_matches.rows.iter().rev()));
+            rows.extend(
+                self.order.sorted(ahead.cloned().collect()).into_iter().take(self.limit.rows - rows.len()),
+            );
+        }
+        rows
+    }
+
+    /// Takes all matches without waiting for any partition, for a tail.
+    pub(crate) fn drain(&mut self) -> Vec<Rc<Row>> {
+        let found = self.readers.iter_mut().flat_map(|reader| std::mem::take(&mut reader.found).rows);
+        self.order.sorted(found.collect())
+    }
+
+    /// Where the next page begins in each partition: newest first before these offsets, oldest
+    /// first at them. `None` if nothing is left.
+    pub(crate) fn next_page(&self) -> Option<Vec<(i32, i64)>> {
+        let offset = |reader: &Reader| {
+            let head = reader.found.rows.front().map(|row| row.record.offset);
+            match self.order {
+                Order::NewestFirst if reader.is_spent() => None,
+                Order::NewestFirst => {
+                    Some((reader.partition, head.map_or(reader.unread.end, |head| head + 1)))
+                }
+                Order::OldestFirst => Some((reader.partition, head.unwrap_or(reader.unread.start))),
+            }
+        };
+        (!self.readers.iter().all(Reader::is_spent)).then(|| self.readers.iter().filter_map(offset).collect())
+    }
+
+    /// The offsets that were read, and all that there were to read.
+    pub(crate) fn progress(&self) -> (i64, i64) {
+        (self.offsets - self.offsets_left(), self.offsets)
+    }
+
+    fn offsets_left(&self) -> i64 {
+        let left = |it: &Reader| (it.unread.end - it.unread.start - (it.position - it.window_start)).max(0);
+        self.readers.iter().map(left).fold(0, i64::saturating_add)
+    }
+}
+
+impl Order {
+    /// The higher, the earlier on a page.
+    fn rank(self, timestamp: i64) -> i64 {
+        if self == Self::NewestFirst { timestamp } else { !timestamp }
+    }
+
+    fn sorted(self, mut rows: Vec<Rc<Row>>) -> Vec<Rc<Row>> {
+        rows.sort_by_key(|row| !self.rank(row.record.timestamp));
+        rows
+    }
+}
+
+impl Reader {
+    fn new(partition: i32, unread: Range<i64>, order: Order, share: Limit, window: i64) -> Self {
+        let mut reader = Self {
+            partition,
+            order,
+            share,
+            window_start: unread.start,
+            position: unread.start,
+            unread,
+            window_matches: Rows::default(),
+            window_bytes: 0,
+            window_timestamp: None,
+            found: Rows::default(),
+            frontier: None,
+            fetch_bytes: FETCH_BYTES.start / 2,
+            empty_fetches: 0,
+        };
+        if order == Order::NewestFirst {
+            reader.open_window(window);
+        }
+        reader
+    }
+
+    /// Notes that no further record lies before this offset. False if the rest of the fetch is of
+    /// no use.
+    pub(crate) fn pass(&mut self, offset: i64) -> bool {
+        self.empty_fetches = 0;
+        self.position = offset.min(self.unread.end).max(self.position);
+        let goes_on = self.position < self.unread.end;
+        match self.order {
+            Order::OldestFirst => (self.unread.start, self.window_start) = (self.position, self.position),
+            Order::NewestFirst if !goes_on => self.close_window(),
+            Order::NewestFirst => {}
+        }
+        goes_on && !self.found.reaches(self.share)
+    }
+
+    /// Takes a record whose offset [`Reader::pass`] has accepted, and answers as that does.
+    pub(crate) fn take(&mut self, record: &Record, is_match: bool) -> bool {
+        let row = is_match.then(|| Rc::new(Row::detached(self.partition, record)));
+        if self.order == Order::OldestFirst {
+            self.frontier = Some(record.timestamp);
+            row.into_iter().for_each(|row| self.found.push_back(row));
+        } else {
+            self.window_timestamp.get_or_insert(record.timestamp);
+            self.window_bytes = self.window_bytes.saturating_add(weight(record));
+            row.into_iter().for_each(|row| self.window_matches.push_back(row));
+            // The oldest matches of a crowded window are left to the next one.
+            while let Some(row) = self.window_matches.pop_excess(self.share) {
+                self.window_start = row.record.offset + 1;
+            }
+        }
+        self.pass(record.offset.saturating_add(1))
+    }
+
+    /// The log has nothing from the position on: compaction or a truncation has removed it.
+    pub(crate) fn pass_all(&mut self) {
+        self.pass(self.unread.end);
+    }
+
+    /// Retention has moved the start of the log. False if that does not explain a refused fetch.
+    pub(crate) fn begin_at(&mut self, log_start: i64) -> bool {
+        let is_behind = self.position < log_start;
+        if is_behind {
+            self.unread.start = log_start.min(self.unread.end);
+            self.window_start = self.window_start.max(self.unread.start);
+            self.pass(log_start);
+        }
+        is_behind
+    }
+
+    /// Goes on without the rest of this partition.
+    pub(crate) fn give_up(&mut self) {
+        self.window_matches = Rows::default();
+        self.unread.end = self.unread.start;
+        (self.window_start, self.position) = (self.unread.start, self.unread.start);
+    }
+
+    fn is_hungry(&self) -> bool {
+        self.found.rows.is_empty() && !self.unread.is_empty()
+    }
+
+    fn is_spent(&self) -> bool {
+        self.found.rows.is_empty() && self.unread.is_empty()
+    }
+
+    fn next_fetch(&mut self) -> Wanted {
+        self.empty_fetches = self.empty_fetches.saturating_add(1);
+        self.fetch_bytes = (self.fetch_bytes * 2).min(FETCH_BYTES.end);
+        Wanted { partition: self.partition, offset: self.position, bytes_max: self.fetch_bytes }
+    }
+
+    fn open_window(&mut self, offsets: i64) {
+        self.window_start = self.unread.end.saturating_sub(offsets).max(self.unread.start);
+        self.position = self.window_start;
+    }
+
+    fn close_window(&mut self) {
+        while let Some(row) = self.window_matches.pop_back() {
+            self.found.push_back(row);
+        }
+        self.frontier = self.window_timestamp.take().or(self.frontier);
+        let growth = if std::mem::take(&mut self.window_bytes) < WINDOW_BYTES { 4 } else { 1 };
+        let offsets = (self.unread.end - self.window_start).max(1).saturating_mul(growth);
+        self.unread.end = self.window_start;
+        self.open_window(offsets);
+    }
+}
+
+impl Rows {
+    pub(crate) fn push_back(&mut self, row: Rc<Row>) {
+        self.bytes += weight(&row.record);
+        self.rows.push_back(row);
+    }
+
+    /// Takes the first row while there are too many; a single one may be of any size.
+    pub(crate) fn pop_excess(&mut self, limit: Limit) -> Option<Rc<Row>> {
+        let is_over = self.rows.len() > limit.rows || (self.bytes > limit.bytes && self.rows.len() > 1);
+        if is_over { self.pop_front() } else { None }
+    }
+
+    pub(crate) fn last_first(&self) -> Vec<Rc<Row>> {
+        self.rows.iter().rev().cloned().collect()
+    }
+
+    fn pop_front(&mut self) -> Option<Rc<Row>> {
+        self.rows.pop_front().inspect(|row| self.bytes -= weight(&row.record))
+    }
+
+    fn pop_back(&mut self) -> Option<Rc<Row>> {
+        self.rows.pop_back().inspect(|row| self.bytes -= weight(&row.record))
+    }
+
+    fn reaches(&self, limit: Limit) -> bool {
+        self.rows.len() >= limit.rows || self.bytes > limit.bytes
+    }
+}

@@ -1,0 +1,82 @@
+//! The server that the console came from, as it describes itself, and the parts behind it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use ottla_schema::json::Json;
+
+thread_local! {
+    static SERVER: RefCell<Rc<Server>> = RefCell::default();
+}
+
+/// The answer to `api/server`.
+#[derive(Debug, Default)]
+pub(crate) struct Server {
+    /// The address of `api/`.
+    pub api: String,
+    pub version: String,
+    /// A node of Ottla, as opposed to `ottla console` before any Kafka.
+    pub is_node: bool,
+    /// The broker that is asked first.
+    pub node: i32,
+    /// For the `--bootstrap-server` of shown commands.
+    pub bootstrap: String,
+    /// The visitor's principal, where the cluster has logins.
+    pub user: Option<String>,
+    /// Whether other brokers than `node` can be reached.
+    pub has_tunnels: bool,
+    parts: Json,
+}
+
+/// A program beside the brokers, whose REST the server passes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Registry,
+    Connect,
+    Sql,
+    Lake,
+}
+
+pub(crate) fn server() -> Rc<Server> {
+    SERVER.with_borrow(Rc::clone)
+}
+
+impl Server {
+    /// Makes this answer the one that [`server`] gives.
+    pub(crate) fn install(api: String, answer: &Json) {
+        let text = |key: &str| answer[key].as_str().map(str::to_owned);
+        SERVER.set(Rc::new(Self {
+            api,
+            version: text("version").unwrap_or_default(),
+            is_node: answer["mode"].as_str() == Some("node"),
+            node: answer["node"].as_i64().unwrap_or(0) as i32,
+            bootstrap: text("bootstrap").unwrap_or_default(),
+            user: text("user"),
+            has_tunnels: answer["tunnels"].as_bool().unwrap_or(true),
+            parts: answer["parts"].clone(),
+        }));
+    }
+
+    /// Whether the server knows the part's address.
+    pub(crate) fn has(&self, part: Part) -> bool {
+        self.parts[part.path()]["configured"].as_bool() == Some(true)
+    }
+
+    /// The command that starts a part, and the key that names its address.
+    pub(crate) fn start_of(&self, part: Part) -> (&str, &str) {
+        let text = |key| self.parts[part.path()][key].as_str().unwrap_or_default();
+        (text("command"), text("key"))
+    }
+}
+
+impl Part {
+    /// Its folder below `api/`.
+    pub(crate) fn path(self) -> &'static str {
+        match self {
+            Self::Registry => "registry",
+            Self::Connect => "connect",
+            Self::Sql => "sql",
+            Self::Lake => "lake",
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! A new topic as its form has it, and the settings of a topic in words.
+
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use super::command::Command;
+use super::format;
+use super::words::t;
+
+/// Empty numbers are the cluster's defaults.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct NewTopic {
+    pub name: String,
+    pub partitions: String,
+    pub replicas: String,
+    /// One `key=value` on each line.
+    pub settings: String,
+}
+
+/// A number of partitions or replicas; `None` for an empty field. The error is a sentence.
+pub(crate) fn positive<T: TryFrom<i64>>(text: &str) -> Result<Option<T>, String> {
+    let number =
+        text.trim().parse().ok().filter(|number: &i64| *number > 0).and_then(|it| it.try_into().ok());
+    match number {
+        None if !text.trim().is_empty() => {
+            Err(t!("1 이상의 정수를 적으세요.", "Write a whole number from 1 up."))
+        }
+        number => Ok(number),
+    }
+}
+
+impl NewTopic {
+    pub(crate) fn settings(&self) -> Result<Vec<(&str, &str)>, String> {
+        let lines = (1..).zip(self.settings.lines()).filter(|(_, line)| !line.trim().is_empty());
+        lines
+            .map(|(number, line)| match line.split_once('=') {
+                Some((key, value)) if !key.trim().is_empty() => Ok((key.trim(), value.trim())),
+                _ => Err(t!("{number}번째 줄: 키=값 형식으로 적으세요.", "Line {number}: write key=value.")),
+            })
+            .collect()
+    }
+
+    /// `None` while a field is wrong. The broker judges the name.
+    pub(crate) fn request(&self) -> Option<CreatableTopic> {
+        let config =
+            |(key, value): (&str, &str)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) };
+        Some(CreatableTopic {
+            name: Some(self.name.trim()).filter(|name| !name.is_empty())?.into(),
+            num_partitions: positive(&self.partitions).ok()?.unwrap_or(-1),
+            replication_factor: positive(&self.replicas).ok()?.unwrap_or(-1),
+            configs: self.settings().ok()?.into_iter().map(config).collect(),
+            assignments: Vec::new(),
+        })
+    }
+
+    pub(crate) fn command(&self) -> Command {
+        let mut command =
+            Command::tool("kafka-topics.sh").flag("--create").option("--topic", self.name.trim());
+        for (option, number) in [("--partitions", &self.partitions), ("--replication-factor", &self.replicas)]
+        {
+            if !number.trim().is_empty() {
+                command = command.option(option, number.trim());
+            }
+        }
+        let settings = self.settings().unwrap_or_default().into_iter();
+        settings.fold(command, |command, (key, value)| command.option("--config", format!("{key}={value}")))
+    }
+}
+
+/// Sets a key, or with `None` gives it its default again.
+pub(crate) fn alter_command(topic: &str, key: &str, value: Option<&str>) -> Command {
+    let command = Command::tool("kafka-configs.sh").flag("--alter").option("--topic", topic);
+    match value {
+        // The tool splits at commas that are not between brackets.
+        Some(list) if list.contains(',') => command.option("--add-config", format!("{key}=[{list}]")),
+        Some(value) => command.option("--add-config", format!("{key}={value}")),
+        None => command.option("--delete-config", key),
+    }
+}
+
+/// A duration or a size in a larger unit.
+pub(crate) fn in_words(key: &str, value: &str) -> Option<String> {
+    match (key.rsplit('.').next()?, value.parse().ok()?) {
+        ("ms" | "bytes", -1) | (_, i64::MAX) => Some(t("무제한", "no limit").to_owned()),
+        ("ms", ms @ 1_000..) => Some(format::seconds(ms / 1_000)),
+        ("bytes", bytes @ 1_024..) => Some(format::bytes(bytes)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_and_the_request_say_the_same() {
+        let settings = "cleanup.policy = compact,delete\n\n".to_owned();
+        let mut topic =
+            NewTopic { name: " t ".into(), partitions: "6".into(), replicas: String::new(), settings };
+        let request = topic.request().unwrap();
+        assert_eq!((&*request.name, request.num_partitions, request.replication_factor), ("t", 6, -1));
+        assert_eq!(request.configs[0].value.as_deref(), Some("compact,delete"));
+        let command = topic.command().to_string();
+        assert!(
+            command.ends_with("--create --topic t --partitions 6 --config cleanup.policy=compact,delete")
+        );
+        topic.replicas = "40000".into();
+        assert_eq!(topic.request(), None);
+        topic.settings.push_str("oops");
+        assert_eq!(topic.settings(), Err("Line 3: write key=value.".into()));
+    }
+
+    #[test]
+    fn a_list_is_set_between_brackets() {
+        let command = alter_command("t", "cleanup.policy", Some("compact,delete")).to_string();
+        assert!(command.ends_with("--add-config 'cleanup.policy=[compact,delete]'"));
+        assert_eq!(in_words("retention.ms", "604800000").as_deref(), Some("7 d"));
+        assert_eq!(in_words("min.insync.replicas", "2"), None);
+    }
+}

@@ -1,0 +1,71 @@
+//! Text of others, as it may be shown: no character hides or reorders its neighbours.
+
+use std::fmt::Write as _;
+
+/// The most of one text that is put on the page.
+pub(crate) const SHOWN_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Piece<'a> {
+    Plain(&'a str),
+    /// The escapes of characters that have no glyph.
+    Escaped(String),
+}
+
+/// Control characters, and those that steer the direction of text or have no width.
+pub(crate) fn is_hidden(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
+        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
+}
+
+/// The beginning of a text, of at most so many bytes.
+pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}
+
+/// With `keeps_lines`, line feeds and tabs stay what they are.
+pub(crate) fn pieces(mut text: &str, keeps_lines: bool) -> Vec<Piece<'_>> {
+    let is_escaped = |c: char| is_hidden(c) && !(keeps_lines && matches!(c, '\n' | '\t'));
+    let mut pieces = Vec::new();
+    while !text.is_empty() {
+        let (plain, rest) = text.split_at(text.find(is_escaped).unwrap_or(text.len()));
+        let (hidden, rest) = rest.split_at(rest.find(|c| !is_escaped(c)).unwrap_or(rest.len()));
+        pieces.extend((!plain.is_empty()).then_some(Piece::Plain(plain)));
+        pieces.extend((!hidden.is_empty()).then(|| Piece::Escaped(escaped(hidden))));
+        text = rest;
+    }
+    pieces
+}
+
+fn escaped(hidden: &str) -> String {
+    let mut text = String::new();
+    for c in hidden.chars() {
+        match c {
+            '\n' => text.push_str("\\n"),
+            '\r' => text.push_str("\\r"),
+            '\t' => text.push_str("\\t"),
+            _ => _ = write!(text, "\\u{:04X}", c as u32),
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Piece::{Escaped, Plain};
+    use super::*;
+
+    #[test]
+    fn control_and_bidi_characters_are_spelled_out() {
+        let text = "가\u{202e}\0b\n";
+        let run = || Escaped(r"\u202E\u0000".into());
+        assert_eq!(pieces(text, false), [Plain("가"), run(), Plain("b"), Escaped(r"\n".into())]);
+        assert_eq!(pieces(text, true), [Plain("가"), run(), Plain("b\n")]);
+    }
+
+    #[test]
+    fn a_cut_leaves_whole_characters() {
+        assert_eq!([2, 4, 9].map(|bytes| cut("가나", bytes)), ["", "가", "가나"]);
+    }
+}

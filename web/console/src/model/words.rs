@@ -1,0 +1,32 @@
+//! Korean and English. Both stand side by side where they are used, so neither can be missing.
+
+use std::cell::Cell;
+
+thread_local! {
+    static IS_KOREAN: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) fn is_korean() -> bool {
+    IS_KOREAN.get()
+}
+
+pub(crate) fn set_korean(is_korean: bool) {
+    IS_KOREAN.set(is_korean);
+}
+
+/// The text in the visitor's language.
+pub(crate) fn t(korean: &'static str, english: &'static str) -> &'static str {
+    if is_korean() { korean } else { english }
+}
+
+/// The same with the placeholders of `format!`.
+macro_rules! translated {
+    ($korean:literal, $english:literal $(, $($argument:tt)*)?) => {
+        if $crate::model::words::is_korean() {
+            format!($korean $(, $($argument)*)?)
+        } else {
+            format!($english $(, $($argument)*)?)
+        }
+    };
+}
+pub(crate) use translated as t;

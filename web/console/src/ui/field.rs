@@ -1,0 +1,145 @@
+//! Fields of forms, each with its label, hint and error.
+
+use std::cell::Cell;
+
+use web_sys::{HtmlInputElement, HtmlSelectElement};
+use yew::prelude::*;
+
+use super::layout::{el, setter, when, words};
+use super::text::text;
+
+thread_local! {
+    static NEXT_ID: Cell<u32> = const { Cell::new(0) };
+}
+
+/// A field in the making; the method that chooses its control draws it.
+#[derive(Clone, PartialEq, Properties)]
+pub(crate) struct Field {
+    label: String,
+    value: String,
+    on_change: Callback<String>,
+    hint: String,
+    error: Option<String>,
+    placeholder: Option<String>,
+    is_required: bool,
+    control: Control,
+}
+
+#[derive(Clone, PartialEq)]
+enum Control {
+    /// With its `type`.
+    Input(&'static str),
+    /// With its rows.
+    Area(usize),
+    /// With its values and their labels.
+    Select(Vec<(String, String)>),
+}
+
+impl Field {
+    pub(crate) fn of(label: impl AsRef<str>, state: &UseStateHandle<String>) -> Self {
+        Self::new(label, state, setter(state))
+    }
+
+    pub(crate) fn new(label: impl AsRef<str>, value: &str, on_change: Callback<String>) -> Self {
+        Self {
+            label: label.as_ref().to_owned(),
+            value: value.to_owned(),
+            on_change,
+            hint: String::new(),
+            error: None,
+            placeholder: None,
+            is_required: false,
+            control: Control::Input("text"),
+        }
+    }
+
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
+        Self { hint: hint.into(), ..self }
+    }
+
+    pub(crate) fn error(self, error: Option<String>) -> Self {
+        Self { error, ..self }
+    }
+
+    pub(crate) fn placeholder(self, placeholder: impl Into<String>) -> Self {
+        Self { placeholder: Some(placeholder.into()), ..self }
+    }
+
+    pub(crate) fn required(self) -> Self {
+        Self { is_required: true, ..self }
+    }
+
+    pub(crate) fn text(self) -> Html {
+        self.with(Control::Input("text"))
+    }
+
+    pub(crate) fn password(self) -> Html {
+        self.with(Control::Input("password"))
+    }
+
+    /// Its value is for `clock::parse_local`.
+    pub(crate) fn time(self) -> Html {
+        self.with(Control::Input("datetime-local"))
+    }
+
+    pub(crate) fn area(self, rows: usize) -> Html {
+        self.with(Control::Area(rows))
+    }
+
+    pub(crate) fn select(self, options: &[(impl AsRef<str>, impl AsRef<str>)]) -> Html {
+        let options = options.iter().map(|(value, label)| (value.as_ref().into(), label.as_ref().into()));
+        self.with(Control::Select(options.collect()))
+    }
+
+    fn with(self, control: Control) -> Html {
+        let field = Self { control, ..self };
+        html! { <Labelled ..field/> }
+    }
+}
+
+#[component]
+fn Labelled(field: &Field) -> Html {
+    let id = use_memo((), |()| format!("field-{}", NEXT_ID.replace(NEXT_ID.get() + 1)));
+    let select = use_node_ref();
+    // A list that the visitor has used ignores `selected`.
+    let (chosen, node) = (field.value.clone(), select.clone());
+    use_effect(move || node.cast::<HtmlSelectElement>().iter().for_each(|list| list.set_value(&chosen)));
+
+    let (id, note_id) = (AttrValue::from(id.to_string()), AttrValue::from(format!("{id}-note")));
+    let (value, placeholder, required) = (field.value.clone(), field.placeholder.clone(), field.is_required);
+    let invalid = field.error.as_ref().map(|_| "true");
+    // The cast only reads the property `value`, which all three controls have.
+    let oninput =
+        field.on_change.reform(|event: InputEvent| event.target_unchecked_into::<HtmlInputElement>().value());
+    let control = match &field.control {
+        Control::Input(kind) => html! {
+            <input id={&id} type={*kind} {value} {placeholder} {required} {oninput} aria-invalid={invalid}
+                aria-describedby={&note_id} step={(*kind == "datetime-local").then_some("1")} spellcheck="false"
+                autocapitalize="off" autocomplete={if *kind == "password" { "new-password" } else { "off" }}/>
+        },
+        Control::Area(rows) => html! {
+            <textarea id={&id} rows={rows.to_string()} {value} {placeholder} {required} {oninput}
+                aria-invalid={invalid} aria-describedby={&note_id} spellcheck="false" autocapitalize="off"/>
+        },
+        Control::Select(options) => html! {
+            <select id={&id} ref={select} {required} {oninput} aria-invalid={invalid} aria-describedby={&note_id}>
+                for (value, label) in options { <option value={value.clone()}>{ label }</option> }
+            </select>
+        },
+    };
+    let error = field.error.as_ref().map(|error| el("span", "error", [text(error)])).unwrap_or_default();
+    let hint = when(!field.hint.is_empty(), || el("span", "", [words(&field.hint)]));
+    let label = html! { <label for={id}>{ &field.label }</label> };
+    el("div", "field", [label, control, html! { <small id={note_id}>{ error }{ hint }</small> }])
+}
+
+pub(crate) fn checkbox(label: impl AsRef<str>, is_on: bool, on_change: Callback<bool>) -> Html {
+    el("label", "check", [bare_checkbox(None, is_on, on_change), words(label.as_ref())])
+}
+
+/// Without a visible label, for a row of a table.
+pub(crate) fn bare_checkbox(label: Option<String>, is_on: bool, on_change: Callback<bool>) -> Html {
+    let onchange =
+        on_change.reform(|event: Event| event.target_unchecked_into::<HtmlInputElement>().checked());
+    html! { <input type="checkbox" aria-label={label} checked={is_on} {onchange}/> }
+}

@@ -1,0 +1,170 @@
+//! Hooks: the address, data that is kept fresh, and futures that end with their component.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::marker::PhantomData;
+use std::rc::{Rc, Weak};
+
+use futures_util::future::LocalBoxFuture;
+use yew::prelude::*;
+
+use super::layout::all;
+use super::text::problem;
+use crate::browser::task::Task;
+use crate::browser::{clock, document};
+use crate::model::problem::{Outcome, Problem};
+use crate::model::route::Route;
+use crate::model::words::t;
+
+/// The pause before data that is loaded only once is asked for again after a passing problem.
+const RETRY_MS: u32 = 3_000;
+/// A change has reached all brokers after about so long.
+const SETTLE_MS: u32 = 700;
+
+thread_local! {
+    static LOADERS: RefCell<Vec<Weak<Loader>>> = RefCell::default();
+}
+
+#[hook]
+pub(crate) fn use_route() -> Route {
+    use_context::<Route>().expect("the frame provides the route")
+}
+
+#[hook]
+pub(crate) fn use_task() -> Task {
+    let task = Task::clone(&use_memo((), |()| Task::default()));
+    let own = task.clone();
+    use_effect_with((), move |()| move || own.stop());
+    task
+}
+
+/// Loads now, when `deps` change, after every change that the visitor makes, and every `every_ms`
+/// unless that is 0. Whatever `load` needs has to be in `deps`.
+#[hook]
+pub(crate) fn use_load<D, T, F, L>(deps: D, every_ms: u32, load: L) -> Load<T>
+where
+    D: Clone + PartialEq + 'static,
+    T: 'static,
+    F: Future<Output = Outcome<T>> + 'static,
+    L: Fn(D) -> F + 'static,
+{
+    let redraw = use_force_update();
+    let loader = use_memo(deps, |deps| {
+        let deps = deps.clone();
+        let erased = move || -> LocalBoxFuture<'static, _> {
+            let value = load(deps.clone());
+            Box::pin(async { Ok(Rc::new(value.await?) as Rc<dyn Any>) })
+        };
+        Loader::start(Box::new(erased), every_ms, redraw)
+    });
+    Load(Rc::clone(&loader), PhantomData)
+}
+
+/// Loads everything on the page again.
+pub(crate) fn reload_all() {
+    let reload = || {
+        let loaders: Vec<_> =
+            LOADERS.with_borrow(|loaders| loaders.iter().filter_map(Weak::upgrade).collect());
+        loaders.iter().for_each(Loader::run);
+    };
+    reload();
+    wasm_bindgen_futures::spawn_local(async move {
+        clock::sleep(SETTLE_MS).await;
+        reload();
+    });
+}
+
+/// The last value that was loaded, and the problem if the last attempt has failed.
+pub(crate) struct Load<T>(Rc<Loader>, PhantomData<T>);
+
+struct Loader {
+    load: Box<dyn Fn() -> LocalBoxFuture<'static, Outcome<Rc<dyn Any>>>>,
+    every_ms: u32,
+    redraw: UseForceUpdateHandle,
+    task: Task,
+    value: RefCell<Option<Rc<dyn Any>>>,
+    problem: RefCell<Option<Problem>>,
+}
+
+impl<T: 'static> Load<T> {
+    pub(crate) fn value(&self) -> Option<Rc<T>> {
+        self.0.value.borrow().clone()?.downcast().ok()
+    }
+
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        self.0.problem.borrow().clone()
+    }
+
+    pub(crate) fn reload(&self) {
+        self.0.run();
+    }
+
+    /// The last picture stays below a problem that may pass.
+    pub(crate) fn show(&self, view: impl FnOnce(&Rc<T>) -> Html) -> Html {
+        self.0.framed(self.value().as_ref().map(view))
+    }
+}
+
+impl<T> Clone for Load<T> {
+    fn clone(&self) -> Self {
+        Self(Rc::clone(&self.0), PhantomData)
+    }
+}
+
+impl Loader {
+    fn start(
+        load: Box<dyn Fn() -> LocalBoxFuture<'static, Outcome<Rc<dyn Any>>>>,
+        every_ms: u32,
+        redraw: UseForceUpdateHandle,
+    ) -> Rc<Self> {
+        let (value, problem) = (RefCell::default(), RefCell::default());
+        let loader = Rc::new(Self { load, every_ms, redraw, task: Task::default(), value, problem });
+        LOADERS.with_borrow_mut(|loaders| {
+            loaders.retain(|loader| loader.strong_count() > 0);
+            loaders.push(Rc::downgrade(&loader));
+        });
+        loader.run();
+        loader
+    }
+
+    fn run(self: &Rc<Self>) {
+        // The future must not keep its own task alive.
+        let this = Rc::downgrade(self);
+        self.task.start(async move {
+            while let Some(loading) = this.upgrade().map(|this| (this.load)()) {
+                let outcome = loading.await;
+                let Some(pause_ms) = this.upgrade().and_then(|this| this.take(outcome)) else { return };
+                clock::sleep(pause_ms).await;
+                while document().hidden() {
+                    clock::sleep(pause_ms.min(1_000)).await;
+                }
+            }
+        });
+    }
+
+    /// Keeps an outcome, and gives the pause before the next attempt.
+    fn take(&self, outcome: Outcome<Rc<dyn Any>>) -> Option<u32> {
+        let is_passing = outcome.as_ref().is_err_and(Problem::is_passing);
+        match &outcome {
+            Ok(value) => _ = self.value.replace(Some(Rc::clone(value))),
+            Err(Problem::Denied(_) | Problem::PartOff(_) | Problem::Http(404, _)) => _ = self.value.take(),
+            Err(_) => {}
+        }
+        self.problem.replace(outcome.err());
+        self.redraw.force_update();
+        if self.every_ms > 0 { Some(self.every_ms) } else { is_passing.then_some(RETRY_MS) }
+    }
+
+    fn framed(&self, view: Option<Html>) -> Html {
+        let notice = match &*self.problem.borrow() {
+            Some(failed) => problem(failed),
+            None if view.is_none() => loading(),
+            None => Html::default(),
+        };
+        all([notice, view.unwrap_or_default()])
+    }
+}
+
+pub(crate) fn loading() -> Html {
+    html! { <p class="loading" role="status">{ t("불러오는 중…", "Loading…") }</p> }
+}

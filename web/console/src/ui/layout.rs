@@ -1,0 +1,182 @@
+//! The shapes of a page: its title, sections, tabs, badges and buttons.
+
+use yew::prelude::*;
+use yew::virtual_dom::VTag;
+
+use super::text::{command, text};
+use crate::browser::document;
+use crate::model::command::Command;
+use crate::model::route::Route;
+
+/// How things stand. Each tone has a shape besides its colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tone {
+    Plain,
+    Good,
+    Warn,
+    Bad,
+}
+
+/// An element with a class. It makes a fraction of the code that `html!` makes.
+pub(crate) fn el(tag: &'static str, class: &'static str, children: impl Into<Vec<Html>>) -> Html {
+    #[inline(never)]
+    fn build(tag: &'static str, class: &'static str, children: Vec<Html>) -> Html {
+        let mut element = VTag::new(tag);
+        if !class.is_empty() {
+            element.add_attribute("class", class);
+        }
+        element.add_children(children);
+        element.into()
+    }
+    build(tag, class, children.into())
+}
+
+/// Several nodes without an element around them.
+pub(crate) fn all(children: impl Into<Vec<Html>>) -> Html {
+    #[inline(never)]
+    fn build(children: Vec<Html>) -> Html {
+        children.into_iter().collect()
+    }
+    build(children.into())
+}
+
+/// The node, or nothing.
+pub(crate) fn when(is_shown: bool, node: impl FnOnce() -> Html) -> Html {
+    if is_shown { node() } else { Html::default() }
+}
+
+/// Our own words; [`text`] is for those of others.
+#[inline(never)]
+pub(crate) fn words(words: &str) -> Html {
+    words.into()
+}
+
+pub(crate) fn muted(note: &str) -> Html {
+    el("span", "muted", [words(note)])
+}
+
+/// A path in a square of 16.
+pub(crate) fn icon(data: &'static str) -> Html {
+    html! { <svg class="icon" viewBox="0 0 16 16" aria-hidden="true"><path d={data}/></svg> }
+}
+
+pub(crate) fn link(route: &Route, content: Html) -> Html {
+    html! { <a href={route.to_string()}>{ content }</a> }
+}
+
+/// A whole page. The title also becomes the document's.
+pub(crate) fn page(title: &str, back: Option<(Route, &str)>, actions: Html, body: Html) -> Html {
+    document().set_title(&format!("{title} · Ottla"));
+    let back = back.map(|(route, label)| el("div", "back", [link(&route, words(label))]));
+    let head = el("div", "page-head", [el("h1", "", [text(title)]), el("div", "row", [actions])]);
+    all([back.unwrap_or_default(), head, body])
+}
+
+/// One sentence on how things stand, and its numbers.
+pub(crate) fn headline(tone: Tone, sentence: impl AsRef<str>, detail: impl AsRef<str>) -> Html {
+    let (class, sign) = tone.look();
+    let sentences = el("p", "", [el("b", "", [text(sentence)]), words(" "), el("span", "", [text(detail)])]);
+    el("div", "headline", [el("span", class, [sign]), sentences])
+}
+
+pub(crate) fn section(title: impl AsRef<str>, body: Html) -> Html {
+    el("section", "section", [el("h2", "", [text(title)]), body])
+}
+
+pub(crate) fn facts(facts: Vec<(&str, Html)>) -> Html {
+    let fact = |(label, value)| el("div", "", [el("dt", "", [words(label)]), el("dd", "", [value])]);
+    el("dl", "facts", facts.into_iter().map(fact).collect::<Vec<_>>())
+}
+
+/// The outline of what will be there, and the command that makes it.
+pub(crate) fn empty(sentence: impl AsRef<str>, how: Option<Command>) -> Html {
+    el("div", "empty", [el("p", "", [text(sentence)]), how.as_ref().map(command).unwrap_or_default()])
+}
+
+/// Links that set one parameter of the address. An unknown value counts as the first.
+pub(crate) fn tabs(route: &Route, parameter: &str, tabs: &[(&str, &str)]) -> Html {
+    let open = tabs.iter().position(|(value, _)| *value == route.get(parameter)).unwrap_or(0);
+    let tabs = tabs.iter().enumerate();
+    let links = tabs.map(|(at, (value, label))| tab(&route.with(parameter, value), label, at == open));
+    el("div", "tabs", links.collect::<Vec<_>>())
+}
+
+pub(crate) fn tab(route: &Route, label: &str, is_open: bool) -> Html {
+    html! { <a href={route.to_string()} aria-current={is_open.then_some("page")}>{ label }</a> }
+}
+
+pub(crate) fn badge(tone: Tone, label: impl AsRef<str>) -> Html {
+    let (class, sign) = tone.look();
+    el("span", class, [sign, text(label)])
+}
+
+impl Tone {
+    fn look(self) -> (&'static str, Html) {
+        match self {
+            Self::Plain => ("badge", icon("M8 4a4 4 0 1 0 0 8a4 4 0 0 0 0-8")),
+            Self::Good => ("badge good", icon("M3 8.5l3.5 3.5l6.5-8")),
+            Self::Warn => ("badge warn", icon("M8 2l6.5 12h-13zM8 6.5v3.5M8 11v1.5")),
+            Self::Bad => {
+                ("badge bad", icon("M8 1.5a6.5 6.5 0 1 0 0 13a6.5 6.5 0 0 0 0-13M5.5 5.5l5 5M10.5 5.5l-5 5"))
+            }
+        }
+    }
+}
+
+pub(crate) fn button(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
+    styled_button("button", label.as_ref(), on_click)
+}
+
+/// The one filled button of a page.
+pub(crate) fn primary(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
+    styled_button("button go", label.as_ref(), on_click)
+}
+
+pub(crate) fn danger(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
+    styled_button("button danger", label.as_ref(), on_click)
+}
+
+/// For a row of a table.
+pub(crate) fn small(label: impl AsRef<str>, on_click: Callback<()>) -> Html {
+    styled_button("button small", label.as_ref(), on_click)
+}
+
+fn styled_button(class: &'static str, label: &str, on_click: Callback<()>) -> Html {
+    html! { <button type="button" {class} onclick={on_click.reform(|_| ())}>{ label }</button> }
+}
+
+/// A form that the Enter key sends.
+pub(crate) fn form(class: &'static str, on_submit: Callback<()>, children: Vec<Html>) -> Html {
+    let onsubmit = on_submit.reform(|event: SubmitEvent| event.prevent_default());
+    html! { <form {class} {onsubmit}>{ all(children) }</form> }
+}
+
+/// The button that sends a [`form`].
+pub(crate) fn submit(class: &'static str, label: &str, is_enabled: bool) -> Html {
+    html! { <button type="submit" {class} disabled={!is_enabled}>{ label }</button> }
+}
+
+/// A callback that gives a state this value.
+pub(crate) fn set<T: Clone + 'static>(state: &UseStateHandle<T>, value: T) -> Callback<()> {
+    let state = state.setter();
+    Callback::from(move |()| state.set(value.clone()))
+}
+
+/// A callback that changes a part of a state.
+pub(crate) fn edit<T: Clone + 'static, V>(
+    state: &UseStateHandle<T>,
+    change: impl Fn(&mut T, V) + 'static,
+) -> Callback<V> {
+    let state = state.clone();
+    Callback::from(move |value| {
+        let mut next = T::clone(&state);
+        change(&mut next, value);
+        state.set(next);
+    })
+}
+
+/// A callback that gives a state its argument.
+pub(crate) fn setter<T: 'static>(state: &UseStateHandle<T>) -> Callback<T> {
+    let state = state.setter();
+    Callback::from(move |value| state.set(value))
+}

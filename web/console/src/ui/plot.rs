@@ -1,0 +1,74 @@
+//! Values over time, as lines.
+
+use std::fmt::Write as _;
+
+use yew::prelude::*;
+
+use super::layout::{el, muted, words};
+use super::text::text;
+use crate::browser::clock;
+use crate::model::format::measured;
+use crate::model::words::t;
+
+/// The side of the drawing's square, which the styles stretch.
+const SIDE: f64 = 1000.0;
+/// A few samples do not fill the whole width.
+const SPAN_MS_MIN: i64 = 60_000;
+const LINES: [&str; 4] = ["line-1", "line-2", "line-3", "line-4"];
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Series {
+    pub name: String,
+    /// Time in ms and value, oldest first.
+    pub points: Vec<(i64, f64)>,
+}
+
+/// Each series stands above the drawing with its last value.
+pub(crate) fn plot(label: impl AsRef<str>, unit: impl AsRef<str>, series: &[Series]) -> Html {
+    draw(label.as_ref(), unit.as_ref(), series)
+}
+
+fn draw(label: &str, unit: &str, series: &[Series]) -> Html {
+    let points = || series.iter().flat_map(|series| &series.points);
+    let end = points().map(|(at, _)| *at).max().unwrap_or_else(clock::now_ms);
+    let start = points().map(|(at, _)| *at).fold(end - SPAN_MS_MIN, i64::min);
+    let top = round_up(points().map(|(_, value)| *value).fold(0.0, f64::max));
+
+    let (mut legend, mut lines) = (vec![el("b", "", [words(label)])], Vec::new());
+    for (series, class) in series.iter().zip(LINES.into_iter().cycle()) {
+        let last = series.points.last().map(|(_, value)| words(&format!("{} {unit}", measured(*value))));
+        let last = last.unwrap_or_else(|| muted(t("측정 중…", "Measuring…")));
+        legend.push(el("span", class, [text(&series.name), el("b", "", [last])]));
+        let mut data = String::new();
+        for (at, value) in &series.points {
+            let x = ((at - start) as f64 / (end - start) as f64 * SIDE) as i32;
+            let y = (SIDE - value / top * SIDE) as i32;
+            // A line without length lets a single sample show.
+            _ = if data.is_empty() { write!(data, "M{x} {y}h0") } else { write!(data, "L{x} {y}") };
+        }
+        lines.push(html! { <path {class} d={data}/> });
+    }
+    let span = |label: &str| el("span", "", [words(label)]);
+    let time = |ms| span(clock::local(ms).rsplit(' ').next().unwrap_or_default());
+    let drawing = html! {
+        <svg viewBox="0 0 1000 1000" preserveAspectRatio="none" aria-hidden="true">
+            <path class="grid" d="M0 0h1000M0 500h1000M0 1000h1000"/>{ for lines }
+        </svg>
+    };
+    let scale = el("div", "values", [top, top / 2.0, 0.0].map(|value| span(&measured(value))));
+    let times = el("div", "times", [start, start.midpoint(end), end].map(time));
+    el("figure", "plot", [el("figcaption", "", legend), scale, drawing, times])
+}
+
+/// The next round number whose half is round too.
+fn round_up(value: f64) -> f64 {
+    let mut power = 1.0;
+    while power * 10.0 < value && power < f64::MAX / 100.0 {
+        power *= 10.0;
+    }
+    [2.0, 4.0, 6.0, 8.0]
+        .into_iter()
+        .map(|step| step * power)
+        .find(|top| *top >= value)
+        .unwrap_or(10.0 * power)
+}

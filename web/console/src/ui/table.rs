@@ -1,0 +1,344 @@
+//! Tables that sort and filter. Of a long one only the rows in sight are drawn.
+
+use std::rc::Rc;
+
+use wasm_bindgen::prelude::*;
+use web_sys::Element;
+use yew::prelude::*;
+
+use super::field::Field;
+use super::layout::{all, el, empty, muted, when, words};
+use super::text::text;
+use crate::browser::window;
+use crate::model::format;
+use crate::model::words::t;
+
+/// From so many rows on, all have the height [`ROW_PX`].
+const LONG_ROWS: usize = 200;
+/// As `.long td` in `console.css`.
+const ROW_PX: usize = 40;
+/// The drawn rows move in steps of so many, and reach as far beyond the screen.
+const STEP_ROWS: usize = 10;
+
+/// A table in the making. A modifier applies to the last column.
+pub(crate) struct Table<T> {
+    rows: Rc<Vec<T>>,
+    layout: Layout,
+}
+
+/// A table without the type of its rows, which it knows by their index.
+struct Layout {
+    label: String,
+    rows: usize,
+    columns: Vec<Column>,
+    search: Option<Box<dyn Fn(usize) -> String>>,
+    tools: Html,
+    empty: Html,
+}
+
+struct Column {
+    title: String,
+    class: Classes,
+    cell: Box<dyn Fn(usize) -> Html>,
+    key: Option<Box<dyn Fn(usize) -> Key>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Text(String),
+    /// The largest comes first.
+    Number(std::cmp::Reverse<Option<i64>>),
+}
+
+impl<T: 'static> Table<T> {
+    pub(crate) fn new(label: impl AsRef<str>, rows: &Rc<Vec<T>>) -> Self {
+        let (label, tools, empty) = (label.as_ref().to_owned(), Html::default(), Html::default());
+        let layout = Layout { label, rows: rows.len(), columns: Vec::new(), search: None, tools, empty };
+        Self { rows: Rc::clone(rows), layout }
+    }
+
+    pub(crate) fn column(mut self, title: impl AsRef<str>, cell: impl Fn(&T) -> Html + 'static) -> Self {
+        let cell = self.by_index(Box::new(cell));
+        self.layout.add(title.as_ref(), cell);
+        self
+    }
+
+    pub(crate) fn text(mut self, title: impl AsRef<str>, value: impl Fn(&T) -> String + 'static) -> Self {
+        let value = self.by_index(Box::new(value));
+        self.layout.add_text(title.as_ref(), value.into());
+        self
+    }
+
+    /// `None` is unknown.
+    pub(crate) fn number(self, title: impl AsRef<str>, value: impl Fn(&T) -> Option<i64> + 'static) -> Self {
+        self.formatted(title.as_ref(), Box::new(value), format::count)
+    }
+
+    pub(crate) fn bytes(self, title: impl AsRef<str>, value: impl Fn(&T) -> Option<i64> + 'static) -> Self {
+        self.formatted(title.as_ref(), Box::new(value), format::bytes)
+    }
+
+    fn formatted(
+        mut self,
+        title: &str,
+        value: Box<dyn Fn(&T) -> Option<i64>>,
+        format: fn(i64) -> String,
+    ) -> Self {
+        let value = self.by_index(value);
+        self.layout.add_number(title, value.into(), format);
+        self
+    }
+
+    pub(crate) fn by_text(mut self, key: impl Fn(&T) -> String + 'static) -> Self {
+        let key = self.by_index(Box::new(key));
+        self.layout.order(Box::new(move |row| Key::Text(key(row))));
+        self
+    }
+
+    pub(crate) fn by_number(mut self, key: impl Fn(&T) -> Option<i64> + 'static) -> Self {
+        let key = self.by_index(Box::new(key));
+        self.layout.order(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
+        self
+    }
+
+    /// A class of the column's cells, such as `right` or `mono`.
+    pub(crate) fn class(mut self, class: &'static str) -> Self {
+        self.layout.class(class);
+        self
+    }
+
+    /// A phone has no room for it.
+    pub(crate) fn minor(self) -> Self {
+        self.class("minor")
+    }
+
+    pub(crate) fn narrow(self) -> Self {
+        self.class("narrow")
+    }
+
+    pub(crate) fn medium(self) -> Self {
+        self.class("medium")
+    }
+
+    pub(crate) fn wide(self) -> Self {
+        self.class("wide")
+    }
+
+    /// Adds a field that keeps the rows whose text contains its own.
+    pub(crate) fn search(mut self, text: impl Fn(&T) -> String + 'static) -> Self {
+        self.layout.search = Some(self.by_index(Box::new(text)));
+        self
+    }
+
+    /// Stands beside the field of [`Table::search`].
+    pub(crate) fn tools(mut self, tools: Html) -> Self {
+        self.layout.tools = tools;
+        self
+    }
+
+    /// Takes the table's place while it has no rows.
+    pub(crate) fn empty(mut self, empty: Html) -> Self {
+        self.layout.empty = empty;
+        self
+    }
+
+    pub(crate) fn view(self) -> Html {
+        self.layout.view()
+    }
+
+    fn by_index<V: 'static>(&self, of_row: Box<dyn Fn(&T) -> V>) -> Box<dyn Fn(usize) -> V> {
+        let rows = Rc::clone(&self.rows);
+        Box::new(move |index| of_row(&rows[index]))
+    }
+}
+
+impl Layout {
+    fn add(&mut self, title: &str, cell: Box<dyn Fn(usize) -> Html>) {
+        self.columns.push(Column { title: title.to_owned(), class: Classes::new(), cell, key: None });
+    }
+
+    fn add_text(&mut self, title: &str, value: Rc<dyn Fn(usize) -> String>) {
+        let key = Rc::clone(&value);
+        self.add(title, Box::new(move |row| text(value(row))));
+        self.order(Box::new(move |row| Key::Text(key(row))));
+    }
+
+    fn add_number(
+        &mut self,
+        title: &str,
+        value: Rc<dyn Fn(usize) -> Option<i64>>,
+        format: fn(i64) -> String,
+    ) {
+        let key = Rc::clone(&value);
+        self.add(title, Box::new(move |row| value(row).map_or_else(|| muted("–"), |n| words(&format(n)))));
+        self.order(Box::new(move |row| Key::Number(std::cmp::Reverse(key(row)))));
+        self.class("number");
+    }
+
+    fn order(&mut self, key: Box<dyn Fn(usize) -> Key>) {
+        if let Some(column) = self.columns.last_mut() {
+            column.key = Some(key);
+        }
+    }
+
+    fn class(&mut self, class: &'static str) {
+        if let Some(column) = self.columns.last_mut() {
+            column.class.push(class);
+        }
+    }
+
+    fn view(self) -> Html {
+        html! { <Drawn layout={Shared(Rc::new(self))}/> }
+    }
+
+    /// The indexes of the rows that are shown, in their order.
+    fn arrange(&self, wanted: &str, sorting: Option<Sorting>) -> Vec<usize> {
+        let mut rows: Vec<usize> = (0..self.rows).collect();
+        let wanted = wanted.trim().to_lowercase();
+        if let Some(search) = self.search.as_ref().filter(|_| !wanted.is_empty()) {
+            rows.retain(|row| search(*row).to_lowercase().contains(&wanted));
+        }
+        if let Some(Sorting { column, is_reversed }) = sorting
+            && let Some(key) = self.columns.get(column).and_then(|column| column.key.as_ref())
+        {
+            rows.sort_by_cached_key(|row| key(*row));
+            if is_reversed {
+                rows.reverse();
+            }
+        }
+        rows
+    }
+
+    fn head(&self, sorting: &UseStateHandle<Option<Sorting>>) -> Html {
+        let cells = self.columns.iter().enumerate().map(|(at, column)| {
+            let own = sorting.filter(|sorting| sorting.column == at);
+            let next = Sorting { column: at, is_reversed: own.is_some_and(|own| !own.is_reversed) };
+            let Some(key) = column.key.as_ref() else {
+                return html! { <th scope="col" class={column.class.clone()}>{ &column.title }</th> };
+            };
+            let falls = own.map(|own| own.is_reversed != matches!(key(0), Key::Number(_)));
+            let sorting = sorting.setter();
+            html! {
+                <th scope="col" class={column.class.clone()}
+                    aria-sort={falls.map(|falls| if falls { "descending" } else { "ascending" })}>
+                    <button type="button" onclick={move |_| sorting.set(Some(next))}>{ &column.title }</button>
+                </th>
+            }
+        });
+        el("thead", "", [el("tr", "", cells.collect::<Vec<_>>())])
+    }
+
+    /// `place` counts from 0 among the rows that are shown.
+    fn row(&self, row: usize, place: usize) -> Html {
+        let cell = |column: &Column| html! { <td class={column.class.clone()}>{ (column.cell)(row) }</td> };
+        html! { <tr key={place} aria-rowindex={(place + 2).to_string()}>{ for self.columns.iter().map(cell) }</tr> }
+    }
+}
+
+#[derive(Clone)]
+struct Shared(Rc<Layout>);
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct Sorting {
+    column: usize,
+    is_reversed: bool,
+}
+
+#[derive(PartialEq, Properties)]
+struct DrawnProps {
+    layout: Shared,
+}
+
+#[component]
+fn Drawn(DrawnProps { layout }: &DrawnProps) -> Html {
+    let wanted = use_state(String::new);
+    let sorting = use_state(|| None);
+    let rows = use_memo((layout.clone(), (*wanted).clone(), *sorting), |(layout, wanted, sorting)| {
+        layout.0.arrange(wanted, *sorting)
+    });
+    let (node, (first, count)) = use_rows_in_sight();
+    let layout = &layout.0;
+    let is_long = rows.len() >= LONG_ROWS;
+    let first = if is_long { first.min(rows.len().saturating_sub(count)) } else { 0 };
+    let end = if is_long { (first + count).min(rows.len()) } else { rows.len() };
+
+    let search = when(layout.search.is_some() && layout.rows > 0, || {
+        let (shown, total) = (format::count(rows.len() as i64), format::count(layout.rows as i64));
+        let share =
+            when(rows.len() < layout.rows, || muted(&t!("{total}개 중 {shown}개", "{shown} of {total}")));
+        let label = t!("{} 찾기", "Find in: {}", layout.label);
+        all([Field::of(label, &wanted).placeholder(t("이름으로 찾기", "Find by name")).text(), share])
+    });
+    let gap = |rows: usize| {
+        when(
+            rows > 0,
+            || html! { <tbody aria-hidden="true"><tr class="gap"><td height={(rows * ROW_PX).to_string()}/></tr></tbody> },
+        )
+    };
+    let table = match (layout.rows, rows.len()) {
+        (0, _) => layout.empty.clone(),
+        (_, 0) => empty(t("맞는 것이 없습니다.", "Nothing matches."), None),
+        _ => html! {
+            <table class={is_long.then_some("long")} aria-label={layout.label.clone()}
+                aria-rowcount={(rows.len() + 1).to_string()}>
+                { layout.head(&sorting) }
+                { gap(first) }
+                <tbody>{ for (first..end).map(|place| layout.row(rows[place], place)) }</tbody>
+                { gap(rows.len() - end) }
+            </table>
+        },
+    };
+    all([
+        el("div", "table-tools", [search, layout.tools.clone()]),
+        html! { <div class="table" ref={node}>{ table }</div> },
+    ])
+}
+
+/// The first row to draw of the table in the node, and how many.
+#[hook]
+fn use_rows_in_sight() -> (NodeRef, (usize, usize)) {
+    let node = use_node_ref();
+    let sight = use_state_eq(|| rows_in_sight(None));
+    let (table, setter) = (node.clone(), sight.setter());
+    use_effect_with((), move |()| {
+        let look =
+            Closure::<dyn Fn()>::new(move || setter.set(rows_in_sight(table.cast::<Element>().as_ref())));
+        const EVENTS: [&str; 2] = ["scroll", "resize"];
+        // Captured, so that the scrolling of a dialog is heard too.
+        for event in EVENTS {
+            _ = window().add_event_listener_with_callback_and_bool(
+                event,
+                look.as_ref().unchecked_ref(),
+                true,
+            );
+        }
+        move || {
+            for event in EVENTS {
+                _ = window().remove_event_listener_with_callback_and_bool(
+                    event,
+                    look.as_ref().unchecked_ref(),
+                    true,
+                );
+            }
+        }
+    });
+    (node, *sight)
+}
+
+#[wasm_bindgen(raw_module = "./host.js")]
+extern "C" {
+    #[wasm_bindgen(js_name = pixelsAbove)]
+    fn pixels_above(element: &Element) -> u32;
+}
+
+fn rows_in_sight(table: Option<&Element>) -> (usize, usize) {
+    let above = table.map_or(0, pixels_above) as usize / ROW_PX;
+    let screen = window().inner_height().ok().and_then(|height| height.as_f64()).unwrap_or(0.0) as usize;
+    ((above / STEP_ROWS).saturating_sub(1) * STEP_ROWS, screen / ROW_PX + 3 * STEP_ROWS)
+}

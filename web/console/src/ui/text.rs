@@ -1,0 +1,92 @@
+//! Text of others, commands and problems. All of it becomes text nodes, never markup.
+
+use yew::prelude::*;
+
+use super::layout::{all, el, icon, muted, when, words};
+use crate::browser::files;
+use crate::model::command::Command;
+use crate::model::format;
+use crate::model::problem::Problem;
+use crate::model::server::{Part, server};
+use crate::model::visible::{Piece, SHOWN_BYTES_MAX, cut, pieces};
+use crate::model::words::t;
+
+/// On one line, with its control characters spelled out.
+pub(crate) fn text(text: impl AsRef<str>) -> Html {
+    el("bdi", "", visible(text.as_ref(), false))
+}
+
+/// With its lines, and a button that copies all of it.
+pub(crate) fn block(text: impl AsRef<str>) -> Html {
+    copyable("block", all(visible(text.as_ref(), true)), text.as_ref().to_owned())
+}
+
+/// Unlike the text "null".
+pub(crate) fn null() -> Html {
+    el("span", "mark", [words("null")])
+}
+
+fn visible(text: &str, keeps_lines: bool) -> Vec<Html> {
+    let shown = cut(text, SHOWN_BYTES_MAX);
+    let node = |piece| match piece {
+        Piece::Plain(plain) => words(plain),
+        Piece::Escaped(escapes) => el("span", "escape", [words(&escapes)]),
+    };
+    let mut nodes: Vec<Html> = pieces(shown, keeps_lines).into_iter().map(node).collect();
+    if shown.len() < text.len() {
+        let rest = format::bytes((text.len() - shown.len()) as i64);
+        nodes.push(el("span", "mark", [words(&t!("… {rest} 생략", "… {rest} more"))]));
+    }
+    nodes
+}
+
+/// A line breaks between options, not between an option and its value.
+pub(crate) fn command(command: &Command) -> Html {
+    let pieces =
+        command.pieces().iter().map(|piece| all([el("span", "", visible(piece, false)), words(" ")]));
+    copyable("block command", pieces.collect(), command.to_string())
+}
+
+fn copyable(class: &'static str, content: Html, copied: String) -> Html {
+    let label = t("복사", "Copy");
+    let button = html! {
+        <button type="button" class="copy" aria-label={label} title={label} onclick={move |_| files::copy(&copied)}>
+            { icon("M5.5 5.5h8v8h-8zM2.5 10.5v-8h8") }{ icon("M3 8.5l3.5 3.5l6.5-8") }
+        </button>
+    };
+    el("div", class, [html! { <pre tabindex="0">{ content }</pre> }, button])
+}
+
+/// What went wrong, and the way on.
+pub(crate) fn problem(problem: &Problem) -> Html {
+    let sentence = el("p", "", visible(&problem.to_string(), true));
+    let advice = match problem {
+        Problem::PartOff(part) => return el("div", "empty", [el("b", "", [sentence]), start_of(*part)]),
+        Problem::Denied(acl) => all([
+            muted(t(
+                "관리자가 이 명령으로 권한을 줄 수 있습니다.",
+                "An administrator can grant it with this command.",
+            )),
+            command(&acl.grant()),
+        ]),
+        _ => Html::default(),
+    };
+    html! { <div class="problem" role="alert">{ sentence }{ advice }</div> }
+}
+
+fn start_of(part: Part) -> Html {
+    let server = server();
+    let (start, key) = server.start_of(part);
+    let naming = || {
+        let sentence = t!(
+            "그런 다음 그 주소를 이 서버의 설정 {key}에 적습니다. ottla up은 둘 다 알아서 합니다.",
+            "Then give its address to this server, in the key {key}. ottla up does both by itself."
+        );
+        el("p", "", [words(&sentence)])
+    };
+    all([
+        el("p", "", [words(t("이 명령으로 시작합니다.", "This command starts it."))]),
+        command(&Command::new(start)),
+        when(!server.has(part), naming),
+    ])
+}
