@@ -26,7 +26,8 @@ const topic = (page, name) => page.locator(".topic").filter({ hasText: name });
 await mkdir(SHOTS, { recursive: true });
 const browser = await launch();
 let writer;
-await Cluster.run({}, async ({ url, bootstrap, nodes }) => {
+await Cluster.run({}, async (cluster) => {
+  const { url, bootstrap, nodes } = cluster;
   const playground = await open(browser, url, { lang: "en", viewport: LAPTOP });
   const { complaints } = playground;
   await playground.page.locator(".other-cluster").click();
@@ -43,6 +44,25 @@ await Cluster.run({}, async ({ url, bootstrap, nodes }) => {
   await says(attached, "[1, 2, 3]");
   writer = spawn(PYTHON, ["-c", WRITER, bootstrap], { stdio: "inherit" });
   await topic(attached, "orders").locator(".row.leads .cell").nth(3).waitFor();
+
+  // The group that is behind comes first everywhere, with its topic.
+  await cluster.tool("kafka-topics --create --topic reports --replica-assignment 1:2:3");
+  await cluster.tool("kafka-console-producer --topic reports", { input: "report\n".repeat(2000) });
+  for (const [group, end] of [["audit", "latest"], ["slow one", "earliest"]]) {
+    await cluster.tool(`kafka-consumer-groups --reset-offsets --execute --topic reports --to-${end}`, { more: ["--group", group] });
+  }
+  await attached.locator(".say").getByText("slow one is 2,000 records behind").waitFor();
+  assert.deepEqual(await attached.locator(".ranking button span").allTextContents(), ["slow one", "audit", "reports", "orders", "payments"]);
+  assert.match(await attached.locator(".topic").first().textContent(), /^reports/);
+  await attached.screenshot({ path: join(SHOTS, "attached-lag-1440-en.png") });
+  await attached.locator(".panes button").nth(2).click();
+  await attached.locator(".lags .types").getByText(`localhost:${bootstrap.split(":")[1]}`).click();
+  await input(attached).press("Enter");
+  await says(attached, /slow one +reports +0 +0 +2000 +2000/);
+  await attached.locator(".overview input").fill("PAY");
+  await attached.locator(".ranking button").click();
+  await attached.locator(".topic").first().filter({ hasText: "payments" }).waitFor();
+  assert.match(await attached.locator(".overview a").getAttribute("href"), /^console\/\?lang=en/);
 
   await type(attached, `kafka-console-producer.sh ${at} --topic payments`);
   await attached.locator(".terminal.active .running").filter({ hasText: "kafka-console-producer" }).waitFor();
@@ -68,6 +88,8 @@ await Cluster.run({}, async ({ url, bootstrap, nodes }) => {
   const phone = await open(browser, url, { lang: "ko", viewport: PHONE, query: "&attach" });
   await topic(phone.page, "orders").locator(".cell").first().waitFor();
   await phone.page.screenshot({ path: join(SHOTS, "attached-390-ko.png") });
+  await phone.page.locator(".dock button").first().click();
+  await phone.page.screenshot({ path: join(SHOTS, "attached-overview-390-ko.png") });
   console.log("ok  attached");
 }).finally(() => {
   writer?.kill();

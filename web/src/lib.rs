@@ -16,6 +16,8 @@ pub mod layout;
 pub mod lessons;
 pub mod link;
 pub mod opening;
+#[doc(hidden)]
+pub mod overview;
 pub mod pace;
 pub mod quorum;
 pub mod readers;

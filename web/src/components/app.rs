@@ -1,5 +1,6 @@
 //! The whole page: its state, and what goes to the engine.
 
+mod attached;
 mod caption;
 mod header;
 mod lessons;
@@ -30,6 +31,7 @@ use crate::layout::Room;
 use crate::lessons::Step;
 use crate::link::{Command, Tempo};
 use crate::opening;
+use crate::overview::Front;
 use crate::pace::{self, Rest};
 use crate::playground::{
     Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording, Subject, TimelineView,
@@ -142,6 +144,8 @@ pub enum Msg {
     Copied(bool),
     Select(Option<Subject>),
     Fold(String),
+    /// A group or a topic of a real cluster is chosen for its tab.
+    Front(Tab, String),
     Restart,
     /// To just before the engine broke.
     Rewind(String),
@@ -237,6 +241,7 @@ pub struct App {
     detail: Option<Rc<Detail>>,
     history: Rc<HistoryView>,
     group_pasts: Rc<Vec<(String, GroupPast)>>,
+    front: Front,
     room: Room,
     room_place: NodeRef,
     room_watch: Option<Watch>,
@@ -329,6 +334,7 @@ impl Component for App {
             detail: None,
             history: Rc::default(),
             group_pasts: Rc::default(),
+            front: Front::default(),
             room: Room { is_presented: settings.is_presented, ..Room::default() },
             room_place: NodeRef::default(),
             room_watch: None,
@@ -470,6 +476,7 @@ impl Component for App {
                 self.detail = None;
                 self.look();
             }
+            Msg::Front(tab, name) => self.bring_to_front(ctx, tab, name),
             Msg::Fold(topic) => match self.room.toggled.iter().position(|toggled| *toggled == topic) {
                 Some(at) => _ = self.room.toggled.remove(at),
                 None => self.room.toggled.push(topic),

@@ -11,6 +11,7 @@ use crate::components::steps::DESCRIBE_GROUP;
 use crate::draw::{generation, insert_sorted};
 use crate::i18n::{Lang, Text};
 use crate::infra::resize::use_width;
+use crate::overview::describe_group;
 use crate::pace;
 use crate::playground::{GroupPast, GroupView, OffsetView, Subject, View};
 use crate::verdict::{Verdict, lags, verdict};
@@ -52,8 +53,7 @@ pub fn Lag(props: &LagProps) -> Html {
         props.pasts.iter().find(|(id, _)| *id == group.id).map(|(_, past)| past.clone()).unwrap_or_default();
     let names = Names::of(group, &past);
     let lag = |group: &GroupView| group.offsets.iter().map(|offset| offset.lag.max(0)).sum::<i64>();
-    let describe =
-        format!("kafka-consumer-groups.sh --bootstrap-server localhost:9092 --describe --group {}", group.id);
+    let describe = describe_group(&props.view, &group.id);
     let choices = groups.iter().map(|other| {
         let (id, chosen) = (other.id.clone(), chosen.clone());
         let state = format!("{} · {} · lag {}", other.state, other.members.len(), lag(other));

@@ -10,6 +10,7 @@ mod inspector;
 mod lag;
 mod lane;
 mod mirror;
+mod overview;
 mod parts;
 mod reader;
 mod scenes;

@@ -6,8 +6,20 @@ pub fn text(key: Text) -> &'static str {
     match key {
         Text::Title => "Ottla playground",
         Text::Crumb => "A Kafka cluster in a browser tab",
-        Text::CrumbAttached => "This server's cluster · its past is read-only",
+        Text::CrumbAttached => "This server's cluster",
         Text::ToPlayground => "Playground",
+        Text::Console => "Console",
+        Text::OpenConsole => "Open the console",
+        Text::ConsoleWhy => {
+            "The console finds records, tells why a group lags, resets offsets, and has Connect and SQL."
+        }
+        Text::Overview => "Overview",
+        Text::Topics => "Topics",
+        Text::FilterNames => "Find a topic or group",
+        Text::AndMore => "and {0} more",
+        Text::IsBehind => "{0} is {1 record} behind",
+        Text::NoneBehind => "No group is behind",
+        Text::ClusterCounts => "{0 topic} · {1 group}",
         Text::ToServer => "This server",
         Text::CopyLink => "Copy link",
         Text::CopiedLink => "Copied",

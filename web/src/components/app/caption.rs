@@ -33,16 +33,14 @@ impl App {
         };
         let is_welcome = is_first && dead.is_none() && view.brokers.len() == 3 && event.is_none();
         let shows_streams = self.settings.tab == Tab::Streams && dead.is_none();
-        let mut caption = match event {
+        let caption = match event {
             _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
             _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
             _ if shows_streams => streams::caption(lang, view),
             _ if is_welcome => plain(Text::Alive, Text::Dare),
             _ => Caption::new(lang, view, event),
         };
-        if self.settings.is_attached && event.is_none() {
-            caption.numbers = lang.fill(Text::CrumbAttached, &[]);
-        }
+        let mut caption = self.attached_caption(event).unwrap_or(caption);
 
         let run = |class, name: &str, command: String| button(class, name, self.click(Msg::Run(command)));
         let next = match (dead, own_topics(view).next(), victim(view)) {

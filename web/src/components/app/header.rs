@@ -31,7 +31,7 @@ impl App {
         let other = if self.pane == Pane::Steps { Pane::Stage } else { Pane::Steps };
         let lessons = match self.settings.is_presented {
             true => self.chooser(),
-            false => button("next sheet", self.text(Text::Lessons), self.click(Msg::Pane(other))),
+            false => button("next sheet", self.text(self.steps_name()), self.click(Msg::Pane(other))),
         };
         element("header", "top", vec![name, lessons])
     }
@@ -80,7 +80,7 @@ impl App {
 
     pub(super) fn dock(&self) -> Html {
         let panes = [
-            (Pane::Steps, Text::Lessons),
+            (Pane::Steps, self.steps_name()),
             (Pane::Stage, tab_name(self.home_tab())),
             (Pane::Terminal, Text::Terminal),
             (Pane::More, Text::More),
@@ -116,6 +116,7 @@ impl App {
                     "links",
                     vec![
                         html! { <a class="other-cluster" href={other}>{ lang.text(if is_attached { Text::ToPlayground } else { Text::ToServer }) }</a> },
+                        html! { <a class="console" href={self.console_address()}>{ lang.text(Text::Console) }</a> },
                         element(
                             "details",
                             "menu",

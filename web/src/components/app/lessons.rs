@@ -50,12 +50,12 @@ impl App {
             .filter(|_| is_open)
             .and_then(|lesson| Some((lesson, lessons::spoken(lesson, lang)?)));
         let children = match lesson {
-            _ if self.settings.is_attached => vec![first_steps],
+            _ if self.settings.is_attached => vec![self.overview()],
             Some((lesson, text)) => vec![back, self.lesson_page(lesson, text)],
             None if self.leaf == Leaf::FirstSteps => vec![back, first_steps],
             None => vec![self.contents(), self.starts()],
         };
-        region("section", "steps", lang.text(Text::Lessons), children)
+        region("section", "steps", lang.text(self.steps_name()), children)
     }
 
     fn contents(&self) -> Html {

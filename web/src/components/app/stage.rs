@@ -112,7 +112,9 @@ impl App {
             }
             Tab::SpaceTime => html! { <SpaceTime {lang} {view} {history} {now_us} {selected} {on_select} /> },
             Tab::Groups => {
-                html! { <Lag {lang} {view} pasts={self.group_pasts.clone()} {now_us} {on_select} {on_type} /> }
+                // A new element opens on the first group.
+                let key = self.front.group.clone().unwrap_or_default();
+                html! { <Lag {key} {lang} {view} pasts={self.group_pasts.clone()} {now_us} {on_select} {on_type} /> }
             }
             Tab::Streams => {
                 html! { <Streams {lang} {view} room={self.room.clone()} hues={self.hues.clone()} {on_select} /> }

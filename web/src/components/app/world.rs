@@ -277,8 +277,11 @@ impl App {
     }
 
     /// `view` is without frames.
-    pub(super) fn show(&mut self, ctx: &Context<Self>, view: View) {
+    pub(super) fn show(&mut self, ctx: &Context<Self>, mut view: View) {
         (self.waiting, self.is_awaited) = (None, false);
+        if self.settings.is_attached {
+            self.front.arrange(&mut view);
+        }
         let mut hues = (*self.hues).clone();
         if hues.learn(&view) {
             self.hues = Rc::new(hues);

@@ -1,0 +1,53 @@
+//! The parts of the page that differ when it shows a real cluster.
+
+use std::rc::Rc;
+
+use yew::prelude::*;
+
+use super::{App, Msg, Pane};
+use crate::caption::Caption;
+use crate::components::overview::Overview;
+use crate::i18n::Text;
+use crate::infra::address::Tab;
+use crate::infra::document;
+use crate::playground::Event;
+use crate::{overview, quorum};
+
+impl App {
+    /// The name of the left column.
+    pub(super) fn steps_name(&self) -> Text {
+        if self.settings.is_attached { Text::Overview } else { Text::Lessons }
+    }
+
+    pub(super) fn console_address(&self) -> String {
+        format!("console/?lang={}&theme={}", self.settings.lang.tag(), self.settings.theme.tag())
+    }
+
+    pub(super) fn overview(&self) -> Html {
+        let on_choose = |tab| self.calls.on_message.reform(move |name| Msg::Front(tab, name));
+        html! {
+            <Overview lang={self.settings.lang} view={self.view.clone()} console={self.console_address()}
+                on_group={on_choose(Tab::Groups)} on_topic={on_choose(Tab::Cluster)} />
+        }
+    }
+
+    /// The lag of a real cluster, unless a fault is to be told. Its clients are out of sight.
+    pub(super) fn attached_caption(&self, event: Option<&Event>) -> Option<Caption> {
+        let is_calm = event.is_none_or(|event| matches!(event, Event::Rebalanced { .. }))
+            && quorum::lost(&self.view).is_none();
+        (self.settings.is_attached && !self.is_awaited && is_calm)
+            .then(|| overview::caption(self.settings.lang, &self.view))
+    }
+
+    /// Shows a group on its tab, or a topic at the top of the picture.
+    pub(super) fn bring_to_front(&mut self, ctx: &Context<Self>, tab: Tab, name: String) {
+        let (front, pane) = match tab {
+            Tab::Groups => (&mut self.front.group, Pane::More),
+            _ => (&mut self.front.topic, Pane::Stage),
+        };
+        (*front, self.pane) = (Some(name), pane);
+        self.front.arrange(Rc::make_mut(&mut self.view));
+        self.afterwards = Some(|| document::reveal(".stage > :last-child"));
+        ctx.link().send_message(Msg::Tab(tab));
+    }
+}

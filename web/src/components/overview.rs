@@ -1,0 +1,56 @@
+//! The left of the page of a real cluster: its groups and topics, and the way to the console.
+
+use std::rc::Rc;
+
+use web_sys::HtmlInputElement;
+use yew::prelude::*;
+
+use super::parts::{choice, element, emits, words};
+use crate::i18n::{Lang, Text};
+use crate::overview::{groups, thousands, topics};
+use crate::playground::View;
+
+/// Rows of a list; the filter finds the others.
+const ROWS_MAX: usize = 8;
+
+#[derive(Debug, Properties, PartialEq)]
+pub(crate) struct OverviewProps {
+    pub lang: Lang,
+    pub view: Rc<View>,
+    /// The console's address.
+    pub console: String,
+    pub on_group: Callback<String>,
+    pub on_topic: Callback<String>,
+}
+
+#[component]
+pub(crate) fn Overview(props: &OverviewProps) -> Html {
+    let (lang, filter) = (props.lang, use_state(String::new));
+    let wanted = filter.trim().to_ascii_lowercase();
+    let list = |title: Text, mut lags: Vec<(&str, i64)>, on_choose: &Callback<String>| {
+        lags.retain(|(name, _)| name.to_ascii_lowercase().contains(&wanted));
+        let title = format!("{} {}", lang.text(title), lags.len());
+        let mut rows = vec![element("h2", "", vec![title.into(), words("span", "", lang.text(Text::Lag))])];
+        rows.extend(lags.iter().take(ROWS_MAX).map(|(name, lag)| {
+            let parts =
+                vec![words("span", "", name), words(if *lag > 0 { "b" } else { "i" }, "", &thousands(*lag))];
+            choice("", false, parts, emits(on_choose, (*name).to_owned()))
+        }));
+        let more = lags.len().saturating_sub(ROWS_MAX);
+        rows.extend((more > 0).then(|| words("p", "", &lang.fill(Text::AndMore, &[&more]))));
+        element("div", "ranking", rows)
+    };
+    let oninput = {
+        let filter = filter.setter();
+        move |event: InputEvent| filter.set(event.target_unchecked_into::<HtmlInputElement>().value())
+    };
+    let name = lang.text(Text::FilterNames);
+    let parts = vec![
+        html! { <input type="search" aria-label={name} placeholder={name} {oninput} /> },
+        list(Text::Groups, groups(&props.view), &props.on_group),
+        list(Text::Topics, topics(&props.view), &props.on_topic),
+        words("p", "", lang.text(Text::ConsoleWhy)),
+        html! { <a class="next go" href={props.console.clone()}>{ lang.text(Text::OpenConsole) }</a> },
+    ];
+    element("div", "overview", parts)
+}

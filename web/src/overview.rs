@@ -1,0 +1,142 @@
+//! A real cluster at a glance: its topics and groups, the furthest behind first.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::caption::{Caption, own_topics, written};
+use crate::draw::shorten;
+use crate::i18n::{Lang, Text};
+use crate::playground::{GroupView, View};
+
+/// The topic that the picture begins with, and the group that its tab opens on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Front {
+    pub topic: Option<String>,
+    pub group: Option<String>,
+}
+
+impl Front {
+    /// Sorts a view's topics and groups. The first group that is seen behind stays in front, and
+    /// topics go by the digits of their lag, so that the pictures do not jump with every commit.
+    pub fn arrange(&mut self, view: &mut View) {
+        if self.group.is_none() {
+            self.group = groups(view).first().filter(|(_, lag)| *lag > 0).map(|(id, _)| (*id).to_owned());
+        }
+        let digits: BTreeMap<String, _> =
+            topics(view).into_iter().map(|(name, lag)| (name.to_owned(), lag.checked_ilog10())).collect();
+        view.topics.sort_by_cached_key(|topic| {
+            let is_behind_front = self.topic.as_ref() != Some(&topic.name);
+            (is_behind_front, Reverse(digits.get(&topic.name).copied().flatten()), written(topic) == 0)
+        });
+        view.groups.sort_by_key(|group| (self.group.as_ref() != Some(&group.id), Reverse(lag(group))));
+    }
+}
+
+/// The groups with their lag.
+pub fn groups(view: &View) -> Vec<(&str, i64)> {
+    ranked(view.groups.iter().map(|group| (group.id.as_str(), lag(group))).collect())
+}
+
+/// The topics, each with the lag of the group that is furthest behind in it.
+pub fn topics(view: &View) -> Vec<(&str, i64)> {
+    let mut worst: BTreeMap<&str, i64> = own_topics(view).map(|topic| (topic.name.as_str(), 0)).collect();
+    for offsets in view.groups.iter().flat_map(|group| group.offsets.chunk_by(|a, b| a.topic == b.topic)) {
+        if let Some(worst) = worst.get_mut(offsets[0].topic.as_str()) {
+            *worst = offsets.iter().map(|offset| offset.lag.max(0)).sum::<i64>().max(*worst);
+        }
+    }
+    ranked(worst.into_iter().collect())
+}
+
+fn ranked(mut lags: Vec<(&str, i64)>) -> Vec<(&str, i64)> {
+    lags.sort_unstable_by_key(|(name, lag)| (Reverse(*lag), *name));
+    lags
+}
+
+fn lag(group: &GroupView) -> i64 {
+    group.offsets.iter().map(|offset| offset.lag.max(0)).sum()
+}
+
+/// Names the group that is furthest behind.
+pub fn caption(lang: Lang, view: &View) -> Caption {
+    let sentence = match groups(view).first() {
+        Some((id, lag @ 1..)) => lang.fill(Text::IsBehind, &[&shorten(id, 24), &thousands(*lag)]),
+        Some(_) => lang.fill(Text::NoneBehind, &[]),
+        None if own_topics(view).next().is_some() => lang.fill(Text::NoGroup, &[]),
+        None => lang.fill(Text::NoTopic, &[]),
+    };
+    let counts = lang.fill(Text::ClusterCounts, &[&own_topics(view).count(), &view.groups.len()]);
+    Caption { sentence, numbers: format!("{} · {counts}", lang.text(Text::CrumbAttached)) }
+}
+
+/// `20,000`
+pub fn thousands(count: i64) -> String {
+    match count / 1000 {
+        0 => count.to_string(),
+        more => format!("{},{:03}", thousands(more), count % 1000),
+    }
+}
+
+/// The command that describes a group, at the first broker's port.
+pub fn describe_group(view: &View, id: &str) -> String {
+    let port = view.brokers.first().map_or(9092, |broker| broker.port);
+    let is_plain =
+        !id.is_empty() && id.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter));
+    let id = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
+    format!("kafka-consumer-groups.sh --bootstrap-server localhost:{port} --describe --group {id}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::playground::{BrokerView, OffsetView, TopicView};
+
+    fn view(lags: &[(&str, &str, i64)]) -> View {
+        let topic = |name: &str| TopicView { name: name.into(), ..TopicView::default() };
+        let group = |(id, topic, lag): &(&str, &str, i64)| GroupView {
+            id: (*id).into(),
+            offsets: vec![OffsetView { topic: (*topic).into(), lag: *lag, ..OffsetView::default() }],
+            ..GroupView::default()
+        };
+        View {
+            brokers: vec![BrokerView { port: 19092, ..BrokerView::default() }],
+            topics: ["audit", "clicks", "orders"].map(topic).into(),
+            groups: lags.iter().map(group).collect(),
+            ..View::default()
+        }
+    }
+
+    fn arranged(front: &mut Front, lags: &[(&str, &str, i64)]) -> String {
+        let mut view = view(lags);
+        front.arrange(&mut view);
+        let names = view.topics.iter().map(|topic| &*topic.name).chain(view.groups.iter().map(|it| &*it.id));
+        names.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn the_furthest_behind_comes_first_and_stays_while_lags_waver() {
+        let mut front = Front::default();
+        let lags = [("a", "audit", 0), ("b", "orders", 20_000), ("c", "clicks", 5)];
+        assert_eq!(arranged(&mut front, &lags), "orders clicks audit b c a");
+        let lags = [("a", "audit", 0), ("b", "orders", 20_000), ("c", "audit", 20_001)];
+        assert_eq!(arranged(&mut front, &lags), "audit orders clicks b c a");
+        front.topic = Some("clicks".into());
+        assert_eq!(arranged(&mut front, &lags), "clicks audit orders b c a");
+    }
+
+    #[test]
+    fn the_caption_names_the_group_that_is_behind() {
+        let sentence = |lags| caption(Lang::En, &view(lags)).sentence;
+        assert_eq!(
+            sentence(&[("a", "audit", 0), ("b", "orders", 1_020_000)]),
+            "b is 1,020,000 records behind"
+        );
+        assert_eq!(sentence(&[("a", "audit", 0)]), "No group is behind");
+    }
+
+    #[test]
+    fn the_command_has_the_port_and_quotes_the_name() {
+        let command = describe_group(&view(&[]), "it's <b>");
+        assert!(command.ends_with(r"localhost:19092 --describe --group 'it'\''s <b>'"), "{command}");
+    }
+}
