@@ -1,6 +1,13 @@
 //! The pages, by their addresses.
 
+mod access;
+mod connect;
+mod dialogs;
+mod groups;
 pub(crate) mod lag;
+mod schemas;
+mod sql;
+mod tables;
 
 use crate::prelude::*;
 
@@ -12,7 +19,19 @@ pub(crate) struct Page {
     pub view: fn() -> Html,
 }
 
-pub(crate) const PAGES: &[Page] = &[];
+pub(crate) const PAGES: &[Page] = &[
+    Page { path: "groups", section: "groups", view: || html! { <groups::Groups/> } },
+    Page { path: "group", section: "groups", view: || html! { <groups::Group/> } },
+    Page { path: "connect", section: "connect", view: || html! { <connect::Connect/> } },
+    Page { path: "connector", section: "connect", view: || html! { <connect::ConnectorPage/> } },
+    Page { path: "connector-form", section: "connect", view: || html! { <connect::ConnectorForm/> } },
+    Page { path: "schemas", section: "schemas", view: || html! { <schemas::Schemas/> } },
+    Page { path: "subject", section: "schemas", view: || html! { <schemas::Subject/> } },
+    Page { path: "sql", section: "sql", view: || html! { <sql::Sql/> } },
+    Page { path: "tables", section: "tables", view: || html! { <tables::Tables/> } },
+    Page { path: "table", section: "tables", view: || html! { <tables::LakeTable/> } },
+    Page { path: "access", section: "access", view: || html! { <access::Access/> } },
+];
 
 /// The navigation.
 pub(crate) fn sections() -> [(&'static str, &'static str); 8] {

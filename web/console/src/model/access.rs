@@ -1,0 +1,219 @@
+//! ACLs and quotas by Kafka's numbers and names, with the options of the tools that change them.
+
+pub(crate) const ANY: i8 = 1;
+pub(crate) const CLUSTER: i8 = 4;
+pub(crate) const LITERAL: i8 = 3;
+pub(crate) const PREFIXED: i8 = 4;
+pub(crate) const DENY: i8 = 2;
+pub(crate) const ALLOW: i8 = 3;
+/// The name of the only resource of the type cluster.
+pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// By number.
+const OPERATIONS: [&str; 16] = [
+    "Unknown",
+    "Any",
+    "All",
+    "Read",
+    "Write",
+    "Create",
+    "Delete",
+    "Alter",
+    "Describe",
+    "ClusterAction",
+    "DescribeConfigs",
+    "AlterConfigs",
+    "IdempotentWrite",
+    "CreateTokens",
+    "DescribeTokens",
+    "TwoPhaseCommit",
+];
+
+/// A type of resource.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ResourceType {
+    pub(crate) number: i8,
+    pub(crate) name: &'static str,
+    /// Of `kafka-acls.sh`.
+    option: &'static str,
+    pub(crate) operations: &'static [i8],
+}
+
+pub(crate) const RESOURCE_TYPES: [ResourceType; 6] = [
+    ResourceType { number: 2, name: "Topic", option: "--topic", operations: &[3, 4, 8, 5, 6, 7, 10, 11, 2] },
+    ResourceType { number: 3, name: "Group", option: "--group", operations: &[3, 8, 6, 10, 11, 2] },
+    ResourceType {
+        number: CLUSTER,
+        name: "Cluster",
+        option: "--cluster",
+        operations: &[8, 7, 5, 9, 10, 11, 12, 2],
+    },
+    ResourceType {
+        number: 5,
+        name: "TransactionalId",
+        option: "--transactional-id",
+        operations: &[4, 8, 15, 2],
+    },
+    ResourceType { number: 6, name: "DelegationToken", option: "--delegation-token", operations: &[8, 2] },
+    ResourceType { number: 7, name: "User", option: "--user-principal", operations: &[13, 14, 2] },
+];
+
+/// The ACLs of one principal on one resource pattern, which differ only in their operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Grant {
+    pub(crate) principal: String,
+    pub(crate) host: String,
+    pub(crate) permission: i8,
+    pub(crate) resource_type: i8,
+    pub(crate) pattern_type: i8,
+    pub(crate) name: String,
+    pub(crate) operations: Vec<i8>,
+}
+
+pub(crate) fn operation_name(number: i8) -> &'static str {
+    OPERATIONS.get(usize::from(number.cast_unsigned())).unwrap_or(&OPERATIONS[0])
+}
+
+impl Grant {
+    /// Joins the entries of one resource pattern.
+    pub(crate) fn joined(entries: impl Iterator<Item = Self>) -> Vec<Self> {
+        let mut grants: Vec<Self> = Vec::new();
+        for entry in entries {
+            let is_alike = |it: &&mut Self| {
+                (&it.principal, &it.host, it.permission) == (&entry.principal, &entry.host, entry.permission)
+            };
+            match grants.iter_mut().find(is_alike) {
+                Some(grant) => grant.operations.extend(entry.operations),
+                None => grants.push(entry),
+            }
+        }
+        grants
+    }
+
+    pub(crate) fn resource(&self) -> Option<&'static ResourceType> {
+        RESOURCE_TYPES.iter().find(|known| known.number == self.resource_type)
+    }
+
+    pub(crate) fn operation_names(&self) -> String {
+        let known = (0..).take(OPERATIONS.len()).filter(|number| self.operations.contains(number));
+        known.map(operation_name).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The options of `kafka-acls.sh` that name it, with their values.
+    pub(crate) fn options(&self) -> Vec<(&'static str, Option<&str>)> {
+        let (principal, host) = match self.permission {
+            DENY => ("--deny-principal", "--deny-host"),
+            _ => ("--allow-principal", "--allow-host"),
+        };
+        let mut options = vec![(principal, Some(&*self.principal))];
+        options.extend((self.host != "*").then_some((host, Some(&*self.host))));
+        options.extend(self.operations.iter().map(|number| ("--operation", Some(operation_name(*number)))));
+        options.extend(self.resource().map(|it| (it.option, (it.number != CLUSTER).then_some(&*self.name))));
+        options
+            .extend((self.pattern_type == PREFIXED).then_some(("--resource-pattern-type", Some("prefixed"))));
+        options
+    }
+}
+
+/// `alice` is short for `User:alice`.
+pub(crate) fn principal(typed: &str) -> String {
+    if typed.contains(':') { typed.to_owned() } else { format!("User:{typed}") }
+}
+
+/// The limits of one entity.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Quota {
+    /// Types such as `user`, each with a name, or without one for the default.
+    pub(crate) entity: Vec<(String, Option<String>)>,
+    pub(crate) limits: Vec<(String, f64)>,
+}
+
+impl Quota {
+    /// The limits that its entity can have.
+    pub(crate) fn keys(&self) -> &'static [&'static str] {
+        match self.entity.iter().any(|(kind, _)| kind == "ip") {
+            true => &["connection_creation_rate"],
+            false => &[
+                "producer_byte_rate",
+                "consumer_byte_rate",
+                "request_percentage",
+                "controller_mutation_rate",
+            ],
+        }
+    }
+
+    /// The limits that differ from `old`'s; `None` removes one.
+    pub(crate) fn changes_from(&self, old: &Self) -> Vec<(&'static str, Option<f64>)> {
+        let limits = self.keys().iter().map(|key| (*key, self.limit(key)));
+        limits.filter(|(key, limit)| *limit != old.limit(key)).collect()
+    }
+
+    fn limit(&self, key: &str) -> Option<f64> {
+        self.limits.iter().find(|(own, _)| own == key).map(|(_, limit)| *limit)
+    }
+
+    /// The options of `kafka-configs.sh` that name its entity.
+    pub(crate) fn options(&self) -> Vec<(&'static str, Option<&str>)> {
+        let mut options = Vec::new();
+        for (kind, name) in &self.entity {
+            let kind = match &**kind {
+                "user" => "users",
+                "ip" => "ips",
+                _ => "clients",
+            };
+            options.push(("--entity-type", Some(kind)));
+            options
+                .push((if name.is_some() { "--entity-name" } else { "--entity-default" }, name.as_deref()));
+        }
+        options
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(options: Vec<(&str, Option<&str>)>) -> String {
+        let words = options.into_iter().flat_map(|(option, value)| [Some(option), value]).flatten();
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn entries_that_differ_only_in_their_operation_are_one_grant() {
+        let entry = |(permission, operation)| Grant {
+            principal: principal("kim"),
+            host: "*".into(),
+            permission,
+            resource_type: 2,
+            pattern_type: PREFIXED,
+            name: "or".into(),
+            operations: vec![operation],
+        };
+        let grants = Grant::joined([(ALLOW, 8), (DENY, 4), (ALLOW, 3)].into_iter().map(entry));
+        assert_eq!(
+            grants.iter().map(Grant::operation_names).collect::<Vec<_>>(),
+            ["Read, Describe", "Write"]
+        );
+        let expected =
+            "--deny-principal User:kim --operation Write --topic or --resource-pattern-type prefixed";
+        assert_eq!(line(grants[1].options()), expected);
+    }
+
+    #[test]
+    fn only_limits_that_differ_are_changed() {
+        let quota = |limits: &[(&str, f64)]| Quota {
+            limits: limits.iter().map(|(key, limit)| ((*key).into(), *limit)).collect(),
+            ..Quota::default()
+        };
+        let old = quota(&[("producer_byte_rate", 1.0), ("request_percentage", 5.0)]);
+        let new = quota(&[("producer_byte_rate", 1.0), ("consumer_byte_rate", 2.0)]);
+        assert_eq!(new.changes_from(&old), [("consumer_byte_rate", Some(2.0)), ("request_percentage", None)]);
+    }
+
+    #[test]
+    fn an_entity_without_a_name_is_the_default() {
+        let entity = vec![("user".into(), Some("kim".into())), ("client-id".into(), None)];
+        let expected = "--entity-type users --entity-name kim --entity-type clients --entity-default";
+        assert_eq!(line(Quota { entity, limits: Vec::new() }.options()), expected);
+    }
+}

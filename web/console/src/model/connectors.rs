@@ -1,0 +1,99 @@
+//! Connectors and their tasks as Connect's REST API tells of them, with failures first.
+
+use ottla_schema::json::Json;
+
+use super::member::{entries, items, plain};
+use super::settings::Config;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Connector {
+    pub(crate) name: String,
+    /// `source` or `sink`.
+    pub(crate) kind: String,
+    pub(crate) config: Config,
+    /// The connector itself, then its tasks.
+    pub(crate) jobs: Vec<Job>,
+}
+
+/// A connector or one of its tasks, on a worker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Job {
+    /// `None` for the connector.
+    pub(crate) task: Option<i64>,
+    pub(crate) state: String,
+    pub(crate) worker: String,
+    pub(crate) trace: String,
+}
+
+impl Connector {
+    /// Reads the answer of `/connectors?expand=status&expand=info`.
+    pub(crate) fn all(answer: &Json) -> Vec<Self> {
+        let read = |(name, about): (&str, &Json)| Self::new(name, &about["status"], &about["info"]["config"]);
+        let (mut failed, others): (Vec<_>, Vec<_>) =
+            entries(answer).map(read).partition(|it| it.failure().is_some());
+        failed.extend(others);
+        failed
+    }
+
+    pub(crate) fn new(name: &str, status: &Json, config: &Json) -> Self {
+        let job = |job: &Json| Job {
+            task: job["id"].as_i64(),
+            state: plain(&job["state"]),
+            worker: plain(&job["worker_id"]),
+            trace: plain(&job["trace"]),
+        };
+        Self {
+            name: name.to_owned(),
+            kind: plain(&status["type"]),
+            config: Config::of(config),
+            jobs: [&status["connector"]].into_iter().chain(items(&status["tasks"])).map(job).collect(),
+        }
+    }
+
+    /// The first job that has failed.
+    pub(crate) fn failure(&self) -> Option<&Job> {
+        self.jobs.iter().find(|job| job.state == "FAILED")
+    }
+
+    /// Connect calls a connector RUNNING while all its tasks are down; here a failed task counts.
+    pub(crate) fn state(&self) -> &str {
+        &self.failure().unwrap_or(&self.jobs[0]).state
+    }
+
+    /// The tasks that run, and all.
+    pub(crate) fn task_counts(&self) -> (usize, usize) {
+        let tasks = &self.jobs[1..];
+        (tasks.iter().filter(|task| task.state == "RUNNING").count(), tasks.len())
+    }
+}
+
+impl Job {
+    /// The line of the trace that matters: Java's innermost cause, or else the first.
+    pub(crate) fn cause(&self) -> &str {
+        let innermost = self.trace.lines().rev().find_map(|line| line.strip_prefix("Caused by: "));
+        innermost.or(self.trace.lines().next()).unwrap_or_default()
+    }
+}
+
+/// A class without its package.
+pub(crate) fn short_class(class: &str) -> &str {
+    class.rsplit('.').next().unwrap_or(class)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connector_with_a_failed_task_comes_first_with_its_innermost_cause() {
+        let answer = r#"{
+            "a": {"status": {"connector": {"state": "PAUSED"}, "tasks": []}},
+            "b": {"status": {"connector": {"state": "RUNNING"}, "tasks": [{"id": 0, "state": "RUNNING"},
+                {"id": 1, "state": "FAILED", "trace": "Outer\n\tat x\nCaused by: Mid\nCaused by: No table\n\tat y"}]}}
+        }"#;
+        let all = Connector::all(&Json::parse(answer).unwrap());
+        let states: Vec<_> = all.iter().map(|it| (&*it.name, it.state(), it.task_counts())).collect();
+        assert_eq!(states, [("b", "FAILED", (1, 2)), ("a", "PAUSED", (0, 0))]);
+        assert_eq!(all[0].failure().map(|job| (job.task, job.cause())), Some((Some(1), "No table")));
+    }
+}

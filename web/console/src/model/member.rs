@@ -1,0 +1,22 @@
+//! Access to the members of the parts' JSON, where a missing one counts as empty.
+
+use ottla_schema::json::Json;
+
+/// The elements of an array.
+pub(crate) fn items(list: &Json) -> &[Json] {
+    list.as_array().unwrap_or_default()
+}
+
+/// The names and values of an object.
+pub(crate) fn entries(object: &Json) -> impl Iterator<Item = (&str, &Json)> + Clone {
+    object.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
+}
+
+/// A string without its quotes; nothing for null; any other value as JSON.
+pub(crate) fn plain(value: &Json) -> String {
+    match value {
+        Json::Null => String::new(),
+        Json::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}

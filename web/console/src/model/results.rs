@@ -1,0 +1,202 @@
+//! The answer to one statement of SQL as a table, filled while its rows arrive.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use ottla_schema::json::Json;
+
+use super::member::{entries, items, plain};
+use super::script::Kind;
+
+/// A bounded query is ended at so many rows ...
+pub(crate) const ROWS_MAX: usize = 10_000;
+/// ... and a push query keeps its newest.
+const TAIL_ROWS_MAX: usize = 1_000;
+/// The text of all kept rows.
+const BYTES_MAX: usize = 32 << 20;
+const NOTES_MAX: usize = 20;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Results {
+    /// Names and types.
+    pub(crate) columns: Vec<(String, String)>,
+    /// Of a push query, the newest first.
+    pub(crate) rows: VecDeque<Rc<Row>>,
+    /// The rows that have come, also those that are not kept.
+    pub(crate) count: usize,
+    /// The server's sentences, and statements that it quotes.
+    pub(crate) notes: Vec<String>,
+    /// The share of a scan that is done.
+    pub(crate) progress: Option<f64>,
+    /// The query has more rows than are kept.
+    pub(crate) is_full: bool,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Row {
+    pub(crate) cells: Vec<Json>,
+    /// A table's row was deleted.
+    pub(crate) is_tombstone: bool,
+    bytes: usize,
+}
+
+impl Results {
+    /// Takes a line of `/query-stream`. The error is the sentence that ends the query.
+    pub(crate) fn take(&mut self, kind: Kind, line: &str) -> Result<(), String> {
+        if kind == Kind::Print && !line.starts_with('{') {
+            self.columns = vec![("PRINT".to_owned(), String::new())];
+            self.add(kind, Row { cells: vec![line.into()], is_tombstone: false, bytes: line.len() });
+            return Ok(());
+        }
+        let json = Json::parse(line).map_err(|error| error.to_string())?;
+        if let Some(cells) = json.as_array().or(json["tombstone"].as_array()) {
+            self.add(
+                kind,
+                Row { cells: cells.to_vec(), is_tombstone: json.as_array().is_none(), bytes: line.len() },
+            );
+        } else if let Some(names) = json["columnNames"].as_array() {
+            let types = items(&json["columnTypes"]).iter().map(plain);
+            self.columns = names.iter().map(plain).zip(types).collect();
+        } else if let [done, total] = items(&json["progress"]) {
+            self.progress =
+                done.as_i64().zip(total.as_i64()).map(|(done, total)| done as f64 / total.max(1) as f64);
+        } else if let Some(notice) = json["notice"].as_str() {
+            self.notes.drain(..self.notes.len().saturating_sub(NOTES_MAX - 1));
+            self.notes.push(notice.to_owned());
+        } else if let Some(message) = json["message"].as_str() {
+            return Err(message.to_owned());
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, kind: Kind, row: Row) {
+        if kind == Kind::Bounded && (self.rows.len() >= ROWS_MAX || self.bytes > BYTES_MAX) {
+            self.is_full = true;
+            return;
+        }
+        (self.count, self.bytes) = (self.count + 1, self.bytes + row.bytes);
+        if matches!(kind, Kind::Bounded | Kind::Other) {
+            return self.rows.push_back(Rc::new(row));
+        }
+        self.rows.push_front(Rc::new(row));
+        while self.rows.len() > TAIL_ROWS_MAX || (self.bytes > BYTES_MAX && self.rows.len() > 1) {
+            self.bytes -= self.rows.pop_back().map_or(0, |oldest| oldest.bytes);
+        }
+    }
+
+    /// Takes an entity of `/ksql`. Its first list of objects is the table, and its sentences and
+    /// plans are notes.
+    pub(crate) fn take_entity(&mut self, entity: &Json) {
+        let inner = ["commandStatus", "sourceDescription", "queryDescription", "status"];
+        let about = inner.iter().find_map(|name| entity.get(name)).unwrap_or(entity);
+        let texts =
+            ["message", "description", "statement", "executionPlan", "topology"].map(|name| &about[name]);
+        let errors = items(&about["queryErrors"]).iter().map(|error| &error["errorMessage"]);
+        let warnings = items(&entity["warnings"]).iter().map(|warning| &warning["message"]);
+        self.notes.extend(errors.chain(warnings).chain(texts).map(plain).filter(|text| !text.is_empty()));
+
+        let is_table = |list: &&Json| items(list).first().is_some_and(|first| first.as_object().is_some());
+        let mut lists = entries(about).filter(|(name, _)| *name != "warnings").map(|(_, list)| list);
+        let rows: Vec<Json> = match about.get("fields") {
+            Some(fields) => items(fields).iter().map(field).collect(),
+            None => {
+                match lists.clone().find(is_table).or_else(|| lists.find(|list| list.as_array().is_some())) {
+                    Some(list) => items(list).to_vec(),
+                    None if self.notes.is_empty() => vec![about.clone()],
+                    None => Vec::new(),
+                }
+            }
+        };
+        for (name, _) in rows.iter().flat_map(entries) {
+            if !self.columns.iter().any(|(known, _)| known == name) && !["@type", "warnings"].contains(&name)
+            {
+                self.columns.push((name.to_owned(), String::new()));
+            }
+        }
+        for row in &rows {
+            let cells = self.columns.iter().map(|(name, _)| row[name.as_str()].clone()).collect();
+            self.add(Kind::Other, Row { cells, is_tombstone: false, bytes: 0 });
+        }
+    }
+
+    /// One object on each line, without loss.
+    pub(crate) fn json_lines(&self) -> String {
+        let line = |row: &Rc<Row>| {
+            let names = self.columns.iter().map(|(name, _)| name.as_str());
+            format!("{}\n", Json::object(names.zip(row.cells.iter().cloned())))
+        };
+        self.rows.iter().map(line).collect()
+    }
+}
+
+fn field(field: &Json) -> Json {
+    let role = field["type"].as_str().map(|role| format!(" {role}")).unwrap_or_default();
+    Json::object([
+        ("name", field["name"].clone()),
+        ("type", (type_of(&field["schema"]) + &role).as_str().into()),
+    ])
+}
+
+/// The depth is bounded by the parser of JSON.
+fn type_of(schema: &Json) -> String {
+    let (name, parameters) = (plain(&schema["type"]), &schema["parameters"]);
+    let member = |field: &Json| format!("{} {}", plain(&field["name"]), type_of(&field["schema"]));
+    match &*name {
+        "ARRAY" => format!("ARRAY<{}>", type_of(&schema["memberSchema"])),
+        "MAP" => format!("MAP<STRING, {}>", type_of(&schema["memberSchema"])),
+        "DECIMAL" => format!("DECIMAL({}, {})", parameters["precision"], parameters["scale"]),
+        "STRUCT" => {
+            format!("STRUCT<{}>", items(&schema["fields"]).iter().map(member).collect::<Vec<_>>().join(", "))
+        }
+        _ => name,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEAD: &str = r#"{"columnNames":["ID","PRICE"],"columnTypes":["BIGINT","DECIMAL(9, 2)"]}"#;
+
+    #[test]
+    fn numbers_keep_their_digits() {
+        let mut results = Results::default();
+        for line in [HEAD, "[9223372036854775807,4.50]", r#"{"notice":"1 skipped"}"#, r#"{"progress":[1,4]}"#]
+        {
+            results.take(Kind::Bounded, line).unwrap();
+        }
+        assert_eq!(results.json_lines(), "{\"ID\":9223372036854775807,\"PRICE\":4.50}\n");
+        assert_eq!((&*results.notes[0], results.progress), ("1 skipped", Some(0.25)));
+        assert_eq!(results.take(Kind::Bounded, r#"{"message":"No memory"}"#), Err("No memory".into()));
+    }
+
+    #[test]
+    fn a_bounded_query_keeps_its_first_rows_and_a_push_query_its_last() {
+        let filled = |kind| {
+            let mut results = Results::default();
+            (0..=ROWS_MAX).for_each(|number| results.take(kind, &format!("[{number}]")).unwrap());
+            (results.rows.len(), results.count, results.rows[0].cells[0].as_i64(), results.is_full)
+        };
+        assert_eq!(filled(Kind::Bounded), (ROWS_MAX, ROWS_MAX, Some(0), true));
+        assert_eq!(filled(Kind::Push), (TAIL_ROWS_MAX, ROWS_MAX + 1, Some(ROWS_MAX as i64), false));
+    }
+
+    #[test]
+    fn entities_become_tables_and_notes() {
+        let taken = |entity: &str| {
+            let mut results = Results::default();
+            results.take_entity(&Json::parse(entity).unwrap());
+            results.json_lines() + &results.notes.concat()
+        };
+        assert_eq!(taken(r#"{"commandStatus":{"message":"Stream created"}}"#), "Stream created");
+        assert_eq!(
+            taken(r#"{"@type":"streams","streams":[{"name":"S"}],"warnings":[]}"#),
+            "{\"name\":\"S\"}\n"
+        );
+        assert_eq!(taken(r#"{"@type":"streams","streams":[],"warnings":[]}"#), "");
+        let described = r#"{"sourceDescription":{"statement":"CREATE","fields":[
+            {"name":"K","type":"KEY","schema":{"type":"ARRAY","memberSchema":{"type":"BIGINT"}}}]}}"#;
+        assert_eq!(taken(described), "{\"name\":\"K\",\"type\":\"ARRAY<BIGINT> KEY\"}\nCREATE");
+    }
+}

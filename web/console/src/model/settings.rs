@@ -1,0 +1,206 @@
+//! A connector's configuration, the settings that its plugin defines, and which are secret.
+
+use ottla_auth::properties::parse_properties;
+use ottla_schema::json::Json;
+
+use super::member::{entries, items, plain};
+
+pub(crate) const NAME: &str = "name";
+pub(crate) const CLASS: &str = "connector.class";
+/// Stands for a secret, also in the answers of Ottla's worker.
+const HIDDEN: &str = "[hidden]";
+/// Java's worker shows every value, and plugins often define a secret as a plain string.
+const SECRET_ENDS: [&str; 12] = [
+    "password",
+    "passwd",
+    "passphrase",
+    "secret",
+    "secret.key",
+    "access.key",
+    "token",
+    "api.key",
+    "apikey",
+    "private.key",
+    "jaas.config",
+    "user.info",
+];
+/// Connect ranks them low, but most first connectors fail for them.
+const CONVERTERS: [&str; 2] = ["key.converter", "value.converter"];
+
+/// Keys and values, in the order in which they were given.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Config(pub(crate) Vec<(String, String)>);
+
+/// One field of a connector's form.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Setting {
+    pub(crate) key: String,
+    /// `STRING`, `PASSWORD`, `LIST` and so on.
+    pub(crate) kind: String,
+    pub(crate) is_required: bool,
+    pub(crate) default: String,
+    /// `HIGH`, `MEDIUM` or `LOW`; empty for a key that the plugin does not define.
+    pub(crate) importance: String,
+    pub(crate) documentation: String,
+    pub(crate) group: String,
+    pub(crate) choices: Vec<String>,
+    pub(crate) errors: Vec<String>,
+}
+
+impl Config {
+    pub(crate) fn of(object: &Json) -> Self {
+        Self(entries(object).map(|(key, value)| (key.to_owned(), plain(value))).collect())
+    }
+
+    /// Reads a connector's file: properties, a JSON configuration, or a body of `POST /connectors`.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim_start_matches('\u{feff}');
+        let mut config = Self::default();
+        if text.trim_start().starts_with('{') {
+            let json = Json::parse(text).map_err(|error| error.to_string())?;
+            config = Self::of(json.get("config").unwrap_or(&json));
+            json[NAME].as_str().into_iter().for_each(|name| config.set(NAME, name));
+        } else {
+            let properties = parse_properties(text).map_err(|error| error.to_string())?;
+            properties.iter().for_each(|property| config.set(&property.key, &property.value));
+        }
+        Ok(config)
+    }
+
+    pub(crate) fn get(&self, key: &str) -> &str {
+        self.0.iter().find(|(own, _)| own == key).map_or("", |(_, value)| value)
+    }
+
+    /// An empty value removes the key, so that its default holds.
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
+        match self.0.iter().position(|(own, _)| own == key) {
+            Some(at) if value.is_empty() => _ = self.0.remove(at),
+            Some(at) => value.clone_into(&mut self.0[at].1),
+            None if value.is_empty() => {}
+            None => self.0.push((key.to_owned(), value.to_owned())),
+        }
+    }
+
+    pub(crate) fn json(&self) -> Json {
+        Json::object(self.0.iter().map(|(key, value)| (key.as_str(), value.as_str().into())))
+    }
+
+    /// The configuration as it may be shown.
+    pub(crate) fn masked(&self, settings: &[Setting]) -> Self {
+        let shown = |(key, value): &(String, String)| {
+            (key.clone(), if is_secret(settings, key, value) { HIDDEN } else { value }.to_owned())
+        };
+        Self(self.0.iter().map(shown).collect())
+    }
+}
+
+/// Whether a value is a secret or holds one. A placeholder of a provider or the worker is none.
+pub(crate) fn is_secret(settings: &[Setting], key: &str, value: &str) -> bool {
+    let authority = value.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+    let has_login =
+        authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'));
+    let is_placeholder = value.contains(HIDDEN) || (value.starts_with("${") && value.ends_with('}'));
+    !is_placeholder
+        && (is_secret_key(settings, key) || has_login || value.to_ascii_lowercase().contains("password="))
+}
+
+pub(crate) fn is_secret_key(settings: &[Setting], key: &str) -> bool {
+    let lower = key.to_ascii_lowercase();
+    SECRET_ENDS.iter().any(|end| lower.ends_with(end))
+        || settings.iter().any(|setting| setting.key == key && setting.kind == "PASSWORD")
+}
+
+impl Setting {
+    /// Reads the answer of `/connector-plugins/CLASS/config/validate`: the name first, then the
+    /// plugin's own settings, then those of every connector.
+    pub(crate) fn validated(answer: &Json) -> Vec<Self> {
+        let shown =
+            items(&answer["configs"]).iter().filter(|it| it["value"]["visible"].as_bool() != Some(false));
+        let all = shown.map(|it| Self::new(&it["definition"], &it["value"]));
+        let (common, mut settings): (Vec<_>, Vec<_>) = all.partition(|it| it.group == "Common");
+        for setting in common {
+            let at = if [NAME, "topics"].contains(&&*setting.key) {
+                usize::from(setting.key != NAME)
+            } else {
+                usize::MAX
+            };
+            settings.insert(at.min(settings.len()), setting);
+        }
+        settings
+    }
+
+    pub(crate) fn new(definition: &Json, value: &Json) -> Self {
+        let texts = |list: &Json| items(list).iter().map(plain).collect::<Vec<_>>();
+        let kind = plain(&definition["type"]);
+        Self {
+            key: plain(definition.get("name").unwrap_or(&value["name"])),
+            is_required: definition["required"].as_bool() == Some(true),
+            default: plain(&definition["default_value"]),
+            importance: plain(&definition["importance"]),
+            documentation: plain(&definition["documentation"]),
+            group: plain(&definition["group"]),
+            choices: if kind == "BOOLEAN" {
+                vec!["true".into(), "false".into()]
+            } else {
+                texts(&value["recommended_values"])
+            },
+            errors: texts(&value["errors"]),
+            kind,
+        }
+    }
+
+    /// Whether the form shows it at once.
+    pub(crate) fn is_essential(&self) -> bool {
+        self.is_required || self.importance == "HIGH" || CONVERTERS.contains(&&*self.key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connectors_file_is_read_in_each_form() {
+        for text in [
+            "\u{feff}# a file\r\nname=a\r\ntasks.max = 2\r\n",
+            r#"{"name": "a", "tasks.max": 2}"#,
+            r#" {"name": "a", "config": {"tasks.max": "2"}}"#,
+        ] {
+            let config = Config::parse(text).unwrap();
+            assert_eq!((config.get(NAME), config.get("tasks.max"), config.0.len()), ("a", "2", 2), "{text}");
+        }
+        assert!(Config::parse("{\"a\": ").unwrap_err().contains("line 1"));
+    }
+
+    #[test]
+    fn secrets_are_masked_by_type_by_name_and_in_addresses() {
+        let settings = [Setting { key: "pin".into(), kind: "PASSWORD".into(), ..Setting::default() }];
+        for (key, value, is_masked) in [
+            ("pin", "1234", true),
+            ("aws.secret.access.key", "x", true),
+            ("url", "jdbc:mysql://db/shop?user=a&Password=x", true),
+            ("url", "postgres://a:x@db/shop", true),
+            ("url", "postgres://a:[hidden]@db/shop", false),
+            ("url", "postgres://a@db:5432/shop", false),
+            ("pin", "${file:/secrets:pin}", false),
+        ] {
+            let masked = Config(vec![(key.into(), value.into())]).masked(&settings);
+            assert_eq!(masked.get(key), if is_masked { HIDDEN } else { value });
+        }
+    }
+
+    #[test]
+    fn the_form_begins_with_the_name_and_the_plugins_own_settings() {
+        let answer = r#"{"configs": [
+            {"definition": {"name": "name", "group": "Common", "required": true}, "value": {"errors": ["Missing"]}},
+            {"definition": {"name": "tasks.max.enforce", "group": "Common", "type": "BOOLEAN"}, "value": {}},
+            {"definition": {"name": "topics", "group": "Common", "importance": "HIGH"}, "value": {}},
+            {"definition": {"name": "unseen"}, "value": {"visible": false}},
+            {"definition": {"name": "file", "importance": "HIGH"}, "value": {}}
+        ]}"#;
+        let settings = Setting::validated(&Json::parse(answer).unwrap());
+        let keys: Vec<_> = settings.iter().map(|it| (&*it.key, it.is_essential())).collect();
+        assert_eq!(keys, [("name", true), ("topics", true), ("file", true), ("tasks.max.enforce", false)]);
+        assert_eq!((settings[0].errors.len(), settings[3].choices.len()), (1, 2));
+    }
+}

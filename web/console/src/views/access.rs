@@ -1,0 +1,28 @@
+//! The cluster's ACLs, its users of SCRAM, and its quotas.
+
+mod acls;
+mod quotas;
+mod users;
+
+use ottla_auth::scram::Scram;
+
+use super::dialogs::use_dialogs;
+use crate::prelude::*;
+
+#[component]
+pub(super) fn Access() -> Html {
+    let (route, dialogs) = (use_route(), use_dialogs());
+    let names = [("", t("ACL", "ACLs")), ("users", t("사용자", "Users")), ("quotas", t("쿼터", "Quotas"))];
+    let (add, list) = match route.get("tab") {
+        "users" => (
+            primary(t("사용자 추가", "Add a user"), users::opens(&dialogs, "", Scram::Sha512)),
+            html! { <users::Users/> },
+        ),
+        "quotas" => (
+            primary(t("쿼터 추가", "Add a quota"), quotas::opens(&dialogs, None)),
+            html! { <quotas::Quotas/> },
+        ),
+        _ => (primary(t("ACL 추가", "Add an ACL"), acls::opens(&dialogs)), html! { <acls::Acls/> }),
+    };
+    page(t("권한", "Access"), None, add, all([tabs(&route, "tab", &names), list, dialogs.view()]))
+}

@@ -1,0 +1,161 @@
+//! The quotas of users, clients and addresses.
+
+use ottla_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use ottla_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+
+use crate::model::access::Quota;
+use crate::model::settings::Config;
+use crate::prelude::*;
+use crate::views::dialogs::{Dialogs, Request, use_dialogs, with_options};
+
+#[component]
+pub(super) fn Quotas() -> Html {
+    let dialogs = use_dialogs();
+    let body = use_load((), 0, |()| describe()).show(|quotas| {
+        let dialogs = dialogs.clone();
+        let limits = |quota: &Quota| {
+            let limit = |(key, limit): &(String, f64)| el("span", "limit", [text(format!("{key}={limit}"))]);
+            quota.limits.iter().map(limit).collect()
+        };
+        let sentence = t(
+            "쿼터가 없습니다. 어떤 클라이언트도 제한받지 않습니다.",
+            "No quota yet, so no client is throttled.",
+        );
+        Table::new(t("쿼터", "Quotas"), quotas)
+            .text(t("대상", "Entity"), entity)
+            .column(t("제한", "Limits"), limits)
+            .class("mono")
+            .column(t("작업", "Action"), move |it| small(t("수정", "Edit"), opens(&dialogs, Some(it))))
+            .narrow()
+            .search(entity)
+            .empty(empty(sentence, None))
+            .view()
+    });
+    all([body, dialogs.view()])
+}
+
+fn entity(quota: &Quota) -> String {
+    let part = |(kind, name): &(String, Option<String>)| {
+        format!("{kind} {}", name.as_deref().unwrap_or("<default>"))
+    };
+    quota.entity.iter().map(part).collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn opens(dialogs: &Dialogs, quota: Option<&Quota>) -> Callback<()> {
+    let quota = quota.cloned().unwrap_or_default();
+    dialogs.opens(move |on_close| html! { <Limits old={quota.clone()} {on_close}/> })
+}
+
+#[derive(PartialEq, Properties)]
+struct LimitsProps {
+    /// Without an entity for a new one.
+    old: Quota,
+    on_close: Callback<()>,
+}
+
+#[component]
+fn Limits(LimitsProps { old, on_close }: &LimitsProps) -> Html {
+    let kinds = use_state(|| "user".to_owned());
+    // The names of the entity by their types, and the limits by their keys.
+    let typed = use_state(|| {
+        Config(old.limits.iter().map(|(key, limit)| (key.clone(), limit.to_string())).collect())
+    });
+    let field = |key: &str| {
+        let own = key.to_owned();
+        Field::new(key, typed.get(key), edit(&typed, move |all, value: String| all.set(&own, &value)))
+    };
+    let (mut new, mut fields) = (Quota { entity: old.entity.clone(), limits: Vec::new() }, Vec::new());
+    if old.entity.is_empty() {
+        let choices = ["user", "client-id", "user + client-id", "ip"].map(|kinds| (kinds, kinds));
+        let mut naming = vec![Field::of(t("대상", "Entity"), &kinds).select(&choices)];
+        for kind in kinds.split(" + ") {
+            let name = Some(typed.get(kind).trim()).filter(|name| !name.is_empty());
+            new.entity.push((kind.to_owned(), name.map(str::to_owned)));
+            naming.push(field(kind).placeholder("<default>").text());
+        }
+        fields.push(el("div", "grid-2", naming));
+    }
+    let (mut limits, mut is_valid) = (Vec::new(), true);
+    for key in new.keys() {
+        let written = typed.get(key).trim();
+        let limit = written.parse::<f64>().ok().filter(|limit| limit.is_finite() && *limit > 0.0);
+        let is_wrong = limit.is_none() && !written.is_empty();
+        let error = is_wrong.then(|| t!("0보다 큰 수를 적으세요.", "Give a number above 0."));
+        is_valid &= !is_wrong;
+        new.limits.extend(limit.map(|limit| ((*key).to_owned(), limit)));
+        limits.push(field(key).placeholder(t("제한 없음", "No limit")).hint(unit(key)).error(error).text());
+    }
+    fields.push(el("div", "grid-2", limits));
+
+    let changes = new.changes_from(old);
+    let title = if old.entity.is_empty() {
+        t!("쿼터 추가", "Add a quota")
+    } else {
+        t!("쿼터: {}", "Quota of {}", entity(old))
+    };
+    let (command, is_ready) = (tool(&new, &changes), is_valid && !changes.is_empty());
+    let run = action(move || alter(new.clone(), changes.clone()));
+    Request::new(title, t("저장", "Save"), command, run).ready(is_ready).view(on_close.clone(), all(fields))
+}
+
+fn unit(key: &str) -> &'static str {
+    match key {
+        "request_percentage" => {
+            t("broker마다, 스레드 하나의 시간에 대한 %", "Per cent of one thread's time, at each broker")
+        }
+        "controller_mutation_rate" => {
+            t("초당 만들거나 지우는 파티션", "Partitions made or deleted each second")
+        }
+        "connection_creation_rate" => {
+            t("broker마다 초당 새 연결", "New connections each second, at each broker")
+        }
+        _ => t("broker마다 초당 바이트", "Bytes each second, at each broker"),
+    }
+}
+
+fn tool(quota: &Quota, changes: &[(&str, Option<f64>)]) -> Command {
+    let added: Vec<_> =
+        changes.iter().filter_map(|(key, limit)| Some(format!("{key}={}", (*limit)?))).collect();
+    let deleted: Vec<_> = changes.iter().filter(|(_, limit)| limit.is_none()).map(|(key, _)| *key).collect();
+    let lists = [("--add-config", added.join(",")), ("--delete-config", deleted.join(","))];
+    let command = with_options(Command::tool("kafka-configs.sh").flag("--alter"), quota.options());
+    lists
+        .iter()
+        .filter(|(_, list)| !list.is_empty())
+        .fold(command, |command, (name, list)| command.option(name, list))
+}
+
+async fn describe() -> Outcome<Vec<Quota>> {
+    let request = DescribeClientQuotasRequest { components: Vec::new(), strict: false };
+    let response = kafka::ask(To::Any, (0, 1), request).await?;
+    check(response.error_code, response.error_message.as_ref(), || Acl::cluster("DescribeConfigs"))?;
+    let quotas = response.entries.iter().flatten().map(|entry| Quota {
+        entity: entry
+            .entity
+            .iter()
+            .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)))
+            .collect(),
+        limits: entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect(),
+    });
+    Ok(quotas.collect())
+}
+
+async fn alter(quota: Quota, changes: Vec<(&'static str, Option<f64>)>) -> Outcome<()> {
+    let entity = quota.entity.into_iter();
+    let entity =
+        entity.map(|(kind, name)| EntityData { entity_type: kind.into(), entity_name: name.map(Into::into) });
+    let ops = changes.into_iter();
+    let ops = ops.map(|(key, limit)| OpData {
+        key: key.into(),
+        value: limit.unwrap_or(0.0),
+        remove: limit.is_none(),
+    });
+    let entries = vec![EntryData { entity: entity.collect(), ops: ops.collect() }];
+    let results =
+        kafka::ask(To::Controller, (0, 1), AlterClientQuotasRequest { entries, validate_only: false })
+            .await?
+            .entries;
+    results
+        .iter()
+        .try_for_each(|it| check(it.error_code, it.error_message.as_ref(), || Acl::cluster("AlterConfigs")))
+}

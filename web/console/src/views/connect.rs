@@ -1,0 +1,105 @@
+//! Connect's connectors, those that have failed first, and the plugins for new ones.
+
+mod connector;
+mod form;
+
+pub(super) use self::connector::ConnectorPage;
+pub(super) use self::form::ConnectorForm;
+use super::dialogs::{link_button, named};
+use crate::model::connectors::{Connector, Job, short_class};
+use crate::model::member::{items, plain};
+use crate::model::settings::CLASS;
+use crate::prelude::*;
+
+const EVERY_MS: u32 = 3_000;
+
+#[component]
+pub(super) fn Connect() -> Html {
+    let connectors = use_load((), EVERY_MS, |()| async {
+        Ok(Connector::all(&http::get(Part::Connect, "connectors?expand=status&expand=info").await?))
+    });
+    let body = connectors.show(|connectors| {
+        let sentence = t(
+            "아직 커넥터가 없습니다. 아래에서 플러그인을 고르세요.",
+            "No connector yet. Choose a plugin below to make one.",
+        );
+        let table = Table::new(t("커넥터", "Connectors"), connectors)
+            .column(t("커넥터", "Connector"), |it| named("connector", &it.name))
+            .by_text(|it| it.name.clone())
+            .column(t("상태", "State"), |it| state_badge(it.state()))
+            .class("state")
+            .by_text(|it| it.state().to_owned())
+            .column(t("태스크", "Tasks"), |it| words(&task_share(it)))
+            .class("right")
+            .narrow()
+            .text(t("플러그인", "Plugin"), |it| short_class(it.config.get(CLASS)).to_owned())
+            .minor()
+            .column(t("실패 원인", "Cause of failure"), |it| {
+                el("span", "clamped", [text(it.failure().map_or("", Job::cause))])
+            })
+            .wide()
+            .minor()
+            .search(|it| format!("{} {}", it.name, it.config.get(CLASS)))
+            .empty(empty(sentence, None));
+        all([
+            summary(connectors),
+            table.view(),
+            section(t("새 커넥터", "New connector"), html! { <Plugins/> }),
+        ])
+    });
+    let new = || link_button("button go", &Route::to("connector-form"), t("새 커넥터", "New connector"));
+    page("Connect", None, when(connectors.value().is_some(), new), body)
+}
+
+fn summary(connectors: &[Connector]) -> Html {
+    let Some(first) = connectors.first() else { return Html::default() };
+    let count = format::counted(connectors.len(), "커넥터", "connector");
+    match (&first.name, connectors.iter().filter(|it| it.failure().is_some()).count()) {
+        (_, 0) => headline(Tone::Good, t("실패한 커넥터가 없습니다", "No connector has failed"), count),
+        (name, 1) => headline(Tone::Bad, t!("실패한 커넥터: {name}", "{name} has failed"), count),
+        (_, failed) => headline(
+            Tone::Bad,
+            t!("커넥터 {failed}개가 실패했습니다", "{failed} connectors have failed"),
+            count,
+        ),
+    }
+}
+
+fn task_share(connector: &Connector) -> String {
+    let (running, all) = connector.task_counts();
+    format!("{running} / {all}")
+}
+
+fn state_badge(state: &str) -> Html {
+    let tone = match state {
+        "RUNNING" => Tone::Good,
+        "FAILED" => Tone::Bad,
+        "PAUSED" | "STOPPED" => Tone::Plain,
+        _ => Tone::Warn,
+    };
+    badge(tone, state)
+}
+
+fn connector_path(name: &str) -> String {
+    format!("connectors/{}", http::segment(name))
+}
+
+#[component]
+fn Plugins() -> Html {
+    use_load((), 0, |()| http::get(Part::Connect, "connector-plugins")).show(|plugins| {
+        let of_type = |kind: &str, title: &str| {
+            let plugins = items(plugins).iter().filter(|plugin| plugin["type"].as_str() == Some(kind));
+            let links = plugins.map(|plugin| {
+                let class = plain(&plugin["class"]);
+                link(&Route::to("connector-form").with("class", &class), text(short_class(&class)))
+            });
+            el("div", "plugins", [muted(title), el("div", "row", links.collect::<Vec<_>>())])
+        };
+        let sources = of_type("source", t("Source: 바깥에서 토픽으로", "Sources write into topics"));
+        el(
+            "div",
+            "grid-2",
+            [sources, of_type("sink", t("Sink: 토픽에서 바깥으로", "Sinks read from topics"))],
+        )
+    })
+}

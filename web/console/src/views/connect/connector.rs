@@ -1,0 +1,182 @@
+//! One connector: why it has failed, its tasks and its configuration.
+
+use super::{EVERY_MS, connector_path, state_badge, task_share};
+use crate::model::connectors::{Connector, Job, short_class};
+use crate::model::member::{items, plain};
+use crate::model::settings::{CLASS, Setting};
+use crate::prelude::*;
+use crate::views::dialogs::{Call, Dialogs, Request, link_button, named, use_dialogs};
+
+/// The tasks of one connector mostly fail alike.
+const TRACES_MAX: usize = 3;
+
+#[component]
+pub(crate) fn ConnectorPage() -> Html {
+    let (name, dialogs) = (use_route().get("name").to_owned(), use_dialogs());
+    let loaded = use_load(name.clone(), EVERY_MS, |name| async move {
+        let path = connector_path(&name);
+        let config = http::get(Part::Connect, &format!("{path}/config")).await?;
+        let status = match http::get(Part::Connect, &format!("{path}/status")).await {
+            // A new connector has no status until a worker has started it.
+            Err(Problem::Http(404, _)) => {
+                Json::object([("connector", Json::object([("state", "UNASSIGNED".into())]))])
+            }
+            status => status?,
+        };
+        // A worker may have the tracking of topics turned off.
+        let topics = http::get(Part::Connect, &format!("{path}/topics")).await.unwrap_or_default();
+        Ok((
+            Connector::new(&name, &status, &config),
+            items(&topics[&*name]["topics"]).iter().map(plain).collect::<Vec<_>>(),
+        ))
+    });
+    let class = loaded.value().map(|loaded| loaded.0.config.get(CLASS).to_owned()).unwrap_or_default();
+    let settings = use_load(class, 0, definitions);
+
+    let actions = loaded.value().map(|loaded| actions(&dialogs, &loaded.0));
+    let body = loaded.show(|loaded| {
+        let (connector, topics) = &**loaded;
+        all([
+            failures(connector),
+            summary(connector, topics),
+            section(t("태스크", "Tasks"), jobs(&dialogs, connector)),
+            section(t("설정", "Configuration"), settings.show(|settings| configuration(connector, settings))),
+        ])
+    });
+    page(
+        &name,
+        Some((Route::to("connect"), "Connect")),
+        actions.unwrap_or_default(),
+        all([body, dialogs.view()]),
+    )
+}
+
+/// They say which values are secret. A connector whose plugin is gone has none.
+async fn definitions(class: String) -> Outcome<Vec<Setting>> {
+    if class.is_empty() {
+        return Ok(Vec::new());
+    }
+    match http::get(Part::Connect, &format!("connector-plugins/{}/config", http::segment(&class))).await {
+        Err(Problem::Http(400 | 404, _)) => Ok(Vec::new()),
+        answer => {
+            Ok(items(&answer?).iter().map(|definition| Setting::new(definition, &Json::Null)).collect())
+        }
+    }
+}
+
+fn job_name(job: &Job) -> String {
+    match job.task {
+        Some(task) => t!("태스크 {task}", "Task {task}"),
+        None => t!("커넥터", "The connector"),
+    }
+}
+
+fn failures(connector: &Connector) -> Html {
+    let mut shown: Vec<&Job> = Vec::new();
+    for job in connector.jobs.iter().filter(|job| job.state == "FAILED") {
+        if shown.len() < TRACES_MAX && shown.iter().all(|other| other.cause() != job.cause()) {
+            shown.push(job);
+        }
+    }
+    let failure = |job: &Job| {
+        let name = job_name(job);
+        // Java's cause lies deep in its trace; ours is the trace's beginning.
+        let cause = if job.trace.starts_with(job.cause()) { "" } else { job.cause() };
+        all([headline(Tone::Bad, t!("{name} 실패", "{name} has failed"), cause), block(&job.trace)])
+    };
+    shown.into_iter().map(failure).collect()
+}
+
+fn summary(connector: &Connector, topics: &[String]) -> Html {
+    let topics: Vec<_> = topics.iter().map(|topic| named("topic", topic)).collect();
+    let mut all = vec![
+        (t("상태", "State"), state_badge(connector.state())),
+        (t("실행 중인 태스크", "Running tasks"), words(&task_share(connector))),
+        (t("플러그인", "Plugin"), text(short_class(connector.config.get(CLASS)))),
+        (t("토픽", "Topics"), if topics.is_empty() { muted("–") } else { el("span", "row", topics) }),
+    ];
+    if connector.kind == "sink" {
+        let group = match connector.config.get("consumer.override.group.id") {
+            "" => format!("connect-{}", connector.name),
+            own => own.to_owned(),
+        };
+        all.push((t("그룹과 lag", "Group and lag"), named("group", &group)));
+    }
+    facts(all)
+}
+
+fn request(name: &str, verb: &'static str, method: &'static str, rest: &str) -> Request {
+    let call = Call::new(Part::Connect, method, connector_path(name) + rest, None);
+    Request::rest(format!("{verb}: {name}"), verb, call)
+}
+
+fn actions(dialogs: &Dialogs, connector: &Connector) -> Html {
+    let (name, restart) = (&connector.name, t("재시작", "Restart"));
+    let restart = match connector.failure() {
+        Some(_) => {
+            let note = t("실패한 것만 다시 시작합니다.", "Only the failed ones start again.");
+            let request = request(name, restart, "POST", "/restart?includeTasks=true&onlyFailed=true");
+            primary(restart, dialogs.confirms(request.note(note)))
+        }
+        None => {
+            let note =
+                t("커넥터와 모든 태스크를 다시 시작합니다.", "The connector and all its tasks start again.");
+            button(
+                restart,
+                dialogs.confirms(request(name, restart, "POST", "/restart?includeTasks=true").note(note)),
+            )
+        }
+    };
+    let (verb, path, note) = match &*connector.jobs[0].state {
+        "PAUSED" | "STOPPED" => {
+            (t("재개", "Resume"), "/resume", t("멈춘 곳에서 이어 갑니다.", "It goes on where it stood."))
+        }
+        _ => (
+            t("일시 정지", "Pause"),
+            "/pause",
+            t("재개할 때까지 레코드를 옮기지 않습니다.", "It moves no records until it is resumed."),
+        ),
+    };
+    let deletion =
+        request(name, t("삭제", "Delete"), "DELETE", "").typed(name).then(Route::to("connect")).note(t(
+            "커넥터와 그 설정이 사라집니다. 토픽과 offset은 남습니다.",
+            "The connector and its configuration are lost. Its topics and offsets stay.",
+        ));
+    all([
+        restart,
+        button(verb, dialogs.confirms(request(name, verb, "PUT", path).note(note))),
+        link_button("button", &Route::to("connector-form").with("name", name), t("수정", "Edit")),
+        danger(t("삭제", "Delete"), dialogs.confirms(deletion)),
+    ])
+}
+
+fn jobs(dialogs: &Dialogs, connector: &Connector) -> Html {
+    let (dialogs, name) = (dialogs.clone(), connector.name.clone());
+    let restart = move |job: &Job| {
+        let path = job.task.map(|task| format!("/tasks/{task}")).unwrap_or_default() + "/restart";
+        small(t("재시작", "Restart"), dialogs.confirms(request(&name, t("재시작", "Restart"), "POST", &path)))
+    };
+    Table::new(t("태스크", "Tasks"), &Rc::new(connector.jobs.clone()))
+        .column(t("이름", "Name"), |job| words(&job_name(job)))
+        .column(t("상태", "State"), |job| state_badge(&job.state))
+        .class("state")
+        .text("Worker", |job| job.worker.clone())
+        .medium()
+        .minor()
+        .column(t("실패 원인", "Cause of failure"), |job| el("span", "clamped", [text(job.cause())]))
+        .wide()
+        .minor()
+        .column(t("작업", "Action"), restart)
+        .narrow()
+        .view()
+}
+
+fn configuration(connector: &Connector, settings: &[Setting]) -> Html {
+    Table::new(t("설정", "Configuration"), &Rc::new(connector.config.masked(settings).0))
+        .text(t("키", "Key"), |(key, _)| key.clone())
+        .class("mono")
+        .wide()
+        .text(t("값", "Value"), |(_, value)| value.clone())
+        .class("mono")
+        .view()
+}

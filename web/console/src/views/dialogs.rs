@@ -1,0 +1,134 @@
+//! The one dialog that a page has open, and changes that need nothing but a confirmation.
+
+use crate::prelude::*;
+use crate::ui::change::Action;
+
+/// Opens a page's dialogs. They stand outside of its loaded data, which may go while one is open.
+#[derive(Clone)]
+pub(super) struct Dialogs(UseStateHandle<Html>);
+
+#[hook]
+pub(super) fn use_dialogs() -> Dialogs {
+    Dialogs(use_state(Html::default))
+}
+
+impl Dialogs {
+    /// `dialog` gets the callback that closes it.
+    pub(super) fn opens(&self, dialog: impl Fn(Callback<()>) -> Html + 'static) -> Callback<()> {
+        self.opens_boxed(Box::new(dialog))
+    }
+
+    fn opens_boxed(&self, dialog: Box<dyn Fn(Callback<()>) -> Html>) -> Callback<()> {
+        let (open, close) = (self.0.setter(), set(&self.0, Html::default()));
+        Callback::from(move |()| open.set(dialog(close.clone())))
+    }
+
+    pub(super) fn confirms(&self, request: Request) -> Callback<()> {
+        self.opens(move |on_close| request.clone().view(on_close, Html::default()))
+    }
+
+    pub(super) fn view(&self) -> Html {
+        (*self.0).clone()
+    }
+}
+
+/// A change before it is drawn.
+#[derive(Clone)]
+pub(super) struct Request {
+    title: String,
+    verb: &'static str,
+    command: Command,
+    run: Action,
+    note: &'static str,
+    typed: Option<String>,
+    is_ready: bool,
+    then: Option<Route>,
+}
+
+impl Request {
+    pub(super) fn new(title: String, verb: &'static str, command: Command, run: Action) -> Self {
+        Self { title, verb, command, run, note: "", typed: None, is_ready: true, then: None }
+    }
+
+    /// One call of a part's REST API.
+    pub(super) fn rest(title: String, verb: &'static str, call: Call) -> Self {
+        let command = Command::curl(call.part, call.method, &call.path, call.body.as_ref());
+        Self::new(title, verb, command, call.action())
+    }
+
+    /// Says what will happen.
+    pub(super) fn note(self, note: &'static str) -> Self {
+        Self { note, ..self }
+    }
+
+    pub(super) fn typed(self, name: &str) -> Self {
+        Self { typed: Some(name.to_owned()), ..self }
+    }
+
+    pub(super) fn ready(self, is_ready: bool) -> Self {
+        Self { is_ready, ..self }
+    }
+
+    /// The page that follows a success.
+    pub(super) fn then(self, route: Route) -> Self {
+        Self { then: Some(route), ..self }
+    }
+
+    pub(super) fn view(self, on_close: Callback<()>, fields: Html) -> Html {
+        let Self { title, verb, command, run, note, typed, is_ready, then } = self;
+        let on_done = Callback::from(move |()| then.iter().for_each(|route| route.go()));
+        let children = all([when(!note.is_empty(), || el("p", "", [words(note)])), fields]);
+        let typed = typed.map(AttrValue::from);
+        html! { <Change {title} {verb} {command} {run} {typed} ready={is_ready} {on_close} {on_done} {children}/> }
+    }
+}
+
+/// A request to a part.
+#[derive(Clone)]
+pub(super) struct Call {
+    part: Part,
+    method: &'static str,
+    path: String,
+    body: Option<Json>,
+}
+
+impl Call {
+    pub(super) fn new(part: Part, method: &'static str, path: String, body: Option<Json>) -> Self {
+        Self { part, method, path, body }
+    }
+
+    pub(super) fn action(self) -> Action {
+        action(move || {
+            let Self { part, method, path, body } = self.clone();
+            async move { http::send(part, method, &path, body.as_ref()).await.map(drop) }
+        })
+    }
+}
+
+/// Adds options of which some have no value.
+pub(super) fn with_options(command: Command, options: Vec<(&'static str, Option<&str>)>) -> Command {
+    options.into_iter().fold(command, |command, (name, value)| match value {
+        Some(value) => command.option(name, value),
+        None => command.flag(name),
+    })
+}
+
+/// A link that looks like a button.
+pub(super) fn link_button(class: &'static str, route: &Route, label: &str) -> Html {
+    html! { <a {class} href={route.to_string()}>{ label }</a> }
+}
+
+/// A link to the page of a name.
+pub(super) fn named(path: &str, name: &str) -> Html {
+    link(&Route::to(path).with("name", name), text(name))
+}
+
+/// Content that is shown on demand.
+pub(super) fn details(summary: &str, content: Html) -> Html {
+    el("details", "", [el("summary", "", [text(summary)]), content])
+}
+
+/// A bar that is filled to `share`, from 0 to 1.
+pub(super) fn progress(label: &'static str, share: f64) -> Html {
+    html! { <progress aria-label={label} max="100" value={((share * 100.0) as i32).to_string()}/> }
+}

@@ -1,0 +1,113 @@
+//! All groups, the furthest behind first.
+
+mod group;
+mod requests;
+mod reset;
+
+use ottla_lag::{GroupStatus, Status};
+
+pub(super) use self::group::Group;
+use super::dialogs::{named, use_dialogs};
+use super::lag::{EVERY_MS, cause, status_badge, tone, use_groups};
+use crate::prelude::*;
+
+/// The groups whose lag is plotted above the list.
+const PLOTTED_MAX: usize = 3;
+
+#[component]
+pub(super) fn Groups() -> Html {
+    let dialogs = use_dialogs();
+    let groups = use_groups();
+    let overview = groups.value().unwrap_or_default();
+    let behind = overview.groups.iter().filter(|group| group.totallag > Some(0)).take(PLOTTED_MAX);
+    let mut names: Vec<String> = behind.map(|group| group.group.clone()).collect();
+    // Two groups that overtake each other keep their lines.
+    names.sort_unstable();
+    let plotted = use_load(names.clone(), EVERY_MS, |names| async move {
+        Ok(join_all(names.into_iter().map(status)).await.iter().flatten().map(history).collect::<Vec<_>>())
+    });
+
+    let body = groups.show(|overview| {
+        let groups = &Rc::new(overview.groups.clone());
+        let Some(first) = groups.first() else { return no_groups() };
+        let opener = dialogs.clone();
+        let table = Table::new(t("그룹", "Groups"), groups)
+            .column(t("그룹", "Group"), |it| all([named("group", &it.group), kind_mark(it)]))
+            .by_text(|it| it.group.clone())
+            .column(t("상태", "Status"), |it| status_badge(it.status))
+            .narrow()
+            .by_number(|it| Some(it.status as i64))
+            .number("Lag", |it| it.totallag)
+            .column(t("밀린 시간", "Behind by"), |it| age(it.lag_seconds))
+            .class("number")
+            .minor()
+            .by_number(|it| it.lag_seconds)
+            .number(t("멤버", "Members"), |it| Some(it.members as i64))
+            .narrow()
+            .minor()
+            .column(t("이유", "Reason"), |it| text(cause(&it.cause)))
+            .class("reason")
+            .minor()
+            .column(t("Offset", "Offsets"), move |it| small(t("재설정", "Reset"), reset::opens(&opener, it)))
+            .narrow()
+            .minor()
+            .search(|it| it.topics.iter().fold(it.group.clone(), |names, of| names + " " + &of.topic));
+        let plot = when(!names.is_empty(), || lag_plot(&plotted.value().unwrap_or_default()));
+        all([summary(first, groups), plot, table.view()])
+    });
+    page(t("그룹", "Groups"), None, Html::default(), all([body, dialogs.view()]))
+}
+
+async fn status(id: String) -> Outcome<GroupStatus> {
+    http::own(&format!("group?name={}", http::segment(&id))).await
+}
+
+fn summary(first: &GroupStatus, groups: &[GroupStatus]) -> Html {
+    let count = format::counted(groups.len(), "그룹", "group");
+    if first.status == Status::Ok && first.totallag == Some(0) {
+        return headline(Tone::Good, t("뒤처진 그룹이 없습니다", "No group is behind"), count);
+    }
+    let id = &first.group;
+    let sentence = match first.totallag.map(format::count) {
+        Some(lag) => t!("가장 뒤처진 그룹: {id} (lag {lag})", "{id} is furthest behind, by {lag}"),
+        None => t!("lag을 알 수 없는 그룹: {id}", "The lag of {id} is unknown"),
+    };
+    headline(tone(first.status), sentence, cause(&first.cause))
+}
+
+fn no_groups() -> Html {
+    let sentence = match server().user {
+        Some(_) => t(
+            "볼 수 있는 그룹이 없습니다. 그룹을 보려면 그 그룹의 Describe 권한(ACL)이 필요합니다.",
+            "There is no group that you may see. A group is listed if you have the ACL Describe on it.",
+        ),
+        None => t(
+            "아직 그룹이 없습니다. 컨슈머가 그룹 이름으로 읽기 시작하면 여기에 나타납니다.",
+            "No group yet. One appears when a consumer begins to read under its name.",
+        ),
+    };
+    let consumer = Command::tool("kafka-console-consumer.sh").option("--topic", "orders");
+    empty(sentence, Some(consumer.option("--group", "billing")))
+}
+
+/// Consumer groups are the usual kind, and go without a mark.
+fn kind_mark(group: &GroupStatus) -> Html {
+    when(["share", "streams"].contains(&&*group.group_type), || {
+        el("span", "kind", [words(&group.group_type)])
+    })
+}
+
+fn age(seconds: Option<i64>) -> Html {
+    seconds.map_or_else(|| muted("–"), |seconds| words(&format::seconds(seconds)))
+}
+
+fn history(group: &GroupStatus) -> Series {
+    Series {
+        name: group.group.clone(),
+        points: group.history.iter().map(|(at, lag)| (*at, *lag as f64)).collect(),
+    }
+}
+
+fn lag_plot(series: &[Series]) -> Html {
+    plot("Lag", "", series)
+}

@@ -1,0 +1,126 @@
+//! One group: why it is behind, its partitions and its members.
+
+use ottla_lag::{GroupStatus, PartitionStatus, Status};
+
+use super::requests::{self, GroupId, Member};
+use super::{age, history, lag_plot, reset, status};
+use crate::prelude::*;
+use crate::views::dialogs::{Dialogs, Request, use_dialogs};
+use crate::views::lag::{EVERY_MS, cause, status_badge, tone};
+
+#[component]
+pub(crate) fn Group() -> Html {
+    let (route, dialogs) = (use_route(), use_dialogs());
+    let id = route.get("name").to_owned();
+    let group = use_load(id.clone(), EVERY_MS, |id| async move {
+        match status(id.clone()).await {
+            // The server hides a group that the visitor may not see; Kafka says why.
+            Err(missing @ Problem::Http(403 | 404, _)) => kafka::coordinator(&id).await.and(Err(missing)),
+            known => known,
+        }
+    });
+    let actions = group.value().map(|group| {
+        let reset = primary(t("Offset 재설정", "Reset offsets"), reset::opens(&dialogs, &group));
+        all([reset, danger(t("삭제", "Delete"), deletes(&dialogs, GroupId::of(&group)))])
+    });
+    let body = group.show(|group| {
+        let names = [("", t("파티션", "Partitions")), ("members", t("멤버", "Members"))];
+        let open = match route.get("tab") {
+            "members" => html! { <Members group={GroupId::of(group)}/> },
+            _ => partitions(group),
+        };
+        all([verdict(group), summary(group), lag_plot(&[history(group)]), tabs(&route, "tab", &names), open])
+    });
+    let back = (Route::to("groups"), t("그룹", "Groups"));
+    page(&id, Some(back), actions.unwrap_or_default(), all([body, dialogs.view()]))
+}
+
+fn verdict(group: &GroupStatus) -> Html {
+    let is_idle = group.status == Status::Ok && group.totallag == Some(0);
+    let worst = group.worst.as_ref().filter(|_| !is_idle);
+    let place = worst.map(|worst| format!("{} P{}", worst.topic, worst.partition));
+    headline(tone(group.status), cause(&group.cause), place.unwrap_or_default())
+}
+
+fn summary(group: &GroupStatus) -> Html {
+    facts(vec![
+        (t("상태", "Status"), status_badge(group.status)),
+        ("Lag", group.totallag.map_or_else(|| muted("–"), |lag| words(&format::count(lag)))),
+        (t("밀린 시간", "Behind by"), age(group.lag_seconds)),
+        (t("멤버", "Members"), words(&format::count(group.members as i64))),
+        (t("그룹 상태", "State"), text(&group.state)),
+        (t("종류", "Type"), text(&group.group_type)),
+    ])
+}
+
+fn partitions(group: &GroupStatus) -> Html {
+    let mut rows = group.partitions.clone();
+    rows.sort_by_key(|row| std::cmp::Reverse((row.status, row.current_lag)));
+    let name = |row: &PartitionStatus| format!("{} P{}", row.topic, row.partition);
+    let next_record = move |row: &PartitionStatus| {
+        let topic = Route::to("topic").with("name", &row.topic).with("partition", row.partition.to_string());
+        let unread = row.offset.filter(|_| row.current_lag > Some(0));
+        link(
+            &topic.with("offset", unread.map(|offset| offset.to_string()).unwrap_or_default()),
+            text(name(row)),
+        )
+    };
+    let offset = match &*group.group_type {
+        "share" => t("시작 offset", "Start offset"),
+        _ => t("커밋된 offset", "Committed"),
+    };
+    Table::new(t("파티션", "Partitions"), &Rc::new(rows))
+        .column(t("파티션", "Partition"), next_record)
+        .by_text(|row| format!("{} {:10}", row.topic, row.partition))
+        .column(t("상태", "Status"), |row| status_badge(row.status))
+        .narrow()
+        .number("Lag", |row| row.current_lag)
+        .column(t("밀린 시간", "Behind by"), |row| age(row.lag_seconds))
+        .class("number")
+        .minor()
+        .number(offset, |row| row.offset)
+        .minor()
+        .number(t("로그 끝", "Log end"), |row| row.log_end_offset)
+        .minor()
+        .text(t("클라이언트", "Client"), |row| row.client_id.clone())
+        .minor()
+        .column(t("이유", "Reason"), |row| when(row.current_lag != Some(0), || text(cause(&row.cause))))
+        .class("reason")
+        .minor()
+        .empty(empty(t("아직 커밋한 offset이 없습니다.", "It has not committed an offset yet."), None))
+        .view()
+}
+
+#[derive(PartialEq, Properties)]
+struct MembersProps {
+    group: GroupId,
+}
+
+#[component]
+fn Members(props: &MembersProps) -> Html {
+    use_load(props.group.clone(), EVERY_MS, requests::members).show(|members: &Rc<Vec<Member>>| {
+        Table::new(t("멤버", "Members"), members)
+            .text(t("클라이언트", "Client"), |member| member.client_id.clone())
+            .text(t("호스트", "Host"), |member| member.host.trim_start_matches('/').to_owned())
+            .medium()
+            .minor()
+            .text(t("할당", "Assignment"), |member| member.assignment.clone())
+            .text(t("멤버 ID", "Member id"), |member| member.id.clone())
+            .class("mono")
+            .minor()
+            .empty(empty(t("지금은 멤버가 없습니다.", "It has no members at present."), None))
+            .view()
+    })
+}
+
+fn deletes(dialogs: &Dialogs, group: GroupId) -> Callback<()> {
+    let (id, command) = (group.id.clone(), group.tool().flag("--delete"));
+    let run = action(move || requests::delete(group.clone()));
+    let note = t(
+        "그룹과 그 offset이 사라집니다. 토픽의 레코드는 그대로입니다.",
+        "The group and its offsets are lost. The records of its topics stay.",
+    );
+    let request =
+        Request::new(t!("그룹 삭제: {id}", "Delete the group {id}"), t("삭제", "Delete"), command, run);
+    dialogs.confirms(request.note(note).typed(&id).then(Route::to("groups")))
+}

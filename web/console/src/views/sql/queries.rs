@@ -1,0 +1,93 @@
+//! The queries that keep running on the SQL servers, those that have failed first.
+
+use super::{execute, statement_body};
+use crate::model::member::{items, plain};
+use crate::model::script::quoted_name;
+use crate::prelude::*;
+use crate::views::dialogs::{Call, Dialogs, Request, use_dialogs};
+
+const EVERY_MS: u32 = 3_000;
+
+#[component]
+pub(super) fn Queries() -> Html {
+    let dialogs = use_dialogs();
+    let queries = use_load((), EVERY_MS, |()| async {
+        let entities = execute("SHOW QUERIES EXTENDED;").await?;
+        let all = items(&entities).iter().flat_map(|entity| items(&entity["queryDescriptions"])).cloned();
+        let (failed, others): (Vec<_>, Vec<_>) =
+            all.partition(|query| query["state"].as_str() == Some("ERROR"));
+        Ok([failed, others].concat())
+    });
+    let body = queries.show(|queries| {
+        let sentence = t(
+            "실행 중인 쿼리가 없습니다. CREATE STREAM … AS SELECT나 CREATE TABLE … AS SELECT로 만든 쿼리가 여기에 나타납니다.",
+            "No query is running. CREATE STREAM … AS SELECT and CREATE TABLE … AS SELECT make one that keeps running.",
+        );
+        let dialogs = dialogs.clone();
+        let table = Table::new(t("쿼리", "Queries"), queries)
+            .column(t("쿼리", "Query"), name)
+            .column(t("상태", "State"), state)
+            .class("state")
+            .column("SQL", |query| {
+                let error = items(&query["queryErrors"]).last().map(|error| plain(&error["errorMessage"]));
+                let error = error.map(|error| el("p", "failure", [text(error)]));
+                let statement = plain(&query["statementText"]).split_whitespace().collect::<Vec<_>>().join(" ");
+                all([el("code", "", [text(statement)]), error.unwrap_or_default()])
+            })
+            .wide()
+            .minor()
+            .column(t("작업", "Actions"), move |query| actions(&dialogs, query))
+            .medium()
+            .empty(empty(sentence, None));
+        table.view()
+    });
+    all([body, dialogs.view()])
+}
+
+/// A persistent query leads to its group, which has its lag.
+fn name(query: &Json) -> Html {
+    match (text(plain(&query["id"])), plain(&query["consumerGroupId"])) {
+        (id, group) if group.is_empty() => id,
+        (id, group) => link(&Route::to("group").with("name", group), id),
+    }
+}
+
+fn state(query: &Json) -> Html {
+    match query["state"].as_str().unwrap_or("RUNNING") {
+        state @ "RUNNING" => badge(Tone::Good, state),
+        state @ "ERROR" => badge(Tone::Bad, state),
+        state => badge(Tone::Plain, state),
+    }
+}
+
+fn actions(dialogs: &Dialogs, query: &Json) -> Html {
+    let id = plain(&query["id"]);
+    let request = |verb, statement: &str| {
+        let body = statement_body(&format!("{statement} {};", quoted_name(&id)));
+        Request::rest(
+            format!("{verb}: {id}"),
+            verb,
+            Call::new(Part::Sql, "POST", "ksql".to_owned(), Some(body)),
+        )
+    };
+    let terminate = t("종료", "Terminate");
+    if query["queryType"].as_str() != Some("PERSISTENT") {
+        return small(terminate, dialogs.confirms(request(terminate, "TERMINATE")));
+    }
+    let (verb, statement) = match query["state"].as_str() {
+        Some("PAUSED") => (t("재개", "Resume"), "RESUME"),
+        _ => (t("일시 정지", "Pause"), "PAUSE"),
+    };
+    let termination = request(terminate, "TERMINATE").typed(&id).note(t(
+        "쿼리의 그룹, 내부 토픽, 상태 저장소가 삭제됩니다. 결과 토픽은 남습니다.",
+        "The query's group, internal topics and stores are deleted. The topic of its results stays.",
+    ));
+    el(
+        "div",
+        "row",
+        [
+            small(verb, dialogs.confirms(request(verb, statement))),
+            small(terminate, dialogs.confirms(termination)),
+        ],
+    )
+}

@@ -1,0 +1,112 @@
+//! Runs a script, one statement after the other, until one fails.
+
+use std::cell::{Cell, RefCell};
+
+use crate::model::member::items;
+use crate::model::results::Results;
+use crate::model::script::{Kind, Session, Statement, statements};
+use crate::prelude::*;
+use crate::ui::hooks::reload_all;
+
+const DELIMITED: &str = "application/vnd.ksqlapi.delimited.v1";
+/// Rows are drawn at most this often.
+const REDRAW_MS: u32 = 150;
+
+pub(super) struct Run {
+    pub session: RefCell<Session>,
+    /// Of the statements that have begun.
+    pub outputs: RefCell<Vec<Output>>,
+    pub is_running: Cell<bool>,
+    is_redraw_due: Cell<bool>,
+    redraw: UseForceUpdateHandle,
+}
+
+pub(super) struct Output {
+    pub statement: Statement,
+    pub command: Command,
+    pub results: Rc<Results>,
+    pub problem: Option<Problem>,
+    pub is_running: bool,
+    /// By the visitor, before its end.
+    pub is_stopped: bool,
+}
+
+impl Run {
+    pub(super) fn new(redraw: UseForceUpdateHandle) -> Self {
+        let (session, outputs, is_running, is_redraw_due) = Default::default();
+        Self { session, outputs, is_running, is_redraw_due, redraw }
+    }
+
+    /// As `SET` does it.
+    pub(super) fn set(&self, property: &str, value: &str) {
+        self.session.borrow_mut().properties.set(property, value);
+        self.redraw.force_update();
+    }
+
+    pub(super) async fn all(self: Rc<Self>, script: String) {
+        self.outputs.take();
+        self.is_running.set(true);
+        for statement in statements(&script) {
+            let (path, body) = statement.request(&self.session.borrow());
+            self.outputs.borrow_mut().push(Output {
+                statement: statement.clone(),
+                command: Command::curl(Part::Sql, "POST", path, Some(&body)),
+                results: Rc::default(),
+                problem: None,
+                is_running: true,
+                is_stopped: false,
+            });
+            self.redraw.force_update();
+            let problem = self.one(statement.kind(), path, &body).await.err();
+            let has_failed = problem.is_some();
+            if let Some(output) = self.outputs.borrow_mut().last_mut() {
+                (output.is_running, output.problem) = (false, problem);
+            }
+            if has_failed {
+                break;
+            }
+            self.session.borrow_mut().apply(&statement);
+        }
+        self.end();
+        // The script may have made or dropped a source.
+        reload_all();
+    }
+
+    pub(super) fn end(&self) {
+        if let Some(output) = self.outputs.borrow_mut().last_mut() {
+            output.is_stopped = std::mem::take(&mut output.is_running);
+        }
+        self.is_running.set(false);
+        self.redraw.force_update();
+    }
+
+    async fn one(self: &Rc<Self>, kind: Kind, path: &str, body: &Json) -> Outcome<()> {
+        if kind == Kind::Other {
+            let entities = http::send(Part::Sql, "POST", path, Some(body)).await?;
+            self.fill(|results| items(&entities).iter().for_each(|entity| results.take_entity(entity)));
+            return Ok(());
+        }
+        let mut lines = http::stream(Part::Sql, path, DELIMITED, body).await?;
+        while let Some(line) = lines.next().await? {
+            let taken = self.fill(|results| results.take(kind, &line).map(|()| results.is_full));
+            if taken.map_err(Problem::Invalid)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the results of the running statement, and has them drawn soon.
+    fn fill<T>(self: &Rc<Self>, change: impl FnOnce(&mut Results) -> T) -> T {
+        if !self.is_redraw_due.replace(true) {
+            let run = Rc::clone(self);
+            wasm_bindgen_futures::spawn_local(async move {
+                clock::sleep(REDRAW_MS).await;
+                run.is_redraw_due.set(false);
+                run.redraw.force_update();
+            });
+        }
+        let mut outputs = self.outputs.borrow_mut();
+        change(Rc::make_mut(&mut outputs.last_mut().expect("a statement has begun").results))
+    }
+}

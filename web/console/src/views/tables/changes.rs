@@ -1,0 +1,130 @@
+//! Adding a topic to the lake, changing its table's settings, and removing it.
+
+use super::table_path;
+use crate::model::settings::Config;
+use crate::prelude::*;
+use crate::views::dialogs::{Call, Dialogs, Request};
+
+/// A table's keys, each with its option of `ottla lake add` and its values, if they are few.
+const SETTINGS: [(&str, &str, &[&str]); 4] = [
+    ("mode", "--mode", &["auto", "json", "registry", "raw"]),
+    ("errors", "--errors", &["table", "stop"]),
+    ("commit.ms", "--commit-ms", &[]),
+    (
+        "partition.by",
+        "--partition-by",
+        &[
+            "hour(_kafka.timestamp)",
+            "day(_kafka.timestamp)",
+            "month(_kafka.timestamp)",
+            "year(_kafka.timestamp)",
+            "none",
+        ],
+    ),
+];
+
+/// A command of `ottla lake`, by way of the console's server.
+pub(super) fn lake(verb: &str, topic: &str) -> Command {
+    Command::new("ottla lake").word(verb).word(topic).option("--url", format!("{}lake", server().api))
+}
+
+/// `topic` is empty for a new table, and `settings` are the lake's defaults then.
+pub(super) fn settles(dialogs: &Dialogs, topic: &str, settings: &Json) -> Callback<()> {
+    let (topic, old) = (topic.to_owned(), Config::of(settings));
+    dialogs.opens(move |on_close| html! { <Settings topic={topic.clone()} old={old.clone()} {on_close}/> })
+}
+
+#[derive(PartialEq, Properties)]
+struct SettingsProps {
+    topic: String,
+    old: Config,
+    on_close: Callback<()>,
+}
+
+#[component]
+fn Settings(SettingsProps { topic, old, on_close }: &SettingsProps) -> Html {
+    let (name, typed) = (use_state(|| topic.clone()), use_state(|| old.clone()));
+    let cluster = use_load((), 0, |()| kafka::metadata(None));
+    let choice = || {
+        cluster.show(|cluster| {
+            let topics = cluster.topics.iter().filter(|it| !it.is_internal).map(|it| (&*it.name, &*it.name));
+            let options: Vec<_> = [("", t("토픽 고르기", "Choose one"))].into_iter().chain(topics).collect();
+            Field::of(t("토픽", "Topic"), &name).required().select(&options)
+        })
+    };
+    let (mut command, mut changed, mut fields) = (lake("add", &name), Config::default(), Vec::new());
+    for (key, option, values) in SETTINGS {
+        let value = typed.get(key);
+        if value != old.get(key) && !value.is_empty() {
+            command = command.option(option, value);
+            changed.set(key, value);
+        }
+        let field = Field::new(key, value, edit(&typed, move |all, value: String| all.set(key, &value)))
+            .hint(hint(key));
+        let values: Vec<_> = values.iter().map(|value| (*value, *value)).collect();
+        fields.push(if values.is_empty() { field.text() } else { field.select(&values) });
+    }
+    let body = Json::object([("topic", name.as_str().into()), ("settings", changed.json())]);
+    let run = Call::new(Part::Lake, "POST", "tables".to_owned(), Some(body)).action();
+    let (title, verb) = match &**topic {
+        "" => (t!("토픽을 테이블로", "Add a topic as a table"), t("추가", "Add")),
+        topic => (t!("테이블 설정: {topic}", "Settings of {topic}"), t("저장", "Save")),
+    };
+    Request::new(title, verb, command, run)
+        .ready(!name.is_empty())
+        .then(Route::to("table").with("name", &*name))
+        .view(on_close.clone(), all([when(topic.is_empty(), choice), el("div", "grid-2", fields)]))
+}
+
+fn hint(key: &str) -> &'static str {
+    match key {
+        "mode" => t(
+            "값을 컬럼으로 읽는 방법. auto는 첫 레코드를 보고 정합니다.",
+            "How values become columns. With auto the first records decide.",
+        ),
+        "errors" => t(
+            "맞지 않는 레코드를 오류 테이블에 넣을지, 멈출지.",
+            "A bad record goes to the table of errors, or stops the writer.",
+        ),
+        "commit.ms" => t("새 행이 보이기까지 걸리는 시간(ms).", "How long new rows take to be seen, in ms."),
+        _ => t("파일을 나누는 기준.", "How its files are divided."),
+    }
+}
+
+pub(super) fn removes(dialogs: &Dialogs, topic: &str) -> Callback<()> {
+    let topic = topic.to_owned();
+    dialogs.opens(move |on_close| html! { <Removal topic={topic.clone()} {on_close}/> })
+}
+
+#[derive(PartialEq, Properties)]
+struct RemovalProps {
+    topic: String,
+    on_close: Callback<()>,
+}
+
+#[component]
+fn Removal(RemovalProps { topic, on_close }: &RemovalProps) -> Html {
+    let purges = use_state(|| false);
+    let request = |command, query: &str| {
+        let run = Call::new(Part::Lake, "DELETE", table_path(topic) + query, None).action();
+        Request::new(
+            t!("테이블 제거: {topic}", "Remove the table of {topic}"),
+            t("제거", "Remove"),
+            command,
+            run,
+        )
+    };
+    let request = match *purges {
+        true => request(lake("remove", topic).flag("--purge"), "?purge=true").typed(topic).note(t(
+            "테이블과 그 파일이 모두 삭제됩니다. 토픽은 그대로입니다.",
+            "The table and all its files are deleted. The topic stays.",
+        )),
+        false => request(lake("remove", topic), "").note(t(
+            "쓰기만 멈춥니다. 테이블은 계속 읽을 수 있고, 다시 추가하면 이어서 씁니다.",
+            "Only the writing stops. The table stays readable, and goes on if it is added again.",
+        )),
+    };
+    let field =
+        checkbox(t("테이블과 파일도 삭제", "Also delete the table and its files"), *purges, setter(&purges));
+    request.then(Route::to("tables")).view(on_close.clone(), field)
+}
