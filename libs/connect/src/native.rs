@@ -11,7 +11,6 @@ mod surroundings;
 use std::sync::Arc;
 
 use ottla_auth::Keys;
-use ottla_auth::properties::parse_properties;
 use ottla_connect_api::{Catalogue, Properties};
 use ottla_http::Server;
 use ottla_link::command::{self, Command};
@@ -146,11 +145,7 @@ fn declare(worker: &mut Worker, path: &str) -> Result<(), String> {
     if ottla_auth::text::has_stand_ins(&file) {
         return Err(format!("{path}: save the file as UTF-8"));
     }
-    if file.trim_start().starts_with(['{', '[']) || path.to_ascii_lowercase().ends_with(".json") {
-        return worker.declare_json(path, file.as_bytes());
-    }
-    let properties = parse_properties(&file).map_err(|error| format!("{path}: {error}"))?;
-    worker.declare(path, properties.into_iter().map(|property| (property.key, property.value)).collect())
+    worker.declare_file(path, &file)
 }
 
 fn serve(

@@ -9,6 +9,7 @@ mod jobs;
 mod metrics;
 mod offsets;
 mod operations;
+mod overview;
 mod put;
 mod queries;
 mod requests;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_auth::Keys;
+use ottla_auth::properties::parse_properties;
 use ottla_base::rng::Rng;
 use ottla_base::time::{Instant, Now};
 use ottla_client::{LinkEffect, LinkEvent, LinkId};
@@ -29,6 +31,7 @@ use ottla_log::record::Compressors;
 
 pub(crate) use self::checks::provider_paths;
 use self::jobs::Jobs;
+pub use self::overview::{ConnectorOverview, JobOverview};
 use self::requests::{Origin, Pending};
 use crate::group::{Group, Leader};
 use crate::io::{Id, Io};
@@ -226,11 +229,20 @@ impl Worker {
         Ok(())
     }
 
-    /// The same from JSON: a configuration, or a body of `POST /connectors`.
+    /// The same from the text of a file: properties, or JSON.
     ///
     /// # Errors
-    /// The JSON is neither.
-    pub fn declare_json(&mut self, origin: &str, json: &[u8]) -> Result<(), String> {
+    /// A sentence that begins with `path`.
+    pub fn declare_file(&mut self, path: &str, file: &str) -> Result<(), String> {
+        if file.trim_start().starts_with(['{', '[']) || path.to_ascii_lowercase().ends_with(".json") {
+            return self.declare_json(path, file.as_bytes());
+        }
+        let properties = parse_properties(file).map_err(|error| format!("{path}: {error}"))?;
+        self.declare(path, properties.into_iter().map(|property| (property.key, property.value)).collect())
+    }
+
+    /// A configuration, or a body of `POST /connectors`.
+    fn declare_json(&mut self, origin: &str, json: &[u8]) -> Result<(), String> {
         let blame = |refusal: Refusal| format!("{origin}: {}", refusal.message);
         let json = body::parse(json).map_err(blame)?;
         if json["config"].as_object().is_none() {

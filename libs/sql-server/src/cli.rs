@@ -1,9 +1,7 @@
 //! The commands `ottla sql` and `ksql`, which share one shell.
 
-pub(crate) mod entities;
 mod import;
 mod local;
-pub(crate) mod printer;
 mod prompt;
 mod remote;
 mod shell;
@@ -13,8 +11,9 @@ use std::io::{self, IsTerminal as _, Read as _};
 use clap::{Args, Parser};
 
 pub(crate) use self::import::ksql_print_statements;
+use ottla_sql::printer::Format;
+
 use self::local::{Brokers, Local};
-use self::printer::Format;
 use self::remote::{Login, Remote};
 use self::shell::{Backend, Shell, Stop};
 
@@ -56,7 +55,7 @@ struct Script {
     file: Option<String>,
     #[arg(long, short, value_name = "NAME=VALUE")]
     define: Vec<String>,
-    #[arg(long, value_name = "FORMAT", default_value = "table", ignore_case = true)]
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: Format,
     #[arg(long, value_name = "ROWS")]
     query_row_limit: Option<u64>,

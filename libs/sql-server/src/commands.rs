@@ -9,11 +9,6 @@ use ottla_sql::command::Command;
 
 /// The ids that `/status` knows.
 const IDS_MAX: usize = 10_000;
-pub(crate) const SERVICE_ID_DEFAULT: &str = "default_";
-
-pub(crate) fn topic_of(service_id: &str) -> String {
-    format!("_ottla-sql-{service_id}_commands")
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Commands {

@@ -122,29 +122,3 @@ pub(crate) fn environment(
 pub(crate) fn seed() -> u64 {
     std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ())
 }
-
-/// Whether a topic belongs to the brokers or to a part. Such a topic is listed only on request,
-/// and never written or deleted by a statement.
-pub(crate) fn is_internal(topic: &str) -> bool {
-    const NAMES: [&str; 5] =
-        ["_schemas", "connect-configs", "connect-offsets", "connect-status", "connect-statuses"];
-    const PREFIXES: [&str; 6] = [
-        "_ottla",
-        "_confluent",
-        "__confluent",
-        "__consumer_offsets",
-        "__transaction_state",
-        "__share_group_state",
-    ];
-    NAMES.contains(&topic) || PREFIXES.iter().any(|prefix| topic.starts_with(prefix))
-}
-
-pub(crate) fn check_writable(topic: &str) -> Result {
-    match is_internal(topic) {
-        true => {
-            Err(Code::BadStatement
-                .because(format!("The topic {topic} is internal: no statement changes it.")))
-        }
-        false => Ok(()),
-    }
-}

@@ -20,11 +20,11 @@ use ottla_http::Caller;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use crate::cli::entities::text;
 use crate::context::Context;
 use crate::error::{Code, Error, Result};
 use crate::server::{Server, shares};
 use crate::session::Session;
+use ottla_sql::entity::text;
 
 pub(crate) const INSERTS: &str = "/inserts-stream";
 pub(crate) const DELIMITED: &str = "application/vnd.ksqlapi.delimited.v1";

@@ -17,13 +17,14 @@ use ottla_kafka::admin::NewTopic;
 use ottla_link::command::Settings;
 use ottla_link::link::Dialer;
 use ottla_link::process::interrupted;
+use ottla_sql::topics;
 use ottla_state_topic::SharedState;
 
 use self::config::ServerConfig;
 use self::persistent::Persistent;
 use self::processing_log::ProcessingLog;
 use self::transient::Transient;
-use crate::commands::{self, Commands};
+use crate::commands::Commands;
 use crate::context::{Access, Clients, Context};
 use crate::endpoint::Endpoint;
 use crate::error::{Code, Result};
@@ -93,13 +94,9 @@ impl Server {
         url: &str,
         pool: tokio::runtime::Handle,
     ) -> Result<Arc<Self>, String> {
-        let (topic, kafka) = (commands::topic_of(&config.service_id), &config.kafka);
+        let (topic, kafka) = (topics::of_commands(&config.service_id), &config.kafka);
         let cluster = Arc::new(Cluster::new(kafka)?);
-        let mut state = ottla_state_topic::Config::from_keys(
-            kafka,
-            &topic,
-            &[("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")],
-        )?;
+        let mut state = ottla_state_topic::Config::from_keys(kafka, &topic, &topics::COMMAND_SETTINGS)?;
         state.replication_factor = config.replicas.unwrap_or(state.replication_factor);
         let commands = SharedState::open(state, Dialer::of_program(kafka)?, Commands::default()).await;
         let commands = commands.map_err(|error| error.to_string())?;

@@ -8,10 +8,11 @@ pub(crate) mod listings;
 
 use ottla_http::Operation;
 use ottla_sql::syntax::{Show, Statement, Values};
+use ottla_sql::topics::check_writable;
 use serde_json::{Value as Json, json};
 use tokio::task::block_in_place;
 
-use crate::context::{Context, check_writable};
+use crate::context::Context;
 use crate::error::{Code, Result};
 use crate::session::{Parsed, Session};
 
@@ -58,7 +59,7 @@ async fn entity(context: &Context, session: &Session, parsed: &Parsed) -> Result
         Statement::Show(show) => listings::show(context, session, *show).await,
         Statement::Describe { name, extended } => descriptions::source(context, name, *extended).await,
         Statement::DescribeAll { kind, extended } => descriptions::sources(context, *kind, *extended).await,
-        Statement::DescribeFunction(name) => descriptions::function(name),
+        Statement::DescribeFunction(name) => Ok(ottla_sql::entity::function(name)?),
         Statement::ExplainQuery(id) => descriptions::query(context, id).await,
         Statement::Explain(statement) => descriptions::explain(context, session, statement).await,
         Statement::DescribeConnector(name) => connectors::describe(context, &name.text).await,

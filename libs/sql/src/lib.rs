@@ -6,17 +6,25 @@
 pub mod bounded;
 pub mod catalog;
 pub mod command;
+#[doc(hidden)]
+pub mod entity;
 mod error;
 pub mod expression;
 pub mod format;
 pub mod functions;
 #[doc(hidden)]
 pub mod fuzz;
+#[doc(hidden)]
+pub mod guess;
 mod plan;
+#[doc(hidden)]
+pub mod printer;
 pub mod run;
 pub mod runner;
 pub mod select;
 pub mod syntax;
+#[doc(hidden)]
+pub mod topics;
 mod types;
 pub mod values;
 

@@ -9,9 +9,10 @@ use ottla_sql::syntax::quoted_text;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::entities::text;
+use ottla_sql::entity::text;
+use ottla_sql::printer::shown_lines;
+
 use super::local::Brokers;
-use super::printer::shown_lines;
 use crate::error::Result;
 use crate::scan::{Scan, spans_of};
 

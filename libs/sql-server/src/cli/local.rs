@@ -10,15 +10,17 @@ use ottla_link::command::read_keys;
 use ottla_sql::catalog::Catalog;
 use ottla_sql::command::Effect;
 use ottla_sql::syntax::{Piece, Statement};
-use ottla_sql::{Type, Value, values};
+use ottla_sql::{Type, entity};
 use ottla_state_topic::State as _;
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::printer::Cell;
+use ottla_sql::printer::Cell;
+use ottla_sql::topics::{self, SERVICE_ID_DEFAULT};
+
 use super::shell::{Answer, notice};
-use crate::commands::{self, Commands, SERVICE_ID_DEFAULT};
+use crate::commands::Commands;
 use crate::context::{Clients, Context};
 use crate::error::{Code, Result};
 use crate::rows::{Item, Row};
@@ -110,7 +112,7 @@ impl Local {
         let context = Context { clients, registry, catalog: Arc::default(), memory_bytes_max, access: None };
         Ok(Self {
             context,
-            command_topic: commands::topic_of(&brokers.service_id),
+            command_topic: topics::of_commands(&brokers.service_id),
             commands: Mutex::default(),
         })
     }
@@ -177,21 +179,13 @@ impl Local {
             Arc::make_mut(&mut self.commands.lock().await.catalog).replay(command)?;
             decision.message = format!("{}, for this session only", decision.message.trim_end_matches('.'));
         }
-        Ok(vec![changes::status(&decision, -1)])
+        Ok(vec![entity::status(&decision, -1)])
     }
 }
 
 fn cells(item: Item, types: &[Type]) -> Item<Cell> {
-    let cell = |(value, ty): (&Value, &Type)| match value {
-        Value::String(text) => Cell::Text(text.to_string()),
-        other => {
-            let mut json = String::new();
-            values::write_json(&mut json, other, ty);
-            Cell::of_json(&json)
-        }
-    };
     let row = |row: Row| Row {
-        values: row.values.iter().zip(types).map(cell).collect(),
+        values: row.values.iter().zip(types).map(|(value, ty)| Cell::of(value, ty)).collect(),
         is_tombstone: row.is_tombstone,
     };
     match item {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::ValueEnum as _;
 use ottla_sql::syntax;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -11,10 +10,9 @@ use rustyline::history::DefaultHistory;
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, highlight::Highlighter, hint::Hinter};
 
-use super::entities::{items, text};
-use super::printer::Format;
 use super::shell::{Answer, Backend, Shell, Stop, is_exit, notice};
 use crate::session::Session;
+use ottla_sql::entity::{items, text};
 
 const HISTORY_FILE: &str = ".ottla_sql_history";
 const HISTORY_MAX: usize = 1_000;
@@ -67,9 +65,9 @@ pub(super) async fn run(shell: &mut Shell) -> Result<(), Stop> {
             Some(("clear", _)) => editor.clear_screen().map_err(failed)?,
             Some(("history", _)) => editor.history().iter().for_each(|entry| notice(entry)),
             Some(("version", _)) => notice(concat!("Ottla ", env!("CARGO_PKG_VERSION"))),
-            Some(("output", format)) => match Format::from_str(format, true) {
+            Some(("output", format)) => match format.parse() {
                 Ok(format) => shell.format = format,
-                Err(_) => notice("The output is table, csv or json."),
+                Err(choices) => notice(choices),
             },
             Some(_) => notice(HELP),
             None => match shell.run_script(&input, None).await {

@@ -10,14 +10,14 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use tokio::sync::oneshot;
 
-use super::entities::{items, text};
-use super::printer::Cell;
 use super::shell::Answer;
 use crate::endpoint::{Endpoint, Lines, basic};
 use crate::error::{Code, Error, Result};
 use crate::rest::{DELIMITED, FIRST_LINE, NOTICES};
 use crate::rows::{Item, Kind, Output, Row};
 use crate::session::Session;
+use ottla_sql::entity::{items, text};
+use ottla_sql::printer::Cell;
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(20);
 /// Longer than any that the server has for a statement.
@@ -68,7 +68,9 @@ impl Remote {
         match remote.server.call(info.map_err(|error| error.message)?, CONNECT_PATIENCE).await {
             Ok((200, _)) => Ok(remote),
             Ok((401, _)) => Err(format!("{url} needs the login of a Kafka user: see --user and --password")),
-            Ok((status, body)) => Err(super::printer::shown(&refusal(status, &body).message).into_owned()),
+            Ok((status, body)) => {
+                Err(ottla_sql::printer::shown(&refusal(status, &body).message).into_owned())
+            }
             Err(error) => {
                 Err(format!("{error}\nStart a server by ksql-server-start, or ask without one: ottla sql"))
             }

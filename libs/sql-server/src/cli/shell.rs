@@ -12,9 +12,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use ottla_sql::syntax::{self, CustomTypes, Piece, Statement};
 use serde_json::Value as Json;
 
-use super::entities::{self, Block};
+use ottla_sql::entity;
+use ottla_sql::printer::{Cell, Format, Medium, Printer, shown_lines};
+
 use super::local::Local;
-use super::printer::{Cell, Format, Medium, Printer, shown_lines};
 use super::remote::Remote;
 use super::{Script, read_script};
 use crate::error::{Error, Result};
@@ -154,21 +155,8 @@ impl Shell {
             return Ok(self.out.flush()?);
         }
         for entity in entities {
-            for block in entities::blocks(entity) {
-                match block {
-                    Block::Text(text) if self.format == Format::Table => {
-                        writeln!(self.out, "{}", shown_lines(&text))?;
-                    }
-                    Block::Text(_) => {}
-                    Block::Table(names, rows) => {
-                        let mut printer = Printer::start(&mut self.out, self.format, medium(), names)?;
-                        rows.into_iter().try_for_each(|row| printer.row(row))?;
-                        printer.flush()?;
-                    }
-                }
-            }
-            self.out.flush()?;
-            entities::items(&entity["warnings"]).for_each(|it| notice(&entities::text(&it["message"])));
+            entity::print(&mut self.out, self.format, medium(), entity)?;
+            entity::items(&entity["warnings"]).for_each(|it| notice(&entity::text(&it["message"])));
         }
         Ok(())
     }
@@ -198,7 +186,7 @@ impl Shell {
                     }
                     for row in rows.into_iter().take((rows_max - count) as usize) {
                         count += 1;
-                        printer.change(row)?;
+                        printer.change(row.values, row.is_tombstone)?;
                     }
                     if kind == Kind::Push {
                         printer.flush()?;
@@ -217,9 +205,8 @@ impl Shell {
         if failure.is_none() || count > 0 {
             printer.flush()?;
         }
-        if failure.is_none() && self.format == Format::Table {
-            let limit = if is_limited && kind == Kind::Push { " Limit Reached" } else { "" };
-            writeln!(self.out, "({count} row{}){limit}", if count == 1 { "" } else { "s" })?;
+        if failure.is_none() {
+            printer.count(count, is_limited && kind == Kind::Push)?;
         }
         self.out.flush()?;
         reports.iter().for_each(|sentence| notice(sentence));

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_sql::Type;
+use ottla_sql::entity::text;
+use ottla_sql::printer::Cell;
 use ottla_sql::syntax::{self, Piece, Statement};
 use pgwire::api::Type as Pg;
 use pgwire::messages::data::ParameterDescription;
@@ -18,8 +20,6 @@ use super::parameters;
 use super::setup::{self, Setup};
 use super::types::pg_type;
 use super::wire::{Failure, Wire};
-use crate::cli::entities::text;
-use crate::cli::printer::Cell;
 use crate::context::Context;
 use crate::session::{Parsed, Session};
 use crate::{query, statement};

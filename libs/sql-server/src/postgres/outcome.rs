@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::{BufMut as _, BytesMut};
 use futures_util::StreamExt as _;
+use ottla_sql::entity::{self, Block};
+use ottla_sql::printer::Cell;
 use ottla_sql::{Type, Value};
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::data::{DataRow, FieldDescription, NoData, RowDescription};
@@ -13,8 +15,6 @@ use serde_json::Value as Json;
 
 use super::types::{encode, pg_type};
 use super::wire::{Failure, Wire};
-use crate::cli::entities::{self, Block};
-use crate::cli::printer::Cell;
 use crate::rows::{Item, Kind, Rows};
 
 /// As in PostgreSQL.
@@ -60,7 +60,7 @@ impl Outcome {
     /// become notices.
     pub(super) fn of_entities(entities: &[Json], wire: &mut Wire) -> Self {
         let (mut names, mut all) = (Vec::new(), Vec::new());
-        for block in entities.iter().flat_map(entities::blocks) {
+        for block in entities.iter().flat_map(entity::blocks) {
             match block {
                 Block::Text(text) => wire.notice(&text),
                 Block::Table(first, rows) if names.is_empty() => (names, all) = (first, rows),

@@ -14,8 +14,8 @@ use pgwire::messages::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cli::printer::shown_lines;
 use crate::error::{Code, Error};
+use ottla_sql::printer::shown_lines;
 
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// Responses leave when there are so many bytes of them, or when the client is waited for.

@@ -1,10 +1,11 @@
 //! `information_schema`, by which the clients of PostgreSQL find tables and columns.
 
 use ottla_sql::syntax::{Comparison, ExprKind, Literal, Name, Query, SourceKind};
+use ottla_sql::topics::is_internal;
 use ottla_sql::{Error, Type, Value};
 
 use super::sources;
-use crate::context::{Context, is_internal};
+use crate::context::Context;
 use crate::error::Result;
 use crate::postgres::{DATABASE, SCHEMA, type_name};
 use crate::statement::listings;

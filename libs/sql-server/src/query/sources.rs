@@ -7,10 +7,11 @@ use ottla_kafka::ConsumerRecord;
 use ottla_schema::wire::{self, SchemaId};
 use ottla_sql::catalog::Source;
 use ottla_sql::syntax::Name;
+use ottla_sql::topics::is_internal;
 use ottla_sql::{Error, bounded};
 use tokio::task::block_in_place;
 
-use crate::context::{Context, is_internal};
+use crate::context::Context;
 use crate::error::Result;
 use crate::scan::{self, Scan, Spans};
 
@@ -70,24 +71,15 @@ fn infer(context: &Context, topic: &str, samples: &[Sample]) -> Result<(Source, 
 pub(super) async fn topic(context: &Context, name: &Name, noun: &str) -> Result<String> {
     let topics = context.clients.admin()?.list_topics().await?;
     let names = || topics.iter().map(|topic| topic.name.as_str());
-    let similar: Vec<_> = names().filter(|topic| topic.eq_ignore_ascii_case(&name.text)).collect();
-    match similar[..] {
-        _ if similar.contains(&name.text.as_str()) => Ok(name.text.clone()),
-        [only] => Ok(only.to_owned()),
-        [] => {
-            // A topic that the caller may not describe is not listed.
-            context.need_on_topic(Operation::Describe, &name.text).await?;
-            let sees_all = context.need_on_cluster(Operation::Describe).await.is_ok();
-            let declared = context.catalog.sources().filter(|_| sees_all).map(|source| source.name.as_str());
-            let known = declared.chain(names().filter(|topic| !is_internal(topic)));
-            Err(Error::unknown(noun, &name.text, known).at(name.span).into())
-        }
-        _ => {
-            let sentence =
-                format!("The topics `{}` differ only in case: name one in backticks.", similar.join("`, `"));
-            Err(Error::invalid(sentence).at(name.span).into())
-        }
+    if let Some(topic) = ottla_sql::topics::named(name, names())? {
+        return Ok(topic.to_owned());
     }
+    // A topic that the caller may not describe is not listed.
+    context.need_on_topic(Operation::Describe, &name.text).await?;
+    let sees_all = context.need_on_cluster(Operation::Describe).await.is_ok();
+    let declared = context.catalog.sources().filter(|_| sees_all).map(|source| source.name.as_str());
+    let known = declared.chain(names().filter(|topic| !is_internal(topic)));
+    Err(Error::unknown(noun, &name.text, known).at(name.span).into())
 }
 
 /// The oldest records, then the newest. A small topic is read whole.

@@ -8,11 +8,12 @@ use ottla_http::Operation;
 use ottla_kafka::Producer;
 use ottla_sql::run::Inserter;
 use ottla_sql::syntax::{self, ExprKind, SourceKind};
+use ottla_sql::topics::check_writable;
 use serde_json::{Value as Json, json};
 use tokio::task::block_in_place;
 
 use super::{DELIMITED, JSON, accepted, parse, respond};
-use crate::context::{Context, check_writable};
+use crate::context::Context;
 use crate::endpoint::Lines;
 use crate::error::{Code, Error, Result};
 use crate::rows::Output;

@@ -8,9 +8,9 @@ use ottla_link::command::Settings;
 use ottla_sql::catalog;
 use ottla_sql::format::Registry;
 
-use crate::commands::SERVICE_ID_DEFAULT;
 use crate::endpoint::Endpoint;
 use crate::{postgres, registry};
+use ottla_sql::topics::SERVICE_ID_DEFAULT;
 
 const SERVICE_ID: &str = "ksql.service.id";
 const ADVERTISED: &str = "ksql.advertised.listener";

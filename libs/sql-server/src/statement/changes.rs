@@ -8,13 +8,15 @@ use ottla_kafka::admin::{ConfigResource, NewTopic};
 use ottla_kafka::{CommittedOffset, ErrorCode};
 use ottla_sql::catalog::{Catalog, PersistentQuery};
 use ottla_sql::command::{Decision, Effect, Request, TopicFacts};
+use ottla_sql::entity::status;
 use ottla_sql::syntax::{SourceKind, Statement};
+use ottla_sql::topics::check_writable;
 use ottla_state_topic::Record;
 use serde_json::{Value as Json, json};
 use tokio::task::block_in_place;
 
 use super::warning;
-use crate::context::{Context, check_writable};
+use crate::context::Context;
 use crate::error::{Code, Error, Result};
 use crate::scan::spans_of;
 use crate::server::Server;
@@ -58,15 +60,6 @@ pub(crate) async fn write(server: &Arc<Server>, session: &Session, parsed: &Pars
     let mut entity = status(&decision, server.commands.read().end - 1);
     entity["warnings"] = warnings.into();
     Ok(entity)
-}
-
-pub(crate) fn status(decision: &Decision, sequence_number: i64) -> Json {
-    json!({
-        "@type": "currentStatus",
-        "commandId": decision.command_id,
-        "commandStatus": {"status": "SUCCESS", "message": decision.message, "queryId": decision.query_id},
-        "commandSequenceNumber": sequence_number,
-    })
 }
 
 /// Changes nothing.

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use axum::http::Method;
 use ottla_http::Operation;
+use ottla_sql::entity::{items, text};
 use ottla_sql::syntax::{Literal, Property};
 use serde_json::{Value as Json, json};
 
 use super::warning;
-use crate::cli::entities::{items, text};
 use crate::context::Context;
 use crate::error::{Code, Result};
 

@@ -1,10 +1,10 @@
 //! `DESCRIBE` and `EXPLAIN`.
 
 use ottla_http::Operation;
-use ottla_sql::catalog::{Column, Explanation, PersistentQuery, Role, Source};
-use ottla_sql::functions::{self, Function, Kind};
+use ottla_sql::Error;
+use ottla_sql::catalog::{Column, PersistentQuery, Role, Source};
+use ottla_sql::entity::{self, explained, fields};
 use ottla_sql::syntax::{Name, Query, SourceKind, Statement};
-use ottla_sql::{Error, Type};
 use serde_json::{Value as Json, json};
 
 use super::{changes, listings};
@@ -39,9 +39,6 @@ async fn described(context: &Context, source: &Source, extended: bool) -> Result
     let sees_queries = context.need_on_cluster(Operation::Describe).await.is_ok();
     let readers: Vec<_> = context.catalog.readers_of(&source.name).filter(|_| sees_queries).collect();
     let writers: Vec<_> = context.catalog.writers_of(&source.name).filter(|_| sees_queries).collect();
-    let listed = |queries: &[&PersistentQuery]| {
-        Json::from_iter(queries.iter().map(|it| listings::running(context, it)))
-    };
     let topic = if extended { context.clients.topic(&source.topic).await? } else { None };
     let partitions = topic.map(|topic| topic.partitions).unwrap_or_default();
     let mut offsets = Vec::new();
@@ -52,28 +49,13 @@ async fn described(context: &Context, source: &Source, extended: bool) -> Result
         let count = context.server()?.log.count_of(&query.id);
         (count > 0).then(|| format!("{} on this server: {count}", query.id))
     };
-    Ok(json!({
-        "name": source.name,
-        "type": source_kind(source.kind),
-        "windowType": source.window.map(|window| window.name()),
-        "fields": fields(&source.columns),
-        "timestamp": source.timestamp.as_ref().map_or("", |timestamp| &timestamp.column),
-        "keyFormat": source.key_format.format.name(),
-        "valueFormat": source.value_format.format.name(),
-        "topic": source.topic,
-        "partitions": partitions.len(),
-        "replication": partitions.first().map_or(0, |first| first.replicas.len()),
-        "statement": source.statement,
-        "extended": extended,
-        "readQueries": listed(&readers),
-        "writeQueries": listed(&writers),
-        "sourceConstraints": Json::from_iter(readers.iter().map(|query| query.sink.name.clone())),
-        "queryOffsetSummaries": offsets,
-        "statistics": "",
-        "errorStats": readers.iter().chain(&writers).filter_map(skipped).collect::<Vec<_>>().join("\n"),
-        "clusterStatistics": [],
-        "clusterErrorStats": [],
-    }))
+    let shape = (partitions.len(), partitions.first().map_or(0, |first| first.replicas.len()));
+    let mut description =
+        entity::described(source, extended, shape, [&readers, &writers], |it| listings::state(context, it));
+    description["queryOffsetSummaries"] = offsets.into();
+    description["errorStats"] =
+        readers.iter().chain(&writers).filter_map(skipped).collect::<Vec<_>>().join("\n").into();
+    Ok(description)
 }
 
 async fn offsets_of(context: &Context, query: &PersistentQuery) -> Result<Json> {
@@ -144,86 +126,4 @@ async fn explain_bounded(context: &Context, query: &Query, text: &str) -> Result
     description["sources"] = query.relations().map(|relation| relation.name.text.as_str()).collect();
     description["queryType"] = "PULL".into();
     Ok(json!({"@type": "queryDescription", "queryDescription": description}))
-}
-
-fn explained(id: &str, text: &str, explanation: Option<&Explanation>) -> Json {
-    json!({
-        "id": id,
-        "statementText": text,
-        "windowType": explanation.and_then(|it| it.window).map(|window| window.name()),
-        "fields": fields(explanation.map_or(&[], |it| &it.columns)),
-        "sources": explanation.map_or(&[][..], |it| &it.sources),
-        "sinks": explanation.map_or(&[][..], |it| it.sink.as_slice()),
-        "topology": explanation.map_or("", |it| &it.topology),
-        "executionPlan": explanation.map_or("", |it| &it.steps),
-        "overriddenProperties": {},
-        "ksqlHostQueryStatus": {},
-        "queryErrors": [],
-        "tasksMetadata": [],
-        "consumerGroupId": "",
-    })
-}
-
-pub(super) fn function(name: &Name) -> Result<Json> {
-    let unknown = || Error::unknown("function", &name.text, functions::all().map(|it| it.name)).at(name.span);
-    let function = functions::find(&name.text.to_uppercase()).ok_or_else(unknown)?;
-    let variations = function.signatures().into_iter().map(|signature| {
-        let arguments = signature.parameters.iter().enumerate().map(|(index, (name, ty))| {
-            let is_variadic = signature.variadic && index + 1 == signature.parameters.len();
-            json!({"name": name, "type": ty, "description": "", "isVariadic": is_variadic})
-        });
-        json!({"arguments": Json::from_iter(arguments), "returnType": signature.result, "description": ""})
-    });
-    Ok(json!({
-        "@type": "describe_function",
-        "name": function.name,
-        "type": function_kind(function),
-        "description": function.help,
-        "functions": Json::from_iter(variations),
-        "author": "",
-        "version": "",
-        "path": "internal",
-    }))
-}
-
-fn fields(columns: &[Column]) -> Json {
-    let field = |column: &Column| {
-        let mut field = json!({"name": column.name, "schema": schema(&column.ty)});
-        match &column.role {
-            Role::Value => {}
-            Role::Key => field["type"] = "KEY".into(),
-            Role::Headers => field["type"] = "HEADER".into(),
-            Role::Header(key) => (field["type"], field["headerKey"]) = ("HEADER".into(), key.as_str().into()),
-        }
-        field
-    };
-    columns.iter().map(field).collect()
-}
-
-pub(super) fn schema(ty: &Type) -> Json {
-    let mut info = json!({"type": ty.name(), "fields": null, "memberSchema": null});
-    match ty {
-        Type::Array(member) | Type::Map(_, member) => info["memberSchema"] = schema(member),
-        Type::Struct(fields) => {
-            info["fields"] =
-                fields.iter().map(|(name, ty)| json!({"name": name, "schema": schema(ty)})).collect();
-        }
-        Type::Decimal { precision, scale } => {
-            info["parameters"] = json!({"precision": precision, "scale": scale});
-        }
-        _ => {}
-    }
-    info
-}
-
-pub(super) fn source_kind(kind: SourceKind) -> &'static str {
-    if kind == SourceKind::Stream { "STREAM" } else { "TABLE" }
-}
-
-pub(super) fn function_kind(function: &Function) -> &'static str {
-    match function.kind() {
-        Kind::Scalar => "SCALAR",
-        Kind::Aggregate => "AGGREGATE",
-        Kind::Table => "TABLE",
-    }
 }

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_http::Operation;
 use ottla_kafka::Admin;
 use ottla_sql::catalog::{PersistentQuery, Source};
-use ottla_sql::functions;
+use ottla_sql::entity;
 use ottla_sql::syntax::{Show, SourceKind};
+use ottla_sql::topics::is_internal;
 use serde_json::{Value as Json, json};
 
-use super::descriptions::{self, function_kind, schema, source_kind};
-use crate::context::{Context, is_internal};
+use super::descriptions;
+use crate::context::Context;
 use crate::error::Result;
 use crate::session::Session;
 
@@ -18,24 +19,13 @@ pub(super) async fn show(context: &Context, session: &Session, show: Show) -> Re
     Ok(match show {
         Show::Topics { all, extended } => topics(&context.clients.admin()?, all, extended).await?,
         Show::Sources { kind, extended: true } => descriptions::sources(context, kind, true).await?,
-        Show::Sources { kind, .. } => {
-            let field = if kind == SourceKind::Stream { "streams" } else { "tables" };
-            let listed = sources(context, kind).await?.into_iter().map(source);
-            json!({"@type": field, field: Json::from_iter(listed)})
-        }
+        Show::Sources { kind, .. } => entity::sources(kind, sources(context, kind).await?),
         Show::Queries { extended } => {
             context.need_on_cluster(Operation::Describe).await?;
             queries(context, extended)
         }
-        Show::Functions => {
-            let listed = functions::all()
-                .map(|it| json!({"name": it.name, "type": function_kind(it), "category": it.category}));
-            json!({"@type": "function_names", "functions": Json::from_iter(listed)})
-        }
-        Show::Types => {
-            let types = context.catalog.types().iter().map(|(name, ty)| (name.clone(), schema(ty)));
-            json!({"@type": "type_list", "types": Json::from_iter(types)})
-        }
+        Show::Functions => entity::functions(),
+        Show::Types => entity::types(&context.catalog),
         _ => {
             context.need_on_cluster(Operation::Describe).await?;
             properties(context, session)?
@@ -50,17 +40,6 @@ pub(crate) async fn sources(context: &Context, kind: SourceKind) -> Result<Vec<&
         sources.retain(|source| topics.iter().any(|topic| topic.name == source.topic));
     }
     Ok(sources)
-}
-
-fn source(source: &Source) -> Json {
-    json!({
-        "type": source_kind(source.kind),
-        "name": source.name,
-        "topic": source.topic,
-        "keyFormat": source.key_format.format.name(),
-        "valueFormat": source.value_format.format.name(),
-        "isWindowed": source.window.is_some(),
-    })
 }
 
 async fn topics(admin: &Admin, all: bool, extended: bool) -> Result<Json> {
@@ -109,21 +88,9 @@ fn queries(context: &Context, extended: bool) -> Json {
             "state": "RUNNING", "statusCount": {"RUNNING": 1},
         })
     });
-    let listed = context.catalog.queries().map(|query| running(context, query)).chain(pushes);
+    let listed =
+        context.catalog.queries().map(|query| entity::running(query, state(context, query))).chain(pushes);
     json!({"@type": "queries", "queries": Json::from_iter(listed)})
-}
-
-pub(super) fn running(context: &Context, query: &PersistentQuery) -> Json {
-    let state = state(context, query);
-    json!({
-        "id": query.id,
-        "queryString": query.statement,
-        "queryType": "PERSISTENT",
-        "sinks": [query.sink.name],
-        "sinkKafkaTopics": [query.sink.topic],
-        "state": state,
-        "statusCount": {state: 1},
-    })
 }
 
 pub(super) fn state(context: &Context, query: &PersistentQuery) -> &'static str {

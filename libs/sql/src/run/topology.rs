@@ -3,6 +3,9 @@
 //! Stores and internal topics have names that no filter and no select list changes, so that a
 //! query that replaces another finds them.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+
 use ottla_streams::{Consumed, KStream, KTable, Produced, StreamsBuilder, Topology};
 
 use super::aggregation::{Finisher, aggregate};
@@ -33,6 +36,9 @@ pub struct Job {
     pub topology: Topology,
     /// The way to the rows of the table that it keeps.
     pub table: Option<Materialization>,
+    /// Numbers the evaluations. Forks of its threads share it, so a simulation has to rewind it.
+    #[doc(hidden)]
+    pub sequence: Arc<AtomicI64>,
 }
 
 /// Rows on their way.
@@ -72,14 +78,18 @@ impl Job {
             };
             Materialization::new(&query.sink, rows)
         });
-        Ok(Self { topology: assembly.builder.build(), table: table.transpose()? })
+        Ok(Self {
+            topology: assembly.builder.build(),
+            table: table.transpose()?,
+            sequence: assembly.evaluator.sequence,
+        })
     }
 
     /// The result goes to [`CLIENT_TOPIC`], in the bytes of stores.
     pub(crate) fn push(plan: &Plan, settings: &Settings, environment: &Environment) -> Result<Self> {
         let assembly = Assembly::new(plan, settings, environment);
         assembly.result(false)?.named("Client").to(CLIENT_TOPIC);
-        Ok(Self { topology: assembly.builder.build(), table: None })
+        Ok(Self { topology: assembly.builder.build(), table: None, sequence: assembly.evaluator.sequence })
     }
 }
 

@@ -1,12 +1,14 @@
 //! The entities of `/ksql` as tables and lines, under the headings of ksqlDB's own tool.
 
+use std::io::{self, Write};
+
 use serde_json::Value as Json;
 
-use super::printer::Cell;
+use crate::printer::{Cell, Format, Medium, Printer, shown_lines};
 
 /// A piece of an entity's print.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Block {
+pub enum Block {
     Table(Vec<String>, Vec<Vec<Cell>>),
     /// For people only: CSV and JSON leave it out.
     Text(String),
@@ -58,7 +60,23 @@ const KEY_FORMAT: (&str, &str) = ("Key Format", "/keyFormat");
 const VALUE_FORMAT: (&str, &str) = ("Value Format", "/valueFormat");
 const WINDOWED: (&str, &str) = ("Windowed", "/isWindowed");
 
-pub(crate) fn blocks(entity: &Json) -> Vec<Block> {
+/// Prints an entity, without its warnings.
+pub fn print(out: &mut impl Write, format: Format, medium: Medium, entity: &Json) -> io::Result<()> {
+    for block in blocks(entity) {
+        match block {
+            Block::Text(text) if format == Format::Table => writeln!(out, "{}", shown_lines(&text))?,
+            Block::Text(_) => {}
+            Block::Table(names, rows) => {
+                let mut printer = Printer::start(&mut *out, format, medium, names)?;
+                rows.into_iter().try_for_each(|row| printer.row(row))?;
+                printer.flush()?;
+            }
+        }
+    }
+    out.flush()
+}
+
+pub fn blocks(entity: &Json) -> Vec<Block> {
     let kind = text(&entity["@type"]);
     if let Some((_, field, columns)) = LISTS.iter().find(|(name, ..)| *name == kind) {
         return vec![list(&entity[field], columns)];
@@ -267,11 +285,11 @@ fn cell(value: &Json) -> Cell {
     }
 }
 
-pub(crate) fn items(list: &Json) -> impl Iterator<Item = &Json> {
+pub fn items(list: &Json) -> impl Iterator<Item = &Json> {
     list.as_array().into_iter().flatten()
 }
 
-pub(crate) fn text(value: &Json) -> String {
+pub fn text(value: &Json) -> String {
     match value {
         Json::Null => String::new(),
         Json::String(text) => text.clone(),

@@ -1,31 +1,45 @@
 //! Rows as a table, as CSV or as lines of JSON.
 //!
 //! The text of records is other people's: no terminal obeys it, and no spreadsheet computes it.
+#![allow(missing_docs, reason = "only our own crates print")]
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io::{self, Write};
+use std::str::FromStr;
 
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::rows::Row;
+use crate::{Type, Value, values};
 
 /// A table keeps so much text back to choose its widths; later rows can only widen a column.
 const HELD_BYTES_MAX: usize = 4 << 20;
 /// A longer cell sticks out of its column, so that it does not pad all other rows.
 const WIDTH_MAX: usize = 120;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Format {
-    #[value(alias = "tabular")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
     Table,
     Csv,
     Json,
 }
 
+impl FromStr for Format {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        match name.to_ascii_lowercase().as_str() {
+            "table" | "tabular" => Ok(Self::Table),
+            "csv" => Ok(Self::Csv),
+            "json" => Ok(Self::Json),
+            _ => Err("The output is table, csv or json."),
+        }
+    }
+}
+
 /// The kind of thing that standard output is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Medium {
+pub enum Medium {
     Terminal,
     /// A file that is still empty, which a spreadsheet may open.
     NewFile,
@@ -33,7 +47,7 @@ pub(crate) enum Medium {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cell {
+pub enum Cell {
     Null,
     Text(String),
     /// Its exact digits.
@@ -43,8 +57,25 @@ pub(crate) enum Cell {
 }
 
 impl Cell {
+    pub fn of(value: &Value, ty: &Type) -> Self {
+        if let Value::String(text) = value {
+            return Self::Text(text.to_string());
+        }
+        let mut json = String::new();
+        values::write_json(&mut json, value, ty);
+        Self::of_json(&json)
+    }
+
+    /// As a table shows it.
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Null => "null",
+            Self::Text(text) | Self::Number(text) | Self::Json(text) => text,
+        }
+    }
+
     /// From one well-formed value of JSON.
-    pub(crate) fn of_json(json: &str) -> Self {
+    pub fn of_json(json: &str) -> Self {
         match json.as_bytes().first() {
             None | Some(b'n') => Self::Null,
             Some(b'"') => Self::Text(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())),
@@ -55,8 +86,9 @@ impl Cell {
 }
 
 /// Prints one result.
-pub(crate) struct Printer<'a> {
-    out: &'a mut dyn Write,
+#[derive(Clone, Debug)]
+pub struct Printer<W> {
+    out: W,
     format: Format,
     medium: Medium,
     names: Vec<String>,
@@ -66,13 +98,8 @@ pub(crate) struct Printer<'a> {
     held_bytes: usize,
 }
 
-impl<'a> Printer<'a> {
-    pub(crate) fn start(
-        out: &'a mut dyn Write,
-        format: Format,
-        medium: Medium,
-        names: Vec<String>,
-    ) -> io::Result<Self> {
+impl<W: Write> Printer<W> {
+    pub fn start(out: W, format: Format, medium: Medium, names: Vec<String>) -> io::Result<Self> {
         let mut printer = Self { out, format, medium, names, widths: vec![], held: vec![], held_bytes: 0 };
         match format {
             Format::Csv => {
@@ -88,7 +115,7 @@ impl<'a> Printer<'a> {
         Ok(printer)
     }
 
-    pub(crate) fn row(&mut self, mut cells: Vec<Cell>) -> io::Result<()> {
+    pub fn row(&mut self, mut cells: Vec<Cell>) -> io::Result<()> {
         match self.format {
             Format::Csv => self.csv(&cells),
             Format::Json => self.json(&cells),
@@ -99,7 +126,7 @@ impl<'a> Printer<'a> {
                     {
                         *text = escaped;
                     }
-                    self.held_bytes += size_of::<Cell>() + table_text(cell).len();
+                    self.held_bytes += size_of::<Cell>() + cell.text().len();
                 }
                 self.held.push(cells);
                 if self.held_bytes > HELD_BYTES_MAX { self.flush() } else { Ok(()) }
@@ -108,19 +135,32 @@ impl<'a> Printer<'a> {
     }
 
     /// Of the deletion of a table's row only the key's columns are known.
-    pub(crate) fn change(&mut self, Row { values, is_tombstone }: Row<Cell>) -> io::Result<()> {
+    pub fn change(&mut self, values: Vec<Cell>, is_tombstone: bool) -> io::Result<()> {
         let marked = |cell| if cell == Cell::Null { Cell::Text("<TOMBSTONE>".into()) } else { cell };
         let is_marked = is_tombstone && self.format == Format::Table;
         self.row(if is_marked { values.into_iter().map(marked).collect() } else { values })
     }
 
+    pub fn out(&mut self) -> &mut W {
+        &mut self.out
+    }
+
+    /// The line below a table.
+    pub fn count(&mut self, rows: u64, is_limited: bool) -> io::Result<()> {
+        if self.format != Format::Table {
+            return Ok(());
+        }
+        let limit = if is_limited { " Limit Reached" } else { "" };
+        writeln!(self.out, "({rows} row{}){limit}", if rows == 1 { "" } else { "s" })
+    }
+
     /// False while a table holds all its rows back.
-    pub(crate) fn is_printing(&self) -> bool {
+    pub fn is_printing(&self) -> bool {
         self.format != Format::Table || !self.widths.is_empty()
     }
 
     /// Prints all rows so far, and a table's head even if there are none.
-    pub(crate) fn flush(&mut self) -> io::Result<()> {
+    pub fn flush(&mut self) -> io::Result<()> {
         if self.format == Format::Table {
             self.table()?;
         }
@@ -134,7 +174,7 @@ impl<'a> Printer<'a> {
         }
         for (column, cell) in self.held.iter().flat_map(|row| row.iter().enumerate()) {
             if let Some(width) = self.widths.get_mut(column) {
-                *width = table_text(cell).width().min(WIDTH_MAX).max(*width);
+                *width = cell.text().width().min(WIDTH_MAX).max(*width);
             }
         }
         if needs_head {
@@ -149,7 +189,7 @@ impl<'a> Printer<'a> {
     fn table_line(&mut self, cells: &[Cell]) -> io::Result<()> {
         let mut line = String::new();
         for (index, (cell, width)) in cells.iter().zip(&self.widths).enumerate() {
-            let text = table_text(cell);
+            let text = cell.text();
             let padding = " ".repeat(width.saturating_sub(text.width()));
             line.push_str(if index == 0 { " " } else { " | " });
             match cell {
@@ -200,13 +240,6 @@ impl<'a> Printer<'a> {
     }
 }
 
-fn table_text(cell: &Cell) -> &str {
-    match cell {
-        Cell::Null => "null",
-        Cell::Text(text) | Cell::Number(text) | Cell::Json(text) => text,
-    }
-}
-
 fn json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
@@ -233,12 +266,12 @@ fn escaped(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
 }
 
 /// One line that a terminal only shows. The escapes are those of JSON, which so keeps its value.
-pub(crate) fn shown(text: &str) -> Cow<'_, str> {
+pub fn shown(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false)
 }
 
 /// The same for a message, which keeps its lines.
-pub(crate) fn shown_lines(text: &str) -> Cow<'_, str> {
+pub fn shown_lines(text: &str) -> Cow<'_, str> {
     escaped(text, |letter| matches!(letter, '\n' | '\t'))
 }
 

@@ -1,0 +1,52 @@
+//! The topics that statements name, and those that they must leave alone.
+
+use crate::syntax::Name;
+use crate::{Error, Result};
+
+/// The default of `ksql.service.id`.
+pub const SERVICE_ID_DEFAULT: &str = "default_";
+/// The command topic keeps all its records.
+pub const COMMAND_SETTINGS: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+
+/// The topic whose records add up to the catalogue.
+pub fn of_commands(service_id: &str) -> String {
+    format!("_ottla-sql-{service_id}_commands")
+}
+
+/// Whether a topic belongs to the brokers or to a part. Such a topic is listed only on request,
+/// and never written or deleted by a statement.
+pub fn is_internal(topic: &str) -> bool {
+    const NAMES: [&str; 5] =
+        ["_schemas", "connect-configs", "connect-offsets", "connect-status", "connect-statuses"];
+    const PREFIXES: [&str; 6] = [
+        "_ottla",
+        "_confluent",
+        "__confluent",
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+    ];
+    NAMES.contains(&topic) || PREFIXES.iter().any(|prefix| topic.starts_with(prefix))
+}
+
+/// Fails for an [internal](is_internal) topic.
+pub fn check_writable(topic: &str) -> Result<()> {
+    match is_internal(topic) {
+        true => Err(Error::invalid(format!("The topic {topic} is internal: no statement changes it."))),
+        false => Ok(()),
+    }
+}
+
+/// The topic of exactly this name, else the only one that differs from it in case.
+pub fn named<'a>(name: &Name, topics: impl Iterator<Item = &'a str>) -> Result<Option<&'a str>> {
+    let similar: Vec<_> = topics.filter(|topic| topic.eq_ignore_ascii_case(&name.text)).collect();
+    match similar.iter().find(|topic| **topic == name.text) {
+        None if similar.len() > 1 => {
+            let sentence =
+                format!("The topics `{}` differ only in case: name one in backticks.", similar.join("`, `"));
+            Err(Error::invalid(sentence).at(name.span))
+        }
+        exact => Ok(exact.or(similar.first()).copied()),
+    }
+}
