@@ -10,6 +10,8 @@ const program = fetch(new URL("page_bg.wasm", import.meta.url));
 const begin = () => {
   const isAttached = new URLSearchParams(location.search).has("attach");
   if (!("engine" in window)) window.engine = new Worker(`engine-worker.js${isAttached ? "?attached" : ""}`, { type: "module" });
+  // Only the engine draws what these rules are for.
+  document.head.append(Object.assign(document.createElement("link"), { rel: "stylesheet", href: "parts.css" }));
 };
 program.then((response) => response.clone().arrayBuffer()).then(begin, begin);
 

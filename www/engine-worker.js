@@ -2,11 +2,17 @@
 
 // What the page says before anybody listens is kept.
 const early = [];
-const isHeard = new Promise((heard) => (self.onmessage = (event) => heard(early.push(event))));
+let hear;
+const isHeard = new Promise((heard) => (hear = (event) => heard(early.push(event))));
+const passOn = () => early.splice(0).forEach((event) => self.onmessage(event));
 
-async function load() {
-  const [{ default: init }, response] = await Promise.all([import("./engine.js"), fetch(new URL("engine_bg.wasm", import.meta.url))]);
-  if (!response.ok) throw new Error(`engine_bg.wasm: ${response.status}`);
+// A browser remembers a failed import by its address.
+let retry = "";
+
+async function load(name) {
+  self.onmessage = hear;
+  const [{ default: init }, response] = await Promise.all([import(`./${name}.js${retry}`), fetch(new URL(`${name}_bg.wasm`, import.meta.url))]);
+  if (!response.ok) throw new Error(`${name}_bg.wasm: ${response.status}`);
   const total = Number(response.headers.get("content-length") ?? 0);
   // The length counts the bytes that travel. A stream hands them out decompressed, five times as many.
   const isCompressed = response.headers.has("content-encoding");
@@ -20,8 +26,26 @@ async function load() {
   });
   const headers = { "content-type": "application/wasm" };
   await init({ module_or_path: new Response(response.body.pipeThrough(counted), { headers }) });
-  early.forEach((event) => self.onmessage(event));
+  passOn();
 }
 
+// The first engine calls this when its session needs Connect or SQL. It goes on if this fails.
+self.loadParts = async (state) => {
+  const first = self.onmessage;
+  self.handedOver = state;
+  postMessage([0, 0]);
+  try {
+    await load("engine-parts");
+  } catch (error) {
+    self.onmessage = first;
+    retry = `?${Date.now()}`;
+    setTimeout(passOn);
+    throw error;
+  }
+  // `offline.js` may not run yet. The browser still has what it has just loaded.
+  const requests = ["engine-parts.js", "engine-parts_bg.wasm"].map((name) => new Request(name, { cache: "force-cache" }));
+  self.caches?.open("ottla").then((cache) => cache.addAll(requests)).catch(() => {});
+};
+
 // The page may not listen yet.
-load().catch((error) => isHeard.then(() => postMessage(String(error))));
+load("engine").catch((error) => isHeard.then(() => postMessage(String(error))));

@@ -3,10 +3,13 @@ const CACHE = "ottla";
 const fonts = ["fonts/ottla-sans.woff2", "fonts/ottla-more.woff2", "fonts/ottla-lessons.woff2"];
 const lessons = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 21, 22, 23].map((number) => `lessons/${number}.json`);
 const programs = ["page.js", "page_bg.wasm", "boot.js", "engine.js", "engine_bg.wasm", "engine-worker.js"];
-const styles = ["tokens.css", "page.css", "drawing.css", "panels.css", "streams.css", "screens.css"];
+const styles = ["tokens.css", "page.css", "drawing.css", "panels.css", "streams.css", "parts.css", "screens.css"];
 const own = ["./", ...programs, ...styles, "icon.svg", ...fonts, ...lessons];
 
-const addresses = new Set(own.map((name) => new URL(name, self.registration.scope).href));
+// The engine with Connect and SQL is kept once it has been needed.
+const parts = ["engine-parts.js", "engine-parts_bg.wasm"];
+
+const addresses = new Set([...own, ...parts].map((name) => new URL(name, self.registration.scope).href));
 
 self.addEventListener("install", (event) => {
   // Most of it has just been loaded: the browser still has that.

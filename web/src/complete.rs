@@ -182,6 +182,9 @@ const TOOLS: &[(&str, &[&str])] = &[
 const PLAIN: &[&str] = &[
     "cat",
     "clear",
+    "connect-distributed.sh",
+    "connect-standalone.sh",
+    "curl",
     "docker",
     "grep",
     "help",
@@ -192,6 +195,7 @@ const PLAIN: &[&str] = &[
     "kafka-server-stop.sh",
     "kafka-storage.sh",
     "kill",
+    "ksql",
     "nano",
     "sim",
     "undo",

@@ -1,15 +1,19 @@
 //! The worker: one world, its clock, and what the page is told.
 
-use std::cell::RefCell;
+mod handover;
+
+use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::rc::Rc;
 
+use serde::{Deserialize, Serialize};
 use web_sys::DedicatedWorkerGlobalScope;
 
 use crate::infra::scope::{Work, scope, serve, wall_ms};
 use crate::lessons::lesson_start_us;
 use crate::link::{Command, Look, Report, Tempo};
 use crate::pace::{Debt, ELECTION_US_MAX};
+use crate::playground::parts::Parts;
 use crate::playground::{Input, Lesson, MomentKind, Recorded, Session, TerminalView, type_lines};
 use crate::reporter::Reporter;
 
@@ -38,8 +42,17 @@ pub fn run() {
     serve(&scope, Rc::new(RefCell::new(Engine::new(scope.clone()))));
 }
 
+/// The same with Connect and SQL, and with the session that the engine without them has left.
+#[doc(hidden)]
+pub fn run_with(parts: Box<dyn Parts>) {
+    let scope = scope();
+    let engine = Rc::new(RefCell::new(Engine { parts: Some(parts), ..Engine::new(scope.clone()) }));
+    serve(&scope, engine.clone());
+    engine.borrow_mut().take_over();
+}
+
 /// What the engine is on its way to, as fast as it can.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 enum Errand {
     /// A link's target time, virtual µs. Input typed meanwhile is applied on arrival.
     Link(u64),
@@ -48,7 +61,7 @@ enum Errand {
 }
 
 /// A stretch of time that is played at a speed of its own.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 struct Stretch {
     until_us: u64,
     speed: f64,
@@ -77,6 +90,12 @@ struct Engine {
     is_dirty: bool,
     look: Look,
     reporter: Reporter,
+    /// As a new world gets them. Only the larger engine has any.
+    parts: Option<Box<dyn Parts>>,
+    /// As the session has counted last.
+    missed_parts: u32,
+    /// The session is with the larger engine, or on its way there.
+    is_away: Rc<Cell<bool>>,
 }
 
 impl Engine {
@@ -99,6 +118,9 @@ impl Engine {
             ticks: 0,
             is_dirty: false,
             look: Look::default(),
+            parts: None,
+            missed_parts: 0,
+            is_away: Rc::default(),
         }
     }
 
@@ -106,14 +128,14 @@ impl Engine {
     fn begins(&mut self, command: Command) -> Option<Command> {
         match command {
             Command::Start { seed, setup } => {
-                let mut session = Session::new(seed);
+                let mut session = Session::new(seed).with_parts(self.parts.clone());
                 type_lines(&mut session, &setup);
                 self.begin(session);
             }
             Command::Replay { recording, until_us } => match Session::from_link(&recording) {
                 Some(session) => {
                     let until_us = until_us.unwrap_or(session.ends_us());
-                    self.begin(session);
+                    self.begin(session.with_parts(self.parts.clone()));
                     self.errand = Some(Errand::Link(until_us));
                 }
                 None => self.reporter.post(&Report::Refused),
@@ -121,7 +143,7 @@ impl Engine {
             Command::Lesson { text, is_begun } => match Lesson::parse(&text) {
                 Ok(lesson) => {
                     if !is_begun {
-                        self.begin(lesson.begin());
+                        self.begin(lesson.begin_with(self.parts.clone()));
                     }
                     self.reporter.post(&Report::Lesson(Box::new(lesson)));
                 }
@@ -163,7 +185,7 @@ impl Engine {
     fn begin(&mut self, session: Session) {
         self.reporter.post(&Report::Began(session.inputs()));
         self.setup = session.position();
-        self.session = Some(session);
+        (self.session, self.missed_parts) = (Some(session), 0);
         self.debt.forgive();
         self.ticked_at_ms = wall_ms(&self.scope);
         (self.errand, self.sought_us, self.stretch) = (None, None, None);
@@ -252,6 +274,9 @@ impl Engine {
     }
 
     fn report(&mut self) {
+        if self.hands_over() {
+            return;
+        }
         let Some(session) = &self.session else { return };
         let is_awaited = take(&mut self.is_dirty);
         self.stretch.take_if(|stretch| session.now_us() >= stretch.until_us);
@@ -263,7 +288,9 @@ impl Engine {
             self.reporter.post(&Report::Tempo(tempo));
         }
         self.reporter.date(session.revision(), || session.timeline());
-        self.reporter.show(session.view(), is_awaited);
+        let view = session.view();
+        self.reporter.draw(session.playground().boards(&view));
+        self.reporter.show(view, is_awaited);
     }
 }
 
@@ -286,6 +313,9 @@ impl Work for Engine {
     }
 
     fn tick(&mut self) {
+        if self.hands_over() {
+            return;
+        }
         // Inputs that are still too early are queued again.
         take(&mut self.early).into_iter().for_each(|input| self.input(input));
         let Some(session) = &mut self.session else { return };

@@ -7,6 +7,7 @@
 use ottla_core::feed::{self, FrameError};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::playground::parts::Boards;
 use crate::playground::{
     Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, LessonFault, Recorded, Recording,
     Subject, TimelineView, View,
@@ -111,6 +112,9 @@ pub enum Report {
     Began(Recording),
     /// This is done next, after so many inputs.
     Next(u32, Recorded),
+    /// The pictures of Connect and SQL.
+    #[doc(hidden)]
+    Boards(Box<Boards>),
 }
 
 /// A hash of the sources that define the messages.
@@ -130,6 +134,9 @@ pub const SCHEMA: u64 = feed::schema(&[
     include_bytes!("../../core/playground/src/clients.rs"),
     include_bytes!("../../core/playground/src/losses.rs"),
     include_bytes!("../../core/playground/src/streams/view.rs"),
+    include_bytes!("../../core/playground/src/parts/board.rs"),
+    include_bytes!("../../core/playground/src/session/handover.rs"),
+    include_bytes!("engine/handover.rs"),
     include_bytes!("link.rs"),
 ]);
 

@@ -8,6 +8,7 @@ use web_sys::DedicatedWorkerGlobalScope;
 
 use crate::infra::scope::wall_ms;
 use crate::link::{Look, Looked, Report, encode};
+use crate::playground::parts::Boards;
 use crate::playground::{TimelineView, View};
 
 /// How long a picture is reused, in ms per record in it. Frames in flight still move meanwhile.
@@ -23,12 +24,20 @@ pub struct Reporter {
     /// Of the timeline.
     revision: Option<u32>,
     looked: Looked,
+    boards: Boards,
 }
 
 impl Reporter {
     /// To a page that knows nothing.
     pub fn new(scope: DedicatedWorkerGlobalScope) -> Self {
-        Self { scope, view: None, enough_until_ms: 0.0, revision: None, looked: Looked::default() }
+        Self {
+            scope,
+            view: None,
+            enough_until_ms: 0.0,
+            revision: None,
+            looked: Looked::default(),
+            boards: Boards::default(),
+        }
     }
 
     /// What was said before counts no more.
@@ -71,6 +80,14 @@ impl Reporter {
             self.enough_until_ms = now_ms + ENOUGH_MS * records(&view) as f64;
             self.view = Some(view.clone());
             self.post(&Report::View(Box::new(View { flights, edges, ..view })));
+        }
+    }
+
+    /// The pictures of Connect and SQL, if they have changed.
+    pub fn draw(&mut self, boards: Boards) {
+        if boards != self.boards {
+            self.boards = boards.clone();
+            self.post(&Report::Boards(Box::new(boards)));
         }
     }
 

@@ -5,12 +5,13 @@ use ottla_base::small_map::SmallMap;
 use super::logs::Logs;
 
 /// Bytes in all.
-const BYTES_MAX: usize = 1 << 20;
+pub const BYTES_MAX: usize = 1 << 20;
 
 /// Texts by absolute path.
 #[derive(Clone, Debug, Default)]
 pub struct Files {
     texts: SmallMap<String, String>,
+    changes: u64,
     pub logs: Logs,
 }
 
@@ -27,12 +28,24 @@ impl Files {
             return Err(format!("{path}: No space left on device"));
         }
         self.texts.insert(path, text);
+        self.changes += 1;
         Ok(())
     }
 
     /// False if there was none.
     pub fn remove(&mut self, path: &str) -> bool {
+        self.changes += 1;
         self.texts.remove(path).is_some()
+    }
+
+    /// Grows with every change of a file.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// All paths, with their texts.
+    pub fn all(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.texts.iter().map(|(path, text)| (path.as_str(), text.as_str()))
     }
 
     /// Names of those in a directory.

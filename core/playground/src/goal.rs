@@ -92,6 +92,8 @@ pub enum Goal {
     Copied { topic: String, copy: String },
     /// `stored STORE VALUE…`: a running task has exactly these values in that store, in its order.
     Stored { store: String, values: Vec<String> },
+    /// A goal about Connect or SQL, in its words. Only a playground with those parts can meet it.
+    Part(String),
 }
 
 /// What a goal looks at.
@@ -245,6 +247,7 @@ impl Goal {
                 let mut stores = tasks.filter(|task| task.positions.is_some()).flat_map(|task| &task.stores);
                 stores.any(|it| it.name == *store && it.rows.iter().map(|row| &row.value).eq(values))
             }
+            Self::Part(_) => false,
             Self::Accepted { topic, isr } => sight.receipts.is_accepted_by(topic, *isr),
             Self::Refused { topic, error } => sight.receipts.is_refused(topic, error),
             Self::Preferred { topic: name } => topic(name).is_some_and(|topic| {
@@ -330,6 +333,7 @@ fn places(topic: &TopicView) -> SmallMap<&str, Vec<(i32, usize)>> {
 impl fmt::Display for Goal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (verb, name, rest) = match self {
+            Self::Part(words) => return f.write_str(words),
             Self::LogEnd { topic, records } => ("log-end", topic, records.to_string()),
             Self::Partitions { topic, count } => ("partitions", topic, count.to_string()),
             Self::Filled { topic, count } => ("filled", topic, count.to_string()),
@@ -374,6 +378,9 @@ impl FromStr for Goal {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        if let Some(goal) = crate::parts::goal(text) {
+            return goal;
+        }
         let mut words = text.split_whitespace();
         let verb = words.next().unwrap_or_default();
         let name =

@@ -1,15 +1,17 @@
-//! [`Job`]: the two kinds of programs that a terminal runs.
+//! [`Job`]: the kinds of programs that a terminal runs.
 
 use ottla_base::time::Instant;
 use ottla_client::LinkEffect;
 use ottla_tools::{Tool, ToolCx, ToolEvent};
 
+use crate::parts::PartJob;
 use crate::streams::Instance;
 
 #[derive(Clone, Debug)]
 pub enum Job {
     Tool(Tool),
     Streams(Instance),
+    Part(PartJob),
 }
 
 impl Job {
@@ -21,10 +23,20 @@ impl Job {
         if let Self::Streams(instance) = self { Some(instance) } else { None }
     }
 
+    /// What stands before the line that it reads.
+    pub fn prompt(&self) -> Option<&str> {
+        self.tool().and_then(Tool::prompt).or_else(|| self.part()?.prompt())
+    }
+
+    pub fn reads_input(&self) -> bool {
+        self.tool().is_some_and(Tool::reads_input) || self.part().is_some_and(|part| part.prompt().is_some())
+    }
+
     pub fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
         match self {
             Self::Tool(tool) => tool.handle(cx, event),
             Self::Streams(instance) => instance.handle(cx, event),
+            Self::Part(job) => job.handle(cx, event),
         }
     }
 
@@ -32,6 +44,7 @@ impl Job {
         match self {
             Self::Tool(tool) => tool.deadline(),
             Self::Streams(instance) => instance.deadline(),
+            Self::Part(job) => job.deadline(),
         }
     }
 
@@ -39,6 +52,7 @@ impl Job {
         match self {
             Self::Tool(tool) => tool.take_effects(),
             Self::Streams(instance) => instance.take_effects(),
+            Self::Part(job) => job.take_effects(),
         }
     }
 
@@ -46,6 +60,7 @@ impl Job {
         match self {
             Self::Tool(tool) => tool.exit_code(),
             Self::Streams(instance) => instance.exit_code,
+            Self::Part(job) => job.exit_code(),
         }
     }
 }

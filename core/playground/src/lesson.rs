@@ -182,7 +182,13 @@ impl Lesson {
 
     /// A session in which it begins.
     pub fn begin(&self) -> Session {
-        let mut session = Session::new(self.seed);
+        self.begin_with(None)
+    }
+
+    /// The same with Connect and SQL.
+    #[doc(hidden)]
+    pub fn begin_with(&self, parts: Option<Box<dyn crate::parts::Parts>>) -> Session {
+        let mut session = Session::new(self.seed).with_parts(parts);
         type_lines(&mut session, &self.setup);
         if !self.setup.is_empty() {
             session.input(Input::Line { terminal: 0, text: "clear".to_owned() });
@@ -372,7 +378,13 @@ impl Progress {
     }
 
     /// Checks the goals against the cluster. Returns a forbidden condition if one has come true.
-    pub fn look(&mut self, now_us: u64, view: &View, terminals: &[Terminal]) -> Option<&Goal> {
+    pub fn look(
+        &mut self,
+        now_us: u64,
+        view: &View,
+        terminals: &[Terminal],
+        of_parts: &dyn Fn(&str) -> bool,
+    ) -> Option<&Goal> {
         let readings = terminals.iter().flat_map(Terminal::readings).collect();
         let sight = &Sight {
             topics: &view.topics,
@@ -382,11 +394,15 @@ impl Progress {
             receipts: &self.receipts,
             terminals,
         };
-        if let Some(broken) = self.forbid.iter().position(|goal| goal.holds(sight)) {
+        let holds = |goal: &Goal| match goal {
+            Goal::Part(words) => of_parts(words),
+            goal => goal.holds(sight),
+        };
+        if let Some(broken) = self.forbid.iter().position(holds) {
             self.reached.broken = Some((broken, now_us));
             return self.forbid.get(broken);
         }
-        while self.goals.get(self.reached.done_us.len()).is_some_and(|goal| goal.holds(sight)) {
+        while self.goals.get(self.reached.done_us.len()).is_some_and(holds) {
             self.reached.done_us.push(now_us);
         }
         None

@@ -20,6 +20,8 @@ mod losses;
 mod moments;
 mod nodes;
 mod operation;
+#[doc(hidden)]
+pub mod parts;
 mod program;
 mod receipts;
 mod recording;
@@ -50,6 +52,8 @@ use ottla_protocol::Uuid;
 use ottla_sim::{Network, World, WorldConfig};
 pub use recording::{Recorded, Recording, from_base64url, to_base64url};
 use serde::{Deserialize, Serialize};
+#[doc(hidden)]
+pub use session::Handover;
 pub use session::{Session, TimelineView};
 pub use streams::view::{ApplicationView, RowView, StoreView, SubtopologyView, TaskView};
 pub use view::{
@@ -115,6 +119,7 @@ pub struct Playground {
     losses: Losses,
     progress: Option<Progress>,
     group_pasts: GroupPasts,
+    parts: parts::Slot,
     /// How the cluster stands, if it is elsewhere.
     elsewhere: Option<View>,
 }
@@ -145,11 +150,12 @@ impl Playground {
         Self {
             world,
             terminals: vec![Terminal::new(0)],
-            files: Files::default(),
+            files: parts::sample_files(),
             watcher: Watcher::default(),
             losses: Losses::default(),
             progress: None,
             group_pasts: GroupPasts::default(),
+            parts: parts::Slot::default(),
             elsewhere,
         }
     }
@@ -193,7 +199,10 @@ impl Playground {
             Input::Operate { broker, operation } => {
                 drop(operation::carry_out(&mut self.world, &self.files, broker, operation));
             }
-            Input::Learn { goals, forbid } => self.progress = Some(Progress::new(goals, forbid)),
+            Input::Learn { goals, forbid } => {
+                self.parts.expect(goals.iter().chain(&forbid));
+                self.progress = Some(Progress::new(goals, forbid));
+            }
         }
         self.watcher.look_at_brokers(&self.world);
         self.notice();
@@ -242,6 +251,11 @@ impl Playground {
     /// Prints programs' output in their terminals and records notable moments. Runs after every
     /// event, so the result does not depend on how often a view is taken.
     fn notice(&mut self) {
+        self.parts.serve(parts::Host {
+            world: &mut self.world,
+            watcher: &mut self.watcher,
+            files: &mut self.files,
+        });
         for terminal in &mut self.terminals {
             let process = terminal.process().filter(|_| terminal.running() == Some(transactor::PROGRAM));
             if let Some(program) = process.and_then(|id| self.world.program(id)) {
@@ -272,8 +286,9 @@ impl Playground {
         {
             let view = view::of_cluster(&self.world, |topic| !is_internal(topic));
             progress.receipts.gather(&self.world, &view.topics);
-
-            if let Some(broken) = progress.look(now_us, &view, &self.terminals) {
+            let sight = parts::Sight { world: &self.world, files: &self.files };
+            let of_parts = |goal: &str| self.parts.holds(sight, &view, goal);
+            if let Some(broken) = progress.look(now_us, &view, &self.terminals, &of_parts) {
                 self.watcher.note(now_us, MomentKind::Broken, broken.to_string());
             }
         }
@@ -341,6 +356,12 @@ impl Playground {
             (_, Some(view)) => attached::inspect(view, subject),
             (_, None) => inspect::inspect(&self.world, subject),
         }
+    }
+
+    /// The pictures of Connect and SQL, beside a [`view`](Self::view) of this instant.
+    #[doc(hidden)]
+    pub fn boards(&self, view: &View) -> parts::Boards {
+        self.parts.boards(parts::Sight { world: &self.world, files: &self.files }, view)
     }
 
     /// What there is to be seen.

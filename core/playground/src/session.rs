@@ -4,10 +4,13 @@
 //! changed since, make every instant near. An input in the past begins another branch; the one
 //! before is kept and can be returned to.
 
+mod handover;
+
 use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::handover::Handover;
 use super::{Event, Input, Moment, MomentKind, Playground, Recorded, Recording, View};
 
 /// Checkpoints of a branch at most; from then on every other one goes, and they come half as often.
@@ -268,7 +271,9 @@ impl Session {
             self.playground.replay(next.input.clone());
             self.position += 1;
         }
-        if let Some((at_us, hash)) = self.promised.take_if(|(at_us, _)| *at_us <= until_us) {
+        // Only the engine that takes over can judge a link that needs the parts.
+        let is_whole = self.missed_parts() == 0;
+        if let Some((at_us, hash)) = self.promised.take_if(|(at_us, _)| is_whole && *at_us <= until_us) {
             self.playground.advance(at_us);
             self.is_otherwise = hash != self.playground.trace_hash();
             self.revision += 1;

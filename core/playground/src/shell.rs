@@ -8,6 +8,7 @@ mod files;
 mod filters;
 mod help;
 mod jq;
+mod parts;
 mod pipes;
 mod processes;
 mod released;
@@ -24,6 +25,7 @@ use ottla_protocol::Uuid;
 use ottla_sim::ProcessId;
 use ottla_tools::{DUMP_LOG, Environment, Exit, Output, STORAGE, TOOLS, Tool, ToolEvent, ZOOKEEPER_SHELL};
 
+pub use self::files::absolute;
 pub use self::help::HelpLine;
 use self::pipes::{Pending, Pipe};
 pub use self::processes::client_process;
@@ -52,7 +54,8 @@ const WAITING_MAX: usize = 5_000;
 const RUN_CLASS: &str = "kafka-run-class";
 /// Scripts that the shell starts in ways of their own.
 const MORE_TOOLS: [&str; 4] = [DUMP_LOG, RUN_CLASS, STORAGE, ZOOKEEPER_SHELL];
-const SERVER_SCRIPTS: [&str; 2] = ["kafka-server-start", "kafka-server-stop"];
+const SERVER_SCRIPTS: [&str; 4] =
+    ["kafka-server-start", "kafka-server-stop", crate::parts::SCRIPTS[0], crate::parts::SCRIPTS[1]];
 
 /// One terminal.
 #[derive(Clone, Debug)]
@@ -180,7 +183,7 @@ impl Terminal {
     /// What stands before the next line.
     pub fn prompt(&self, world: &Machines) -> String {
         if let Some((id, _)) = &self.running {
-            let prompt = world.program(*id).and_then(|program| program.job.tool()?.prompt());
+            let prompt = world.program(*id).and_then(|program| program.job.prompt());
             return prompt.filter(|_| !self.pipe.has_input).unwrap_or_default().to_owned();
         }
         if self.inside { format!("broker1:{}$ ", self.shown_directory()) } else { "$ ".to_owned() }
@@ -238,8 +241,7 @@ impl Terminal {
 
     /// Whether the shell or its program is reading input now.
     fn listens(&self, world: &Machines) -> bool {
-        let reads =
-            |id| world.program(id).and_then(|program| program.job.tool()).is_some_and(Tool::reads_input);
+        let reads = |id| world.program(id).is_some_and(|program| program.job.reads_input());
         self.editor.is_none() && !self.pipe.has_input && self.process().is_none_or(reads)
     }
 
@@ -269,6 +271,7 @@ impl Terminal {
             DUMP_LOG => return self.dump_log(world, arguments),
             ZOOKEEPER_SHELL => return self.run(world, files, tool, arguments),
             tool if TOOLS.contains(&tool) => return self.run(world, files, tool, arguments),
+            tool if self.part(world, files, tool, arguments) => return,
             _ => {}
         }
         match name {

@@ -472,7 +472,8 @@ fn view_topic(world: &Machines, topic: &TopicImage) -> TopicView {
     TopicView {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
-        internal: ottla_node::broker::cluster_view::is_internal(&topic.name),
+        internal: ottla_node::broker::cluster_view::is_internal(&topic.name)
+            || crate::parts::is_internal(&topic.name),
         partitions: partitions.collect(),
     }
 }

@@ -20,9 +20,9 @@ const FIRST_LOAD_BYTES_MAX: u64 = 2_500_000;
 const SHELL_BYTES_MAX: u64 = 300_000;
 
 /// What a visit loads once the page can be used ...
-const BESIDE: [&str; 4] = ["engine", "fonts/ottla-more", "offline.js", "icon.svg"];
+const BESIDE: [&str; 5] = ["engine", "parts.css", "fonts/ottla-more", "offline.js", "icon.svg"];
 /// ... and what it loads with a lesson, or never.
-const LATER: [&str; 4] = ["preview.png", "lessons/", "fonts/ottla-lessons", "fonts/OFL"];
+const LATER: [&str; 5] = ["engine-parts", "preview.png", "lessons/", "fonts/ottla-lessons", "fonts/OFL"];
 
 /// The console's folder, and all that it may load, compressed.
 const CONSOLE: &str = "console";
@@ -348,8 +348,8 @@ fn weigh(document: Document) -> Outcome<u64> {
             Document::Console => (!is_of(&[FORMATS]), is_of(&[FORMATS])),
         };
         let when = match (is_beside, is_later) {
-            (true, _) => "",
             (_, true) => "later",
+            (true, _) => "",
             _ => "shell",
         };
         println!("{name:<60} {plain:>10} {brotli:>10}  {when}");

@@ -33,6 +33,7 @@ use crate::link::{Command, Tempo};
 use crate::opening;
 use crate::overview::Front;
 use crate::pace::{self, Rest};
+use crate::playground::parts::{Board, Boards};
 use crate::playground::{
     Detail, EdgeView, FlightView, GroupPast, HistoryView, Input, Lesson, Recording, Subject, TimelineView,
     View,
@@ -242,6 +243,7 @@ pub struct App {
     history: Rc<HistoryView>,
     group_pasts: Rc<Vec<(String, GroupPast)>>,
     front: Front,
+    boards: Boards,
     room: Room,
     room_place: NodeRef,
     room_watch: Option<Watch>,
@@ -335,6 +337,7 @@ impl Component for App {
             history: Rc::default(),
             group_pasts: Rc::default(),
             front: Front::default(),
+            boards: Boards::default(),
             room: Room { is_presented: settings.is_presented, ..Room::default() },
             room_place: NodeRef::default(),
             room_watch: None,
@@ -553,6 +556,15 @@ impl App {
 
     fn home_tab(&self) -> Tab {
         Tab::home(self.settings.lesson, self.settings.setup)
+    }
+
+    /// The picture of a part, if its tab is chosen.
+    fn board(&self) -> Option<&Board> {
+        match self.settings.tab {
+            Tab::Connect => Some(&self.boards.connect),
+            Tab::Sql => Some(&self.boards.sql),
+            _ => None,
+        }
     }
 
     /// Virtual seconds per second.

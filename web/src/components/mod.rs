@@ -1,6 +1,7 @@
 //! The page's components.
 
 mod app;
+mod board;
 mod broker;
 mod cluster;
 mod editor;

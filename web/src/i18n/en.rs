@@ -252,6 +252,8 @@ pub fn text(key: Text) -> &'static str {
         Text::TerminalHeight => "Height of the terminals",
         Text::ByButton => "⏎ run by button",
         Text::Streams => "Streams",
+        Text::Connect => "Connect",
+        Text::Sql => "SQL",
         Text::ChapterStreams => "Stream processing",
         Text::SetupStreams => "Word count",
         Text::NoApplication => "No Streams application is running",

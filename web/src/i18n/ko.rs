@@ -250,6 +250,8 @@ pub fn text(key: Text) -> &'static str {
         Text::TerminalHeight => "터미널 높이",
         Text::ByButton => "⏎ 버튼으로 실행",
         Text::Streams => "Streams",
+        Text::Connect => "Connect",
+        Text::Sql => "SQL",
         Text::ChapterStreams => "스트림 처리",
         Text::SetupStreams => "단어 세기",
         Text::NoApplication => "실행 중인 Streams 애플리케이션이 없습니다",

@@ -377,4 +377,6 @@ pub enum Text {
     AcksKilledWhy,
     AcksEnd,
     AcksEndWhy,
+    Connect,
+    Sql,
 }

@@ -42,26 +42,37 @@ pub enum Tab {
     Groups,
     Wire,
     Streams,
+    Connect,
+    Sql,
 }
 
 impl Tab {
     /// With their names in the address.
-    pub const ALL: [(Tab, &str); 5] = [
+    pub(crate) const BAR: [(Tab, &str); 7] = [
         (Tab::Cluster, "cluster"),
         (Tab::SpaceTime, "spacetime"),
         (Tab::Groups, "groups"),
         (Tab::Streams, "streams"),
+        (Tab::Connect, "connect"),
+        (Tab::Sql, "sql"),
         (Tab::Wire, "wire"),
     ];
+    /// Those of the first release.
+    #[doc(hidden)]
+    pub const ALL: [(Tab, &str); 5] = [Self::BAR[0], Self::BAR[1], Self::BAR[2], Self::BAR[3], Self::BAR[6]];
 
     /// The picture that a lesson, or without one a start, is about.
     pub fn home(lesson: u8, setup: Setup) -> Self {
-        let is_streams = lessons::is_about_streams(lesson) || (lesson, setup) == (0, Setup::Streams);
-        if is_streams { Self::Streams } else { Self::Cluster }
+        match lesson {
+            19 => Self::Connect,
+            20 | 25 => Self::Sql,
+            _ if lessons::is_about_streams(lesson) || (lesson, setup) == (0, Setup::Streams) => Self::Streams,
+            _ => Self::Cluster,
+        }
     }
 
     pub fn tag(self) -> &'static str {
-        Self::ALL.iter().find(|(tab, _)| *tab == self).map_or("", |(_, tag)| tag)
+        Self::BAR.iter().find(|(tab, _)| *tab == self).map_or("", |(_, tag)| tag)
     }
 }
 
@@ -97,7 +108,7 @@ impl Settings {
         let setup = parameters().get("start").and_then(|tag| Setup::from_tag(&tag)).unwrap_or_default();
         let lesson = parameters().get("lesson").and_then(|lesson| lesson.parse().ok()).unwrap_or(0);
         let tab = parameters().get("tab").unwrap_or_default();
-        let tab = Tab::ALL
+        let tab = Tab::BAR
             .iter()
             .find(|(_, tag)| *tag == tab)
             .map(|(tab, _)| *tab)

@@ -25,6 +25,8 @@ const COMMANDS: &[&str] = &[
     "sim",
     "sleep",
     "undo",
+    "curl",
+    "ksql",
 ];
 
 /// Pages by name. Three lines fit every terminal.
@@ -33,7 +35,7 @@ const PAGES: &[(&str, [HelpLine; 3])] = &[
     ("", [
         ("help topics | records | groups | shell", "토픽, 쓰기와 읽기, 그룹, pipe와 undo", "topics, records, groups, pipes and undo"),
         ("help brokers | network | faults", "broker 종료와 시작, 장애 주입", "stop and start brokers, inject faults"),
-        ("help sim | streams | files | tools", "부하, Streams, 파일, 도구", "load, Streams, files, tools"),
+        ("help sim | streams | connect | sql | files | tools", "그 밖의 명령", "all the rest"),
     ]),
     ("topics", [
         ("kafka-topics.sh --create --topic T", "토픽 만들기", "create a topic"),
@@ -79,6 +81,16 @@ const PAGES: &[(&str, [HelpLine; 3])] = &[
         ("kafka-run-class.sh WordCountDemo", "quickstart의 단어 세기", "the quickstart's word count"),
         ("sim streams", "join과 window 예제", "examples of joins and windows"),
         ("kafka-streams-application-reset.sh", "처음부터 다시 처리하기", "process everything again"),
+    ]),
+    ("connect", [
+        ("connect-standalone.sh config/connect-standalone.properties FILE…", "단일 모드", "one worker"),
+        ("connect-distributed.sh config/connect-distributed.properties", "분산 모드", "a worker of a group"),
+        ("curl localhost:8083/connectors", "REST API", "its REST API"),
+    ]),
+    ("sql", [
+        ("ottla sql 'SELECT * FROM orders LIMIT 5'", "토픽 조회하기", "ask a topic"),
+        ("ksql", "stream, table, 계속 도는 쿼리", "streams, tables, running queries"),
+        ("ksql> help", "예제 보기", "see examples"),
     ]),
     ("files", [
         ("ls, cd, pwd, cat, cp, rm, echo TEXT > FILE", "파일 다루기", "work with files"),

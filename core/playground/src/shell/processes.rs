@@ -109,6 +109,7 @@ fn clients(world: &Machines) -> impl Iterator<Item = (ProcessId, u32, &str)> {
             Job::Tool(Tool::ConsoleConsumer(_)) => "ConsoleConsumer",
             Job::Tool(_) => "Tool",
             Job::Streams(instance) => &instance.class,
+            Job::Part(job) => job.process().map_or("Tool", |process| process.class()),
         };
         (id, client_process(id), class)
     })

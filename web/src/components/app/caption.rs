@@ -4,6 +4,7 @@ use yew::prelude::*;
 
 use super::{App, Msg};
 use crate::caption::{Caption, open_transaction, own_topics, written};
+use crate::components::board;
 use crate::components::parts::{button, element, prose, words};
 use crate::components::steps::CREATE_TOPIC;
 use crate::i18n::Text;
@@ -33,10 +34,12 @@ impl App {
         };
         let is_welcome = is_first && dead.is_none() && view.brokers.len() == 3 && event.is_none();
         let shows_streams = self.settings.tab == Tab::Streams && dead.is_none();
+        let part = self.board().filter(|_| dead.is_none() && !self.settings.is_attached);
         let caption = match event {
             _ if self.is_awaited => plain(Text::Starting, Text::Crumb),
             _ if self.is_quiet => plain(Text::Quiet, Text::QuietWhy),
             _ if shows_streams => streams::caption(lang, view),
+            _ if let Some(part) = part => board::caption(lang, part),
             _ if is_welcome => plain(Text::Alive, Text::Dare),
             _ => Caption::new(lang, view, event),
         };
@@ -46,6 +49,13 @@ impl App {
         let next = match (dead, own_topics(view).next(), victim(view)) {
             _ if !is_free => None,
             _ if shows_streams => Some(self.streams_action()),
+            _ if let Some(part) = part => part.action.as_ref().map(|(it, line)| {
+                run(
+                    if it.class == "kill" { "next kill" } else { "next go" },
+                    board::text(lang, &it.title),
+                    line.clone(),
+                )
+            }),
             (Some(dead), ..) => Some(run(
                 "next go dare",
                 &lang.about_broker(Text::Revive, dead.id),
@@ -76,7 +86,7 @@ impl App {
             (caption, actions) = comparison;
         }
         let mut about = Html::default();
-        if is_welcome && !shows_streams {
+        if is_welcome && !shows_streams && part.is_none() {
             actions.insert(0, self.acks_button(Text::SetupAcks));
             about = self.about();
         }

@@ -18,6 +18,8 @@ pub fn tab_name(tab: Tab) -> Text {
         Tab::Groups => Text::Groups,
         Tab::Streams => Text::Streams,
         Tab::Wire => Text::Wire,
+        Tab::Connect => Text::Connect,
+        Tab::Sql => Text::Sql,
     }
 }
 
@@ -75,7 +77,7 @@ impl App {
                 self.click(Msg::Tab(*tab)),
             )
         };
-        region("nav", "panes", self.text(Text::Panes), Tab::ALL.iter().map(tab).collect())
+        region("nav", "panes", self.text(Text::Panes), Tab::BAR.iter().map(tab).collect())
     }
 
     pub(super) fn dock(&self) -> Html {

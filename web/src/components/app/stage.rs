@@ -7,6 +7,7 @@ use yew::prelude::*;
 use super::header::tab_name;
 use super::{App, Msg, Pane, REDUCED_MOTION};
 use crate::caption::told;
+use crate::components::board::board;
 use crate::components::inspector::inspector;
 use crate::components::parts::{element, may_emit, region, words};
 use crate::components::scenes::scene;
@@ -119,6 +120,7 @@ impl App {
             Tab::Streams => {
                 html! { <Streams {lang} {view} room={self.room.clone()} hues={self.hues.clone()} {on_select} /> }
             }
+            Tab::Connect | Tab::Sql => self.board().map(|it| board(lang, it)).unwrap_or_default(),
             Tab::Wire => html! { <Frames {lang} {history} detail={self.detail.clone()} {on_select} /> },
         }
     }

@@ -40,7 +40,10 @@ impl App {
     /// Another world, of a lesson or without one.
     pub(super) fn open(&mut self, ctx: &Context<Self>, lesson: u8) {
         (self.settings.lesson, self.settings.reruns) = (lesson, false);
-        if [self.settings.tab, self.home_tab()].contains(&Tab::Streams) {
+        if [self.settings.tab, self.home_tab()]
+            .iter()
+            .any(|tab| matches!(tab, Tab::Streams | Tab::Connect | Tab::Sql))
+        {
             self.settings.tab = self.home_tab();
         }
         self.pane = if lesson == 0 { Pane::Stage } else { Pane::Steps };
@@ -99,11 +102,8 @@ impl App {
             self.state = State::Running;
         }
         match arrival {
-            Arrival::Loading { received: so_far, total: all } => {
-                if let State::Loading { received, total, .. } = &mut self.state {
-                    (*received, *total) = (so_far, all);
-                }
-            }
+            Arrival::Loading { received, total } => self.state = State::Loading { received, total },
+            Arrival::Report(Report::Boards(boards)) => self.boards = *boards,
             Arrival::Outdated => (self.engine, self.state) = (None, State::Outdated),
             Arrival::Broken(reason) => {
                 // What has ended is not asked any more.

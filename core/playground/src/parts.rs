@@ -1,0 +1,265 @@
+//! The seam for Connect and SQL, which are too large for the engine that every visitor loads.
+//!
+//! The shell knows only the names of their commands. A playground without [`Parts`] counts each
+//! need of them, so that a page can fetch its larger engine and replay the session there.
+
+mod board;
+mod host;
+
+use std::any::Any;
+use std::fmt::Debug;
+
+use ottla_base::small_map::SmallMap;
+use ottla_base::time::Instant;
+use ottla_client::LinkEffect;
+use ottla_tools::{Exit, ToolCx, ToolEvent};
+
+pub use self::board::{Board, Boards, Card, Phrase};
+pub use self::host::{Host, Sight};
+pub use crate::files::{BYTES_MAX as FILES_BYTES_MAX, Files};
+use crate::job::Job;
+use crate::nodes::CONFIG;
+use crate::{Goal, View};
+
+/// The scripts in Kafka's `bin`, without `.sh`.
+pub(crate) const SCRIPTS: [&str; 2] = ["connect-distributed", "connect-standalone"];
+/// The other commands. `sql` is one only behind `ottla`.
+pub(crate) const PROGRAMS: [&str; 3] = ["curl", "ksql", "ksql-server-start"];
+
+/// The goals that parts judge. `N` is a number, and other capitals are names.
+const GOALS: [&str; 10] = [
+    "workers GROUP N",
+    "taken-over GROUP",
+    "piped FILE COPY N",
+    "declared TOPIC",
+    "pushed TOPIC N",
+    "pulled TOPIC",
+    "batch-view TOPIC",
+    "speed-view TOPIC",
+    "replayed-view TOPIC",
+    "views-agree TOPIC",
+];
+
+/// The sample files in Kafka's `config`.
+const SAMPLES: [(&str, &str); 4] = [
+    ("connect-distributed", include_str!("parts/connect-distributed.properties")),
+    ("connect-standalone", include_str!("../../../server/deploy/config/connect-standalone.properties")),
+    ("connect-file-source", include_str!("../../../server/deploy/config/connect-file-source.properties")),
+    ("connect-file-sink", include_str!("../../../server/deploy/config/connect-file-sink.properties")),
+];
+
+/// Starts the programs of parts, and is the machine that they share.
+pub trait Parts: Debug + Send {
+    /// A copy that goes on as the original does.
+    fn fork(&self) -> Box<dyn Parts>;
+
+    /// The process of a command, or all that the command has to say.
+    fn start(&mut self, host: &mut Host<'_>, command: &Command) -> Result<Box<dyn Process>, Exit>;
+
+    /// Runs after every event: carries requests between processes, and writes their files.
+    fn exchange(&mut self, host: &mut Host<'_>);
+
+    /// Draws what runs. `cluster` has the topics, and `boards` begin vacant.
+    fn draw(&self, sight: Sight<'_>, cluster: &View, boards: &mut Boards);
+
+    /// Judges a goal, whose words have one of the known forms.
+    fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool;
+}
+
+/// A running program of a part.
+pub trait Process: Any + Debug + Send {
+    /// A copy that goes on as the original does.
+    fn fork(&self) -> Box<dyn Process>;
+
+    /// Its name for `jps`.
+    fn class(&self) -> &'static str;
+
+    /// Handles one event; the first is a `Tick`.
+    fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent);
+
+    /// When it wants a tick.
+    fn deadline(&self) -> Option<Instant>;
+
+    /// What to do with its links to brokers.
+    fn take_effects(&mut self) -> Vec<LinkEffect>;
+
+    /// `None` while it runs.
+    fn exit_code(&self) -> Option<i32>;
+
+    /// Its prompt, while it waits for a line.
+    fn prompt(&self) -> Option<&'static str> {
+        None
+    }
+}
+
+/// A command of a part, as it was typed.
+#[derive(Clone, Debug)]
+pub struct Command {
+    /// Without a path, `ottla` and `.sh`.
+    pub name: String,
+    pub arguments: Vec<String>,
+    /// The terminal's.
+    pub directory: String,
+    /// The texts of the files that arguments name, by the names as they were typed.
+    pub files: SmallMap<String, String>,
+}
+
+/// A command of a part as the job of a terminal.
+#[derive(Clone, Debug)]
+pub enum PartJob {
+    /// Until the playground starts it, with the input that has come meanwhile.
+    Typed(Command, Vec<ToolEvent>),
+    Running(Box<dyn Process>),
+    Ended(i32),
+}
+
+/// A playground's parts, if it has them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Slot {
+    pub(crate) parts: Option<Box<dyn Parts>>,
+    /// Counts the commands and lessons that have needed them in vain.
+    pub(crate) misses: u32,
+}
+
+impl Slot {
+    /// Starts the commands that were typed, and lets the running ones talk.
+    pub(crate) fn serve(&mut self, mut host: Host<'_>) {
+        while let Some((id, command, input)) = host.next_typed() {
+            let started = match &mut self.parts {
+                Some(parts) => parts.start(&mut host, &command),
+                None => {
+                    self.misses += 1;
+                    Err(absent(&command.name, host.is_simulated()))
+                }
+            };
+            host.begin(id, started, input);
+        }
+        if let Some(parts) = &mut self.parts {
+            parts.exchange(&mut host);
+        }
+    }
+
+    /// A lesson with these goals begins.
+    pub(crate) fn expect<'a>(&mut self, mut goals: impl Iterator<Item = &'a Goal>) {
+        self.misses += u32::from(self.parts.is_none() && goals.any(|goal| matches!(goal, Goal::Part(_))));
+    }
+
+    pub(crate) fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &str) -> bool {
+        let words: Vec<_> = goal.split_whitespace().collect();
+        self.parts.as_ref().is_some_and(|parts| parts.holds(sight, cluster, &words))
+    }
+
+    pub(crate) fn boards(&self, sight: Sight<'_>, cluster: &View) -> Boards {
+        let mut boards = Boards::vacant();
+        self.parts.iter().for_each(|parts| parts.draw(sight, cluster, &mut boards));
+        boards
+    }
+}
+
+fn absent(name: &str, is_simulated: bool) -> Exit {
+    let reason = match is_simulated {
+        true => "Connect and SQL could not be loaded. They need the network once: try again when it is back",
+        false => "this page runs it only on the playground's own cluster. Run it on your computer",
+    };
+    Exit { stdout: String::new(), stderr: format!("{name}: {reason}\n"), code: 127 }
+}
+
+impl PartJob {
+    pub(crate) fn process(&self) -> Option<&dyn Process> {
+        if let Self::Running(process) = self { Some(&**process) } else { None }
+    }
+
+    pub(crate) fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        match self {
+            Self::Typed(_, input) => input.push(event),
+            Self::Running(process) if process.exit_code().is_none() => process.handle(cx, event),
+            Self::Running(_) | Self::Ended(_) => {}
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.process().filter(|process| process.exit_code().is_none())?.deadline()
+    }
+
+    pub(crate) fn take_effects(&mut self) -> Vec<LinkEffect> {
+        if let Self::Running(process) = self { process.take_effects() } else { Vec::new() }
+    }
+
+    pub(crate) fn exit_code(&self) -> Option<i32> {
+        if let Self::Ended(code) = self { Some(*code) } else { self.process()?.exit_code() }
+    }
+}
+
+impl Job {
+    pub(crate) fn part(&self) -> Option<&dyn Process> {
+        if let Self::Part(job) = self { job.process() } else { None }
+    }
+}
+
+impl Clone for Box<dyn Parts> {
+    fn clone(&self) -> Self {
+        self.fork()
+    }
+}
+
+impl Clone for Box<dyn Process> {
+    fn clone(&self) -> Self {
+        self.fork()
+    }
+}
+
+/// A path that was typed in a directory, from the root.
+pub fn absolute(directory: &str, path: &str) -> String {
+    crate::shell::absolute(directory, path)
+}
+
+/// The files that a playground begins with.
+pub(crate) fn sample_files() -> Files {
+    let mut files = Files::default();
+    for (name, text) in SAMPLES {
+        files.write(format!("{CONFIG}/{name}.properties"), text.to_owned()).expect("the samples are small");
+    }
+    files
+}
+
+/// Whether a part keeps its own state in a topic. The picture folds those away.
+pub(crate) fn is_internal(topic: &str) -> bool {
+    ["connect-configs", "connect-offsets", "connect-status"].contains(&topic)
+        || topic.starts_with("_ottla-sql-")
+}
+
+/// `None` if no goal of a part begins with the first word of `text`.
+pub(crate) fn goal(text: &str) -> Option<Result<Goal, String>> {
+    let words: Vec<_> = text.split_whitespace().collect();
+    let form = GOALS.iter().find(|form| form.split(' ').next() == words.first().copied())?;
+    let fits = |(place, word): (&str, &&str)| place != "N" || word.parse::<usize>().is_ok();
+    Some(match form.split(' ').count() == words.len() && form.split(' ').zip(&words).all(fits) {
+        true => Ok(Goal::Part(words.join(" "))),
+        false => Err(format!("{text}: it is written as `{form}`")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Goal, Session, type_lines};
+
+    #[test]
+    fn a_goal_of_a_part_has_its_form() {
+        assert_eq!("workers  g 2".parse(), Ok(Goal::Part("workers g 2".into())));
+        for wrong in ["workers g", "workers g two", "workers g 2 3"] {
+            assert!(wrong.parse::<Goal>().unwrap_err().ends_with("`workers GROUP N`"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn without_parts_their_commands_are_counted_and_refused() {
+        let mut session = Session::new(1);
+        let lines =
+            ["cat config/connect-file-sink.properties", "ksql", "ottla sql", "bin/connect-standalone.sh"];
+        type_lines(&mut session, &lines.map(str::to_owned));
+        assert_eq!(session.missed_parts(), 3);
+        let terminal = &session.view().terminals[0];
+        assert!(terminal.lines.iter().any(|line| line.text == "topics=connect-test"));
+        assert_eq!(terminal.exit_code, Some(127));
+    }
+}

@@ -1,0 +1,107 @@
+//! [`Board`]: the picture of a part as nested cards with their words.
+//!
+//! The page draws any board by one function and a style sheet. So the first load has none of the
+//! code and none of the sentences of these pictures.
+
+use serde::{Deserialize, Serialize};
+
+/// The tabs of the parts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Boards {
+    pub connect: Board,
+    pub sql: Board,
+}
+
+/// One tab.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Board {
+    /// The caption, and the numbers behind it.
+    pub sentence: Phrase,
+    pub numbers: Phrase,
+    /// The next thing to try: a button with its class and name, and the line that it types.
+    pub action: Option<(Card, String)>,
+    pub cards: Vec<Card>,
+}
+
+/// A box with a title, a note beside that, and boxes inside.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Card {
+    /// Classes of `www/parts.css`.
+    pub class: String,
+    pub title: Phrase,
+    pub note: Phrase,
+    pub cards: Vec<Card>,
+}
+
+/// Words in both languages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Phrase {
+    /// Empty if it is the same as the English.
+    korean: String,
+    english: String,
+}
+
+impl Phrase {
+    pub fn new(korean: impl Into<String>, english: impl Into<String>) -> Self {
+        Self { korean: korean.into(), english: english.into() }
+    }
+
+    pub fn text(&self, is_korean: bool) -> &str {
+        if is_korean && !self.korean.is_empty() { &self.korean } else { &self.english }
+    }
+}
+
+impl<T: Into<String>> From<T> for Phrase {
+    fn from(name: T) -> Self {
+        Self::new("", name)
+    }
+}
+
+impl Card {
+    pub fn new(class: &str, title: impl Into<Phrase>, note: impl Into<Phrase>) -> Self {
+        Self { class: class.to_owned(), title: title.into(), note: note.into(), cards: Vec::new() }
+    }
+
+    /// A box that only arranges others.
+    pub fn group(class: &str, cards: impl IntoIterator<Item = Card>) -> Self {
+        Self::new(class, "", "").with(cards)
+    }
+
+    #[must_use]
+    pub fn with(mut self, cards: impl IntoIterator<Item = Card>) -> Self {
+        self.cards.extend(cards);
+        self
+    }
+}
+
+impl Boards {
+    /// While nothing runs.
+    pub(super) fn vacant() -> Self {
+        let connect = Board::vacant(
+            Phrase::new("실행 중인 Connect worker가 없습니다.", "No Connect worker runs."),
+            Phrase::new(
+                "Connect는 코드 없이 설정만으로 파일과 토픽 사이에서 레코드를 옮깁니다. 터미널에서 help connect를 입력해 보세요.",
+                "Connect moves records between files and topics, by configuration alone. Type help connect in a terminal.",
+            ),
+            Phrase::new("worker 켜기", "Start a worker"),
+            "connect-distributed.sh -daemon config/connect-distributed.properties",
+        );
+        let sql = Board::vacant(
+            Phrase::new("아직 실행한 쿼리가 없습니다.", "No query has run yet."),
+            Phrase::new(
+                "SQL로 토픽을 한 번 조회하거나, 레코드가 올 때마다 결과를 갱신합니다. 터미널에서 help sql을 입력해 보세요.",
+                "SQL asks a topic once, or keeps an answer up to date as records come. Type help sql in a terminal.",
+            ),
+            Phrase::new("ksql 열기", "Open ksql"),
+            "ksql",
+        );
+        Self { connect, sql }
+    }
+}
+
+impl Board {
+    fn vacant(sentence: Phrase, why: Phrase, button: Phrase, line: &str) -> Self {
+        let action = Some((Card::new("go", button, ""), line.to_owned()));
+        Self { sentence, numbers: Phrase::default(), action, cards: vec![Card::new("about", "", why)] }
+    }
+}

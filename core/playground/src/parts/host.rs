@@ -1,0 +1,121 @@
+//! [`Host`]: the processes and the files of a playground, as parts may use them.
+
+use std::any::Any;
+
+use ottla_base::rng::Rng;
+use ottla_sim::ProcessId;
+use ottla_tools::{Exit, Output, ToolEvent};
+
+use super::{Command, PartJob, Process};
+use crate::Machines;
+use crate::files::Files;
+use crate::job::Job;
+use crate::moments::{MomentKind, Watcher};
+use crate::program::ToolProgram;
+use crate::shell::client_process;
+
+/// The machine that the parts run on.
+#[derive(Debug)]
+pub struct Host<'a> {
+    pub(crate) world: &'a mut Machines,
+    pub(crate) watcher: &'a mut Watcher,
+    pub files: &'a mut Files,
+}
+
+/// The same, to be looked at.
+#[derive(Clone, Copy, Debug)]
+pub struct Sight<'a> {
+    pub(crate) world: &'a Machines,
+    pub files: &'a Files,
+}
+
+impl<'a> Sight<'a> {
+    /// Virtual µs since the beginning.
+    pub fn now_us(self) -> u64 {
+        self.world.now().monotonic.0
+    }
+
+    /// The processes of one type, the oldest first. One that has ended is there until it is reaped.
+    pub fn processes<T: Process>(self) -> impl Iterator<Item = (ProcessId, &'a T)> {
+        self.world.programs().filter_map(|(id, program)| {
+            let process: &dyn Any = program.job.part()?;
+            Some((id, process.downcast_ref()?))
+        })
+    }
+
+    /// The number by which `kill` knows a process.
+    pub fn pid(id: ProcessId) -> u32 {
+        client_process(id)
+    }
+}
+
+impl Host<'_> {
+    pub fn sight(&self) -> Sight<'_> {
+        Sight { world: self.world, files: self.files }
+    }
+
+    pub fn rng(&mut self) -> &mut Rng {
+        self.world.rng()
+    }
+
+    /// A change that the process has to act on needs a [`wake`](Self::wake).
+    pub fn process<T: Process>(&mut self, id: ProcessId) -> Option<&mut T> {
+        let Job::Part(PartJob::Running(process)) = &mut self.world.program_mut(id)?.job else { return None };
+        let process: &mut dyn Any = &mut **process;
+        process.downcast_mut()
+    }
+
+    /// Ticks a process now.
+    pub fn wake(&mut self, id: ProcessId) {
+        self.world.tell(id, ToolEvent::Tick);
+    }
+
+    /// Runs a process without a terminal. The caller takes its output, and reaps it.
+    pub fn spawn(&mut self, process: Box<dyn Process>) -> ProcessId {
+        self.world.spawn(ToolProgram::new(Job::Part(PartJob::Running(process)), false))
+    }
+
+    /// The output of a process since the last call, and its exit code. `None` if it was killed.
+    pub fn listen(&mut self, id: ProcessId) -> Option<(Output, Option<i32>)> {
+        let program = self.world.program_mut(id)?;
+        Some((std::mem::take(&mut program.output), program.exit_code()))
+    }
+
+    pub fn reap(&mut self, id: ProcessId) {
+        self.world.reap(id);
+    }
+
+    /// Marks this instant on the timeline.
+    pub fn note(&mut self, kind: MomentKind, what: String) {
+        self.watcher.note(self.world.now().monotonic.0, kind, what);
+    }
+
+    pub(super) fn is_simulated(&self) -> bool {
+        self.world.hosts().next().is_some()
+    }
+
+    /// A command that has not been started, with its input so far.
+    pub(super) fn next_typed(&self) -> Option<(ProcessId, Command, Vec<ToolEvent>)> {
+        self.world.programs().find_map(|(id, program)| match &program.job {
+            Job::Part(PartJob::Typed(command, input)) => Some((id, command.clone(), input.clone())),
+            _ => None,
+        })
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        id: ProcessId,
+        started: Result<Box<dyn Process>, Exit>,
+        input: Vec<ToolEvent>,
+    ) {
+        let Some(program) = self.world.program_mut(id) else { return };
+        program.job = Job::Part(match started {
+            Ok(process) => PartJob::Running(process),
+            Err(Exit { stdout, stderr, code }) => {
+                program.output = Output { stdout, stderr };
+                PartJob::Ended(code)
+            }
+        });
+        [ToolEvent::Tick].into_iter().chain(input).for_each(|event| self.world.tell(id, event));
+    }
+}

@@ -1,0 +1,61 @@
+//! [`Handover`]: a session on its way to an engine that has the parts.
+
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Branch, Session};
+use crate::parts::Parts;
+use crate::{Recorded, Recording};
+
+/// All branches of a session, and where its clock stands.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Handover {
+    recording: Recording,
+    now_us: u64,
+    promised: Option<(u64, u64)>,
+    /// The inputs of each other branch, where it forks, and where it ends.
+    others: Vec<(Vec<Recorded>, u64, u64)>,
+}
+
+#[doc(hidden)]
+impl Session {
+    /// Gives Connect and SQL to a session in which nothing has needed them yet.
+    #[must_use]
+    pub fn with_parts(mut self, parts: Option<Box<dyn Parts>>) -> Self {
+        let branches = self.others.iter_mut().chain([&mut self.branch]);
+        for checkpoint in branches.flat_map(|branch| &mut branch.checkpoints) {
+            Rc::make_mut(&mut checkpoint.playground).parts.parts.clone_from(&parts);
+        }
+        self.playground.parts.parts = parts;
+        self
+    }
+
+    /// How many commands and lessons up to now have needed parts that it lacks.
+    pub fn missed_parts(&self) -> u32 {
+        self.playground.parts.misses
+    }
+
+    pub fn hand_over(&self) -> Handover {
+        let others = self.others.iter().map(|other| (other.inputs.clone(), other.forked_us, other.ends_us));
+        Handover {
+            recording: self.inputs(),
+            now_us: self.now_us(),
+            promised: self.promised,
+            others: others.collect(),
+        }
+    }
+
+    /// Replays a session with the parts that it has missed.
+    pub fn take_over(handover: Handover, parts: Box<dyn Parts>) -> Self {
+        let mut session = Self::replay(handover.recording).with_parts(Some(parts));
+        session.promised = handover.promised;
+        for (inputs, forked_us, ends_us) in handover.others {
+            session.others.push(Branch { inputs, forked_us, ends_us, ..session.branch.clone() });
+        }
+        session.advance(handover.now_us);
+        // The clock may not have moved since the start.
+        session.run(session.now_us());
+        session
+    }
+}

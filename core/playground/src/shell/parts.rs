@@ -1,0 +1,41 @@
+//! The commands of Connect and SQL, and `curl`. The playground's parts start them.
+
+use super::Terminal;
+use crate::Machines;
+use crate::files::Files;
+use crate::job::Job;
+use crate::parts::{Command, PROGRAMS, PartJob, SCRIPTS};
+
+impl Terminal {
+    /// False if the command `name` is no part's.
+    pub(super) fn part(
+        &mut self,
+        world: &mut Machines,
+        files: &Files,
+        name: &str,
+        arguments: &[String],
+    ) -> bool {
+        let is_known = |name: &str| SCRIPTS.contains(&name) || PROGRAMS.contains(&name);
+        let (name, arguments) = match arguments.split_first() {
+            Some((word, rest)) if name == "ottla" && (word == "sql" || is_known(word)) => {
+                (word.as_str(), rest)
+            }
+            _ if is_known(name) => (name, arguments),
+            _ => return false,
+        };
+        // A file is named alone, as `--file=NAME`, or for curl as `@NAME` and `-d@NAME`.
+        let paths = arguments
+            .iter()
+            .flat_map(|word| [Some(word.as_str()), word.split_once(['=', '@']).map(|it| it.1)]);
+        let named =
+            paths.flatten().filter_map(|path| Some((path.to_owned(), self.read(world, files, path)?)));
+        let command = Command {
+            name: name.to_owned(),
+            arguments: arguments.to_vec(),
+            directory: self.directory.clone(),
+            files: named.collect(),
+        };
+        self.spawn(world, name, Job::Part(PartJob::Typed(command, Vec::new())), &[]);
+        true
+    }
+}

@@ -1,0 +1,29 @@
+//! The tabs Connect and SQL. The engine says what they show, as cards; `parts.css` lays those out.
+
+use yew::prelude::*;
+
+use super::parts::{element, words};
+use crate::caption::Caption;
+use crate::i18n::Lang;
+use crate::playground::parts::{Board, Card, Phrase};
+
+pub fn board(lang: Lang, board: &Board) -> Html {
+    // The keyboard scrolls only a picture that can have the focus.
+    html! { <div class="board" tabindex="0">{ for cards(lang, &board.cards) }</div> }
+}
+
+pub fn caption(lang: Lang, board: &Board) -> Caption {
+    Caption { sentence: text(lang, &board.sentence).into(), numbers: text(lang, &board.numbers).into() }
+}
+
+pub fn text(lang: Lang, phrase: &Phrase) -> &str {
+    phrase.text(lang == Lang::Ko)
+}
+
+fn cards(lang: Lang, all: &[Card]) -> Vec<Html> {
+    let card = |card: &Card| {
+        let head = vec![words("b", "", text(lang, &card.title)), words("span", "", text(lang, &card.note))];
+        html! { <div class={card.class.clone()}>{ element("p", "", head) }{ for cards(lang, &card.cards) }</div> }
+    };
+    all.iter().map(card).collect()
+}

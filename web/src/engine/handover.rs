@@ -1,0 +1,70 @@
+//! The way from the first engine to the larger one, which has Connect and SQL.
+//!
+//! `www/engine-worker.js` loads that one into the same worker. It replays the session, and goes on
+//! where the first has stopped. The page notices only the progress of the download.
+
+use js_sys::{Function, Promise, Reflect, Uint8Array};
+use serde::{Deserialize, Serialize};
+use wasm_bindgen::{JsCast as _, JsValue};
+use wasm_bindgen_futures::{JsFuture, spawn_local};
+
+use super::{Engine, Errand, Stretch};
+use crate::link::{Look, Tempo, decode, encode};
+use crate::playground::{Handover, Input, Session};
+
+/// The worker's function that takes the state, and the variable in which it keeps that.
+const LOAD_PARTS: &str = "loadParts";
+const STATE: &str = "handedOver";
+
+#[derive(Serialize, Deserialize)]
+struct State {
+    session: Handover,
+    early: Vec<Input>,
+    is_playing: bool,
+    errand: Option<Errand>,
+    stretch: Option<Stretch>,
+    tempo: Option<Tempo>,
+    speed: f64,
+    look: Look,
+    setup: usize,
+}
+
+impl Engine {
+    /// Whether the session has left this engine, or leaves it now. It is back if the larger engine
+    /// cannot be loaded, until it needs that again.
+    pub(super) fn hands_over(&mut self) -> bool {
+        let Some(session) = &self.session else { return false };
+        if session.missed_parts() > std::mem::replace(&mut self.missed_parts, session.missed_parts()) {
+            let Self { is_playing, errand, stretch, tempo, speed, setup, .. } = *self;
+            let (session, early, look) = (session.hand_over(), self.early.clone(), self.look.clone());
+            let state =
+                encode(&State { session, early, is_playing, errand, stretch, tempo, speed, look, setup });
+            if let Ok(loaded) = self.load_parts(&state) {
+                let is_away = self.is_away.clone();
+                is_away.set(true);
+                spawn_local(async move { is_away.set(JsFuture::from(loaded).await.is_ok()) });
+                // A report takes the progress bar away, should this engine have to go on.
+                self.is_dirty = true;
+            }
+        }
+        self.is_away.get()
+    }
+
+    fn load_parts(&self, state: &[u8]) -> Result<Promise, JsValue> {
+        let load: Function = Reflect::get(&self.scope, &LOAD_PARTS.into())?.dyn_into()?;
+        load.call1(&self.scope, &Uint8Array::from(state))?.dyn_into()
+    }
+
+    /// Goes on with the session that the first engine has left in the worker.
+    pub(super) fn take_over(&mut self) {
+        let bytes = Reflect::get(&self.scope, &STATE.into()).unwrap_or_default();
+        let (Ok(state), Some(parts)) = (decode(&Uint8Array::new(&bytes).to_vec()), self.parts.clone()) else {
+            return self.reporter.fail("The two engines of the page are of different builds.");
+        };
+        let State { session, early, is_playing, errand, stretch, tempo, speed, look, setup } = state;
+        (self.early, self.is_playing, self.errand, self.stretch) = (early, is_playing, errand, stretch);
+        (self.tempo, self.speed, self.look, self.is_dirty) = (tempo, speed, look, true);
+        (self.session, self.setup) = (Some(Session::take_over(session, parts)), setup);
+        self.ticked_at_ms = super::wall_ms(&self.scope);
+    }
+}
