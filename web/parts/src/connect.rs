@@ -1,0 +1,179 @@
+//! [`Workers`]: the workers of Connect on one machine, the requests between them, and their files.
+
+mod board;
+mod history;
+mod log;
+mod plugins;
+mod process;
+
+use std::collections::BTreeMap;
+
+use ottla_connect::worker::{Request, Response, Unreachable};
+use ottla_playground::parts::{Command, Host, Process, Sight};
+use ottla_sim::ProcessId;
+use ottla_tools::Exit;
+
+use self::history::History;
+use self::plugins::Snapshot;
+use self::process::{Incoming, Outgoing, WorkerProcess};
+use crate::curl::{self, Curl};
+use crate::refused;
+
+/// Every checkpoint of the timeline holds a copy of each.
+const WORKERS_MAX: usize = 6;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Workers {
+    /// The requests under way by their numbers: the worker that has each, and its caller.
+    calls: BTreeMap<u64, (ProcessId, Caller)>,
+    next_call: u64,
+    /// The files as the workers know them.
+    files: Snapshot,
+    /// The lines that sinks have appended to each file.
+    appended: BTreeMap<String, usize>,
+    history: History,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Caller {
+    Curl(ProcessId),
+    Worker(ProcessId, u64),
+}
+
+impl Workers {
+    pub(crate) fn start(&mut self, host: &mut Host<'_>, command: &Command) -> Result<Box<dyn Process>, Exit> {
+        let ports: Vec<_> = running(host.sight()).map(|(_, worker)| worker.port).collect();
+        if ports.len() == WORKERS_MAX {
+            return Err(refused(1, format!("{WORKERS_MAX} workers are enough for a tab")));
+        }
+        self.share_files(host);
+        Ok(Box::new(WorkerProcess::new(command, &ports, &self.files, host.rng())?))
+    }
+
+    pub(crate) fn exchange(&mut self, host: &mut Host<'_>) {
+        loop {
+            if running(host.sight()).next().is_some() {
+                self.share_files(host);
+            }
+            let asking =
+                host.sight().processes::<Curl>().find(|(_, curl)| curl.request.is_some()).map(|it| it.0);
+            let telling = host
+                .sight()
+                .processes::<WorkerProcess>()
+                .find(|(_, it)| !it.outbox.is_empty())
+                .map(|it| it.0);
+            let is_gone = |worker: ProcessId| running(host.sight()).all(|(id, _)| id != worker);
+            let broken =
+                self.calls.iter().find(|(_, (worker, _))| is_gone(*worker)).map(|(number, _)| *number);
+            match (asking, telling, broken) {
+                (Some(id), ..) => self.take_request(host, id),
+                (_, Some(id), _) => self.take_outbox(host, id),
+                (.., Some(number)) => {
+                    self.respond(host, number, Err(Unreachable::new("the worker has ended", false)));
+                }
+                _ => return self.history.look(host),
+            }
+        }
+    }
+
+    fn share_files(&mut self, host: &mut Host<'_>) {
+        let changes = self.files.update(host.files);
+        if !changes.is_empty() {
+            for id in running(host.sight()).map(|(id, _)| id).collect::<Vec<_>>() {
+                tell(host, id, Incoming::Files(changes.clone()));
+            }
+        }
+    }
+
+    fn take_request(&mut self, host: &mut Host<'_>, id: ProcessId) {
+        if let Some((port, request)) =
+            host.process::<Curl>(id).and_then(|curl| Some((curl.port, curl.request.take()?)))
+        {
+            self.call(host, port, request, Caller::Curl(id));
+        }
+    }
+
+    fn take_outbox(&mut self, host: &mut Host<'_>, id: ProcessId) {
+        let outbox = host.process::<WorkerProcess>(id).map(|worker| std::mem::take(&mut worker.outbox));
+        for outgoing in outbox.unwrap_or_default() {
+            match outgoing {
+                Outgoing::Response(number, response) => self.respond(host, number, Ok(response)),
+                Outgoing::Call(number, url, request) => {
+                    let port = curl::locate(&url).map_or(0, |(port, _)| port);
+                    self.call(host, port, request, Caller::Worker(id, number));
+                }
+                Outgoing::Append(path, text) => {
+                    *self.appended.entry(path.clone()).or_default() += text.lines().count();
+                    let whole = host.files.read(&path).unwrap_or_default().to_owned() + &text;
+                    if let Err(reason) = host.files.write(path, whole) {
+                        tell(host, id, Incoming::DiskFull(reason));
+                    }
+                }
+                Outgoing::OffsetFile(path, text) => {
+                    let outcome = host.files.write(path, text);
+                    tell(host, id, Incoming::OffsetFileWritten(outcome));
+                }
+            }
+        }
+    }
+
+    fn call(&mut self, host: &mut Host<'_>, port: u16, request: Request, caller: Caller) {
+        let listener = running(host.sight()).find(|(_, worker)| worker.port == port).map(|(id, _)| id);
+        let Some(id) = listener else {
+            return answer(host, caller, Err(Unreachable::new("Connection refused", true)));
+        };
+        self.next_call += 1;
+        self.calls.insert(self.next_call, (id, caller));
+        tell(host, id, Incoming::Request(self.next_call, request));
+    }
+
+    fn respond(&mut self, host: &mut Host<'_>, number: u64, outcome: Result<Response, Unreachable>) {
+        if let Some((_, caller)) = self.calls.remove(&number) {
+            answer(host, caller, outcome);
+        }
+    }
+
+    pub(crate) fn holds(&self, sight: Sight<'_>, goal: &[&str]) -> bool {
+        match *goal {
+            ["workers", group, count] => {
+                let members =
+                    running(sight).filter(|(_, it)| it.is_ready && it.worker.group_id() == Some(group));
+                count.parse() == Ok(members.count())
+            }
+            ["taken-over", group] => self.history.takeovers().any(|(job, _)| job.group == group),
+            ["piped", from, to, count] => self.is_piped(sight, from, to, count.parse().unwrap_or(usize::MAX)),
+            _ => false,
+        }
+    }
+
+    /// The first file has at least so many lines, and sinks have written each to the second.
+    fn is_piped(&self, sight: Sight<'_>, from: &str, to: &str, count: usize) -> bool {
+        let lines = |path| sight.files.read(path).unwrap_or_default().lines();
+        lines(from).count() >= count
+            && self.appended.get(to).is_some_and(|appended| *appended >= lines(from).count())
+            && lines(from).all(|line| lines(to).any(|copy| copy == line))
+    }
+}
+
+fn running(sight: Sight<'_>) -> impl Iterator<Item = (ProcessId, &WorkerProcess)> {
+    sight.processes::<WorkerProcess>().filter(|(_, worker)| worker.exit_code().is_none())
+}
+
+fn tell(host: &mut Host<'_>, id: ProcessId, incoming: Incoming) {
+    if let Some(worker) = host.process::<WorkerProcess>(id) {
+        worker.inbox.push(incoming);
+        host.wake(id);
+    }
+}
+
+fn answer(host: &mut Host<'_>, caller: Caller, outcome: Result<Response, Unreachable>) {
+    match caller {
+        Caller::Worker(id, number) => tell(host, id, Incoming::Answer(number, outcome)),
+        Caller::Curl(id) => {
+            if let Some(curl) = host.process::<Curl>(id) {
+                curl.answer = Some(outcome);
+                host.wake(id);
+            }
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! The Connect tab: the workers with their jobs, and below them the way of the records.
+
+use std::collections::BTreeSet;
+
+use ottla_connect::worker::JobOverview;
+use ottla_playground::View;
+use ottla_playground::parts::{Board, Card, Phrase, Sight};
+use ottla_sim::ProcessId;
+
+use super::history::{Connector, History, Job, Known};
+use super::process::{address, free_port};
+use super::{WORKERS_MAX, Workers, running};
+use crate::cards::{counted, logs, newest, records, short, tuple};
+
+/// The lines of a file, and the records of a topic, that are shown.
+const LINES_MAX: usize = 5;
+const JOBS_MAX: usize = 16;
+const ROUTES_MAX: usize = 6;
+const START: &str = "connect-distributed.sh -daemon config/connect-distributed.properties";
+
+struct Picture<'a> {
+    history: &'a History,
+    sight: Sight<'a>,
+    cluster: &'a View,
+}
+
+impl Workers {
+    pub(crate) fn draw(&self, sight: Sight<'_>, cluster: &View, board: &mut Board) {
+        if self.history.workers.is_empty() {
+            return;
+        }
+        let picture = Picture { history: &self.history, sight, cluster };
+        let mut workers: Vec<_> = self.history.workers.iter().collect();
+        workers.sort_by_key(|(_, known)| known.port);
+        let workers = Card::group("boxes", workers.into_iter().map(|(id, known)| picture.worker(*id, known)));
+        let topics: BTreeSet<_> = picture.connectors().flat_map(|(_, connector)| &connector.topics).collect();
+        let routes = topics.into_iter().take(ROUTES_MAX).map(|topic| picture.route(topic));
+        board.cards = [workers].into_iter().chain(routes).collect();
+        (board.sentence, board.numbers) = picture.caption();
+        board.action = picture.action().or(board.action.take());
+    }
+}
+
+impl<'a> Picture<'a> {
+    fn alive(&self) -> impl Iterator<Item = &'a Known> + use<'a> {
+        self.history.workers.values().filter(|known| !known.has_ended)
+    }
+
+    /// Each with its group.
+    fn connectors(&self) -> impl Iterator<Item = (&'a str, &'a Connector)> + use<'a> {
+        self.history.connectors.iter().flat_map(|(group, all)| all.iter().map(move |it| (group.as_str(), it)))
+    }
+
+    /// The jobs that have run last on a worker that has ended.
+    fn orphans(&self, id: ProcessId) -> impl Iterator<Item = &'a Job> + use<'a> {
+        let (history, has_ended) =
+            (self.history, self.history.workers.get(&id).is_some_and(|it| it.has_ended));
+        let is_placed = move |job: &Job| {
+            let mut alive = history.workers.values().filter(|known| !known.has_ended);
+            alive.any(|known| known.jobs.iter().any(|it| Job::of(&known.group, it) == *job))
+        };
+        let places = history
+            .places
+            .iter()
+            .filter(move |(job, place)| has_ended && place.worker == id && !is_placed(job));
+        places.map(|(job, _)| job)
+    }
+
+    fn worker(&self, id: ProcessId, known: &Known) -> Card {
+        let title = format!("worker {}", address(known.port));
+        let Some((_, process)) = running(self.sight).find(|(other, _)| *other == id) else {
+            let note = if known.was_stopped {
+                Phrase::new("종료됨", "stopped")
+            } else {
+                Phrase::new("죽음", "dead")
+            };
+            let waiting = |job| job_card(job, "waiting", Phrase::new("멈춤", "not running"));
+            return Card::new("box dead", title, note).with(self.orphans(id).take(JOBS_MAX).map(waiting));
+        };
+        let role = if known.is_standalone { "standalone" } else { &known.group };
+        let leader = if process.worker.is_leader() { " · leader" } else { "" };
+        let note = match process.is_ready {
+            true => format!("{role}{leader} · pid {}", Sight::pid(id)).into(),
+            false => Phrase::new("시작하는 중", "starting"),
+        };
+        Card::new("box", title, note)
+            .with(known.jobs.iter().take(JOBS_MAX).map(|job| self.job(&known.group, job)))
+    }
+
+    fn job(&self, group: &str, overview: &JobOverview) -> Card {
+        let (job, state) = (Job::of(group, overview), overview.state.as_str());
+        match self.history.places.get(&job).and_then(|place| place.taken_from) {
+            _ if state == "FAILED" => job_card(&job, "failed", state.into()),
+            Some(port) if state == "RUNNING" => job_card(
+                &job,
+                "moved",
+                Phrase::new(format!(":{port}에서 넘겨받음"), format!("taken over from :{port}")),
+            ),
+            _ => job_card(&job, "", state.into()),
+        }
+    }
+
+    /// The sources of a topic, the topic, and its sinks.
+    fn route(&self, topic: &String) -> Card {
+        let side = |is_source: bool| {
+            let users =
+                self.connectors().filter(|(_, it)| it.is_source == is_source && it.topics.contains(topic));
+            let users: Vec<_> = users.take(ROUTES_MAX).collect();
+            let files = Card::group("stop", users.iter().map(|(_, connector)| self.file(connector)));
+            let names: Vec<_> = users.iter().map(|(_, connector)| connector.name.as_str()).collect();
+            let arrow = match users.iter().all(|(group, connector)| self.has_running_task(group, connector)) {
+                true => Card::new("arrow", names.join(", "), ""),
+                false => Card::new("arrow waiting", names.join(", "), Phrase::new("멈춤", "not running")),
+            };
+            (!users.is_empty()).then_some(if is_source { [files, arrow] } else { [arrow, files] })
+        };
+        let (sources, sinks) = (side(true).into_iter().flatten(), side(false).into_iter().flatten());
+        Card::group("route", sources.chain([Card::group("stop", [self.topic(topic)])]).chain(sinks))
+    }
+
+    fn has_running_task(&self, group: &str, connector: &Connector) -> bool {
+        let mut jobs = self.alive().filter(|known| known.group == group).flat_map(|known| &known.jobs);
+        jobs.any(|job| job.connector == connector.name && job.task.is_some() && job.state == "RUNNING")
+    }
+
+    fn file(&self, connector: &Connector) -> Card {
+        let Some(path) = &connector.file else { return Card::new("box", "stdout", "") };
+        let name = path.rsplit('/').next().unwrap_or(path);
+        let Some(text) = self.sight.files.read(path) else {
+            return Card::new("box", name, Phrase::new("아직 없는 파일", "no such file yet"));
+        };
+        let count = text.lines().count();
+        let lines = newest(text.lines(), LINES_MAX);
+        let numbered =
+            (count + 1 - lines.len()..).zip(lines).map(|(number, line)| (number.to_string(), line));
+        Card::new(
+            "box",
+            name,
+            Phrase::new(format!("파일 · {count}줄"), format!("file · {}", counted(count, "line"))),
+        )
+        .with([listing(numbered.collect())])
+    }
+
+    fn topic(&self, name: &str) -> Card {
+        let count = logs(self.cluster, name).map(|(_, log)| log.high_watermark).sum::<i64>() as usize;
+        let mut cells: Vec<_> = logs(self.cluster, name).flat_map(|(_, log)| records(log)).collect();
+        cells.sort_by_key(|cell| cell.timestamp);
+        // With its schema in front, a value would show nothing of its own.
+        let shown = |value: &'_ str| {
+            value.find("\"payload\":").map_or(value.to_owned(), |at| format!("…{}", &value[at..]))
+        };
+        let values: Vec<_> = newest(cells.into_iter(), LINES_MAX)
+            .into_iter()
+            .map(|it| (it.offset, shown(&it.value)))
+            .collect();
+        let note =
+            Phrase::new(format!("토픽 · 레코드 {count}개"), format!("topic · {}", counted(count, "record")));
+        Card::new("box", name, note)
+            .with([listing(values.iter().map(|(at, value)| (at.to_string(), &**value)).collect())])
+    }
+
+    fn caption(&self) -> (Phrase, Phrase) {
+        self.of_failure()
+            .or_else(|| self.of_orphans())
+            .or_else(|| self.of_takeover())
+            .unwrap_or_else(|| self.of_workers())
+    }
+
+    fn of_failure(&self) -> Option<(Phrase, Phrase)> {
+        let mut jobs = self.alive().flat_map(|known| known.jobs.iter().map(move |job| (known, job)));
+        let (name, trace) =
+            jobs.find_map(|(known, job)| Some((Job::of(&known.group, job).name(), job.trace.as_ref()?)))?;
+        let cause = short(trace.lines().next().unwrap_or_default());
+        Some((
+            Phrase::new(format!("{name} 작업이 실패했습니다."), format!("{name} has failed.")),
+            cause.into(),
+        ))
+    }
+
+    fn of_orphans(&self) -> Option<(Phrase, Phrase)> {
+        let (_, gone) = self.history.workers.iter().rfind(|(id, _)| self.orphans(**id).next().is_some())?;
+        let port = gone.port;
+        let sentence = Phrase::new(
+            format!(":{port} worker가 사라져 태스크가 멈췄습니다."),
+            format!("Worker :{port} is gone, and its tasks stand still."),
+        );
+        let outlook = match self.alive().any(|known| known.group == gone.group) {
+            true if gone.was_stopped => Phrase::new("그룹이 rebalance합니다", "The group rebalances"),
+            true => Phrase::new("세션이 끝나면 옮겨집니다", "They move when its session ends"),
+            false => Phrase::new("넘겨받을 worker가 없습니다", "No worker is there to take them"),
+        };
+        Some((sentence, outlook))
+    }
+
+    fn of_takeover(&self) -> Option<(Phrase, Phrase)> {
+        let (_, place) = self.history.takeovers().next()?;
+        let taken = self.history.takeovers().filter(|(_, other)| other.port == place.port);
+        let (names, port) =
+            (short(&taken.map(|(job, _)| job.name()).collect::<Vec<_>>().join(", ")), place.port);
+        Some((
+            Phrase::new(
+                format!(":{port} worker가 {names} 태스크를 넘겨받았습니다."),
+                format!("Worker :{port} has taken over {names}."),
+            ),
+            Phrase::new("저장된 offset부터 이어 갑니다", "It goes on from the saved offsets"),
+        ))
+    }
+
+    fn of_workers(&self) -> (Phrase, Phrase) {
+        let workers = self.alive().count();
+        let tasks = self.alive().flat_map(|known| &known.jobs).filter(|job| job.task.is_some()).count();
+        if workers == 0 {
+            (Phrase::new("worker가 모두 종료되었습니다.", "All workers have ended."), Phrase::default())
+        } else if self.connectors().next().is_none() {
+            (
+                Phrase::new("아직 connector가 없습니다.", "There is no connector yet."),
+                "POST /connectors".into(),
+            )
+        } else {
+            let verb = if workers == 1 { "runs" } else { "share" };
+            let english = format!("{} {verb} {}.", counted(workers, "worker"), counted(tasks, "task"));
+            (
+                Phrase::new(format!("worker {workers}대가 태스크 {tasks}개를 실행합니다."), english),
+                Phrase::default(),
+            )
+        }
+    }
+
+    /// Connectors, then a second worker, then the death of one. `None` while no worker runs.
+    fn action(&self) -> Option<(Card, String)> {
+        let (ports, first) = (self.alive().map(|known| known.port).collect::<Vec<_>>(), self.alive().next()?);
+        let go = |korean, english, line| (Card::new("go", Phrase::new(korean, english), ""), line);
+        let has_tasks = |known: &Known| !known.has_ended && known.jobs.iter().any(|job| job.task.is_some());
+        let victim = self.history.workers.iter().rfind(|(_, known)| has_tasks(known));
+        Some(match victim.filter(|(_, known)| known.is_standalone || ports.len() > 1) {
+            _ if self.connectors().next().is_none() => {
+                go("파일 connector 추가", "Add file connectors", example(first.port))
+            }
+            Some((id, Known { port, .. })) => {
+                let name = Phrase::new(format!(":{port} worker 죽이기"), format!("Kill worker :{port}"));
+                (Card::new("kill", name, ""), format!("kill -9 {}", Sight::pid(*id)))
+            }
+            None if ports.len() == WORKERS_MAX => return None,
+            None => go(
+                "worker 추가",
+                "Add a worker",
+                format!("{START} --override listeners=http://{}", address(free_port(&ports))),
+            ),
+        })
+    }
+}
+
+fn job_card(job: &Job, class: &str, state: Phrase) -> Card {
+    match job.task {
+        Some(_) => Card::new(&format!("job work {class}"), format!("task {}", job.name()), state),
+        None => Card::new(&format!("job {class}"), format!("connector {}", job.name()), state),
+    }
+}
+
+/// Texts behind their numbers. The last is marked.
+fn listing(lines: Vec<(String, &str)>) -> Card {
+    let rows = (1..).zip(&lines).map(|(at, (number, text))| {
+        let mut row = tuple(if at == lines.len() { "fresh" } else { "" }, [number.as_str(), *text]);
+        "place".clone_into(&mut row.cards[0].class);
+        row
+    });
+    Card::group("rows", rows)
+}
+
+/// The line that copies a file through a topic.
+fn example(port: u16) -> String {
+    let put = |name: &str, config: &str| {
+        format!("curl -X PUT {}/connectors/{name}/config --json '{{{config}}}'", address(port))
+    };
+    let source = put("source", r#""connector.class":"FileStreamSource","file":"test.txt","topic":"lines""#);
+    let sink = put("sink", r#""connector.class":"FileStreamSink","file":"test.sink.txt","topics":"lines""#);
+    format!("echo -e 'foo\\nbar' >> test.txt && {source} && {sink}")
+}

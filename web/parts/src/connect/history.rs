@@ -1,0 +1,167 @@
+//! [`History`]: the workers that there have been, and where each job ran before.
+
+use std::collections::BTreeMap;
+
+use ottla_connect::worker::JobOverview;
+use ottla_playground::MomentKind;
+use ottla_playground::parts::{Host, absolute};
+use ottla_sim::ProcessId;
+
+use super::process::{WorkerProcess, address};
+use super::running;
+
+/// The workers that have ended and are still shown.
+const ENDED_MAX: usize = 2;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct History {
+    pub(super) workers: BTreeMap<ProcessId, Known>,
+    pub(super) places: BTreeMap<Job, Place>,
+    /// By group. They stay in the picture when its last worker has ended.
+    pub(super) connectors: BTreeMap<String, Vec<Connector>>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Known {
+    pub(super) port: u16,
+    /// A standalone worker's is its address.
+    pub(super) group: String,
+    pub(super) is_standalone: bool,
+    pub(super) jobs: Vec<JobOverview>,
+    pub(super) has_ended: bool,
+    /// It was told to stop.
+    pub(super) was_stopped: bool,
+    began_us: u64,
+    /// When it was killed, or told to stop.
+    left_us: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Job {
+    pub(super) group: String,
+    pub(super) connector: String,
+    pub(super) task: Option<i32>,
+}
+
+/// The worker on which a job has run last.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    pub(super) worker: ProcessId,
+    pub(super) port: u16,
+    /// The port of the worker that has left it to this one.
+    pub(super) taken_from: Option<u16>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    pub(super) name: String,
+    pub(super) is_source: bool,
+    /// From the root.
+    pub(super) file: Option<String>,
+    pub(super) topics: Vec<String>,
+}
+
+impl History {
+    /// Notes the workers that have come, gone or changed their jobs.
+    pub(super) fn look(&mut self, host: &mut Host<'_>) {
+        let (sight, mut moments) = (host.sight(), Vec::new());
+        for (id, known) in self.workers.iter_mut().filter(|(_, known)| !known.has_ended) {
+            if running(sight).all(|(other, _)| other != *id) {
+                (known.has_ended, known.left_us) = (true, known.left_us.or(Some(sight.now_us())));
+                moments.push((MomentKind::Fault, format!("worker {}", address(known.port))));
+            }
+        }
+        for (id, process) in running(sight) {
+            if !self.workers.contains_key(&id) {
+                self.admit(id, process, sight.now_us());
+            }
+            let Some(known) = self.workers.get_mut(&id) else { continue };
+            if process.is_stopping && !known.was_stopped {
+                (known.was_stopped, known.left_us) = (true, Some(sight.now_us()));
+            }
+            if known.jobs != process.jobs {
+                known.jobs.clone_from(&process.jobs);
+                let known = known.clone();
+                let moved = self.place_jobs(id, &known, process);
+                moments.extend(moved.into_iter().map(|what| (MomentKind::Rebalance, what)));
+            }
+        }
+        moments.into_iter().for_each(|(kind, what)| host.note(kind, what));
+    }
+
+    /// The tasks that a running worker has taken over from one that has left.
+    pub(super) fn takeovers(&self) -> impl Iterator<Item = (&Job, &Place)> {
+        let runs = |place: &Place| self.workers.get(&place.worker).is_some_and(|known| !known.has_ended);
+        self.places
+            .iter()
+            .filter(move |(job, place)| job.task.is_some() && place.taken_from.is_some() && runs(place))
+    }
+
+    fn admit(&mut self, id: ProcessId, process: &WorkerProcess, began_us: u64) {
+        let (port, group_id) = (process.port, process.worker.group_id());
+        self.workers.retain(|_, known| known.port != port);
+        let ended = self.workers.iter().rev().filter(|(_, known)| known.has_ended).map(|(id, _)| *id);
+        ended.skip(ENDED_MAX).collect::<Vec<_>>().iter().for_each(|id| _ = self.workers.remove(id));
+        let is_known = |group: &String| self.workers.values().any(|known| known.group == *group);
+        self.connectors.retain(|group, _| is_known(group));
+        self.places.retain(|job, _| is_known(&job.group));
+        self.places.values_mut().for_each(|place| place.taken_from = None);
+        let known = Known {
+            port,
+            group: group_id.map_or_else(|| address(port), str::to_owned),
+            is_standalone: group_id.is_none(),
+            jobs: Vec::new(),
+            has_ended: false,
+            was_stopped: false,
+            began_us,
+            left_us: None,
+        };
+        self.workers.insert(id, known);
+    }
+
+    /// Gives a line for the timeline about each task that has moved here.
+    fn place_jobs(&mut self, id: ProcessId, known: &Known, process: &WorkerProcess) -> Vec<String> {
+        let (group, port, mut moved) = (&known.group, known.port, Vec::new());
+        let connectors = connectors_of(process);
+        self.places
+            .retain(|job, _| job.group != *group || connectors.iter().any(|it| it.name == job.connector));
+        self.connectors.insert(group.clone(), connectors);
+        for job in known.jobs.iter().filter(|job| job.state == "RUNNING").map(|job| Job::of(group, job)) {
+            let before = self.places.get(&job).copied();
+            if before.is_none_or(|before| before.worker != id) {
+                let left_us = |before: &Place| self.workers.get(&before.worker)?.left_us;
+                let taken_from = before.filter(|it| left_us(it) > Some(known.began_us)).map(|it| it.port);
+                moved.extend(before.and(job.task).map(|_| format!("{} → {}", job.name(), address(port))));
+                self.places.insert(job, Place { worker: id, port, taken_from });
+            }
+        }
+        moved
+    }
+}
+
+impl Job {
+    pub(super) fn of(group: &str, job: &JobOverview) -> Self {
+        Self { group: group.to_owned(), connector: job.connector.clone(), task: job.task }
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.task.map_or_else(|| self.connector.clone(), |task| format!("{}-{task}", self.connector))
+    }
+}
+
+fn connectors_of(process: &WorkerProcess) -> Vec<Connector> {
+    let connectors = process.worker.connectors().map(|it| {
+        let topics = it.config.get(if it.is_source { "topic" } else { "topics" });
+        Connector {
+            name: it.name.to_owned(),
+            is_source: it.is_source,
+            file: it.config.get("file").map(|path| absolute(&process.directory, path)),
+            topics: topics
+                .into_iter()
+                .flat_map(|list| list.split(','))
+                .map(|it| it.trim().to_owned())
+                .collect(),
+        }
+    });
+    connectors.collect()
+}

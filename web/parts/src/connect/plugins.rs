@@ -1,0 +1,194 @@
+//! [`Plugins`]: a worker's connectors and tasks, on a copy of the playground's files.
+//!
+//! Changes of files are inputs like commands, so that a replay reads what the first run has read.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use ottla_connect::host::{Command, Event, InlineHost, InstanceId};
+use ottla_connect::{Catalogue, Properties};
+use ottla_playground::parts::{FILES_BYTES_MAX, Files, absolute};
+
+use crate::locked;
+use crate::replayed::Deterministic;
+
+pub(super) struct Plugins {
+    host: InlineHost,
+    disk: Disk,
+}
+
+pub(super) enum Input {
+    Command(i64, InstanceId, Command),
+    /// One round of the work that is due at this time.
+    Work(i64),
+    Files(Vec<Change>),
+}
+
+pub(super) struct Output {
+    pub(super) events: Vec<(InstanceId, Event)>,
+    /// By path; `None` is standard output.
+    pub(super) written: Vec<(Option<String>, String)>,
+    pub(super) deadline_ms: Option<i64>,
+}
+
+/// The files at one instant.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Snapshot {
+    texts: BTreeMap<String, Arc<str>>,
+    changes: u64,
+}
+
+/// A file keeps its first bytes and gets others behind them, or it is removed.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    path: String,
+    content: Option<(usize, Bytes)>,
+}
+
+impl Snapshot {
+    pub(super) fn read(&self, path: &str) -> Option<&str> {
+        self.texts.get(path).map(|text| &**text)
+    }
+
+    /// Catches up, and gives the difference.
+    pub(super) fn update(&mut self, files: &Files) -> Vec<Change> {
+        if std::mem::replace(&mut self.changes, files.changes()) == files.changes() {
+            return Vec::new();
+        }
+        let removed = self.texts.extract_if(.., |path, _| files.read(path).is_none());
+        let mut changes: Vec<_> = removed.map(|(path, _)| Change { path, content: None }).collect();
+        for (path, text) in files.all() {
+            if self.read(path) != Some(text) {
+                let old = self.texts.insert(path.to_owned(), text.into()).unwrap_or_default();
+                let kept = old.bytes().zip(text.bytes()).take_while(|(old, new)| old == new).count();
+                let content = Some((kept, Bytes::copy_from_slice(&text.as_bytes()[kept..])));
+                changes.push(Change { path: path.to_owned(), content });
+            }
+        }
+        changes
+    }
+}
+
+impl Plugins {
+    /// Relative paths begin in `directory`.
+    pub(super) fn new(
+        catalogue: Arc<Catalogue>,
+        worker: Properties,
+        files: &Snapshot,
+        directory: &str,
+    ) -> Self {
+        let files = files.texts.iter().map(|(path, text)| (path.clone(), text.as_bytes().to_vec())).collect();
+        let state = Arc::new(Mutex::new(DiskState { files, written: Vec::new() }));
+        let disk = Disk { directory: directory.to_owned(), state };
+        Self { host: InlineHost::new(catalogue, Arc::new(disk.clone()), worker), disk }
+    }
+}
+
+impl Deterministic for Plugins {
+    type Input = Input;
+    type Output = Output;
+
+    fn apply(&mut self, input: &Input) -> Output {
+        let mut events = Vec::new();
+        match input {
+            Input::Command(now_ms, id, command) => self.host.send(*now_ms, *id, command.clone()),
+            Input::Work(now_ms) => events.extend(std::iter::from_fn(|| self.host.poll(*now_ms))),
+            Input::Files(changes) => {
+                changes.iter().for_each(|change| locked(&self.disk.state).change(change));
+            }
+        }
+        let written = std::mem::take(&mut locked(&self.disk.state).written);
+        Output { events, written, deadline_ms: self.host.deadline_ms() }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Disk {
+    directory: String,
+    state: Arc<Mutex<DiskState>>,
+}
+
+#[derive(Debug)]
+struct DiskState {
+    files: BTreeMap<String, Vec<u8>>,
+    /// These come back as changes, once the playground has them.
+    written: Vec<(Option<String>, String)>,
+}
+
+struct OpenFile {
+    state: Arc<Mutex<DiskState>>,
+    /// `None` is standard output.
+    path: Option<String>,
+    position: usize,
+}
+
+impl DiskState {
+    fn change(&mut self, Change { path, content }: &Change) {
+        match content {
+            Some((kept, tail)) => {
+                _ = self.files.entry(path.clone()).or_default().splice(kept.., tail.iter().copied());
+            }
+            None => _ = self.files.remove(path),
+        }
+    }
+}
+
+impl Disk {
+    fn file(&self, path: Option<&str>, position: u64) -> Box<OpenFile> {
+        let path = path.map(|path| absolute(&self.directory, path));
+        Box::new(OpenFile {
+            state: self.state.clone(),
+            path,
+            position: position.try_into().unwrap_or(usize::MAX),
+        })
+    }
+}
+
+impl ottla_connect::Files for Disk {
+    fn open(&self, path: &str, position: u64) -> io::Result<Box<dyn Read>> {
+        match locked(&self.state).files.contains_key(&absolute(&self.directory, path)) {
+            true => Ok(self.file(Some(path), position)),
+            false => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn append(&self, path: &str) -> io::Result<Box<dyn Write>> {
+        let file = self.file(Some(path), 0);
+        locked(&self.state).written.push((file.path.clone(), String::new()));
+        Ok(file)
+    }
+
+    fn standard_output(&self) -> io::Result<Box<dyn Write>> {
+        Ok(self.file(None, 0))
+    }
+}
+
+impl Read for OpenFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let state = locked(&self.state);
+        let rest = self.path.as_ref().and_then(|path| state.files.get(path)?.get(self.position..));
+        let count = rest.unwrap_or_default().read(buffer)?;
+        self.position += count;
+        Ok(count)
+    }
+}
+
+impl Write for OpenFile {
+    /// The file sink writes whole lines.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut state = locked(&self.state);
+        let sizes =
+            state.files.values().map(Vec::len).chain(state.written.iter().map(|(_, text)| text.len()));
+        if self.path.is_some() && sizes.sum::<usize>() + bytes.len() > FILES_BYTES_MAX {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "No space left on device"));
+        }
+        state.written.push((self.path.clone(), String::from_utf8_lossy(bytes).into_owned()));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

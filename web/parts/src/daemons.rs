@@ -1,0 +1,36 @@
+//! [`Daemons`]: processes without a terminal, whose output goes to a file.
+
+use ottla_playground::parts::{Host, Process, Sight};
+use ottla_sim::ProcessId;
+
+/// A log keeps its newest lines up to this size.
+const LOG_BYTES_MAX: usize = 16 << 10;
+
+/// Each with the path of its log.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Daemons(Vec<(ProcessId, String)>);
+
+impl Daemons {
+    /// Gives a sentence on where to find it.
+    pub(crate) fn spawn(&mut self, host: &mut Host<'_>, process: Box<dyn Process>) -> String {
+        let (class, id) = (process.class(), host.spawn(process));
+        let (pid, log) = (Sight::pid(id), format!("/tmp/{class}-{}.log", Sight::pid(id)));
+        let sentence = format!("{class} runs as process {pid}. Its log is {log}");
+        self.0.push((id, log));
+        sentence
+    }
+
+    pub(crate) fn listen(&mut self, host: &mut Host<'_>) {
+        self.0.retain(|(id, path)| {
+            let Some((output, exit_code)) = host.listen(*id) else { return false };
+            if !output.stdout.is_empty() || !output.stderr.is_empty() {
+                let log =
+                    [host.files.read(path).unwrap_or_default(), &output.stdout, &output.stderr].concat();
+                let kept = &log[log.ceil_char_boundary(log.len().saturating_sub(LOG_BYTES_MAX))..];
+                // A full disk loses lines of the log, and stops no server.
+                _ = host.files.write(path.clone(), kept.to_owned());
+            }
+            exit_code.inspect(|_| host.reap(*id)).is_none()
+        });
+    }
+}

@@ -1,0 +1,95 @@
+//! Connect and SQL as programs of the playground, which the page loads when it first needs them.
+//!
+//! The machines are those of the binary: Connect's `Worker` with its plugins, and SQL's planner,
+//! engines and command topic. This crate is their shell in a simulated world, as the modules
+//! `native` and the SQL server are on a real machine.
+
+#![forbid(unsafe_code)]
+#![warn(missing_docs, unreachable_pub)]
+
+mod cards;
+mod connect;
+mod curl;
+mod daemons;
+mod replayed;
+mod sql;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ottla_base::time::{Instant, Now};
+use ottla_playground::View;
+use ottla_playground::parts::{Boards, Command, Host, Parts, Process, Sight};
+use ottla_tools::Exit;
+
+use self::curl::Curl;
+use self::daemons::Daemons;
+
+/// The flag of Kafka's scripts that gives the terminal back.
+const DAEMON: &str = "-daemon";
+
+/// For a playground in which none of their commands has run.
+pub fn new() -> Box<dyn Parts> {
+    Box::new(Machine::default())
+}
+
+#[derive(Clone, Debug, Default)]
+struct Machine {
+    connect: connect::Workers,
+    sql: sql::Queries,
+    daemons: Daemons,
+}
+
+impl Parts for Machine {
+    fn fork(&self) -> Box<dyn Parts> {
+        Box::new(self.clone())
+    }
+
+    fn start(&mut self, host: &mut Host<'_>, command: &Command) -> Result<Box<dyn Process>, Exit> {
+        let server = match command.name.as_str() {
+            "curl" => return Ok(Box::new(Curl::new(command)?)),
+            "ksql" | "sql" => return sql::start_prompt(host, &mut self.daemons, command),
+            "ksql-server-start" => sql::start_server(host, command)?,
+            _ => self.connect.start(host, command)?,
+        };
+        if !command.arguments.iter().any(|argument| argument == DAEMON) {
+            return Ok(server);
+        }
+        Err(printed(self.daemons.spawn(host, server)))
+    }
+
+    fn exchange(&mut self, host: &mut Host<'_>) {
+        self.connect.exchange(host);
+        self.sql.exchange(host);
+        self.daemons.listen(host);
+    }
+
+    fn draw(&self, sight: Sight<'_>, cluster: &View, boards: &mut Boards) {
+        self.connect.draw(sight, cluster, &mut boards.connect);
+        self.sql.draw(sight, cluster, &mut boards.sql);
+    }
+
+    fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool {
+        self.connect.holds(sight, goal) || self.sql.holds(sight, cluster, goal)
+    }
+}
+
+/// A command that has done all its work.
+fn printed(text: impl Into<String>) -> Exit {
+    Exit { stdout: text.into() + "\n", stderr: String::new(), code: 0 }
+}
+
+fn refused(code: i32, reason: impl Into<String>) -> Exit {
+    Exit { stdout: String::new(), stderr: reason.into() + "\n", code }
+}
+
+/// The first of these times. Work that is due at once takes a moment, so the clock never stands.
+fn earliest(now: Now, deadlines: impl IntoIterator<Item = Option<Instant>>) -> Option<Instant> {
+    const MOMENT_US: u64 = 100;
+    Some(deadlines.into_iter().flatten().min()?.max(Instant(now.monotonic.0 + MOMENT_US)))
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

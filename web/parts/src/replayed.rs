@@ -1,0 +1,63 @@
+//! [`Replayed`]: a machine that cannot be copied, in a world that is.
+//!
+//! Plugins and push queries are trait objects with state of their own. A copy therefore holds only
+//! the inputs so far, and builds its own machine from them when it is first used. Most copies are
+//! checkpoints of the timeline, which never are.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rpds::VectorSync;
+use send_wrapper::SendWrapper;
+
+/// The inputs that are kept. An idle file source has ten a second.
+const INPUTS_MAX: usize = 500_000;
+
+/// The same inputs bring it to the same state.
+pub(crate) trait Deterministic: 'static {
+    type Input: Send + Sync;
+    type Output;
+
+    fn apply(&mut self, input: &Self::Input) -> Self::Output;
+}
+
+pub(crate) struct Replayed<M: Deterministic> {
+    start: Arc<dyn Fn() -> M + Send + Sync>,
+    inputs: VectorSync<M::Input>,
+    /// Plugins are bound to their thread, and a playground is not.
+    machine: Option<SendWrapper<M>>,
+}
+
+impl<M: Deterministic> Replayed<M> {
+    pub(crate) fn new(start: impl Fn() -> M + Send + Sync + 'static) -> Self {
+        Self { start: Arc::new(start), inputs: VectorSync::new_sync(), machine: None }
+    }
+
+    pub(crate) fn apply(&mut self, input: M::Input) -> M::Output {
+        let machine = self.machine.get_or_insert_with(|| {
+            let mut machine = (self.start)();
+            self.inputs.iter().for_each(|input| _ = machine.apply(input));
+            SendWrapper::new(machine)
+        });
+        let output = machine.apply(&input);
+        self.inputs.push_back_mut(input);
+        output
+    }
+
+    /// Its owner has to end: a longer past would take too long to be replayed.
+    pub(crate) fn is_full(&self) -> bool {
+        self.inputs.len() >= INPUTS_MAX
+    }
+}
+
+impl<M: Deterministic> Clone for Replayed<M> {
+    fn clone(&self) -> Self {
+        Self { start: self.start.clone(), inputs: self.inputs.clone(), machine: None }
+    }
+}
+
+impl<M: Deterministic> fmt::Debug for Replayed<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replayed").field("inputs", &self.inputs.len()).finish()
+    }
+}

@@ -1,0 +1,126 @@
+//! [`Queries`]: the SQL server, the prompts that use it, and the last answers.
+//!
+//! A prompt carries out its statements itself, as a client of the brokers, and writes those that
+//! change the catalogue to the command topic. The server follows that topic and runs the persistent
+//! queries. Only its state and the rows of its stores pass between the two.
+
+mod admin;
+mod board;
+mod change;
+mod clients;
+mod describe;
+mod follow;
+mod options;
+mod prompt;
+mod scan;
+mod select;
+mod server;
+mod statement;
+mod views;
+
+use std::collections::BTreeMap;
+
+use ottla_playground::parts::{Command, Host, Process, Sight};
+use ottla_sim::ProcessId;
+use ottla_tools::Exit;
+
+use self::options::Options;
+use self::prompt::Prompt;
+use self::scan::Offsets;
+use self::select::{Answer, Kind};
+use self::server::Server;
+use crate::daemons::Daemons;
+use crate::{DAEMON, refused};
+
+pub(crate) const PORT: u16 = 8088;
+const BOOTSTRAP: &str = "localhost:9092,localhost:9093,localhost:9094";
+/// Every checkpoint of the timeline holds a copy of each persistent query.
+const QUERIES_MAX: usize = 8;
+
+/// The things that prompts have done, for the picture and the goals.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Queries {
+    /// The last of each kind, and the process that has asked.
+    answers: BTreeMap<Kind, (Answer, ProcessId)>,
+    /// By id: the offsets of each query that has not begun at the beginning.
+    starts: BTreeMap<String, Offsets>,
+    /// `None` if the catalogue has changed since the last answer.
+    last: Option<Kind>,
+}
+
+/// From a prompt.
+#[derive(Clone, Debug)]
+enum News {
+    Answered(Answer),
+    Pinned(String, Offsets),
+    Changed,
+}
+
+pub(crate) fn start_server(host: &mut Host<'_>, command: &Command) -> Result<Box<dyn Process>, Exit> {
+    if command.arguments.iter().any(|argument| argument != DAEMON) {
+        return Err(refused(1, "USAGE: ksql-server-start [-daemon]. In the tab it takes no file"));
+    }
+    if server(host.sight()).is_some() {
+        return Err(refused(1, format!("port {PORT}: Address already in use")));
+    }
+    Ok(Box::new(Server::new(host.rng().fork())))
+}
+
+/// `ksql` starts the server that it needs, as `ottla up` would have.
+pub(crate) fn start_prompt(
+    host: &mut Host<'_>,
+    daemons: &mut Daemons,
+    command: &Command,
+) -> Result<Box<dyn Process>, Exit> {
+    let options = Options::read(command)?;
+    if options.has_server && server(host.sight()).is_none() {
+        let server = Server::new(host.rng().fork());
+        daemons.spawn(host, Box::new(server));
+    }
+    let state = server(host.sight()).map(|server| server.state.clone());
+    Ok(Box::new(Prompt::new(options, state, host.rng().fork())))
+}
+
+impl Queries {
+    pub(crate) fn exchange(&mut self, host: &mut Host<'_>) {
+        while let Some(id) = unserved(host.sight()) {
+            let (sight, server) = (host.sight(), server(host.sight()));
+            let wanted = sight
+                .processes::<Prompt>()
+                .find(|it| it.0 == id)
+                .and_then(|it| it.1.cx.wanted_table.as_ref());
+            let rows = wanted.map(|query| server.and_then(|server| server.stored(query)));
+            let state = server.map(|server| server.state.clone());
+            let Some(Prompt { cx, .. }) = host.process(id) else { return };
+            (cx.server, cx.wanted_table, cx.table) = (state, None, rows.or(cx.table.take()));
+            std::mem::take(&mut cx.news).into_iter().for_each(|news| self.hear(id, news));
+            host.wake(id);
+        }
+    }
+
+    fn hear(&mut self, from: ProcessId, news: News) {
+        match news {
+            News::Answered(answer) => {
+                if answer.is_new {
+                    self.last = Some(answer.kind);
+                }
+                self.answers.insert(answer.kind, (answer, from));
+            }
+            News::Pinned(id, offsets) => _ = self.starts.insert(id, offsets),
+            News::Changed => self.last = None,
+        }
+    }
+}
+
+fn server(sight: Sight<'_>) -> Option<&Server> {
+    sight.processes::<Server>().map(|(_, server)| server).find(|server| server.exit_code().is_none())
+}
+
+/// A prompt that has news, wants a table, or does not know the server's state.
+fn unserved(sight: Sight<'_>) -> Option<ProcessId> {
+    let state = || server(sight).map(|server| &server.state);
+    let mut prompts = sight.processes::<Prompt>().map(|(id, prompt)| (id, &prompt.cx));
+    prompts
+        .find(|(_, cx)| !cx.news.is_empty() || cx.wanted_table.is_some() || cx.server.as_ref() != state())
+        .map(|it| it.0)
+}

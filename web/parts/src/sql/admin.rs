@@ -1,0 +1,185 @@
+//! [`Admin`]: the metadata of all topics, and one administrative request after another.
+
+use std::collections::VecDeque;
+
+use ottla_base::time::Instant;
+use ottla_client::admin::{AdminLoop, Call, Coordinator, Progress};
+use ottla_client::{Cluster, Destination, Session, SessionConfig, Topics};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::{
+    CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, OffsetCommitRequest,
+};
+
+use super::scan::Offsets;
+
+const TIMEOUT_MS: i32 = 20_000;
+
+#[derive(Clone, Debug)]
+pub(super) struct Admin {
+    requests: AdminLoop,
+    errands: VecDeque<Errand>,
+    /// Of the first errand.
+    call: Call,
+    coordinator: Option<Coordinator>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Errand {
+    CreateTopic(CreatableTopic),
+    DeleteTopic(String),
+    /// The topics whose names begin with this.
+    DeleteTopicsOf(String),
+    DeleteGroup(String),
+    Commit(String, Offsets),
+}
+
+impl Admin {
+    pub(super) fn new(config: SessionConfig) -> Self {
+        let mut session = Session::new(config);
+        session.want_topics(Instant(0), Topics::All, false);
+        Self {
+            requests: AdminLoop::new(session),
+            errands: VecDeque::new(),
+            call: Call::default(),
+            coordinator: None,
+        }
+    }
+
+    pub(super) fn session(&mut self) -> &mut Session {
+        self.requests.session_mut()
+    }
+
+    pub(super) fn cluster(&self) -> &Cluster {
+        self.requests.session().cluster()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.requests.session().deadline()
+    }
+
+    pub(super) fn push(&mut self, errand: Errand) {
+        self.errands.push_back(errand);
+    }
+
+    /// While it is not, the pauses between attempts need ticks besides its deadline.
+    pub(super) fn is_idle(&self) -> bool {
+        self.errands.is_empty()
+    }
+
+    pub(super) fn cancel(&mut self, now: Instant) {
+        self.errands.clear();
+        self.end_errand(now);
+    }
+
+    /// An error is that of one errand, which has ended.
+    pub(super) fn tick(&mut self, now: Instant) -> Result<(), String> {
+        self.requests.session_mut().tick(now);
+        self.requests.collect(now);
+        while let Some(errand) = self.errands.front().cloned() {
+            let Some((error, message)) = self.poll(now, &errand).unwrap_or_else(|error| Some((error, None)))
+            else {
+                break;
+            };
+            let outcome = match error {
+                ErrorCode::GroupIdNotFound
+                | ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::TopicAlreadyExists => Ok(true),
+                // The query's last member is on its way out.
+                ErrorCode::NonEmptyGroup => Ok(false),
+                error => self.coordinator.get_or_insert_with(|| Coordinator::of("".into())).accepts(error),
+            };
+            if outcome == Ok(false) {
+                break;
+            }
+            self.end_errand(now);
+            outcome.map_err(|error| {
+                message.unwrap_or_else(|| format!("The brokers have refused: {error:?}."))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn end_errand(&mut self, now: Instant) {
+        self.errands.pop_front();
+        self.requests.finish(now, &mut self.call);
+        (self.call, self.coordinator) = (Call::default(), None);
+    }
+
+    /// The first error code of its response, once that has come.
+    fn poll(
+        &mut self,
+        now: Instant,
+        errand: &Errand,
+    ) -> Result<Option<(ErrorCode, Option<String>)>, ErrorCode> {
+        let (requests, call, any) = (&mut self.requests, &mut self.call, Some(&Destination::Any));
+        let topic_names = match errand {
+            Errand::CreateTopic(topic) => {
+                let request = || CreateTopicsRequest {
+                    topics: vec![topic.clone()],
+                    timeout_ms: TIMEOUT_MS,
+                    validate_only: false,
+                };
+                let result = answer(requests.poll(now, call, any, (4, 7), request))?
+                    .and_then(|mut it| it.topics.pop());
+                return Ok(result
+                    .map(|it| (ErrorCode::of(it.error_code), it.error_message.map(|it| it.to_string()))));
+            }
+            Errand::DeleteGroup(group) => {
+                let coordinator = self.coordinator.get_or_insert_with(|| Coordinator::of(group.into()));
+                let request = || DeleteGroupsRequest { groups_names: vec![group.into()] };
+                let response = answer(requests.poll_group(now, (coordinator, call), (0, 2), request)?)?;
+                return Ok(response.map(|it| first_error(it.results.iter().map(|it| it.error_code))));
+            }
+            Errand::Commit(group, offsets) => {
+                let coordinator = self.coordinator.get_or_insert_with(|| Coordinator::of(group.into()));
+                let response = answer(
+                    requests.poll_group(now, (coordinator, call), (2, 9), || commit(group, offsets))?,
+                )?;
+                return Ok(response.map(|it| {
+                    first_error(it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
+                }));
+            }
+            Errand::DeleteTopic(name) => vec![name.into()],
+            Errand::DeleteTopicsOf(prefix) => requests
+                .session()
+                .cluster()
+                .topics
+                .keys()
+                .filter(|name| name.starts_with(prefix))
+                .cloned()
+                .collect(),
+        };
+        let request = || DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, topics: Vec::new() };
+        let response = answer(requests.poll(now, call, any, (1, 5), request))?;
+        Ok(response.map(|it| first_error(it.responses.iter().map(|it| it.error_code))))
+    }
+}
+
+fn answer<T>(progress: Progress<T>) -> Result<Option<T>, ErrorCode> {
+    match progress {
+        Progress::Answered(response) => Ok(Some(response)),
+        Progress::Pending | Progress::Lost(_) => Ok(None),
+        Progress::Unsupported(_) => Err(ErrorCode::UnsupportedVersion),
+    }
+}
+
+fn first_error(mut codes: impl Iterator<Item = i16>) -> (ErrorCode, Option<String>) {
+    (ErrorCode::of(codes.find(|code| *code != 0).unwrap_or(0)), None)
+}
+
+fn commit(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
+    let topics = offsets.iter().map(|((name, partition), offset)| OffsetCommitRequestTopic {
+        name: name.clone(),
+        partitions: vec![OffsetCommitRequestPartition {
+            partition_index: *partition,
+            committed_offset: *offset,
+            ..Default::default()
+        }],
+        ..Default::default()
+    });
+    OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() }
+}

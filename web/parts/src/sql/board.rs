@@ -1,0 +1,286 @@
+//! The SQL tab: the topics, and below them each query with the offsets that it has read.
+
+use std::collections::BTreeSet;
+
+use ottla_playground::View;
+use ottla_playground::parts::{Board, Card, Phrase, Sight};
+use ottla_schema::json::Json;
+use ottla_sql::catalog::Source;
+use ottla_sql::printer::Cell;
+use ottla_sql::syntax::SourceKind;
+
+use super::prompt::Prompt;
+use super::select::{Answer, Kind, Table};
+use super::views::{QueryView, Read, has_read, unread};
+use super::{Queries, server};
+use crate::cards::{counted, logs, newest, records, short, tuple};
+
+/// As many of each are shown.
+const TOPICS_MAX: usize = 3;
+const PARTITIONS_MAX: usize = 4;
+const RECORDS_MAX: usize = 8;
+const ROWS_MAX: usize = 6;
+const COLUMNS_MAX: usize = 5;
+
+struct Picture<'a> {
+    queries: &'a Queries,
+    sight: Sight<'a>,
+    cluster: &'a View,
+    views: Vec<QueryView<'a>>,
+    /// The streams and tables that no query fills.
+    declared: Vec<&'a Source>,
+}
+
+impl Queries {
+    pub(crate) fn draw(&self, sight: Sight<'_>, cluster: &View, board: &mut Board) {
+        if sight.processes::<Prompt>().next().is_some() {
+            board.action = None;
+        }
+        let sources = server(sight).into_iter().flat_map(|server| server.catalog.sources());
+        let declared = sources.filter(|source| !source.is_derived).collect();
+        let picture = Picture { queries: self, sight, cluster, views: self.views(sight), declared };
+        let Some(caption) = picture.caption() else { return };
+        (board.sentence, board.numbers) = caption;
+        let asked =
+            [Kind::Batch, Kind::Push].into_iter().filter_map(|kind| Some(&self.answer(kind)?.source.1));
+        let topics: BTreeSet<_> = picture.declared.iter().map(|source| &source.topic).chain(asked).collect();
+        let answer = |kind| self.answer(kind).map(|answer| picture.answer(answer));
+        let views = picture.views.iter().map(|view| picture.view(view));
+        let queries =
+            answer(Kind::Batch).into_iter().chain(answer(Kind::Push)).chain(views).chain(answer(Kind::Pull));
+        let topics = topics.into_iter().take(TOPICS_MAX).map(|topic| picture.topic(topic));
+        board.cards = vec![Card::group("boxes", topics), Card::group("boxes", queries)];
+    }
+}
+
+impl Picture<'_> {
+    fn topic(&self, name: &str) -> Card {
+        let declaration = self.declared.iter().find(|source| source.topic == name).map(|source| {
+            let columns: Vec<_> = source.columns.iter().map(|it| format!("{} {}", it.name, it.ty)).collect();
+            format!(" · {} {} ({})", noun(source.kind), source.name, short(&columns.join(", ")))
+        });
+        let declaration = declaration.unwrap_or_default();
+        let strips =
+            self.strips(name, |_, offset, value| Card::new("held", offset.to_string(), compact(value)));
+        Card::new("box", name, Phrase::new(format!("토픽{declaration}"), format!("topic{declaration}")))
+            .with(strips)
+    }
+
+    /// One line for each partition, with a card for each of its newest records.
+    fn strips(&self, topic: &str, card: impl Fn(i32, i64, &str) -> Card) -> Vec<Card> {
+        let strips = logs(self.cluster, topic).take(PARTITIONS_MAX).map(|(index, log)| {
+            let cells =
+                newest(records(log), RECORDS_MAX).into_iter().map(|it| card(index, it.offset, &it.value));
+            Card::new("offsets", "", format!("P{index}")).with(cells)
+        });
+        strips.collect()
+    }
+
+    fn offsets(&self, topic: &str, read: &Read) -> Vec<Card> {
+        self.strips(topic, |index, offset, _| {
+            Card::new(if has_read(read, topic, index, offset) { "read" } else { "" }, offset.to_string(), "")
+        })
+    }
+
+    fn is_agreed(&self) -> Option<&QueryView<'_>> {
+        self.views.iter().rfind(|view| self.queries.agrees(self.cluster, view))
+    }
+
+    fn is_running(&self) -> bool {
+        let asker = self.queries.answers.get(&Kind::Push).map(|(_, process)| *process);
+        self.sight.processes::<Prompt>().any(|(id, prompt)| Some(id) == asker && prompt.is_following())
+    }
+
+    fn answer(&self, answer: &Answer) -> Card {
+        let (name, topic) = &answer.source;
+        let missed = unread(self.cluster, topic, &answer.read);
+        let (class, title, note) = match answer.kind {
+            Kind::Batch if self.is_agreed().is_some() => {
+                ("agreed", "batch", Phrase::new("table과 같음", "equals the table"))
+            }
+            Kind::Batch if missed > 0 => (
+                "stale",
+                "batch",
+                Phrase::new(
+                    format!("새 레코드 {missed}개가 빠짐"),
+                    format!("misses {}", counted(missed, "new record")),
+                ),
+            ),
+            Kind::Batch => ("", "batch", Phrase::new("한 번 읽고 끝남", "read once, and ended")),
+            Kind::Push if self.is_running() => {
+                ("", "push", Phrase::new("새 레코드를 기다림", "waits for new records"))
+            }
+            Kind::Push => ("", "push", Phrase::new("끝남", "ended")),
+            Kind::Pull => {
+                ("", "pull", Phrase::new(format!("{name}에서 조회"), format!("looked up in {name}")))
+            }
+        };
+        let title = Phrase::new(format!("{title} 쿼리"), format!("{title} query"));
+        let offsets = if answer.kind == Kind::Pull { Vec::new() } else { self.offsets(topic, &answer.read) };
+        let card = Card::new(&format!("box {class}"), title, note).with([code(&answer.text)]).with(offsets);
+        card.with([rows(&answer.table, answer.kind == Kind::Push)])
+    }
+
+    fn view(&self, view: &QueryView<'_>) -> Card {
+        let query = view.query;
+        let (class, note) = match view.skipped {
+            _ if view.failure.is_some() => ("failed", "ERROR".into()),
+            _ if query.is_paused => ("", "PAUSED".into()),
+            _ if self.queries.agrees(self.cluster, view) => {
+                ("agreed", Phrase::new("batch와 같음", "equals the batch"))
+            }
+            0 => ("", Phrase::new("처음부터 계속 갱신", "kept up, from the beginning")),
+            count => (
+                "stale",
+                Phrase::new(
+                    format!("이전 레코드 {count}개가 빠짐"),
+                    format!("misses {}", counted(count as usize, "old record")),
+                ),
+            ),
+        };
+        let card = Card::new(
+            &format!("box {class}"),
+            format!("{} {}", noun(query.sink.kind), query.sink.name),
+            note,
+        );
+        let offsets = query.sources.iter().take(1).flat_map(|source| self.offsets(&source.topic, &view.read));
+        let result = match &view.table {
+            Some(table) => vec![rows(table, false)],
+            None if query.is_materialized() => Vec::new(),
+            None => self.strips(&query.sink.topic, |_, offset, value| {
+                Card::new("held", offset.to_string(), compact(value))
+            }),
+        };
+        card.with([code(&query.statement)]).with(offsets).with(result)
+    }
+
+    /// `None` while there is nothing to show.
+    fn caption(&self) -> Option<(Phrase, Phrase)> {
+        if let Some((id, cause)) = self.views.iter().find_map(|view| Some((&view.query.id, view.failure?))) {
+            return Some((
+                Phrase::new(format!("{id} 쿼리가 실패했습니다."), format!("{id} has failed.")),
+                short(cause).into(),
+            ));
+        }
+        let last = self.queries.last.and_then(|kind| self.queries.answer(kind));
+        if let Some(view) = self.is_agreed().filter(|_| last.is_none_or(|answer| answer.kind == Kind::Batch))
+        {
+            let name = &view.query.sink.name;
+            return Some((
+                Phrase::new(
+                    format!("{name} table이 batch 결과와 같습니다."),
+                    format!("The table {name} equals the batch answer."),
+                ),
+                Phrase::new("같은 log를 처음부터 읽었습니다", "Both have read the whole log"),
+            ));
+        }
+        let of_catalog =
+            || self.views.last().map(of_view).or_else(|| self.declared.last().map(|it| of_declaration(it)));
+        let any = || self.queries.answers.values().next().map(|(answer, _)| self.of_answer(answer));
+        last.map(|answer| self.of_answer(answer)).or_else(of_catalog).or_else(any)
+    }
+
+    fn of_answer(&self, answer: &Answer) -> (Phrase, Phrase) {
+        let ((name, topic), count, rows) = (&answer.source, answer.count, counted(answer.count, "row"));
+        match (answer.kind, unread(self.cluster, topic, &answer.read)) {
+            (Kind::Batch, missed) => (
+                Phrase::new(
+                    format!("{topic} 토픽을 한 번 읽어 {count}행을 얻었습니다."),
+                    format!("The query has read {topic} once, for {rows}."),
+                ),
+                match missed {
+                    0 => Phrase::default(),
+                    _ => Phrase::new(
+                        format!("그 뒤에 온 레코드 {missed}개는 빠졌습니다"),
+                        format!("It misses {} since", counted(missed, "record")),
+                    ),
+                },
+            ),
+            (Kind::Push, _) => (
+                Phrase::new(
+                    format!("push 쿼리가 {count}행을 내보냈습니다."),
+                    format!("The push query has printed {rows}."),
+                ),
+                if self.is_running() {
+                    Phrase::new("새 레코드를 기다립니다", "It waits for new records")
+                } else {
+                    Phrase::default()
+                },
+            ),
+            (Kind::Pull, _) => (
+                Phrase::new(
+                    format!("{name} table에서 {count}행을 찾았습니다."),
+                    format!("The pull query has found {rows} in {name}."),
+                ),
+                Phrase::new("다시 집계하지 않았습니다", "Nothing was added up again"),
+            ),
+        }
+    }
+}
+
+fn of_view(view: &QueryView<'_>) -> (Phrase, Phrase) {
+    let (name, kind, skipped) =
+        (&view.query.sink.name, noun(view.query.sink.kind).to_lowercase(), view.skipped);
+    match skipped {
+        0 => (
+            Phrase::new(
+                format!("{name} {kind}은 log를 처음부터 읽습니다."),
+                format!("The {kind} {name} reads the log from its beginning."),
+            ),
+            Phrase::new("새 레코드도 계속 반영합니다", "It follows new records too"),
+        ),
+        _ => (
+            Phrase::new(
+                format!("{name} {kind}에는 새 레코드만 반영됩니다."),
+                format!("The {kind} {name} has only the new records."),
+            ),
+            Phrase::new(
+                format!("이전 {skipped}개는 읽지 않았습니다"),
+                format!("It has passed over {skipped}"),
+            ),
+        ),
+    }
+}
+
+fn of_declaration(source: &Source) -> (Phrase, Phrase) {
+    let (name, kind, topic) = (&source.name, noun(source.kind).to_lowercase(), &source.topic);
+    (
+        Phrase::new(
+            format!("{name} {kind}은 {topic} 토픽의 레코드를 행으로 읽습니다."),
+            format!("The {kind} {name} gives the topic {topic} columns."),
+        ),
+        Phrase::new("복사한 것은 없습니다", "Nothing was copied"),
+    )
+}
+
+fn noun(kind: SourceKind) -> &'static str {
+    if kind == SourceKind::Table { "TABLE" } else { "STREAM" }
+}
+
+fn code(statement: &str) -> Card {
+    let words: Vec<_> = statement.split_whitespace().take(60).collect();
+    Card::new("code", "", words.join(" "))
+}
+
+/// The first rows, or those of a push query that have come last.
+fn rows(table: &Table, is_pushed: bool) -> Card {
+    let head = tuple("names", table.names.iter().take(COLUMNS_MAX).map(String::as_str));
+    let hidden = table.rows.len().saturating_sub(ROWS_MAX);
+    let shown = table.rows.iter().zip(1..).skip(if is_pushed { hidden } else { 0 }).take(ROWS_MAX).map(
+        |(row, number)| {
+            let class = if is_pushed && number == table.rows.len() { "fresh" } else { "" };
+            tuple(class, row.iter().take(COLUMNS_MAX).map(Cell::text))
+        },
+    );
+    let more = (hidden > 0 && !is_pushed).then(|| tuple("", ["…"]));
+    Card::group("rows", [head].into_iter().chain(shown).chain(more))
+}
+
+/// The values of a JSON object without their names, which the declaration has.
+fn compact(value: &str) -> String {
+    let json = Json::parse(value.as_bytes()).ok();
+    let Some(members) = json.as_ref().and_then(Json::as_object) else { return value.to_owned() };
+    let texts: Vec<_> =
+        members.values().map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned)).collect();
+    texts.join(" ")
+}

@@ -1,0 +1,212 @@
+//! [`Follower`]: a push query or `PRINT`, which goes on with the records that come.
+
+use std::sync::Arc;
+
+use ottla_base::time::Instant;
+use ottla_client::ConsumerRecord;
+use ottla_sql::catalog::Catalog;
+use ottla_sql::guess::Guesser;
+use ottla_sql::printer::{Cell, Printer};
+use ottla_sql::run::{Incident, PushQuery};
+use ottla_sql::syntax::{Query, Statement};
+use ottla_sql::{Error, ErrorKind, Result};
+use ottla_tools::Output;
+
+use super::News;
+use super::scan::{Scan, by_time};
+use super::select::{Answer, Kind, Table, cells};
+use super::server::Outside;
+use super::statement::{Context, in_memory};
+use crate::replayed::{Deterministic, Replayed};
+
+/// After so long without a record, it says why it may be printing nothing.
+const QUIET_MS: i64 = 1_500;
+/// Further errors with records are not shown.
+const INCIDENTS_MAX: usize = 5;
+/// The rows that the picture is given.
+const ROWS_KEPT: usize = 8;
+
+#[derive(Clone, Debug)]
+pub(super) struct Follower {
+    /// Read, and not yet processed.
+    waiting: Vec<ConsumerRecord>,
+    /// A sentence on the records before its start, and when that is due.
+    hint: Option<(String, Instant)>,
+    kind: Follows,
+}
+
+#[derive(Clone, Debug)]
+enum Follows {
+    Push(Box<Push>),
+    Print { guesser: Guesser, interval: u64, seen: u64, left: u64 },
+}
+
+#[derive(Clone, Debug)]
+struct Push {
+    task: Replayed<Task>,
+    printer: Printer<Vec<u8>>,
+    incidents: usize,
+    answer: Answer,
+}
+
+struct Task {
+    query: PushQuery,
+    outside: Arc<Outside>,
+}
+
+/// The outcome of some records.
+struct Fed {
+    /// Each with whether it is a tombstone.
+    rows: Vec<(Vec<Cell>, bool)>,
+    incidents: Vec<Incident>,
+    /// True once `LIMIT` is reached.
+    outcome: Result<bool>,
+}
+
+impl Follower {
+    pub(super) fn start(cx: &mut Context, statement: &Statement, scan: Scan) -> Result<Self> {
+        let (kind, from_start, advice) = match statement {
+            Statement::Query(query) => {
+                let (push, from_start) = Push::start(cx, query, &scan)?;
+                (
+                    Follows::Push(Box::new(push)),
+                    from_start,
+                    "SET 'auto.offset.reset'='earliest'; reads them too",
+                )
+            }
+            Statement::Print { topic, from_beginning, interval, limit } => {
+                let (interval, left) = (interval.unwrap_or(1).max(1), limit.unwrap_or(u64::MAX));
+                let from_start =
+                    Vec::from_iter(from_beginning.then(|| cx.topic(topic, "topic")).transpose()?);
+                (
+                    Follows::Print { guesser: Guesser::default(), interval, seen: 0, left },
+                    from_start,
+                    "FROM BEGINNING prints them too",
+                )
+            }
+            _ => return Err(Error::invalid("Only SELECT and PRINT give rows.")),
+        };
+        let (mut waiting, passed): (Vec<_>, Vec<_>) = scan
+            .records
+            .into_iter()
+            .partition(|record| from_start.iter().any(|topic| record.topic == **topic));
+        waiting.extend(scan.later);
+        let hint = format!("Waiting for new records. {} lie before its start: {advice}.\n", passed.len());
+        Ok(Self {
+            waiting,
+            hint: (!passed.is_empty()).then(|| (hint, cx.now.monotonic.plus_ms(QUIET_MS))),
+            kind,
+        })
+    }
+
+    /// True once `LIMIT` is reached.
+    pub(super) fn advance(&mut self, cx: &mut Context, out: &mut Output) -> Result<bool> {
+        let mut records = std::mem::take(&mut self.waiting);
+        records.extend(by_time(cx.consumer.poll(usize::MAX)));
+        self.hint.take_if(|_| !records.is_empty());
+        out.stdout.extend(self.hint.take_if(|(_, due)| *due <= cx.now.monotonic).map(|(hint, _)| hint));
+        match &mut self.kind {
+            Follows::Push(push) if records.is_empty() && !push.answer.is_new => Ok(false),
+            Follows::Push(push) => push.feed(cx, out, records),
+            Follows::Print { guesser, interval, seen, left } => {
+                let mut lines = Vec::new();
+                for record in &records {
+                    if *left > 0 && seen.is_multiple_of(*interval) {
+                        guesser.add(record, &mut lines, |_| None);
+                        *left -= 1;
+                    }
+                    *seen += 1;
+                }
+                out.stdout.extend(lines.iter().flat_map(|line| [line, "\n"]));
+                Ok(*left == 0)
+            }
+        }
+    }
+}
+
+impl Push {
+    /// With the topics that it reads from their beginning.
+    fn start(cx: &mut Context, query: &Query, scan: &Scan) -> Result<(Self, Vec<String>)> {
+        let (mut catalog, mut first) = (Catalog::clone(&cx.catalog), None);
+        for relation in query.relations() {
+            let mut source = cx.source(&relation.name, scan)?;
+            source.name.clone_from(&relation.name.text);
+            first.get_or_insert_with(|| (source.name.clone(), source.topic.clone()));
+            catalog.declare(source);
+        }
+        let (own, settings, now_ms, seed) =
+            (query.clone(), cx.settings.clone(), cx.now.wall, cx.rng.next_u64());
+        let plan = move || {
+            let (outside, environment) = Outside::environment(now_ms, seed);
+            PushQuery::new(&catalog, &own, &settings, &environment).map(|query| Task { query, outside })
+        };
+        let planned = plan()?.query;
+        let names: Vec<_> = planned.columns().iter().map(|(name, _)| name.clone()).collect();
+        let from_start: Vec<_> =
+            planned.inputs().iter().filter(|input| input.1).map(|input| input.0.clone()).collect();
+        let read = scan.ends.iter().map(|(partition, end)| {
+            let start = if from_start.iter().any(|topic| partition.0 == **topic) { 0 } else { *end };
+            (partition.clone(), start..*end)
+        });
+        let answer = Answer {
+            kind: Kind::Push,
+            is_new: true,
+            text: query.to_string(),
+            source: first.unwrap_or_default(),
+            is_grouped: !query.group_by.is_empty(),
+            read: read.collect(),
+            table: Arc::new(Table { names: names.clone(), rows: Vec::new() }),
+            count: 0,
+        };
+        let task = Replayed::new(move || plan().expect("the same query has been planned before"));
+        Ok((Self { task, printer: cx.printer(names), incidents: 0, answer }, from_start))
+    }
+
+    fn feed(&mut self, cx: &mut Context, out: &mut Output, records: Vec<ConsumerRecord>) -> Result<bool> {
+        for record in &records {
+            if let Some(read) = self.answer.read.get_mut(&(record.topic.clone(), record.partition)) {
+                read.end = read.end.max(record.offset + 1);
+            }
+        }
+        let Fed { rows, incidents, outcome } = self.task.apply((cx.now.wall, records));
+        let shown = incidents.iter().take(INCIDENTS_MAX.saturating_sub(self.incidents));
+        out.stderr.extend(shown.map(|incident| format!("{incident}\n")));
+        self.incidents += incidents.len();
+        let kept = &mut Arc::make_mut(&mut self.answer.table).rows;
+        for (cells, is_tombstone) in rows {
+            self.answer.count += 1;
+            kept.push(cells.clone());
+            in_memory(self.printer.change(cells, is_tombstone));
+        }
+        kept.drain(..kept.len().saturating_sub(ROWS_KEPT));
+        // The first rows choose the widths of the columns.
+        if self.answer.count > 0 || outcome == Ok(true) {
+            in_memory(self.printer.flush());
+        }
+        if outcome == Ok(true) {
+            in_memory(self.printer.count(self.answer.count as u64, true));
+        }
+        out.stdout += &String::from_utf8_lossy(&std::mem::take(self.printer.out()));
+        cx.news.push(News::Answered(self.answer.clone()));
+        self.answer.is_new = false;
+        if self.task.is_full() {
+            Err(Error::new(ErrorKind::Limit, "The query has run too long for a tab."))
+        } else {
+            outcome
+        }
+    }
+}
+
+impl Deterministic for Task {
+    type Input = (i64, Vec<ConsumerRecord>);
+    type Output = Fed;
+
+    fn apply(&mut self, (now_ms, records): &Self::Input) -> Fed {
+        let (query, mut outcome) = (&mut self.query, Ok(()));
+        let feed = || outcome = records.iter().try_for_each(|record| query.feed(record.clone()));
+        let incidents = self.outside.during(*now_ms, feed);
+        let rows =
+            query.take_rows().into_iter().map(|row| (cells(&row.values, query.columns()), row.is_tombstone));
+        Fed { rows: rows.collect(), incidents, outcome: outcome.map(|()| query.is_satisfied()) }
+    }
+}

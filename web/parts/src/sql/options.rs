@@ -1,0 +1,83 @@
+//! [`Options`]: the command lines of `ksql` and `ottla sql`.
+
+use std::collections::BTreeMap;
+
+use ottla_client::Target;
+use ottla_playground::parts::Command;
+use ottla_sql::printer::Format;
+use ottla_tools::Exit;
+
+use super::{BOOTSTRAP, PORT};
+use crate::{curl, printed, refused};
+
+const HELP: &str = "\
+ottla sql [--bootstrap-server HOST:PORT] [OPTIONS] [QUERY]   asks topics, without a server
+ksql [OPTIONS] [http://localhost:8088]                       also keeps queries running
+
+  -e, --execute SQL        runs these statements; without any there is a prompt
+  -f, --file FILE          runs a script, up to the first statement that fails
+  -d, --define NAME=VALUE  a variable, for ${NAME} in a statement
+  --output table|csv|json";
+
+#[derive(Debug)]
+pub(super) struct Options {
+    /// It is `ksql`.
+    pub(super) has_server: bool,
+    pub(super) bootstrap: Vec<Target>,
+    pub(super) format: Format,
+    pub(super) variables: BTreeMap<String, String>,
+    /// Without one there is a prompt.
+    pub(super) script: Option<String>,
+}
+
+impl Options {
+    pub(super) fn read(command: &Command) -> Result<Self, Exit> {
+        if command.arguments.iter().any(|word| word == "--help" || word == "-h") {
+            return Err(printed(HELP));
+        }
+        let mut options = Self {
+            has_server: command.name == "ksql",
+            bootstrap: Target::parse_list(BOOTSTRAP).unwrap_or_default(),
+            format: Format::Table,
+            variables: BTreeMap::new(),
+            script: None,
+        };
+        let mut words = command.arguments.iter().map(String::as_str).filter(|word| *word != "--");
+        while let Some(word) = words.next() {
+            let (name, value) = match word.split_once('=').filter(|_| word.starts_with("--")) {
+                Some((name, value)) => (name, Some(value)),
+                None if word.starts_with('-') => (word, words.next()),
+                None => ("", Some(word)),
+            };
+            options.set(command, name, value).map_err(|reason| refused(2, format!("{word}: {reason}")))?;
+        }
+        Ok(options)
+    }
+
+    /// An operand has no name.
+    fn set(&mut self, command: &Command, name: &str, value: Option<&str>) -> Result<(), String> {
+        let value = value.ok_or("a value is missing");
+        match name {
+            "" if self.has_server => {
+                if !curl::locate(value?).is_ok_and(|(port, _)| port == PORT) {
+                    return Err(format!("the server of this tab is http://localhost:{PORT}"));
+                }
+            }
+            "" | "-e" | "--execute" | "-f" | "--file" if self.script.is_some() => {
+                return Err("there is a query already. Put the whole of it between single quotes".to_owned());
+            }
+            "" | "-e" | "--execute" => self.script = Some(value?.to_owned()),
+            "-f" | "--file" => {
+                self.script = Some(command.files.get(value?).ok_or("No such file or directory")?.clone());
+            }
+            "-d" | "--define" => {
+                let (name, value) = value?.split_once('=').ok_or("NAME=VALUE is wanted")?;
+                self.variables.insert(name.trim().to_owned(), value.to_owned());
+            }
+            "--output" => self.format = value?.parse()?,
+            "--bootstrap-server" if !self.has_server => self.bootstrap = Target::parse_list(value?)?,
+            _ => return Err("this tab does not have that option. See --help".to_owned()),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! [`Scan`]: reads topics up to the ends that they have at its start. A tab's topics are small, so
+//! a query begins once it has all their records.
+
+use std::collections::BTreeMap;
+
+use ottla_base::time::Instant;
+use ottla_client::assignor::TopicPartition;
+use ottla_client::consumer::Offset;
+use ottla_client::{Cluster, Consumer, ConsumerRecord};
+use ottla_sql::{Error, ErrorKind, Result};
+
+const RECORDS_MAX: usize = 100_000;
+
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scan {
+    partitions: Vec<TopicPartition>,
+    /// Complete once [`Self::has_ends`].
+    pub(super) ends: Offsets,
+    is_reading: bool,
+    /// In the order of their times, once [`Self::has_records`].
+    pub(super) records: Vec<ConsumerRecord>,
+    /// Those that have come since its start.
+    pub(super) later: Vec<ConsumerRecord>,
+}
+
+impl Scan {
+    pub(super) fn start<'a>(
+        now: Instant,
+        consumer: &mut Consumer,
+        cluster: &Cluster,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Self {
+        let each =
+            |topic: &'a str| (0..cluster.partition_count(topic)).map(move |index| (topic.into(), index));
+        let scan = Self { partitions: topics.flat_map(each).collect(), ..Self::default() };
+        scan.assign(now, consumer, Offset::End);
+        scan
+    }
+
+    pub(super) fn has_ends(&mut self, consumer: &Consumer) -> bool {
+        for partition in &self.partitions {
+            if let Some(end) = consumer.position(partition) {
+                self.ends.entry(partition.clone()).or_insert(end);
+            }
+        }
+        self.partitions.iter().all(|partition| self.ends.contains_key(partition))
+    }
+
+    pub(super) fn has_records(&mut self, now: Instant, consumer: &mut Consumer) -> Result<bool> {
+        if !self.is_reading {
+            self.is_reading = self.has_ends(consumer);
+            if !self.is_reading {
+                return Ok(false);
+            }
+            self.assign(now, consumer, Offset::Beginning);
+        }
+        for record in consumer.poll(usize::MAX) {
+            let is_later = self
+                .ends
+                .get(&(record.topic.clone(), record.partition))
+                .is_some_and(|end| record.offset >= *end);
+            (if is_later { &mut self.later } else { &mut self.records }).push(record);
+        }
+        if self.records.len() + self.later.len() > RECORDS_MAX {
+            return Err(Error::new(
+                ErrorKind::Limit,
+                format!("A query in the tab reads at most {RECORDS_MAX} records."),
+            ));
+        }
+        let is_done = self.ends.iter().all(|(partition, end)| consumer.position(partition) >= Some(*end));
+        if is_done {
+            self.records = by_time(std::mem::take(&mut self.records));
+        }
+        Ok(is_done)
+    }
+
+    pub(super) fn of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a ConsumerRecord> {
+        self.records.iter().filter(move |record| record.topic == topic)
+    }
+
+    fn assign(&self, now: Instant, consumer: &mut Consumer, offset: Offset) {
+        consumer.reassign(now, &Vec::from_iter(self.partitions.iter().map(|it| (it.clone(), offset))));
+    }
+}
+
+/// Each partition keeps its own order.
+pub(super) fn by_time(records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
+    let mut times = Offsets::new();
+    let timed = records.into_iter().map(|record| {
+        let time = times.entry((record.topic.clone(), record.partition)).or_default();
+        *time = record.timestamp.max(*time);
+        (*time, record)
+    });
+    let mut timed: Vec<_> = timed.collect();
+    timed.sort_by_key(|(time, _)| *time);
+    timed.into_iter().map(|(_, record)| record).collect()
+}

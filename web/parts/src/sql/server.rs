@@ -1,0 +1,328 @@
+//! [`Server`]: keeps the catalogue's persistent queries running, each on one thread of Streams.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use ottla_base::rng::Rng;
+use ottla_base::time::{Instant, Now};
+use ottla_client::{ConsumerRecord, LinkEffect, LinkEvent, SessionConfig, Target};
+use ottla_playground::parts::Process;
+use ottla_sql::catalog::{Catalog, PersistentQuery};
+use ottla_sql::run::{Environment, Incident, Lookup, Materialization};
+use ottla_sql::topics::SERVICE_ID_DEFAULT;
+use ottla_state_topic::{Barrier, StateTopic};
+use ottla_streams::runtime::StreamThread;
+use ottla_streams::state::InMemory;
+use ottla_streams::{State, StreamsConfig};
+use ottla_tools::{ToolCx, ToolEvent};
+
+use super::admin::{Admin, Errand};
+use super::clients::{self, Client, Links};
+use super::scan::Offsets;
+use super::{BOOTSTRAP, PORT};
+use crate::{earliest, locked};
+
+/// The pause before a failed query starts again.
+const BACKOFF_MS: i64 = 10_000;
+/// Between two looks at pauses that may have ended.
+const LOOK_MS: i64 = 100;
+
+#[derive(Clone, Debug)]
+pub(super) struct Server {
+    pub(super) state: ServerState,
+    pub(super) catalog: Arc<Catalog>,
+    commands: StateTopic,
+    loaded: Barrier,
+    admin: Admin,
+    /// By the id of the query.
+    slots: BTreeMap<String, Slot>,
+    runs: u32,
+    links: Links,
+    rng: Rng,
+    now: Now,
+    is_stopping: bool,
+    exit_code: Option<i32>,
+}
+
+/// As much as a prompt has to know.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ServerState {
+    pub(super) is_ready: bool,
+    /// The version of the command topic that the running queries are in line with.
+    pub(super) settled: i64,
+    /// By id, from the failure of a query until it runs again.
+    pub(super) failures: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug)]
+struct Slot {
+    application_id: String,
+    run: Option<Run>,
+    not_before: Instant,
+}
+
+#[derive(Clone, Debug)]
+struct Run {
+    client: Client,
+    revision: u64,
+    thread: Thread,
+    table: Option<Materialization>,
+    /// The copies of a run share these with the closures of its topology. So each tick sets them,
+    /// and takes from them what is to last.
+    outside: Arc<Outside>,
+    sequence: Arc<AtomicI64>,
+    next_number: i64,
+}
+
+#[derive(Debug)]
+struct Thread(StreamThread);
+
+/// The clock and the log of a query.
+#[derive(Debug, Default)]
+pub(super) struct Outside {
+    now_ms: AtomicI64,
+    incidents: Mutex<Vec<Incident>>,
+}
+
+impl Outside {
+    pub(super) fn environment(now_ms: i64, seed: u64) -> (Arc<Self>, Environment) {
+        let outside = Arc::new(Self { now_ms: now_ms.into(), ..Self::default() });
+        let (clock, log) = (outside.clone(), outside.clone());
+        let environment = Environment {
+            registry: None,
+            now_ms: Arc::new(move || clock.now_ms.load(Ordering::Relaxed)),
+            seed,
+            log: Arc::new(move |incident| locked(&log.incidents).push(incident)),
+        };
+        (outside, environment)
+    }
+
+    /// Does some work of the query at this time, and gives the incidents of that.
+    pub(super) fn during(&self, now_ms: i64, work: impl FnOnce()) -> Vec<Incident> {
+        self.now_ms.store(now_ms, Ordering::Relaxed);
+        work();
+        std::mem::take(&mut locked(&self.incidents))
+    }
+}
+
+impl Server {
+    pub(super) fn new(mut rng: Rng) -> Self {
+        let bootstrap = Target::parse_list(BOOTSTRAP).unwrap_or_default();
+        let session = SessionConfig { bootstrap, client_id: "ottla-sql".into(), ..SessionConfig::default() };
+        let mut commands = clients::open_commands(session.clone(), false, rng.fork());
+        Self {
+            state: ServerState::default(),
+            catalog: Arc::default(),
+            loaded: commands.catch_up(),
+            commands,
+            admin: Admin::new(session),
+            slots: BTreeMap::new(),
+            runs: 0,
+            links: Links::default(),
+            rng,
+            now: Now::default(),
+            is_stopping: false,
+            exit_code: None,
+        }
+    }
+
+    /// The rows of a query's table, while the stores of all its partitions are here.
+    pub(super) fn stored(&self, query: &str) -> Option<Vec<ConsumerRecord>> {
+        let Run { thread: Thread(thread), table: Some(table), .. } = self.slots.get(query)?.run.as_ref()?
+        else {
+            return None;
+        };
+        thread
+            .share_of(table.store())
+            .ok()
+            .filter(|share| share.count > 0 && share.partitions.len() == share.count)?;
+        let (mut lookup, mut records) = (Lookup::default(), Vec::new());
+        while !lookup.is_done() {
+            records.extend(table.records(thread.stores(), &mut lookup).ok()?);
+        }
+        Some(records)
+    }
+
+    /// The next offsets that a query processes.
+    pub(super) fn positions(&self, query: &str) -> Offsets {
+        let Some(Run { thread: Thread(thread), .. }) =
+            self.slots.get(query).and_then(|slot| slot.run.as_ref())
+        else {
+            return Offsets::new();
+        };
+        let of_task = |task: ottla_streams::TaskId| {
+            thread
+                .positions(task)
+                .into_iter()
+                .flatten()
+                .map(move |(topic, next)| ((topic, task.partition), next))
+        };
+        thread.tasks().into_keys().flat_map(of_task).collect()
+    }
+
+    fn receive(&mut self, event: LinkEvent) {
+        match self.links.receive(event) {
+            Some((Client::Admin, event)) => self.admin.session().handle(self.now.monotonic, event),
+            Some((Client::Commands, event)) => self.commands.receive(event),
+            Some((client, event)) => {
+                let mut runs = self.slots.values_mut().flat_map(|slot| &mut slot.run);
+                if let Some(run) = runs.find(|run| run.client == client) {
+                    run.thread.0.receive(event);
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// Starts, stops and ticks the queries, as the catalogue has them.
+    fn tick_queries(&mut self, cx: &mut ToolCx<'_>) {
+        let (catalog, mut slots) = (self.catalog.clone(), std::mem::take(&mut self.slots));
+        for query in catalog.queries() {
+            slots.entry(query.id.clone()).or_insert_with(|| Slot {
+                application_id: query.application_id(SERVICE_ID_DEFAULT),
+                run: None,
+                not_before: Instant(0),
+            });
+        }
+        slots.retain(|id, slot| {
+            let wanted = catalog.query(id).filter(|query| !query.is_paused && !self.is_stopping);
+            if let Err(cause) = self.tick_slot(cx, id, slot, wanted) {
+                cx.output.stderr += &format!("ERROR {id} has failed: {cause}\n");
+                self.state.failures.insert(id.clone(), cause);
+                slot.not_before = cx.now.monotonic.plus_ms(BACKOFF_MS);
+            }
+            let stays = slot.run.is_some() || catalog.query(id).is_some();
+            if !stays {
+                self.state.failures.remove(id);
+                self.admin.session().refresh_soon(cx.now.monotonic);
+                self.admin.push(Errand::DeleteGroup(slot.application_id.clone()));
+                self.admin.push(Errand::DeleteTopicsOf(format!("{}-", slot.application_id)));
+            }
+            stays
+        });
+        self.slots = slots;
+        if self.threads().all(|thread| thread.state() != State::Closing) && self.is_in_line() {
+            self.state.settled = self.commands.version();
+        }
+    }
+
+    fn is_in_line(&self) -> bool {
+        self.slots.keys().all(|id| self.catalog.query(id).is_some())
+    }
+
+    fn threads(&self) -> impl Iterator<Item = &StreamThread> {
+        self.slots.values().flat_map(|slot| &slot.run).map(|run| &run.thread.0)
+    }
+
+    fn tick_slot(
+        &mut self,
+        cx: &mut ToolCx<'_>,
+        id: &str,
+        slot: &mut Slot,
+        wanted: Option<&PersistentQuery>,
+    ) -> Result<(), String> {
+        if let Some(query) = wanted.filter(|_| slot.run.is_none() && slot.not_before <= cx.now.monotonic) {
+            slot.run = Some(self.start(query)?);
+        }
+        let Some(run) = &mut slot.run else { return Ok(()) };
+        let thread = &mut run.thread.0;
+        if wanted.map(|query| query.revision) != Some(run.revision) && thread.state() != State::Closing {
+            thread.close();
+        }
+        run.sequence.store(run.next_number, Ordering::Relaxed);
+        let incidents = run.outside.during(cx.now.wall, || thread.tick(cx.now, cx.compressors));
+        run.next_number = run.sequence.load(Ordering::Relaxed);
+        cx.output.stderr.extend(incidents.iter().map(|incident| format!("WARN {id}: {incident}\n")));
+        cx.output.stdout.extend(thread.take_events().iter().map(|event| format!("INFO {id}: {event}\n")));
+        self.links.send(run.client, thread.take_effects());
+        if thread.state() == State::Running {
+            self.state.failures.remove(id);
+        }
+        let Some(outcome) = thread.outcome() else { return Ok(()) };
+        slot.run = None;
+        outcome.map_err(|error| error.to_string())
+    }
+
+    fn start(&mut self, query: &PersistentQuery) -> Result<Run, String> {
+        let (outside, environment) = Outside::environment(self.now.wall, self.rng.next_u64());
+        let job = query.build(&environment).map_err(|error| error.to_string())?;
+        // Without a cache each change of a table reaches its topic at once.
+        let base =
+            StreamsConfig::default().set("bootstrap.servers", BOOTSTRAP).set("statestore.cache.max.bytes", 0);
+        let config = query.streams_config(SERVICE_ID_DEFAULT, base).set("num.stream.threads", 1);
+        let storage = Arc::new(InMemory::default());
+        let threads =
+            StreamThread::of_instance(job.topology, &config, self.rng.uuid(), storage, &mut self.rng);
+        self.runs += 1;
+        Ok(Run {
+            client: Client::Run(self.runs),
+            revision: query.revision,
+            thread: Thread(threads.map_err(|error| error.to_string())?.remove(0)),
+            table: job.table,
+            outside,
+            next_number: job.sequence.load(Ordering::Relaxed),
+            sequence: job.sequence,
+        })
+    }
+}
+
+impl Process for Server {
+    fn fork(&self) -> Box<dyn Process> {
+        Box::new(self.clone())
+    }
+
+    fn class(&self) -> &'static str {
+        "KsqlServerMain"
+    }
+
+    fn handle(&mut self, cx: &mut ToolCx<'_>, event: ToolEvent) {
+        self.now = cx.now;
+        match event {
+            ToolEvent::Link(event) => self.receive(event),
+            ToolEvent::Interrupt => self.is_stopping = true,
+            ToolEvent::Line(_) | ToolEvent::EndOfInput | ToolEvent::Tick => {}
+        }
+        clients::replay(cx, &mut self.commands, &mut self.catalog);
+        if !self.state.is_ready && self.commands.has_passed(self.loaded) {
+            self.state.is_ready = true;
+            cx.output.stdout += &format!("INFO The server is ready for ksql http://localhost:{PORT}\n");
+        }
+        if self.state.is_ready {
+            self.tick_queries(cx);
+        }
+        cx.output
+            .stderr
+            .extend(self.admin.tick(cx.now.monotonic).err().map(|cause| format!("WARN {cause}\n")));
+        self.links.send(Client::Commands, self.commands.take_effects());
+        self.links.send(Client::Admin, self.admin.session().take_effects());
+        if let Some(error) = self.commands.failure() {
+            cx.output.stderr += &format!("ERROR The command topic: {error}\n");
+            self.exit_code = Some(1);
+        } else if self.is_stopping && self.threads().next().is_none() {
+            self.exit_code = Some(0);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let look =
+            (!self.slots.is_empty() || !self.admin.is_idle()).then(|| self.now.monotonic.plus_ms(LOOK_MS));
+        let own = [self.commands.deadline(), self.admin.deadline(), look];
+        earliest(self.now, self.threads().map(StreamThread::deadline).chain(own))
+    }
+
+    fn take_effects(&mut self) -> Vec<LinkEffect> {
+        std::mem::take(&mut self.links.effects)
+    }
+
+    fn exit_code(&self) -> Option<i32> {
+        self.exit_code
+    }
+}
+
+impl Clone for Thread {
+    fn clone(&self) -> Self {
+        let copies = StreamThread::fork(std::slice::from_ref(&self.0));
+        Self(copies.expect("the processors of SQL fork, and the stores are in memory").remove(0))
+    }
+}

@@ -1,0 +1,130 @@
+//! The persistent queries as views of their topics, and the goals about them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use ottla_client::assignor::TopicPartition;
+use ottla_playground::View;
+use ottla_playground::parts::Sight;
+use ottla_sql::bounded::Input;
+use ottla_sql::catalog::PersistentQuery;
+use ottla_sql::run::Materialization;
+use ottla_sql::syntax::{self, CustomTypes, SourceKind, Statement};
+
+use super::select::{self, Answer, Kind, Table};
+use super::server::Server;
+use super::{Queries, server};
+use crate::cards::{logs, records};
+
+/// A table is looked at up to so many rows.
+const ALL_ROWS: &str = "SELECT * FROM t LIMIT 200";
+
+/// The offsets that a query has processed.
+pub(super) type Read = BTreeMap<TopicPartition, Range<i64>>;
+
+/// A persistent query at this instant.
+pub(super) struct QueryView<'a> {
+    pub(super) query: &'a PersistentQuery,
+    pub(super) failure: Option<&'a String>,
+    pub(super) read: Read,
+    /// The offsets before its start.
+    pub(super) skipped: i64,
+    /// `None` for a stream, and while the stores are not whole.
+    pub(super) table: Option<Table>,
+}
+
+impl Queries {
+    pub(super) fn answer(&self, kind: Kind) -> Option<&Answer> {
+        self.answers.get(&kind).map(|(answer, _)| answer)
+    }
+
+    /// The oldest first.
+    pub(super) fn views<'a>(&self, sight: Sight<'a>) -> Vec<QueryView<'a>> {
+        let Some(server) = server(sight) else { return Vec::new() };
+        let mut views: Vec<_> = server.catalog.queries().map(|query| self.view(server, query)).collect();
+        views.sort_by_key(|view| view.query.revision);
+        views
+    }
+
+    fn view<'a>(&self, server: &'a Server, query: &'a PersistentQuery) -> QueryView<'a> {
+        let starts = self.starts.get(&query.id);
+        let range = |(partition, next)| {
+            let start = starts.and_then(|starts| starts.get(&partition)).copied().unwrap_or(0);
+            (partition, start..next)
+        };
+        QueryView {
+            query,
+            failure: server.state.failures.get(&query.id),
+            read: server.positions(&query.id).into_iter().map(range).collect(),
+            skipped: starts.map_or(0, |starts| starts.values().sum()),
+            table: table(server, query),
+        }
+    }
+
+    pub(crate) fn holds(&self, sight: Sight<'_>, cluster: &View, goal: &[&str]) -> bool {
+        let [verb, topic, rest @ ..] = goal else { return false };
+        let over_topic = |kind| self.answer(kind).filter(|answer| answer.source.1 == *topic);
+        let filled = || self.views(sight).into_iter().filter(|view| view.reads(topic) && view.rows() > 0);
+        match (*verb, rest) {
+            ("declared", []) => server(sight).is_some_and(|server| {
+                server.catalog.sources().any(|it| it.kind == SourceKind::Stream && it.topic == *topic)
+            }),
+            ("pushed", [count]) => {
+                over_topic(Kind::Push).is_some_and(|it| count.parse().is_ok_and(|count| it.count >= count))
+            }
+            ("pulled", []) => self.answer(Kind::Pull).is_some_and(|pull| {
+                pull.count > 0 && filled().any(|view| view.query.sink.name == pull.source.0)
+            }),
+            ("batch-view", []) => {
+                over_topic(Kind::Batch).is_some_and(|batch| batch.is_grouped && batch.count > 0)
+            }
+            ("speed-view", []) => filled().any(|view| view.skipped > 0),
+            ("replayed-view", []) => {
+                filled().any(|view| view.skipped == 0 && unread(cluster, topic, &view.read) == 0)
+            }
+            ("views-agree", []) => {
+                over_topic(Kind::Batch).is_some() && filled().any(|view| self.agrees(cluster, &view))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a table has the rows of the last batch query, and both have read the whole topic.
+    pub(super) fn agrees(&self, cluster: &View, view: &QueryView<'_>) -> bool {
+        let Some((batch, table)) = self.answer(Kind::Batch).zip(view.table.as_ref()) else { return false };
+        let is_whole = |read| unread(cluster, &batch.source.1, read) == 0;
+        batch.is_grouped
+            && batch.count > 0
+            && is_whole(&batch.read)
+            && is_whole(&view.read)
+            && table.agrees_with(&batch.table)
+    }
+}
+
+impl QueryView<'_> {
+    fn reads(&self, topic: &str) -> bool {
+        self.query.sources.iter().any(|source| source.topic == topic)
+    }
+
+    pub(super) fn rows(&self) -> usize {
+        self.table.as_ref().map_or(0, |table| table.rows.len())
+    }
+}
+
+pub(super) fn has_read(read: &Read, topic: &str, partition: i32, offset: i64) -> bool {
+    read.get(&(topic.into(), partition)).is_some_and(|range| range.contains(&offset))
+}
+
+/// Counts the newest records of a topic that lie outside of `read`.
+pub(super) fn unread(cluster: &View, topic: &str, read: &Read) -> usize {
+    let offsets =
+        logs(cluster, topic).flat_map(|(index, log)| records(log).map(move |cell| (index, cell.offset)));
+    offsets.filter(|(index, offset)| !has_read(read, topic, *index, *offset)).count()
+}
+
+fn table(server: &Server, query: &PersistentQuery) -> Option<Table> {
+    let records = server.stored(&query.id)?;
+    let Ok(Statement::Query(all)) = syntax::parse(ALL_ROWS, &CustomTypes::new()) else { return None };
+    let input = Input::materialized(Materialization::source(&query.sink), None);
+    Some(select::run(&all, vec![(input, records.iter().collect())], 0, 0).ok()?.0)
+}
